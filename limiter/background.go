@@ -12,39 +12,39 @@ import (
 const (
 	// sweepRounds is how many gossip intervals share one sweep. If they pass without work, the limiter rests.
 	sweepRounds = 4
-	// restRounds is how many gossip intervals a resting limiter sleeps at a time. restMost bounds that sleep, so that signs of
+	// idleRounds is how many gossip intervals a resting limiter sleeps at a time. maxIdleSleep bounds that sleep, so that signs of
 	// life arrive well within GuestHeard.
-	restRounds = 10
-	restMost   = time.Duration(window.GuestHeard / 2)
+	idleRounds   = 10
+	maxIdleSleep = time.Duration(window.MaxHolderSilence / 2)
 )
 
-// pace tells the gossip goroutine whether there is work. Rounds only spread knowledge and free memory, so no limit depends on
+// gossipSignal tells the gossip goroutine whether there is work. Rounds only spread knowledge and free memory, so no limit depends on
 // their pace.
-type pace struct {
-	stirred atomic.Bool   // something has happened since the last sweep
+type gossipSignal struct {
+	pending atomic.Bool   // something has happened since the last sweep
 	wake    chan struct{} // buffered 1: stirred was set
 }
 
-// stir makes sure that a round follows within a gossip interval. Call it after a change to a bucket. Nearly all calls only read
+// wakeGossip makes sure that a round follows within a gossip interval. Call it after a change to a bucket. Nearly all calls only read
 // a flag.
-func (l *Limiter) stir() {
-	if l.pace.stirred.Load() || l.pace.stirred.Swap(true) {
+func (l *Limiter) wakeGossip() {
+	if l.signal.pending.Load() || l.signal.pending.Swap(true) {
 		return
 	}
 	select {
-	case l.pace.wake <- struct{}{}:
+	case l.signal.wake <- struct{}{}:
 	default:
 	}
 }
 
-// keepGossip is the goroutine that sends counters and sweeps; Close ends it.
-func (l *Limiter) keepGossip() {
+// gossipLoop is the goroutine that sends counters and sweeps; Close ends it.
+func (l *Limiter) gossipLoop() {
 	defer l.done.Done()
 	every := l.cfg.GossipInterval
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
-		l.pace.stirred.Store(false)
+		l.signal.pending.Store(false)
 		for range sweepRounds {
 			select {
 			case <-l.stop:
@@ -54,23 +54,23 @@ func (l *Limiter) keepGossip() {
 			l.gossip()
 			l.tick()
 		}
-		if busy := l.tidy(sweepRounds); !busy && every < restMost {
-			l.rest(min(restRounds*every, restMost))
+		if busy := l.tidy(sweepRounds); !busy && every < maxIdleSleep {
+			l.sleepWhileIdle(min(idleRounds*every, maxIdleSleep))
 		}
 	}
 }
 
-// rest makes a round whenever the clock reaches a multiple of every, as a node's other periodic work does. It returns when there
+// sleepWhileIdle makes a round whenever the clock reaches a multiple of every, as a node's other periodic work does. It returns when there
 // is work or the limiter closes.
-func (l *Limiter) rest(every time.Duration) {
+func (l *Limiter) sleepWhileIdle(every time.Duration) {
 	timer := stoppedTimer()
 	defer timer.Stop()
-	for !l.pace.stirred.Load() {
+	for !l.signal.pending.Load() {
 		timer.Reset(untilMultiple(every))
 		select {
 		case <-l.stop:
 			return
-		case <-l.pace.wake:
+		case <-l.signal.wake:
 		case <-timer.C:
 			l.gossip()
 			l.tick()
@@ -109,20 +109,20 @@ func (l *Limiter) tidy(intervals int) (busy bool) {
 	return l.sweep(intervals) || !l.ledger.Steady(l.instant())
 }
 
-// isSignOfLife reports whether a packet is news without entries.
-func isSignOfLife(packet []byte) bool { return len(packet) == wire.HeaderLen+1 }
+// isHeartbeat reports whether a packet is news without entries.
+func isHeartbeat(packet []byte) bool { return len(packet) == wire.HeaderLen+1 }
 
 func (l *Limiter) gossip() {
 	t := l.instant()
-	if !l.ledger.Times.Load().Allows(t.Millis) {
-		l.wakeMark()
+	if !l.ledger.History.Load().Allows(t.Millis) {
+		l.wakeHighWater()
 	}
 	send := func(peer uint16, packet []byte) {
-		l.ledger.Peers.At(peer).ToldAt = t.Mono
+		l.ledger.Peers.At(peer).SentAt = t.Mono
 		l.sendGossip(peer, packet)
 	}
 	l.ledger.Gossip(t, int(int64(l.cfg.GossipBytes)*int64(l.cfg.GossipInterval)/int64(time.Second)), send)
-	l.ledger.SignsOfLife(t, send)
+	l.ledger.SendHeartbeats(t, send)
 }
 
 func (l *Limiter) sendGossip(peer uint16, packet []byte) {
@@ -148,17 +148,17 @@ func (l *Limiter) sweep(intervals int) (unsent bool) {
 		sh.Mu.Lock()
 		l.ledger.Advance(sh, now.Millis)
 		l.ledger.SweepShard(sh, 8*sweepRounds+intervals*sh.Live/1000)
-		l.ledger.SweepCells(sh)
-		l.ledger.Rest(sh, now.Mono, intervals*restEach)
+		l.ledger.SweepOverflows(sh)
+		l.ledger.PackIdle(sh, now.Mono, intervals*packEach)
 		unsent = unsent || sh.Pending()
 		over += sh.Stats.Audit.Over
 		sh.Mu.Unlock()
 	}
-	l.ledger.ForgetLists()
+	l.ledger.ExpireHandoffs()
 	l.recent.turn(now.Mono, l.audited)
 	if over != l.overadmitted && now.Mono-l.overLogged >= int64(time.Second) {
-		l.log.Error("more was admitted than a limit allows", "units", (over-l.overadmitted+rule.Grains-1)/rule.Grains)
+		l.log.Error("more was admitted than a limit allows", "units", (over-l.overadmitted+rule.Unit-1)/rule.Unit)
 		l.overadmitted, l.overLogged = over, now.Mono
 	}
-	return unsent && len(l.ledger.Audience()) > 0
+	return unsent && len(l.ledger.GossipPeers()) > 0
 }

@@ -35,7 +35,7 @@ func TestLimiter_RestsWhenIdle(t *testing.T) {
 				t.Errorf("%d idle nodes woke up %d times in ten seconds", nodes, n)
 			}
 			for _, p := range c.node(0).Peers() {
-				if p.Unheard > restMost {
+				if p.Unheard > maxIdleSleep {
 					t.Errorf("%s was not heard for %v", p.Node, p.Unheard)
 				}
 			}

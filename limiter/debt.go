@@ -33,17 +33,17 @@ func (l *Limiter) Spend(c Charge) Verdict {
 	return v
 }
 
-// keepDebts is the goroutine that collects; Close ends it. It sleeps while there are no debts.
-func (l *Limiter) keepDebts() {
+// debtLoop is the goroutine that collects; Close ends it. It sleeps while there are no debts.
+func (l *Limiter) debtLoop() {
 	for {
 		sleep := l.collector.Collect()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
 			select { // a pause, however often it is woken
 			case <-l.stop:
-			case <-time.After(debt.CollectLeast * time.Millisecond):
+			case <-time.After(debt.MinCollectPause * time.Millisecond):
 			}
-			next = time.After(time.Duration(sleep-debt.CollectLeast) * time.Millisecond)
+			next = time.After(time.Duration(sleep-debt.MinCollectPause) * time.Millisecond)
 		}
 		select {
 		case <-l.stop:

@@ -51,11 +51,11 @@ func (l *Limiter) load(lc *table.Config) error {
 		}
 		return nil
 	}
-	m, fresh, err := clock.OpenMark(l.cfg.Dir)
+	m, fresh, err := clock.OpenHighWater(l.cfg.Dir)
 	if err != nil {
 		return err
 	}
-	l.markFile = m
+	l.highWater = m
 	if err := table.TakeBackRecords(l.cfg.Dir, m.Inc); err != nil {
 		return errors.Join(fmt.Errorf("open records: %w", err), m.Close())
 	}
@@ -66,7 +66,7 @@ func (l *Limiter) load(lc *table.Config) error {
 }
 
 func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
-	m := l.markFile
+	m := l.highWater
 	switch {
 	case lc.Inc == 0:
 		lc.Inc = m.Inc + 1
@@ -77,10 +77,10 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 		lc.Past = l.unknownPast()
 	}
 	before := m.Inc
-	l.seal = clock.OpenSeal(l.cfg.Dir, l.cfg.BootID, before, lc.Inc)
-	lc.Boot, _ = table.BootWords(l.seal.Name)
+	l.shutdown = clock.OpenCleanShutdown(l.cfg.Dir, l.cfg.BootID, before, lc.Inc)
+	lc.Boot, _ = table.BootWords(l.shutdown.Name)
 	var err error
-	lc.Records, lc.Restored, lc.LostThrough, err = table.LoadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.seal.Name, clock.Unproven(lc.Past, lc.Boot))
+	lc.Records, lc.Restored, lc.LostThrough, err = table.LoadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.shutdown.Name, clock.Unproven(lc.Past, lc.Boot))
 	if err != nil {
 		return err
 	}
@@ -94,10 +94,10 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 		return errors.Join(ErrDamaged, lc.Records.Unmap())
 	}
 	// The incarnation is durable before anything is done under it.
-	if err := m.Write(lc.Inc, &clock.Times{List: lc.Past}); err != nil {
+	if err := m.Write(lc.Inc, &clock.History{Epochs: lc.Past}); err != nil {
 		return errors.Join(err, lc.Records.Unmap())
 	}
-	if err := l.seal.Write(l.cfg.Dir); err != nil { // this syncs the directory too
+	if err := l.shutdown.Write(l.cfg.Dir); err != nil { // this syncs the directory too
 		return errors.Join(fmt.Errorf("write seal: %w", err), lc.Records.Unmap())
 	}
 	start := mapped.TokenStart{Instant: l.instant(), Uptime: clock.SinceBoot(), Boot: lc.Boot, Before: before, Inc: lc.Inc, First: len(lc.Past) == 0}
@@ -108,35 +108,35 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 }
 
 // unknownPast is what a node that ran before and has no files may have done: anything, up to now.
-func (l *Limiter) unknownPast() []clock.Stretch {
-	now := l.clock().Add(table.MarkLead + 2*l.cfg.MaxClockSkew).UnixMilli()
-	return []clock.Stretch{{From: clock.LongAgo, To: now, Ended: now, Boot: clock.BootUnknown}}
+func (l *Limiter) unknownPast() []clock.Epoch {
+	now := l.clock().Add(table.HighWaterLead + 2*l.cfg.MaxClockSkew).UnixMilli()
+	return []clock.Epoch{{From: clock.LongAgo, To: now, Ended: now, Boot: clock.BootUnknown}}
 }
 
-// raiseMark makes a mark ahead of the clock durable, then lets decisions go on up to it.
-func (l *Limiter) raiseMark() error {
-	l.markMu.Lock()
-	defer l.markMu.Unlock()
-	next := l.ledger.NextTimes(l.instant())
-	if l.markFile != nil {
-		if err := l.markFile.Write(l.ledger.Inc, next); err != nil {
+// raiseHighWater makes a mark ahead of the clock durable, then lets decisions go on up to it.
+func (l *Limiter) raiseHighWater() error {
+	l.highWaterMu.Lock()
+	defer l.highWaterMu.Unlock()
+	next := l.ledger.NextHistory(l.instant())
+	if l.highWater != nil {
+		if err := l.highWater.Write(l.ledger.Inc, next); err != nil {
 			return err
 		}
 	}
-	l.ledger.Times.Store(next)
+	l.ledger.History.Store(next)
 	return nil
 }
 
-// keepMark is the goroutine that raises the mark, and forgets what has ended; Close ends it.
-func (l *Limiter) keepMark() {
+// highWaterLoop is the goroutine that raises the mark, and forgets what has ended; Close ends it.
+func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
 	failing := false
 	// A kick means that the clock ran past the mark, or jumped.
-	repeat(markEvery, l.kick, l.stop, func() {
-		err := l.raiseMark()
+	repeat(highWaterEvery, l.kick, l.stop, func() {
+		err := l.raiseHighWater()
 		if (err != nil) != failing {
 			failing = err != nil
-			l.markLag.Store(failing)
+			l.highWaterFailing.Store(failing)
 			if failing {
 				l.log.Error("mark cannot be raised; decisions stop when the clock reaches it", "error", err)
 			} else {
@@ -146,33 +146,33 @@ func (l *Limiter) keepMark() {
 	})
 }
 
-func (l *Limiter) wakeMark() {
+func (l *Limiter) wakeHighWater() {
 	select {
 	case l.kick <- struct{}{}:
 	default:
 	}
 }
 
-func (l *Limiter) release() error {
+func (l *Limiter) closeFiles() error {
 	errs := []error{l.collector.Debts.Close()}
 	if l.ledger.Records != nil {
 		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.TokenFile.Unmap())
 	}
-	if l.markFile != nil {
-		errs = append(errs, l.markFile.Close())
+	if l.highWater != nil {
+		errs = append(errs, l.highWater.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// closeSeal runs after the last store to the mapped files.
-func (l *Limiter) closeSeal() error {
-	if l.markFile == nil {
+// noteCleanShutdown runs after the last store to the mapped files.
+func (l *Limiter) noteCleanShutdown() error {
+	if l.highWater == nil {
 		return nil
 	}
 	l.ledger.Tokens.TokenFile.Stamp(l.instant(), clock.SinceBoot())
-	if err := errors.Join(mapped.SyncMapped(l.ledger.Records.Words), mapped.SyncMapped(l.ledger.Tokens.TokenFile.Words)); err != nil {
+	if err := errors.Join(mapped.Sync(l.ledger.Records.Words), mapped.Sync(l.ledger.Tokens.TokenFile.Words)); err != nil {
 		return fmt.Errorf("sync records: %w", err)
 	}
-	l.seal.Closed = true
-	return l.seal.Write(l.cfg.Dir)
+	l.shutdown.Closed = true
+	return l.shutdown.Write(l.cfg.Dir)
 }

@@ -117,7 +117,7 @@ func TestReset_NeverForgottenByAnOlderState(t *testing.T) {
 	}
 	s.HorizonMillis++
 	l.SetState(s)
-	if v := l.View.Load(); v.Gens != now.Gens || v.Horizon != s.HorizonMillis {
+	if v := l.View.Load(); v.Generations != now.Generations || v.Horizon != s.HorizonMillis {
 		t.Error("the names were made anew though nothing changed")
 	}
 	for _, window := range []int64{0, -1, 1 << 62, rule.MaxWindow + 1} {

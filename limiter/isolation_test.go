@@ -40,7 +40,7 @@ func checkIsolation(t *testing.T, available bool, rl Rule) {
 	s.Leader = 0
 	s.Members = []int{0, 1}
 	s.CommitRoster()
-	spent := func(n int64) int64 { return s.At(sim.SimKey{N: n * rule.GridOf(&rl).Parts}).Used }
+	spent := func(n int64) int64 { return s.At(sim.SimKey{N: n * rule.GridOf(&rl).Subwindows}).Used }
 	for window := range 3 {
 		n := s.Now/60_000 + 3
 		s.HorizonAt(n*60_000 + 1)

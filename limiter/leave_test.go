@@ -42,7 +42,7 @@ func (c *testCluster) commit(f Leave) {
 
 func lists(t testing.TB, dir string) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, listPrefix+"*"))
+	files, err := filepath.Glob(filepath.Join(dir, handoffPrefix+"*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestLimiter_StoreBequestRefuses(t *testing.T) {
 	}
 	// The leaver has another heir in the end.
 	c.commit(Leave{Index: 100, Leaver: c.names[0], Heir: c.names[2], MarkMillis: q.MarkMillis, List: q.List})
-	if left := lists(t, dir.Dir); len(left) != 0 || heir.ledger.ListCount() != 0 {
+	if left := lists(t, dir.Dir); len(left) != 0 || heir.ledger.HandoffCount() != 0 {
 		t.Errorf("files of a list that counts for nobody here: %v", left)
 	}
 }

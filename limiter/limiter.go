@@ -39,10 +39,10 @@ import (
 )
 
 const (
-	markEvery = 2 * time.Second
-	// restEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
+	highWaterEvery = 2 * time.Second
+	// packEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
 	// A turn through a full shard takes four seconds, so a client that calls every second or two is not unpacked each time.
-	restEach = 2
+	packEach = 2
 )
 
 // Limiter decides for one node. All methods are safe for concurrent use.
@@ -51,20 +51,20 @@ type Limiter struct {
 	collector debt.Collector
 	stop      chan struct{} // closed by Close
 
-	cfg     Config
-	clock   func() time.Time
-	running *clock.RunningClock
-	waiters sync.Pool
-	log     *slog.Logger
-	pace    pace
+	cfg       Config
+	clock     func() time.Time
+	monotonic *clock.Monotonic
+	waiters   sync.Pool
+	log       *slog.Logger
+	signal    gossipSignal
 
-	markMu   sync.Mutex
-	markFile *clock.MarkFile // guarded by markMu once Open is done
-	markLag  atomic.Bool     // the mark could not be raised in time
-	seal     clock.Seal
-	kick     chan struct{}
-	left     atomic.Bool // Leave was called
-	listMu   sync.Mutex  // one list is stored or removed at a time
+	highWaterMu      sync.Mutex
+	highWater        *clock.HighWaterFile // guarded by highWaterMu once Open is done
+	highWaterFailing atomic.Bool          // the mark could not be raised in time
+	shutdown         clock.CleanShutdown
+	kick             chan struct{}
+	left             atomic.Bool // Leave was called
+	handoffMu        sync.Mutex  // one list is stored or removed at a time
 
 	stopped  sync.Once
 	done     sync.WaitGroup
@@ -87,8 +87,8 @@ func Open(cfg Config) (*Limiter, error) {
 		return nil, err
 	}
 	l := &Limiter{
-		cfg: cfg, clock: cfg.Clock, log: cfg.Logger, running: clock.NewRunningClock(),
-		stop: make(chan struct{}), kick: make(chan struct{}, 1), pace: pace{wake: make(chan struct{}, 1)},
+		cfg: cfg, clock: cfg.Clock, log: cfg.Logger, monotonic: clock.NewMonotonic(),
+		stop: make(chan struct{}), kick: make(chan struct{}, 1), signal: gossipSignal{wake: make(chan struct{}, 1)},
 	}
 	l.waiters.New = func() any {
 		return &waitSlot{Waiter: table.Waiter{Ch: make(chan struct{}, 1)}, timer: stoppedTimer()}
@@ -109,24 +109,24 @@ func Open(cfg Config) (*Limiter, error) {
 		// Until the loans of the previous process are over, every token bucket would look empty.
 		time.Sleep(time.Duration(l.ledger.Tokens.HeldUntil - l.instant().Mono))
 	}
-	if l.markFile != nil && l.markFile.Leaving {
+	if l.highWater != nil && l.highWater.Leaving {
 		l.ledger.Depart()
 		l.left.Store(true)
 	}
-	if err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadLists(), l.loadCensus(), l.raiseMark()); err != nil {
-		return nil, errors.Join(err, l.release())
+	if err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.raiseHighWater()); err != nil {
+		return nil, errors.Join(err, l.closeFiles())
 	}
 	l.done.Add(2)
-	go l.keepMark()
-	go l.keepGossip()
-	l.done.Go(l.keepDebts)
+	go l.highWaterLoop()
+	go l.gossipLoop()
+	l.done.Go(l.debtLoop)
 	return l, nil
 }
 
 // instant reads the clock, once: time.Now carries both readings. A clock of the caller's may not be monotonic at all.
 func (l *Limiter) instant() rule.Instant {
 	now := time.Now()
-	mono := l.running.At(l.running.Split(now))
+	mono := l.monotonic.At(l.monotonic.Split(now))
 	if l.cfg.Clock != nil {
 		now = l.cfg.Clock()
 	}
@@ -159,8 +159,8 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 		return Admitted
 	}
 	t := l.instant()
-	if !l.ledger.Times.Load().Allows(t.Millis) {
-		l.wakeMark()
+	if !l.ledger.History.Load().Allows(t.Millis) {
+		l.wakeHighWater()
 	}
 	slot := l.waiters.Get().(*waitSlot)
 	slot.Waited = false
@@ -171,7 +171,7 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 		outcome = l.wait(charges, verdicts, slot)
 	}
 	l.waiters.Put(slot)
-	l.stir()
+	l.wakeGossip()
 	return outcome
 }
 
@@ -197,13 +197,13 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 		defer l.collector.DeductDebts(charges, verdicts)
 	}
 	t := l.instant()
-	if !l.ledger.Times.Load().Allows(t.Millis) {
-		l.wakeMark()
+	if !l.ledger.History.Load().Allows(t.Millis) {
+		l.wakeHighWater()
 	}
 	var out wire.Outbox
 	outcome, wouldWait = l.ledger.Take(t, charges, verdicts, &probe, &out)
 	l.flush(&out)
-	l.stir()
+	l.wakeGossip()
 	return outcome, wouldWait
 }
 
@@ -229,7 +229,7 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 // of its elements made after Take; a second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.Refund(charges)
-	l.stir()
+	l.wakeGossip()
 }
 
 // SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
@@ -238,13 +238,13 @@ func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
 	if l.ledger.View.Load().Newest() != before {
-		l.ledger.Welcome(l.instant().Mono)
-		l.stir()
+		l.ledger.ExpectPeers(l.instant().Mono)
+		l.wakeGossip()
 	}
-	if l.ledger.Times.Load().HeldBack(s.HorizonMillis) {
-		l.wakeMark()
+	if l.ledger.History.Load().BehindHorizon(s.HorizonMillis) {
+		l.wakeHighWater()
 	}
-	l.keepLists(s.Leaves, min(l.instant().Millis, s.HorizonMillis))
+	l.pruneHandoffs(s.Leaves, min(l.instant().Millis, s.HorizonMillis))
 }
 
 // Receive processes a packet that the node named from sent. It does not keep packet and does not block on the network.
@@ -257,8 +257,8 @@ func (l *Limiter) Receive(from string, packet []byte) {
 	var out wire.Outbox
 	l.ledger.Receive(l.instant(), from, packet, &out)
 	l.flush(&out)
-	if !isSignOfLife(packet) {
-		l.stir()
+	if !isHeartbeat(packet) {
+		l.wakeGossip()
 	}
 }
 
@@ -268,10 +268,10 @@ func (l *Limiter) Close() error {
 		close(l.stop)
 		l.done.Wait()
 		l.ledger.Close()
-		if err := l.closeSeal(); err != nil {
+		if err := l.noteCleanShutdown(); err != nil {
 			l.log.Warn("records are not sealed: they will not outlive a reboot", "error", err)
 		}
-		l.closeErr = l.release()
+		l.closeErr = l.closeFiles()
 	})
 	return l.closeErr
 }

@@ -102,7 +102,7 @@ func (c *testCluster) move(t testing.TB, ms int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.nodes {
-		if err := l.raiseMark(); err != nil {
+		if err := l.raiseHighWater(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -404,7 +404,7 @@ func TestLimiter_AvailableExcess(t *testing.T) {
 	}
 	at := (horizon/60_000 + 1) * 60_000
 	c.move(t, at)
-	if err := cut.raiseMark(); err != nil {
+	if err := cut.raiseHighWater(); err != nil {
 		t.Fatal(err)
 	}
 	kept := drain(t, c, rule, "s")

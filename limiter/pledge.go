@@ -12,7 +12,7 @@ import (
 // them. Until then, lost windows stay lost.
 func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
 	l.ledger.Windows.ResumePledges(l.instant(), list, horizonMillis)
-	l.stir()
+	l.wakeGossip()
 }
 
 // NextPledges waits for pledges to commit, and returns up to most of them, or nil if ctx ends. The caller must commit them and
@@ -40,7 +40,7 @@ func (l *Limiter) MayInherit() bool {
 	if !l.ledger.Windows.Book.Used.Load() || l.Leaving() {
 		return false
 	}
-	ps := l.ledger.Tokens.Entitled(v, l.instant())
+	ps := l.ledger.Tokens.Governing(v, l.instant())
 	return ps != nil && ps.First == v.Newest()+1 && ps.Newest.Self >= 0
 }
 

@@ -121,7 +121,7 @@ func TestLimiter_RestartAllAtOnceIsUsable(t *testing.T) {
 	if n := drain(t, c, short, "s"); n != 0 {
 		t.Errorf("%d admitted in a short window that may have been acted in", n)
 	}
-	c.move(t, c.clock.ms.Load()+table.MarkLead.Milliseconds()+1000)
+	c.move(t, c.clock.ms.Load()+table.HighWaterLead.Milliseconds()+1000)
 	if n := drain(t, c, short, "s"); n != 9 {
 		t.Errorf("%d admitted in a short window beyond the mark, want 9", n)
 	}
@@ -223,7 +223,7 @@ func TestOpen_Errors(t *testing.T) {
 		t.Errorf("after Close: %v", o)
 	}
 	l.Stats()
-	if err := os.WriteFile(filepath.Join(dir, clock.MarkName), []byte("garbage that is no mark at all"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, clock.HighWaterName), []byte("garbage that is no mark at all"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(Config{NodeID: "a", Dir: dir}); !errors.Is(err, ErrDamaged) {
@@ -286,7 +286,7 @@ func TestRestart_LoansAreNotUse(t *testing.T) {
 					t.Errorf("algorithm %d, start %d: %s says %+v, want 30 left", alg, how, n.ID, v)
 				}
 			}
-			if sum := Sum(parts, 1); sum.Used != 60*rule.Grains || sum.Remaining != 30 {
+			if sum := Sum(parts, 1); sum.Used != 60*rule.Unit || sum.Remaining != 30 {
 				t.Errorf("algorithm %d, start %d: %+v, want 60 used and 30 left", alg, how, sum)
 			}
 		}
@@ -296,8 +296,8 @@ func TestRestart_LoansAreNotUse(t *testing.T) {
 // unseal makes a closed limiter's directory look as if its process had been killed.
 func unseal(t *testing.T, l *Limiter) {
 	t.Helper()
-	l.seal.Closed = false
-	if err := l.seal.Write(l.cfg.Dir); err != nil {
+	l.shutdown.Closed = false
+	if err := l.shutdown.Write(l.cfg.Dir); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -322,7 +322,7 @@ func TestSeal_OutlivesReboots(t *testing.T) {
 			}
 		}
 		want(Admitted, 8)
-		stale, err := os.ReadFile(filepath.Join(dir, clock.SealName))
+		stale, err := os.ReadFile(filepath.Join(dir, clock.CleanShutdownName))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -334,7 +334,7 @@ func TestSeal_OutlivesReboots(t *testing.T) {
 		want(Admitted, 6)
 		if boot = end; end == "power loss" {
 			unseal(t, l)
-		} else if err := clock.ReplaceFile(dir, clock.SealName, stale); err != nil {
+		} else if err := clock.ReplaceFile(dir, clock.CleanShutdownName, stale); err != nil {
 			t.Fatal(err)
 		}
 		l = c.open(t, 0, config)
@@ -382,12 +382,12 @@ func TestMark_OfAnEarlierVersion(t *testing.T) {
 	c.kill(t, 0)
 	var cfg Config
 	dirs(0, &cfg)
-	words := []uint64{clock.MarkMagic, 9, 1, uint64(c.clock.ms.Load() + 5000)}
+	words := []uint64{clock.HighWaterMagic, 9, 1, uint64(c.clock.ms.Load() + 5000)}
 	var old []byte
 	for _, w := range append(words, clock.HashWords(words...)) {
 		old = binary.LittleEndian.AppendUint64(old, w)
 	}
-	if err := os.WriteFile(filepath.Join(cfg.Dir, clock.MarkName), old, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(cfg.Dir, clock.HighWaterName), old, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.open(t, 0, dirs)

@@ -65,8 +65,8 @@ func TestTake_SpendsFromAllOrNone(t *testing.T) {
 			sh := &l.ledger.Shards[rule.ShardOf(&b)]
 			sh.Mu.Lock()
 			if b := sh.Get(&b); b != nil {
-				for _, w := range b.Wins {
-					spent[j] += w.Used / rule.Grains
+				for _, w := range b.Subwindows {
+					spent[j] += w.Used / rule.Unit
 				}
 			}
 			sh.Mu.Unlock()

@@ -116,10 +116,10 @@ func (l *Limiter) Stats() Stats {
 	s := Stats{
 		Waits: l.waits.Load(), WaitTimeouts: l.timeouts.Load(), PacketsReceived: l.packetsIn.Load(),
 		WaitTime:      time.Duration(l.waitTimes.nanos.Load()),
-		BytesReceived: l.bytesIn.Load(), PacketsRefused: led.Refused.Load(), PacketsForeign: led.Foreign.Load(),
+		BytesReceived: l.bytesIn.Load(), PacketsRefused: led.Malformed.Load(), PacketsForeign: led.Foreign.Load(),
 		GossipPackets: l.gossipPackets.Load(), GossipBytes: l.gossipBytes.Load(),
 		TransferPackets: l.transferPackets.Load(), TransferBytes: l.transferBytes.Load(),
-		MarkMillis: led.MarkMillis(), MarkFailing: l.markLag.Load(), Incarnation: led.Inc,
+		MarkMillis: led.HighWaterMillis(), MarkFailing: l.highWaterFailing.Load(), Incarnation: led.Inc,
 		Debts: l.collector.Debts.Count(), DebtsEvicted: l.collector.Debts.Evicted.Load(),
 	}
 	for i := range s.WaitTimes {
@@ -139,22 +139,22 @@ func (l *Limiter) Stats() Stats {
 		given += sh.Stats.Given
 		received += sh.Stats.Received
 		s.OverflowDecisions += sh.Stats.Overflow
-		s.OverflowFull += sh.Stats.CellsFull
+		s.OverflowFull += sh.Stats.OverflowFull
 		s.Audit.add(&sh.Stats.Audit)
 		s.Buckets += sh.Live
-		s.OverflowCells += len(sh.Cells)
+		s.OverflowCells += len(sh.Overflows)
 		sh.Mu.Unlock()
 	}
-	s.UnitsGiven, s.UnitsReceived = given/rule.Grains, received/rule.Grains
+	s.UnitsGiven, s.UnitsReceived = given/rule.Unit, received/rule.Unit
 	l.recent.since(&s.Audit)
 	if led.Records != nil {
 		s.RecordsUsed, s.Records = led.Records.Usage()
 	}
 	now := l.instant().Millis
-	s.GoneUntilMillis, s.Held = led.GoneUntil(now), !led.Times.Load().Allows(now)
+	s.GoneUntilMillis, s.Held = led.GoneUntil(now), !led.History.Load().Allows(now)
 	v := led.View.Load()
 	s.HorizonMillis = v.Horizon
-	s.Leaving, s.Inherited = l.left.Load(), len(v.Legacies)
+	s.Leaving, s.Inherited = l.left.Load(), len(v.InheritedLeaves)
 	if n := len(v.Rosters); n > 0 {
 		s.RosterIndex, s.RosterNodes = v.Rosters[n-1].Index, len(v.Rosters[n-1].Peers)
 	}
@@ -162,9 +162,9 @@ func (l *Limiter) Stats() Stats {
 }
 
 func (a *AuditStats) add(s *table.AuditStats) {
-	a.Overadmitted += (s.Over + rule.Grains - 1) / rule.Grains
+	a.Overadmitted += (s.Over + rule.Unit - 1) / rule.Unit
 	a.Windows += s.Windows
-	a.Skipped += s.Vague
+	a.Skipped += s.Inexact
 	a.Contested += s.Contested
 	a.Unused += s.Unused
 }
@@ -193,7 +193,7 @@ type PeerStats struct {
 
 // Peers lists the other nodes that hold shares under the newest rosters.
 func (l *Limiter) Peers() []PeerStats {
-	to := l.ledger.Audience()
+	to := l.ledger.GossipPeers()
 	out := make([]PeerStats, len(to))
 	mono := l.instant().Mono
 	for i, p := range to {

@@ -34,7 +34,7 @@ func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Out
 			}
 		} else {
 			l.timeouts.Add(1)
-			l.ledger.Leave(w, charges)
+			l.ledger.CancelWait(w, charges)
 			w = nil
 		}
 		var out wire.Outbox

@@ -11,7 +11,7 @@ func TestRunningClock_CountsSuspension(t *testing.T) {
 	const hour = int64(time.Hour)
 	wall, mono, boot := int64(1_700_000_000e9), int64(0), int64(77e9)
 	asked := 0
-	c := &RunningClock{mono: func() int64 { return mono }, boot: func() int64 { asked++; return boot }}
+	c := &Monotonic{mono: func() int64 { return mono }, boot: func() int64 { asked++; return boot }}
 	c.start(wall)
 	pass := func(d int64) { wall, mono, boot = wall+d, mono+d, boot+d }
 	want := func(what string, at int64) {
@@ -39,7 +39,7 @@ func TestRunningClock_CountsSuspension(t *testing.T) {
 
 func TestRunningClock_System(t *testing.T) {
 	t.Parallel()
-	c := NewRunningClock()
+	c := NewMonotonic()
 	before := c.At(c.Split(time.Now()))
 	if d := c.At(c.Split(time.Now())) - before; before < 0 || d < 0 || d > int64(time.Minute) {
 		t.Errorf("read %v, and then %v later", time.Duration(before), time.Duration(d))

@@ -1,3 +1,3 @@
 package clock
 
-const MarkStride = markStride
+const MarkStride = copyStride

@@ -19,27 +19,27 @@ import (
 //
 // A copy without stretches that belong to it, as earlier versions wrote, says that the node may have acted at any time up to the
 // mark. A node that leaves permanently has another magic.
-type MarkFile struct {
+type HighWaterFile struct {
 	f          *os.File
 	generation uint64
 	Inc        uint64
-	Past       []Stretch
+	Past       []Epoch
 	Leaving    bool
 }
 
 const (
-	MarkMagic  = 0x314b52414d4c5553
-	leaveMagic = 0x31455641454c5553
-	markWords  = 5
-	markStride = 4096
-	// stretchWords are those of one stretch, maxMarkLen the bytes of a copy with as many as there can be.
-	stretchWords = 5
-	maxMarkLen   = 8 * (markWords + 1 + stretchWords*MaxStretches + 1)
+	HighWaterMagic = 0x314b52414d4c5553
+	leaveMagic     = 0x31455641454c5553
+	highWaterWords = 5
+	copyStride     = 4096
+	// epochWords are those of one stretch, maxCopyLen the bytes of a copy with as many as there can be.
+	epochWords = 5
+	maxCopyLen = 8 * (highWaterWords + 1 + epochWords*MaxEpochs + 1)
 )
 
-// OpenMark opens or makes the file in dir. fresh is true if the file did not exist.
-func OpenMark(dir string) (m *MarkFile, fresh bool, err error) {
-	path := filepath.Join(dir, MarkName)
+// OpenHighWater opens or makes the file in dir. fresh is true if the file did not exist.
+func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
+	path := filepath.Join(dir, HighWaterName)
 	f, err := os.OpenFile(path, os.O_RDWR, 0o600)
 	if os.IsNotExist(err) {
 		fresh = true
@@ -48,7 +48,7 @@ func OpenMark(dir string) (m *MarkFile, fresh bool, err error) {
 	if err != nil {
 		return nil, false, fmt.Errorf("open mark: %w", err)
 	}
-	m = &MarkFile{f: f}
+	m = &HighWaterFile{f: f}
 	if err := lockFile(f); err != nil {
 		return nil, false, errors.Join(err, f.Close())
 	}
@@ -65,7 +65,7 @@ func OpenMark(dir string) (m *MarkFile, fresh bool, err error) {
 	return m, fresh, nil
 }
 
-func (m *MarkFile) read() (found, empty bool, err error) {
+func (m *HighWaterFile) read() (found, empty bool, err error) {
 	st, err := m.f.Stat()
 	if err != nil {
 		return false, false, err
@@ -74,60 +74,60 @@ func (m *MarkFile) read() (found, empty bool, err error) {
 		return false, true, nil
 	}
 	for i := range int64(2) {
-		var b [maxMarkLen]byte // what the file does not have reads as zeros
-		if n, err := m.f.ReadAt(b[:], i*markStride); err != nil && err != io.EOF {
+		var b [maxCopyLen]byte // what the file does not have reads as zeros
+		if n, err := m.f.ReadAt(b[:], i*copyStride); err != nil && err != io.EOF {
 			return false, false, err
-		} else if n < 8*markWords {
+		} else if n < 8*highWaterWords {
 			continue
 		}
-		var w [maxMarkLen / 8]uint64
+		var w [maxCopyLen / 8]uint64
 		for i := range w {
 			w[i] = binary.LittleEndian.Uint64(b[8*i:])
 		}
-		if w[0] != MarkMagic && w[0] != leaveMagic || w[4] != HashWords(w[:4]...) || found && w[1] <= m.generation {
+		if w[0] != HighWaterMagic && w[0] != leaveMagic || w[4] != HashWords(w[:4]...) || found && w[1] <= m.generation {
 			continue
 		}
 		found = true
-		m.generation, m.Inc, m.Past = w[1], w[2], readStretches(w[:])
+		m.generation, m.Inc, m.Past = w[1], w[2], readEpochs(w[:])
 		m.Leaving = m.Leaving || w[0] == leaveMagic // of either copy: it never goes back
 	}
 	return found, false, nil
 }
 
-// readStretches are those of one copy.
-func readStretches(w []uint64) (list []Stretch) {
-	count := w[markWords]
-	end := markWords + 1 + stretchWords*int(min(count, MaxStretches))
-	if count == 0 || count > MaxStretches || w[end] != HashWords(w[:end]...) {
+// readEpochs are those of one copy.
+func readEpochs(w []uint64) (list []Epoch) {
+	count := w[highWaterWords]
+	end := highWaterWords + 1 + epochWords*int(min(count, MaxEpochs))
+	if count == 0 || count > MaxEpochs || w[end] != HashWords(w[:end]...) {
 		mark := int64(w[3])
 		if mark == 0 {
 			return nil // the first start died before it acted in anything
 		}
-		return []Stretch{{From: LongAgo, To: mark, Ended: mark}}
+		return []Epoch{{From: LongAgo, To: mark, Ended: mark}}
 	}
-	for s := w[markWords+1 : end]; len(s) > 0; s = s[stretchWords:] {
-		list = append(list, Stretch{From: int64(s[0]), To: int64(s[1]), Least: int64(s[2]), Ended: int64(s[3]), Boot: s[4]})
+	for s := w[highWaterWords+1 : end]; len(s) > 0; s = s[epochWords:] {
+		list = append(list, Epoch{From: int64(s[0]), To: int64(s[1]), MinWindow: int64(s[2]), Ended: int64(s[3]), Boot: s[4]})
 	}
 	return list
 }
 
 // Write makes inc and h durable: when it returns nil they survive a power cut.
-func (m *MarkFile) Write(inc uint64, h *Times) error {
+func (m *HighWaterFile) Write(inc uint64, h *History) error {
 	next := m.generation + 1
-	words := append(make([]uint64, 0, maxMarkLen/8), MarkMagic, next, inc, uint64(h.Most()))
+	words := append(make([]uint64, 0, maxCopyLen/8), HighWaterMagic, next, inc, uint64(h.MaxMillis()))
 	if m.Leaving {
 		words[0] = leaveMagic
 	}
-	words = append(words, HashWords(words...), uint64(len(h.List)))
-	for _, s := range h.List {
-		words = append(words, uint64(s.From), uint64(s.To), uint64(s.Least), uint64(s.Ended), s.Boot)
+	words = append(words, HashWords(words...), uint64(len(h.Epochs)))
+	for _, s := range h.Epochs {
+		words = append(words, uint64(s.From), uint64(s.To), uint64(s.MinWindow), uint64(s.Ended), s.Boot)
 	}
 	words = append(words, HashWords(words...))
-	b := make([]byte, 0, maxMarkLen)
+	b := make([]byte, 0, maxCopyLen)
 	for _, w := range words {
 		b = binary.LittleEndian.AppendUint64(b, w)
 	}
-	if _, err := m.f.WriteAt(b, int64(next%2)*markStride); err != nil {
+	if _, err := m.f.WriteAt(b, int64(next%2)*copyStride); err != nil {
 		return fmt.Errorf("write mark: %w", err)
 	}
 	if err := m.f.Sync(); err != nil {
@@ -137,7 +137,7 @@ func (m *MarkFile) Write(inc uint64, h *Times) error {
 	return nil
 }
 
-func (m *MarkFile) Close() error { return m.f.Close() }
+func (m *HighWaterFile) Close() error { return m.f.Close() }
 
 // The records file: one page of header, then slots of 48 bytes, all in words of 64 bits in the machine's own order (the
 // file never leaves the machine: another boot makes it worthless). A slot holds two fixed windows of one bucket, an even and
@@ -158,7 +158,7 @@ func (m *MarkFile) Close() error { return m.f.Close() }
 const (
 	RecordMagic = 0x31434552_4c554c53
 
-	MarkName = "limits.mark"
+	HighWaterName = "limits.mark"
 )
 
 func HashWords(words ...uint64) uint64 {

@@ -13,23 +13,23 @@ import (
 func TestMark_TornWrite(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m, fresh, err := clock.OpenMark(dir)
+	m, fresh, err := clock.OpenHighWater(dir)
 	if err != nil || !fresh {
 		t.Fatalf("fresh %v, %v", fresh, err)
 	}
 	for i := range int64(5) {
-		if err := m.Write(3, &clock.Times{List: []clock.Stretch{{To: 1000 + i, Boot: 7}}}); err != nil {
+		if err := m.Write(3, &clock.History{Epochs: []clock.Epoch{{To: 1000 + i, Boot: 7}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := sim.Scribble(filepath.Join(dir, clock.MarkName), clock.MarkStride*1+20); err != nil { // generation 5 is the newest, at 1
+	if err := sim.Scribble(filepath.Join(dir, clock.HighWaterName), clock.MarkStride*1+20); err != nil { // generation 5 is the newest, at 1
 		t.Fatal(err)
 	}
-	m, fresh, err = clock.OpenMark(dir)
-	if err != nil || fresh || m.Inc != 3 || !slices.Equal(m.Past, []clock.Stretch{{To: 1003, Boot: 7}}) {
+	m, fresh, err = clock.OpenHighWater(dir)
+	if err != nil || fresh || m.Inc != 3 || !slices.Equal(m.Past, []clock.Epoch{{To: 1003, Boot: 7}}) {
 		t.Fatalf("fresh %v, incarnation %d, %+v, %v; want the copy before the torn one", fresh, m.Inc, m.Past, err)
 	}
 	if err := m.Close(); err != nil {

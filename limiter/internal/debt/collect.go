@@ -11,8 +11,8 @@ import (
 const (
 	// payAttempts bounds the takes of one payment.
 	payAttempts = 6
-	// CollectLeast and CollectMost bound the collector's sleep while there are debts, in milliseconds.
-	CollectLeast, CollectMost = 20, 1000
+	// MinCollectPause and MaxCollectPause bound the collector's sleep while there are debts, in milliseconds.
+	MinCollectPause, MaxCollectPause = 20, 1000
 	// notesPerSecond bounds how many unchanged notes a node repeats, to all peers together.
 	notesPerSecond = 2000
 	// silentRounds is after how many missed repetitions a node asks the origin, and forgets a paid debt.
@@ -37,7 +37,7 @@ func (co *Collector) Spend(c rule.Charge) {
 
 // pay takes as many of units from the ledger as it can get.
 func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int64) {
-	step := rule.MaxPassing(&rl)
+	step := rule.MaxAtOnce(&rl)
 	for attempts := 0; attempts < payAttempts && min(step, units-paid) > 0; {
 		step = min(step, units-paid)
 		c := rule.Charge{Bucket: id, Rule: rl, Cost: step}
@@ -74,7 +74,7 @@ func (d *debt) schedule(v *rule.Verdict, ms int64) {
 		step = accrual(&d.Rule, d.Rule.Burst) / 32 // long before any node's part is full
 	}
 	// v is only a belief, and units come back by refunds too. So the collector looks often, whatever v says.
-	d.due = ms + min(step, CollectMost)
+	d.due = ms + min(step, MaxCollectPause)
 }
 
 // owe adds to this node's debt in a bucket. When it returns, the debt outlives the process and is on its way to the peers.
@@ -89,17 +89,17 @@ func (co *Collector) owe(id rule.BucketID, rl rule.Rule, units int64) {
 		d = co.Debts.Add(sh, id, self, self, t.Mono)
 	}
 	units = min(sh.Owed(d, generation, t.Millis)+units, wire.MaxDebt)
-	d.Rule, d.told = rl, t.Mono
+	d.Rule, d.sentAt = rl, t.Mono
 	d.schedule(&v, t.Millis)
 	co.postpone(sh, d, d.Idle, t.Millis)
 	d.Units, d.Generation = units, max(d.Generation, generation)
 	sh.changed(d)
 	packets := co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 	sh.mu.Unlock()
-	audience := co.Ledger.Audience()
-	co.tellPayment(t, id, rl, audience)
+	audience := co.Ledger.GossipPeers()
+	co.sendPayment(t, id, rl, audience)
 	co.sendNotes(packets, audience...)
-	if co.Ledger.Off&rule.SaveDebts == 0 {
+	if co.Ledger.Disabled&rule.SaveDebts == 0 {
 		co.Debts.save(rule.ShardOf(&id))
 	}
 	co.Debts.wakeCollector()
@@ -115,9 +115,9 @@ func (ds *Debts) wakeCollector() {
 // Collect pays the debts that are due, and keeps the peers and the file up to date. It returns the milliseconds until it is
 // needed again.
 func (co *Collector) Collect() (sleep int64) {
-	audience := co.Ledger.Audience()
+	audience := co.Ledger.GossipPeers()
 	round := int64(time.Second) * int64(1+co.Debts.Count()*len(audience)/notesPerSecond)
-	next := co.Now().Millis + CollectMost
+	next := co.Now().Millis + MaxCollectPause
 	for i := range co.Debts.Shards {
 		sh := &co.Debts.Shards[i]
 		if sh.count.Load() == 0 {
@@ -136,7 +136,7 @@ func (co *Collector) Collect() (sleep int64) {
 	}
 	t := co.Now()
 	co.Debts.File.syncSometimes(t.Mono)
-	return min(next-t.Millis, CollectMost)
+	return min(next-t.Millis, MaxCollectPause)
 }
 
 func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
@@ -159,7 +159,7 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
 	sh.mu.Unlock()
 	paid := co.pay(before.Bucket, before.Rule, units)
 	if t = co.Now(); paid > 0 {
-		co.tellPayment(t, before.Bucket, before.Rule, audience)
+		co.sendPayment(t, before.Bucket, before.Rule, audience)
 	}
 	v := co.Ledger.Peek(t, rule.Charge{Bucket: before.Bucket, Rule: before.Rule, Cost: 1})
 	var packets [][]byte
@@ -167,7 +167,7 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
 	switch {
 	case sh.slots[d.slot] != d || d.Generation != before.Generation: // evicted or reset meanwhile
 	case paid == 0 && v.Outcome == rule.Undecided: // the clock may be wrong, so nothing is written off
-		d.due = t.Millis + CollectMost
+		d.due = t.Millis + MaxCollectPause
 	default:
 		if d.Units != before.Units || d.Idle != before.Idle {
 			units = d.Units // it has changed meanwhile, and what had expired is written off
@@ -179,7 +179,7 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
 			d.Idle = before.Idle // only the rounding differs, which is not worth a write
 		} else { // until the peers know, they count the paid units twice
 			sh.changed(d)
-			d.told, packets = t.Mono, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
+			d.sentAt, packets = t.Mono, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 		}
 	}
 	sh.mu.Unlock()
@@ -190,7 +190,7 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
 // round is in nanoseconds. It returns when the next payment is due.
 func (co *Collector) reviewDebts(sh *debtShard, audience []uint16, round int64) (due int64) {
 	t, v := co.Now(), co.Ledger.View.Load()
-	due = t.Millis + CollectMost
+	due = t.Millis + MaxCollectPause
 	var own []wire.DebtNote
 	overdue := map[uint64][]wire.DebtNote{}
 	sh.mu.Lock()
@@ -200,14 +200,14 @@ func (co *Collector) reviewDebts(sh *debtShard, audience []uint16, round int64) 
 		case d.Generation < generation(v, d.Bucket), d.Origin == co.Ledger.SelfHash && d.Units == 0:
 			sh.remove(d)
 		case d.Origin == co.Ledger.SelfHash:
-			if due = min(due, d.due); t.Mono-d.told >= round && co.Ledger.Off&rule.RepeatNotes == 0 {
-				d.told, own = t.Mono, append(own, d.DebtNote)
+			if due = min(due, d.due); t.Mono-d.sentAt >= round && co.Ledger.Disabled&rule.RepeatNotes == 0 {
+				d.sentAt, own = t.Mono, append(own, d.DebtNote)
 			}
-		case t.Mono-d.told < silentRounds*round:
+		case t.Mono-d.sentAt < silentRounds*round:
 		case sh.Owed(d, 0, min(t.Millis, v.Horizon)) == 0:
 			sh.remove(d)
 		default:
-			d.told, overdue[d.Origin] = t.Mono, append(overdue[d.Origin], d.DebtNote)
+			d.sentAt, overdue[d.Origin] = t.Mono, append(overdue[d.Origin], d.DebtNote)
 		}
 	}
 	packets := co.PackNotes(t, TypeDebts, own)

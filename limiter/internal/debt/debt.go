@@ -31,7 +31,7 @@ type debt struct {
 	Inc, Seq uint64 // of the packet that brought the note
 	slot     int
 	due      int64 // Unix milliseconds of the next payment; only at the origin
-	told     int64 // monotonic: when the note was last sent, received or asked for
+	sentAt   int64 // monotonic: when the note was last sent, received or asked for
 	used     int64 // monotonic: when it last counted for a request
 }
 
@@ -77,10 +77,10 @@ func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may b
 
 // generation returns the number of the bucket's last reset, 0 for none.
 func generation(v *roster.View, id rule.BucketID) uint64 {
-	if v.Gens == nil {
+	if v.Generations == nil {
 		return 0
 	}
-	return v.Gens.Names[id].Number
+	return v.Generations.Names[id].Number
 }
 
 func (sh *debtShard) Find(id rule.BucketID, origin uint64) *debt {
@@ -211,7 +211,7 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 // It must precede a change of d's units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
-	if len(list) == 1 || idle+CollectMost < ms || co.Ledger.Off&rule.ExpireUnused != 0 {
+	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
 		return
 	}
 	left := make([]int64, len(list))
@@ -219,7 +219,7 @@ func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 		left[i] = sh.Owed(o, generation(v, d.Bucket), min(ms, v.Horizon))
 	}
 	for i, o := range list {
-		if o != d && o.Units > 0 && o.Idle < min(idle, ms+CollectMost) {
+		if o != d && o.Units > 0 && o.Idle < min(idle, ms+MaxCollectPause) {
 			o.Units, o.Idle = left[i], max(idle, ms)
 			sh.changed(o)
 		}
@@ -255,7 +255,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	if owed == 0 {
 		return co.Ledger.Peek(t, c)
 	}
-	need, most := owed+c.Cost, rule.MaxPassing(&c.Rule)
+	need, most := owed+c.Cost, rule.MaxAtOnce(&c.Rule)
 	var windows int64 // that the debt takes up entirely
 	if c.Cost = min(need, most); c.Rule.Algorithm != rule.TokenBucket {
 		windows = (need - 1) / most
@@ -310,7 +310,7 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 			sh := &co.Ledger.Shards[rule.ShardOf(&c.Bucket)]
 			sh.Mu.Lock()
 			sh.Stats.Refused++
-			ledger.Note(sh, &c, t.Millis, rule.ReasonDebt)
+			ledger.NoteRefusal(sh, &c, t.Millis, rule.ReasonDebt)
 			sh.Mu.Unlock()
 		}
 	}

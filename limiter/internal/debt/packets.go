@@ -35,10 +35,10 @@ func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote
 	return packets
 }
 
-// tellPayment sends a bucket's counters ahead of the gossip. A peer that heard of the smaller debt first would take the paid
+// sendPayment sends a bucket's counters ahead of the gossip. A peer that heard of the smaller debt first would take the paid
 // units for free ones.
-func (co *Collector) tellPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
-	led, p := co.Ledger, table.NewsPacket{Kind: wire.TypeNews}
+func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
+	led, p := co.Ledger, table.UpdatePacket{Kind: wire.TypeUpdates}
 	if rl.Algorithm == rule.TokenBucket {
 		p.Kind = wire.TypeLevels
 	}
@@ -47,7 +47,7 @@ func (co *Collector) tellPayment(t rule.Instant, id rule.BucketID, rl rule.Rule,
 	sh.Mu.Lock()
 	if !sh.Closed {
 		if b := sh.Get(&id); b != nil {
-			led.Tell(sh, v, b, t, &p)
+			led.Encode(sh, v, b, t, &p)
 		}
 		led.Trim(sh, t.Mono)
 	}
@@ -83,7 +83,7 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	p, ok := co.Ledger.Sender(t, from, h, co.Ledger.SelfHash)
 	for i := 0; ok && i < len(notes); i++ {
 		if h.Kind == TypeDebts {
-			co.hearNote(t, h, notes[i])
+			co.mergeNote(t, h, notes[i])
 		} else {
 			co.sendNotes(co.answerQuery(t, notes[i]), p)
 		}
@@ -91,7 +91,7 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	return true
 }
 
-func (co *Collector) hearNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
+func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	sh := co.Debts.Shard(&n.Bucket)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -100,7 +100,7 @@ func (co *Collector) hearNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 		d = co.Debts.Add(sh, n.Bucket, h.Sender, co.Ledger.SelfHash, t.Mono)
 		co.Debts.wakeCollector()
 	}
-	if d == nil || (h.Inc < d.Inc || h.Inc == d.Inc && h.Seq <= d.Seq) && co.Ledger.Off&rule.NewestNote == 0 {
+	if d == nil || (h.Inc < d.Inc || h.Inc == d.Inc && h.Seq <= d.Seq) && co.Ledger.Disabled&rule.NewestNote == 0 {
 		return
 	}
 	co.postpone(sh, d, n.Idle, t.Millis)
@@ -110,7 +110,7 @@ func (co *Collector) hearNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	if d.DebtNote != n {
 		sh.changed(d)
 	}
-	d.DebtNote, d.Inc, d.Seq, d.told = n, h.Inc, h.Seq, t.Mono
+	d.DebtNote, d.Inc, d.Seq, d.sentAt = n, h.Inc, h.Seq, t.Mono
 }
 
 func (co *Collector) answerQuery(t rule.Instant, n wire.DebtNote) [][]byte {

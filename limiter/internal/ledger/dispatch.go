@@ -35,7 +35,7 @@ func (l *Ledger) undo(c *rule.Charge) {
 	if rule.TicketOf(c).Charged == 0 {
 		return
 	}
-	if _, b := l.At(c); b != nil {
+	if _, b := l.BucketOf(c); b != nil {
 		switch b.Alg {
 		case rule.FixedWindow, rule.SlidingWindow:
 			l.Windows.Undo(b, c)
@@ -46,9 +46,9 @@ func (l *Ledger) undo(c *rule.Charge) {
 	rule.TicketOf(c).Charged = 0
 }
 
-// settle makes the spending of try final.
-func (l *Ledger) settle(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
-	sh, b := l.At(c)
+// commit makes the spending of try final.
+func (l *Ledger) commit(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+	sh, b := l.BucketOf(c)
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
 		l.Windows.Commit(sh, v, b, c, t, out)
@@ -99,28 +99,28 @@ func (l *Ledger) report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t
 	return 0
 }
 
-// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
+// mayBorrow reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
 // request should wait even though peers answer promptly.
-func (l *Ledger) hopeful(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
-	c, units := &charges[i], rule.Asked(charges, i)
-	if !rule.ValidCharge(c) || units > rule.MaxPassing(&c.Rule) {
+func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
+	c, units := &charges[i], rule.TotalCost(charges, i)
+	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {
 		return false
 	}
-	sh, b := l.At(c)
-	if b == nil || b.Cell || b.Ask.Queued >= table.MaxWaiters {
+	sh, b := l.BucketOf(c)
+	if b == nil || b.Overflow || b.Ask.Queued >= table.MaxWaiters {
 		return false
 	}
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
-		return l.Windows.Hopeful(sh, v, b, c, units*rule.Grains, t, w)
+		return l.Windows.MayBorrow(sh, v, b, c, units*rule.Unit, t, w)
 	case rule.TokenBucket:
-		return l.Tokens.Hopeful(sh, v, b, c, units*rule.Grains, t, w)
+		return l.Tokens.MayBorrow(sh, v, b, c, units*rule.Unit, t, w)
 	}
 	return false
 }
 
-// borrowFor asks peers for what b lacks of cost grains.
-func (l *Ledger) borrowFor(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
+// borrow asks peers for what b lacks of cost grains.
+func (l *Ledger) borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
 		l.Windows.Borrow(sh, v, b, c, cost, t, w, out)
@@ -135,23 +135,23 @@ func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.O
 	understood := false
 	if h := r.Header(); !r.Bad && h.Inc != 0 && len(packet) <= rule.MaxPacket {
 		switch h.Kind {
-		case wire.TypeAsk, wire.TypeAnswer, wire.TypeGifts:
+		case wire.TypeAsk, wire.TypeAnswer, wire.TypeTransfers:
 			understood = l.Windows.Receive(t, from, h, r, out)
-		case wire.TypeLeaseAsk, wire.TypeLeaseAnswer, wire.TypeLeaseOver, wire.TypeClock:
+		case wire.TypeLeaseAsk, wire.TypeLeaseAnswer, wire.TypeLeaseEnd, wire.TypeClock:
 			understood = l.Tokens.Receive(t, from, h, r, out)
-		case wire.TypeNews:
-			understood = l.onNews(t, from, h, r)
+		case wire.TypeUpdates:
+			understood = l.onUpdates(t, from, h, r)
 		case wire.TypeRelay, wire.TypeLevels:
 			understood = l.onRelay(t, from, h, r)
 		}
 	}
 	if !understood {
-		l.Refused.Add(1)
+		l.Malformed.Add(1)
 	}
 }
 
-// Tell appends b's counters to p. It reports false if the packet is too full for them.
-func (l *Ledger) Tell(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.NewsPacket) bool {
+// Encode appends b's counters to p. It reports false if the packet is too full for them.
+func (l *Ledger) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
 		return l.Windows.Encode(sh, v, b, t, p)
@@ -177,7 +177,7 @@ func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 
 // Audit checks that the cluster has admitted no more than b's limit. It skips overflow cells.
 func (l *Ledger) Audit(sh *table.Shard, b *table.Bucket) {
-	if b.Cell {
+	if b.Overflow {
 		return
 	}
 	switch b.Alg {

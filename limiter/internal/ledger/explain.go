@@ -7,15 +7,15 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// Note remembers a refusal.
-func Note(sh *table.Shard, c *rule.Charge, ms int64, why rule.Reason) {
+// NoteRefusal remembers a refusal.
+func NoteRefusal(sh *table.Shard, c *rule.Charge, ms int64, why rule.Reason) {
 	*sh.RefusalSlot(&c.Bucket) = table.RefusalNote{ID: c.Bucket, Millis: ms, Cost: c.Cost, Why: why}
 }
 
 // NewBucket returns a scratch bucket that belongs to no shard.
 func NewBucket(id rule.BucketID, rl rule.Rule) *table.Bucket {
 	b := &table.Bucket{ID: id, Span: rule.SpanOf(rl.Window), Alg: rl.Algorithm, Limit: rl.Limit}
-	b.Wins = b.First[:0]
+	b.Subwindows = b.First[:0]
 	return b
 }
 
@@ -38,16 +38,16 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	rule.TicketOf(&c).ID = v.Name(id, rl.Window, t.Millis)
 	e = rule.Explanation{Bucket: id, Rule: rl, AtMillis: t.Millis, HorizonMillis: v.Horizon}
 	if rule.TicketOf(&c).ID != id {
-		e.Generation = v.Gens.Names[id].Number
+		e.Generation = v.Generations.Names[id].Number
 	}
 	if n := sh.RefusalSlot(&id); n.ID == id && n.Millis != 0 {
 		e.Refusal = &rule.Refusal{AtMillis: n.Millis, Cost: n.Cost, Reason: n.Why}
 	}
 	b := sh.Get(&rule.TicketOf(&c).ID)
 	if b == nil {
-		b = sh.Cells[rule.OverflowID(&rule.TicketOf(&c).ID, rule.SpanOf(rl.Window), rl.Algorithm)]
+		b = sh.Overflows[rule.OverflowID(&rule.TicketOf(&c).ID, rule.SpanOf(rl.Window), rl.Algorithm)]
 	}
-	e.Known, e.Shared = b != nil, b != nil && b.Cell
+	e.Known, e.Shared = b != nil, b != nil && b.Overflow
 	if b == nil {
 		b = NewBucket(rule.TicketOf(&c).ID, rl)
 	}
@@ -58,16 +58,16 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 // ruleInMemory is the rule by which the bucket counts here, in its present generation or the first.
 func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule, bool) {
 	names := []rule.BucketID{*id}
-	if v.Gens != nil {
-		if g, ok := v.Gens.Names[*id]; ok {
+	if v.Generations != nil {
+		if g, ok := v.Generations.Names[*id]; ok {
 			names = []rule.BucketID{g.ID, *id}
 		}
 	}
 	for i := range names {
 		if b := sh.Get(&names[i]); b != nil {
 			rl := rule.Rule{Limit: b.Limit, Window: b.Span.Window(), Algorithm: b.Alg}
-			if b.Tok != nil {
-				rl.Limit, rl.Burst = b.Tok.Limit, b.Tok.Burst
+			if b.Tokens != nil {
+				rl.Limit, rl.Burst = b.Tokens.Limit, b.Tokens.Burst
 			}
 			return rl, true
 		}
@@ -99,7 +99,7 @@ func Sum(parts []rule.Explanation, cost int64) (total Total) {
 	decided, idle := false, false
 	for i := range parts {
 		e := &parts[i]
-		if e.Window != first.Window && g.Parts == 1 {
+		if e.Window != first.Window && g.Subwindows == 1 {
 			continue
 		}
 		total.Used, total.UsedBefore = total.Used+e.Used, total.UsedBefore+e.UsedBefore
@@ -117,17 +117,17 @@ func Sum(parts []rule.Explanation, cost int64) (total Total) {
 		}
 	}
 	windows := first.Rule.Algorithm != rule.TokenBucket
-	if total.Remaining = room / rule.Grains; windows {
-		total.Remaining = max(first.Rule.Limit*rule.Grains-int64(total.Used), 0) / rule.Grains
+	if total.Remaining = room / rule.Unit; windows {
+		total.Remaining = max(first.Rule.Limit*rule.Unit-int64(total.Used), 0) / rule.Unit
 		if idle {
-			total.Remaining = min(total.Remaining, f[0]/rule.Grains)
+			total.Remaining = min(total.Remaining, f[0]/rule.Unit)
 		}
 	}
 	switch {
-	case !decided || cost > rule.MaxPassing(&first.Rule):
+	case !decided || cost > rule.MaxAtOnce(&first.Rule):
 	case windows:
-		total.NextMillis = f.When(g, g.At(now), cost*rule.Grains, now)
-	case room >= cost*rule.Grains:
+		total.NextMillis = f.When(g, g.At(now), cost*rule.Unit, now)
+	case room >= cost*rule.Unit:
 		total.NextMillis = now
 	default:
 		for i := range parts {

@@ -1,9 +1,9 @@
 package ledger
 
 const (
-	MaxPassing      = maxPassing
-	SignOfLife      = signOfLife
-	SignOfLifeLarge = signOfLifeLarge
+	MaxPassing      = maxQueuedBytes
+	SignOfLife      = heartbeatEvery
+	SignOfLifeLarge = heartbeatEveryLarge
 )
 
 var SegmentSize = segmentSize

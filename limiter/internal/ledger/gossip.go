@@ -15,9 +15,9 @@ import (
 // node, and Remaining must be right there. Overflow cells are not sent, because they stand for different buckets on each node.
 // DefaultGossipBytes keeps a node below 1 MiB a second, transfers and overhead included (TestGossip_HundredThousandBuckets).
 
-// onNews processes what a node says of its buckets. It reports whether the packet was well-formed; entries before a
+// onUpdates processes what a node says of its buckets. It reports whether the packet was well-formed; entries before a
 // fault are not taken in either.
-func (l *Ledger) onNews(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
+func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
 	count := int(r.Byte())
 	check := r
 	var c wire.Counters
@@ -38,27 +38,27 @@ func (l *Ledger) onNews(t rule.Instant, from string, h wire.Header, r wire.Reade
 	return true
 }
 
-// News writes packets of a type with the counters that changed since they were last sent, buckets near their limit first:
+// Updates writes packets of a type with the counters that changed since they were last sent, buckets near their limit first:
 // no new one once budget bytes are used up. What does not fit waits for the next call. It returns the bytes. emit gets each
 // packet, with no lock held, and must not keep it.
-func (l *Ledger) News(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
+func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
-	passes := table.MarkCold + 1
-	if l.Relay.gathers {
-		passes = table.MarkHot + 1
+	passes := table.DirtyNormal + 1
+	if l.Relay.batching {
+		passes = table.DirtyUrgent + 1
 	}
-	p := table.NewsPacket{Kind: kind, Buf: make([]byte, 0, rule.MaxPacket)}
+	p := table.UpdatePacket{Kind: kind, Buf: make([]byte, 0, rule.MaxPacket)}
 	out := func() {
 		bytes += len(p.Buf)
 		emit(p.Buf)
 		p.Buf, p.Count = p.Buf[:0], 0
 	}
 	// Begin elsewhere each time, so that a budget that does not reach around starves no shard.
-	first := int(l.newsAt.Add(1))
+	first := int(l.nextShard.Add(1))
 	for pass := range passes {
 		for i := range l.Shards {
 			sh := &l.Shards[(first+i)%rule.ShardCount]
-			for bytes < budget && l.packShard(sh, v, t, pass, &p) {
+			for bytes < budget && l.encodeShard(sh, v, t, pass, &p) {
 				out()
 			}
 		}
@@ -69,23 +69,23 @@ func (l *Ledger) News(t rule.Instant, budget int, kind uint8, emit func(packet [
 	return bytes
 }
 
-// NoNews is a packet that only says that this node lives.
-func (l *Ledger) NoNews(t rule.Instant) []byte {
-	return append(wire.AppendHeader(nil, l.Header(wire.TypeNews, t)), 0)
+// Heartbeat is a packet that only says that this node lives.
+func (l *Ledger) Heartbeat(t rule.Instant) []byte {
+	return append(wire.AppendHeader(nil, l.Header(wire.TypeUpdates, t)), 0)
 }
 
-// packShard appends entries of one shard until it has no more of that kind of news, or reports that the packet is full.
-func (l *Ledger) packShard(sh *table.Shard, v *roster.View, t rule.Instant, kind int, p *table.NewsPacket) bool {
+// encodeShard appends entries of one shard until it has no more of that kind of news, or reports that the packet is full.
+func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, kind int, p *table.UpdatePacket) bool {
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	if sh.Closed {
 		return false
 	}
-	list := sh.News[kind]
+	list := sh.Dirty[kind]
 	told := 0
-	for ; told < len(list) && p.Room(); told++ {
+	for ; told < len(list) && p.HasSpace(); told++ {
 		b := sh.Slab[list[told]]
-		if !l.Tell(sh, v, b, t, p) {
+		if !l.Encode(sh, v, b, t, p) {
 			break
 		}
 		b.Dirty = false
@@ -94,24 +94,24 @@ func (l *Ledger) packShard(sh *table.Shard, v *roster.View, t rule.Instant, kind
 	for i, index := range list {
 		sh.Slab[index].ListAt = int32(i)
 	}
-	sh.News[kind] = list
-	for sh.Arena.Marked[kind] > 0 && p.Room() {
-		at := sh.Arena.NextMarked(sh.NewsBlock[kind], kind)
+	sh.Dirty[kind] = list
+	for sh.Arena.Dirty[kind] > 0 && p.HasSpace() {
+		at := sh.Arena.NextDirty(sh.DirtyBlock[kind], kind)
 		if at == 0 { // begin again where the last packets left off, so that none waits for ever
-			sh.NewsBlock[kind] = 0
+			sh.DirtyBlock[kind] = 0
 			continue
 		}
-		if !l.Tell(sh, v, sh.Open(at), t, p) {
+		if !l.Encode(sh, v, sh.Open(at), t, p) {
 			break
 		}
-		sh.NewsBlock[kind] = at + 1
-		sh.Arena.Unmark(at)
+		sh.DirtyBlock[kind] = at + 1
+		sh.Arena.ClearDirty(at)
 	}
-	return len(list) > 0 || sh.Arena.Marked[kind] > 0
+	return len(list) > 0 || sh.Arena.Dirty[kind] > 0
 }
 
-// Audience is whom news goes to: every node that holds shares by the newest rosters.
-func (l *Ledger) Audience() []uint16 {
+// GossipPeers is whom news goes to: every node that holds shares by the newest rosters.
+func (l *Ledger) GossipPeers() []uint16 {
 	v := l.View.Load()
 	var to []uint16
 	for i := max(len(v.Rosters)-2, 0); i < len(v.Rosters); i++ {
@@ -132,9 +132,9 @@ func (l *Ledger) Audience() []uint16 {
 	return to
 }
 
-// Welcome notes since when each node of the audience belongs to it.
-func (l *Ledger) Welcome(mono int64) {
-	to := l.Audience()
+// ExpectPeers notes since when each node of the audience belongs to it.
+func (l *Ledger) ExpectPeers(mono int64) {
+	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {
 		if !slices.Contains(to, uint16(i)) {
 			p.AwaitedAt.Store(0)
@@ -144,11 +144,11 @@ func (l *Ledger) Welcome(mono int64) {
 	}
 }
 
-// NewsOfTokens writes packets with what the token buckets hold that changed: no new one once budget bytes are used up. What
+// TokenUpdates writes packets with what the token buckets hold that changed: no new one once budget bytes are used up. What
 // does not fit waits for the next call. pass is 1 if it is to be passed on. It returns the bytes.
-func (l *Ledger) NewsOfTokens(t rule.Instant, budget int, pass uint8, emit func(packet []byte)) (bytes int) {
+func (l *Ledger) TokenUpdates(t rule.Instant, budget int, pass uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
-	p := table.NewsPacket{Kind: wire.TypeLevels, Pass: pass}
+	p := table.UpdatePacket{Kind: wire.TypeLevels, Pass: pass}
 	out := func() {
 		if p.Count == 0 {
 			return
@@ -157,10 +157,10 @@ func (l *Ledger) NewsOfTokens(t rule.Instant, budget int, pass uint8, emit func(
 		emit(p.Buf)
 		p.Buf, p.Count = p.Buf[:0], 0
 	}
-	first := int(l.newsAt.Load())
+	first := int(l.nextShard.Load())
 	for i := range l.Shards {
 		sh := &l.Shards[(first+i)%rule.ShardCount]
-		for bytes < budget && l.packShard(sh, v, t, table.MarkLevel, &p) {
+		for bytes < budget && l.encodeShard(sh, v, t, table.DirtyTokens, &p) {
 			out()
 		}
 	}
@@ -170,13 +170,13 @@ func (l *Ledger) NewsOfTokens(t rule.Instant, budget int, pass uint8, emit func(
 
 // Steady reports whether time alone brings no work: no change of the roster is under way, and nothing is relayed.
 func (l *Ledger) Steady(t rule.Instant) bool {
-	ps := l.Tokens.Entitled(l.View.Load(), t)
-	return ps != nil && ps.Until == rule.Forever && ps.UntilMono == rule.Forever && len(l.Audience()) <= tokenbucket.DirectMost
+	ps := l.Tokens.Governing(l.View.Load(), t)
+	return ps != nil && ps.Until == rule.Forever && ps.UntilMono == rule.Forever && len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
 }
 
 const (
-	// signOfLife is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
-	// long; signOfLifeLarge the same if there are many. A resting node is quiet for up to restMost.
-	signOfLife      = 200 * time.Millisecond
-	signOfLifeLarge = time.Second
+	// heartbeatEvery is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
+	// long; heartbeatEveryLarge the same if there are many. A resting node is quiet for up to restMost.
+	heartbeatEvery      = 200 * time.Millisecond
+	heartbeatEveryLarge = time.Second
 )

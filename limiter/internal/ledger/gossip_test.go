@@ -93,7 +93,7 @@ func TestGossip_HundredThousandBuckets(t *testing.T) {
 		w := &table.Waiter{}
 		if _, pending := c.ledgers[node].Take(c.now, charge[:], verdicts[:], w, &out); pending {
 			c.send(node, &out)
-			c.ledgers[node].Leave(w, charge[:])
+			c.ledgers[node].CancelWait(w, charge[:])
 			c.ledgers[node].Take(c.now, charge[:], verdicts[:], nil, &wire.Outbox{})
 		}
 	}

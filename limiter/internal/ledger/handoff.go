@@ -19,21 +19,21 @@ func (l *Ledger) Depart() {
 	for i := range l.Shards {
 		sh := &l.Shards[i]
 		sh.Mu.Lock()
-		sh.Left = l.Off&rule.LeaverStops == 0
+		sh.Left = l.Disabled&rule.LeaverStops == 0
 		sh.Mu.Unlock()
 	}
 }
 
-// parting returns what depart leaves, without the entries. applied is the newest leave that it takes into account. The lists
+// handoffLists returns what depart leaves, without the entries. applied is the newest leave that it takes into account. The lists
 // know nothing of a later leave that makes this node an heir.
-func (l *Ledger) parting() (own *roster.Inheritance, others []*roster.Inheritance, applied uint64) {
-	list := l.Times.Load().List
-	own = &roster.Inheritance{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
+func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
+	list := l.History.Load().Epochs
+	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
 	for _, s := range list {
 		switch {
-		case s.Old && s.Boot != l.Boot:
+		case s.EarlierProcess && s.Boot != l.Boot:
 			own.LostThrough = max(own.LostThrough, s.To)
-		case s.Old:
+		case s.EarlierProcess:
 			own.LostThrough = max(own.LostThrough, min(s.To, l.LostThrough))
 		}
 		if s.Ended-s.From > roster.RecordedMillis { // a shorter stretch saw no window end that has records
@@ -41,16 +41,16 @@ func (l *Ledger) parting() (own *roster.Inheritance, others []*roster.Inheritanc
 		}
 	}
 	v := l.View.Load()
-	for k := range v.Legacies {
-		if list := v.Legacies[k].List; list != nil {
+	for k := range v.InheritedLeaves {
+		if list := v.InheritedLeaves[k].List; list != nil {
 			others = append(others, list)
 		}
 	}
 	return own, others, v.Leave
 }
 
-// partingEntries appends what one shard has to tell.
-func (l *Ledger) partingEntries(shard int, own *roster.Inheritance, out []roster.Inherited) []roster.Inherited {
+// handoffEntries appends what one shard has to tell.
+func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster.HandoffEntry) []roster.HandoffEntry {
 	sh := &l.Shards[shard]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -61,58 +61,58 @@ func (l *Ledger) partingEntries(shard int, own *roster.Inheritance, out []roster
 		if b.Alg != rule.FixedWindow && b.Alg != rule.SlidingWindow {
 			return
 		}
-		for i := range b.Wins {
-			w := &b.Wins[i]
+		for i := range b.Subwindows {
+			w := &b.Subwindows[i]
 			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 {
 				continue
 			}
-			out = append(out, roster.Inherited{ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Cell: b.Cell, Lost: w.Lost})
+			out = append(out, roster.HandoffEntry{ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: w.Lost})
 		}
 	}
 	sh.All(add) // the order decides nothing: entries are sorted by their receiver
 	return out
 }
 
-// AddList makes a list known to the next SetState.
-func (l *Ledger) AddList(list [32]byte, q *roster.StoredHandoff) {
-	l.listMu.Lock()
-	defer l.listMu.Unlock()
-	if l.lists == nil {
-		l.lists = make(map[[32]byte]*roster.StoredHandoff)
+// AddHandoff makes a list known to the next SetState.
+func (l *Ledger) AddHandoff(list [32]byte, q *roster.Handoff) {
+	l.handoffMu.Lock()
+	defer l.handoffMu.Unlock()
+	if l.handoffs == nil {
+		l.handoffs = make(map[[32]byte]*roster.Handoff)
 	}
-	l.lists[list] = q
+	l.handoffs[list] = q
 }
 
-func (l *Ledger) DropList(list [32]byte) {
-	l.listMu.Lock()
-	defer l.listMu.Unlock()
-	delete(l.lists, list)
+func (l *Ledger) DropHandoff(list [32]byte) {
+	l.handoffMu.Lock()
+	defer l.handoffMu.Unlock()
+	delete(l.handoffs, list)
 }
 
-func (l *Ledger) ListCount() int {
-	l.listMu.Lock()
-	defer l.listMu.Unlock()
-	return len(l.lists)
+func (l *Ledger) HandoffCount() int {
+	l.handoffMu.Lock()
+	defer l.handoffMu.Unlock()
+	return len(l.handoffs)
 }
 
-func (l *Ledger) ListNames() [][32]byte {
-	l.listMu.Lock()
-	defer l.listMu.Unlock()
-	return slices.Collect(maps.Keys(l.lists)) // the order decides nothing
+func (l *Ledger) HandoffNames() [][32]byte {
+	l.handoffMu.Lock()
+	defer l.handoffMu.Unlock()
+	return slices.Collect(maps.Keys(l.handoffs)) // the order decides nothing
 }
 
-func (l *Ledger) List(list [32]byte) *roster.StoredHandoff {
-	l.listMu.Lock()
-	defer l.listMu.Unlock()
-	return l.lists[list]
+func (l *Ledger) Handoff(list [32]byte) *roster.Handoff {
+	l.handoffMu.Lock()
+	defer l.handoffMu.Unlock()
+	return l.handoffs[list]
 }
 
-// ForgetLists drops the entries of lists whose windows are all over, by this node's clock and by the cluster's.
-func (l *Ledger) ForgetLists() {
+// ExpireHandoffs drops the entries of lists whose windows are all over, by this node's clock and by the cluster's.
+func (l *Ledger) ExpireHandoffs() {
 	v := l.View.Load()
-	now := min(l.Times.Load().Millis, v.Horizon)
-	for k := range v.Legacies {
-		list := v.Legacies[k].List
+	now := min(l.History.Load().Millis, v.Horizon)
+	for k := range v.InheritedLeaves {
+		list := v.InheritedLeaves[k].List
 		if list == nil || list.Entries.Load() == nil {
 			continue
 		}
@@ -125,13 +125,13 @@ func (l *Ledger) ForgetLists() {
 // announce lets the others hear what this node inherited: they know the leavers' counters, and not those that are asked
 // from now on. Nodes that are new to the roster have heard nothing yet of what was spent before: they hear all of it.
 func (l *Ledger) announce(old, v *roster.View) {
-	for k := range v.Legacies {
-		list := v.Legacies[k].List
-		if list == nil || list.Entries.Load() == nil || slices.ContainsFunc(old.Legacies, func(g roster.Legacy) bool { return g.List == list }) {
+	for k := range v.InheritedLeaves {
+		list := v.InheritedLeaves[k].List
+		if list == nil || list.Entries.Load() == nil || slices.ContainsFunc(old.InheritedLeaves, func(g roster.InheritedLeave) bool { return g.List == list }) {
 			continue
 		}
 		for _, e := range *list.Entries.Load() {
-			if e.Cell || list.OfPledges() { // pledges do not name their limits
+			if e.Overflow || list.OfPledges() { // pledges do not name their limits
 				continue
 			}
 			sh := &l.Shards[rule.ShardOf(&e.ID)]
@@ -139,31 +139,31 @@ func (l *Ledger) announce(old, v *roster.View) {
 			rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
 			if b := l.Obtain(sh, &e.ID, rl, true); b != nil && !sh.Closed && b.Span == e.Span && b.Alg == e.Alg {
 				if b.Limit == 0 {
-					window.GoBy(b, e.Limit)
+					window.SetLimit(b, e.Limit)
 				}
-				sh.TouchCold(b)
+				sh.MarkDirtyNormal(b)
 			}
 			sh.Mu.Unlock()
 		}
 	}
-	if n := len(v.Legacies); v.Welcomes(old) || n > len(old.Legacies) && v.Legacies[n-1].List.OfPledges() {
-		l.Retell()
+	if n := len(v.InheritedLeaves); v.AddsNode(old) || n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges() {
+		l.MarkAllDirty()
 	}
 }
 
-// WriteBequest writes the list of a ledger that departed.
-func WriteBequest(w io.Writer, l *Ledger) (q roster.Bequest, err error) {
+// WriteHandoff writes the list of a ledger that departed.
+func WriteHandoff(w io.Writer, l *Ledger) (q roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
-	own, others, applied := l.parting()
+	own, others, applied := l.handoffLists()
 	if len(others) >= roster.MaxLists {
 		others = others[len(others)-roster.MaxLists+1:] // what is left out gives nothing
 	}
-	out.Bytes([]byte(roster.BequestMagic))
+	out.Bytes([]byte(roster.HandoffMagic))
 	out.Bytes(binary.LittleEndian.AppendUint16(nil, uint16(1+len(others))))
 	out.Head(own)
-	var block []roster.Inherited
+	var block []roster.HandoffEntry
 	for shard := range l.Shards {
-		block = l.partingEntries(shard, own, block[:0])
+		block = l.handoffEntries(shard, own, block[:0])
 		out.Entries(block)
 	}
 	out.End()
@@ -177,7 +177,7 @@ func WriteBequest(w io.Writer, l *Ledger) (q roster.Bequest, err error) {
 	if out.Err == nil {
 		out.Err = out.W.Flush()
 	}
-	q = roster.Bequest{MarkMillis: l.Times.Load().Reach(), Applied: applied, Bytes: out.Count}
+	q = roster.Bequest{MarkMillis: l.History.Load().LatestWindow(), Applied: applied, Bytes: out.Count}
 	out.Digest.Sum(q.List[:0])
 	return q, out.Err
 }

@@ -21,24 +21,24 @@ type Ledger struct {
 	Windows window.Windows
 	Tokens  tokenbucket.Buckets
 
-	newsAt  atomic.Uint32
-	Relay   relay
-	Refused atomic.Uint64 // packets not understood
+	nextShard atomic.Uint32
+	Relay     relay
+	Malformed atomic.Uint64 // packets not understood
 
-	listMu sync.Mutex
-	lists  map[[32]byte]*roster.StoredHandoff // what leavers handed over
+	handoffMu sync.Mutex
+	handoffs  map[[32]byte]*roster.Handoff // what leavers handed over
 }
 
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
-	l.Relay.News.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
+	l.Relay.Updates.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
 	l.Tokens.Restore(l.Table, &c)
 	l.Sweep = l.SweepShard
 	l.Windows.Restore(l.Table, &c)
 	return l
 }
 
-func (l *Ledger) MarkMillis() int64 { return l.Times.Load().Mark }
+func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
 // Take charges all or none and fills verdicts. If shares that others are believed to hold would let the request pass, and w is
 // not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the caller takes again when w
@@ -52,7 +52,7 @@ func (l *Ledger) Take(t rule.Instant, charges []rule.Charge, verdicts []rule.Ver
 }
 
 func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox, mask uint64) (rule.Outcome, bool) {
-	v, h := l.View.Load(), l.Times.Load()
+	v, h := l.View.Load(), l.History.Load()
 	closed := false
 	for m := mask; m != 0; m &= m - 1 {
 		sh := &l.Shards[bits.TrailingZeros64(m)]
@@ -87,7 +87,7 @@ func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []ru
 }
 
 // decide evaluates the rule for all charges and fills verdicts. The caller holds the shards' locks.
-func (l *Ledger) decide(v *roster.View, h *clock.Times, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) (rule.Outcome, bool) {
+func (l *Ledger) decide(v *roster.View, h *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) (rule.Outcome, bool) {
 	outcome := rule.Admitted
 	for i := range charges {
 		verdicts[i].Outcome = l.try(v, &charges[i], t)
@@ -99,32 +99,32 @@ func (l *Ledger) decide(v *roster.View, h *clock.Times, charges []rule.Charge, v
 			l.undo(&charges[i])
 		}
 		if outcome == rule.Refused && w != nil {
-			pending = l.seek(v, charges, verdicts, t, w, out)
+			pending = l.borrowOrRefuse(v, charges, verdicts, t, w, out)
 		}
 		if outcome == rule.Refused && !pending && (w == nil || w.Waited) {
-			l.Tokens.Contest(charges, verdicts, w, t)
+			l.Tokens.NoteLoss(charges, verdicts, w, t)
 		}
 		for i := 0; i < len(charges) && !pending; i++ {
 			l.Tokens.ReturnUnused(&charges[i], t, out)
 		}
 	} else {
 		for i := range charges {
-			l.settle(v, &charges[i], t, out)
+			l.commit(v, &charges[i], t, out)
 		}
 		if w != nil && w.Waited {
-			l.Tokens.Won(charges)
+			l.Tokens.NoteWin(charges)
 		}
 	}
 	if !pending {
 		for i := range charges {
 			if why := l.report(v, &charges[i], &verdicts[i], t, outcome, w == nil); why != 0 {
-				Note(&l.Shards[rule.ShardOf(&charges[i].Bucket)], &charges[i], t.Millis, why)
+				NoteRefusal(&l.Shards[rule.ShardOf(&charges[i].Bucket)], &charges[i], t.Millis, why)
 			}
 		}
 	}
 	// If settle sent a packet, it may have given units away. Then what try found is out of date.
 	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
-		l.Windows.LeaveHeadroom(v, h, &charges[i], &verdicts[i], t)
+		l.Windows.SaveHeadroom(v, h, &charges[i], &verdicts[i], t)
 	}
 	return outcome, pending
 }
@@ -148,7 +148,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	switch {
 	case verdict.Outcome == rule.Admitted:
 		l.undo(c)
-	case verdict.Outcome == rule.Refused && l.hopeful(v, charges[:], 0, t, nil):
+	case verdict.Outcome == rule.Refused && l.mayBorrow(v, charges[:], 0, t, nil):
 		verdict.Outcome = rule.Admitted
 	}
 	l.report(v, c, &verdict, t, 0, false)
@@ -165,7 +165,7 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
 		// A bucket that moved between its own counters and an overflow cell meanwhile is left alone: units stay spent.
-		if _, b := l.At(c); b != nil && !b.Cell && !sh.Closed { // closed: at looks into no record
+		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed { // closed: at looks into no record
 			l.refundCharge(sh, b, c)
 		}
 		sh.Mu.Unlock()
@@ -185,9 +185,9 @@ func (l *Ledger) Close() {
 
 // SetState takes over a newer replicated state; one that is older than what is known changes nothing.
 func (l *Ledger) SetState(s rule.State) {
-	v := roster.NewView(s, l.Peers, l.Self, l.List)
-	v.Gens = roster.NewGenerations(s.Resets, l.View.Load().Gens)
-	if l.Off&rule.ObeyHorizon != 0 && len(v.Rosters) > 0 {
+	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
+	v.Generations = roster.NewGenerations(s.Resets, l.View.Load().Generations)
+	if l.Disabled&rule.ObeyHorizon != 0 && len(v.Rosters) > 0 {
 		v.Rosters = v.Rosters[len(v.Rosters)-1:]
 		v.Rosters[0].From, v.Horizon = 0, 1<<60
 	}

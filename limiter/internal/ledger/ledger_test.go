@@ -32,7 +32,7 @@ func TestNews_BudgetAndOrder(t *testing.T) {
 	}
 	var names []rule.BucketID
 	send := func(budget int) (bytes int) {
-		l.News(now, budget, wire.TypeNews, func(p []byte) {
+		l.Updates(now, budget, wire.TypeUpdates, func(p []byte) {
 			if len(p) > rule.MaxPacket {
 				t.Fatalf("packet of %d bytes", len(p))
 			}
@@ -110,10 +110,10 @@ func FuzzReceive(f *testing.F) {
 		}
 		for i := range l.Shards {
 			sim.Each(&l.Shards[i], func(b *table.Bucket) {
-				if tk := b.Tok; tk != nil && (tk.Content < 0 || tk.Room < 0 || tk.Content+tk.Room > (tk.Burst+2)/3*rule.Grains+tokenbucket.Borrowed(tk)) {
+				if tk := b.Tokens; tk != nil && (tk.Content < 0 || tk.Missing < 0 || tk.Content+tk.Missing > (tk.Burst+2)/3*rule.Unit+tokenbucket.Borrowed(tk)) {
 					t.Fatalf("more tokens than this node's part: %+v", tk)
 				}
-				for _, w := range b.Wins {
+				for _, w := range b.Subwindows {
 					if w.Used < 0 || w.Given < 0 || w.Received < 0 {
 						t.Fatalf("negative counters: %+v", w)
 					}

@@ -9,21 +9,21 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// maxPassing bounds what waits to be passed on, in bytes.
-const maxPassing = 1 << 16
+// maxQueuedBytes bounds what waits to be passed on, in bytes.
+const maxQueuedBytes = 1 << 16
 
 // relay holds what others gave to pass on: counters, and levels of token buckets.
 type relay struct {
-	News, levels relayQueue
+	Updates, levels relayQueue
 
 	// Only the goroutine that calls gossip uses the fields below.
 	turn   uint64
 	credit int // bytes that may still be sent to all together, and
 	own    int // of own news to each; both may be in debt by a packet
 	packet []byte
-	// gathers means that buckets far from their limit wait for the next round. A busy node tells them in every second round,
+	// batching means that buckets far from their limit wait for the next round. A busy node tells them in every second round,
 	// which halves its packets. If the budget does not reach around, no round is left out.
-	gathers bool
+	batching bool
 }
 
 // relayQueue holds groups of packets of a type, in the order in which they came.
@@ -42,16 +42,16 @@ type relayQueue struct {
 // must not keep packet; no lock is held.
 func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packet []byte)) {
 	if l.Restarted.Swap(false) {
-		l.Retell()
+		l.MarkAllDirty()
 	}
-	to := l.Audience()
+	to := l.GossipPeers()
 	if len(to) == 0 {
 		return // the news waits until another node joins
 	}
 	l.Relay.turn++
 	l.Tokens.AskClocks(t, to, send)
 	v := l.View.Load()
-	if len(to) <= tokenbucket.DirectMost {
+	if len(to) <= tokenbucket.MaxDirectPeers {
 		each := max(budget/len(to), 1)
 		l.Relay.own = min(l.Relay.own+each, each)
 		tell := func(packet []byte) {
@@ -59,13 +59,13 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 				send(p, packet)
 			}
 		}
-		l.Relay.own -= l.NewsOfTokens(t, l.Relay.own/2, 0, tell)
-		told := l.News(t, l.Relay.own, wire.TypeNews, tell)
+		l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 0, tell)
+		told := l.Updates(t, l.Relay.own, wire.TypeUpdates, tell)
 		l.Relay.own -= told
-		l.Relay.gathers = !l.Relay.gathers && told > rule.MaxPacket && l.Relay.own > 0
+		l.Relay.batching = !l.Relay.batching && told > rule.MaxPacket && l.Relay.own > 0
 		return
 	}
-	l.Relay.gathers = false // relays take a round already
+	l.Relay.batching = false // relays take a round already
 	r := &v.Rosters[len(v.Rosters)-1]
 	mates, relays := l.routes(r, to, t.Mono)
 	// Of each byte of own news mates and relays get a copy from here, and all others one from the relays: as much as this
@@ -73,7 +73,7 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	each := max(budget/(len(to)+len(relays)), 1)
 	l.Relay.own = min(l.Relay.own+each, each)
 	l.Relay.credit = min(l.Relay.credit+max(budget, 1), max(budget, 1))
-	l.Relay.News.take()
+	l.Relay.Updates.take()
 	l.Relay.levels.take()
 	tell := func(q *relayQueue) func(packet []byte) {
 		return func(packet []byte) {
@@ -85,34 +85,34 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 			q.cuts = append(q.cuts, len(q.Sending))
 		}
 	}
-	l.Relay.own -= l.NewsOfTokens(t, l.Relay.own/2, 1, tell(&l.Relay.levels))
-	l.Relay.own -= l.News(t, l.Relay.own, wire.TypeRelay, tell(&l.Relay.News))
+	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, tell(&l.Relay.levels))
+	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, tell(&l.Relay.Updates))
 	// Neither kind keeps the other from being passed on: levels get half, and what counters leave.
 	rest := l.Relay.credit / 2
 	l.Relay.credit -= rest
-	l.passOn(t, &l.Relay.levels, mates, send)
+	l.forward(t, &l.Relay.levels, mates, send)
 	l.Relay.credit += rest
-	l.passOn(t, &l.Relay.News, mates, send)
-	l.passOn(t, &l.Relay.levels, mates, send)
-	l.Relay.News.shed()
+	l.forward(t, &l.Relay.Updates, mates, send)
+	l.forward(t, &l.Relay.levels, mates, send)
+	l.Relay.Updates.shed()
 	l.Relay.levels.shed()
 }
 
-// SignsOfLife tells those that were told nothing lately that this node lives. In large clusters each hears most nodes
+// SendHeartbeats tells those that were told nothing lately that this node lives. In large clusters each hears most nodes
 // through others, so every one would be due all the time.
-func (l *Ledger) SignsOfLife(t rule.Instant, send func(peer uint16, packet []byte)) {
-	to := l.Audience()
-	quiet := int64(signOfLife)
-	if len(to) > tokenbucket.DirectMost {
-		quiet = int64(signOfLifeLarge)
+func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []byte)) {
+	to := l.GossipPeers()
+	quiet := int64(heartbeatEvery)
+	if len(to) > tokenbucket.MaxDirectPeers {
+		quiet = int64(heartbeatEveryLarge)
 	}
 	var packet []byte
 	for _, p := range to {
-		if t.Mono-l.Peers.At(p).ToldAt < quiet {
+		if t.Mono-l.Peers.At(p).SentAt < quiet {
 			continue
 		}
 		if packet == nil {
-			packet = l.NoNews(t)
+			packet = l.Heartbeat(t)
 		}
 		send(p, packet)
 	}
@@ -120,7 +120,7 @@ func (l *Ledger) SignsOfLife(t rule.Instant, send func(peer uint16, packet []byt
 
 // routes are the nodes of this node's own segment of r, and one of each other segment. Nodes of to that r does not list
 // are told like mates.
-func (l *Ledger) routes(r *roster.RosterView, to []uint16, mono int64) (mates, relays []uint16) {
+func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
 	size := segmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
 		segment := r.Peers[first:min(first+size, len(r.Peers))]
@@ -173,19 +173,19 @@ func (r *relayQueue) take() {
 	r.groups, r.Ends = r.groups[:0], r.Ends[:0]
 }
 
-// give queues one group to pass on; one too many is dropped, like a packet lost.
-func (r *relayQueue) give(group []byte) {
+// push queues one group to pass on; one too many is dropped, like a packet lost.
+func (r *relayQueue) push(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.groups)+len(group) > maxPassing {
+	if len(r.groups)+len(group) > maxQueuedBytes {
 		return
 	}
 	r.groups = append(r.groups, group...)
 	r.Ends = append(r.Ends, len(r.groups))
 }
 
-// passOn sends as many groups to the mates as the credit allows.
-func (l *Ledger) passOn(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
+// forward sends as many groups to the mates as the credit allows.
+func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
 	for done < len(r.cuts) && l.Relay.credit > 0 {
 		p := append(wire.AppendHeader(l.Relay.packet[:0], l.Header(r.kind, t)), 0, 0)
@@ -204,10 +204,10 @@ func (l *Ledger) passOn(t rule.Instant, r *relayQueue, mates []uint16, send func
 	r.drop(from, done)
 }
 
-// shed drops what waits beyond maxPassing bytes, the oldest first.
+// shed drops what waits beyond maxQueuedBytes bytes, the oldest first.
 func (r *relayQueue) shed() {
 	from, done := 0, 0
-	for done < len(r.cuts) && len(r.Sending)-from > maxPassing {
+	for done < len(r.cuts) && len(r.Sending)-from > maxQueuedBytes {
 		from = r.cuts[done]
 		done++
 	}
@@ -233,7 +233,7 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	count := int(r.Byte())
 	check := r
 	for range count {
-		l.hearGroup(t, h.Kind, &check, &roster.View{}) // an empty view knows no sender, so this only reads
+		l.mergeGroup(t, h.Kind, &check, &roster.View{}) // an empty view knows no sender, so this only reads
 	}
 	if !check.Done() || pass > 1 {
 		return false
@@ -241,22 +241,22 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	if _, ok := l.Sender(t, from, h, l.SelfHash); !ok {
 		return true
 	}
-	v, queue := l.View.Load(), &l.Relay.News
+	v, queue := l.View.Load(), &l.Relay.Updates
 	if h.Kind == wire.TypeLevels {
 		queue = &l.Relay.levels
 	}
 	for range count {
 		rest := r.B
-		if l.hearGroup(t, h.Kind, &r, v) && pass == 1 {
-			queue.give(rest[:len(rest)-len(r.B)])
+		if l.mergeGroup(t, h.Kind, &r, v) && pass == 1 {
+			queue.push(rest[:len(rest)-len(r.B)])
 		}
 	}
 	return true
 }
 
-// hearGroup reads one group of counters or levels. If the group comes from another node that v knows, it merges the entries.
+// mergeGroup reads one group of counters or levels. If the group comes from another node that v knows, it merges the entries.
 // It reports whether there were such entries.
-func (l *Ledger) hearGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (heard bool) {
+func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (heard bool) {
 	if kind == wire.TypeLevels {
 		r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {
 			if peer, known := find(v, g.Sender); known && g.Sender != l.SelfHash {

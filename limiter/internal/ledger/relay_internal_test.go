@@ -23,7 +23,7 @@ func TestRelay_Routes(t *testing.T) {
 			picked := map[uint16]bool{}
 			for range size {
 				l.Relay.turn++
-				mates, relays := l.routes(r, l.Audience(), 1)
+				mates, relays := l.routes(r, l.GossipPeers(), 1)
 				if len(mates) > size || len(relays) > size || len(mates)+1 < min(size, nodes-self/size*size) {
 					t.Fatalf("%d nodes: node %d has %d mates and %d relays", nodes, self, len(mates), len(relays))
 				}

@@ -64,12 +64,12 @@ func unawareOfTokens(s *sim.Sim, n *sim.SimNode, b int) bool {
 	held := int64(0)
 	for _, o := range s.Nodes {
 		o.Led.Peek(s.Instant(o), c)
-		held += bucketOf(s, o, b).Tok.Content
+		held += bucketOf(s, o, b).Tokens.Content
 	}
 	ps := n.Led.Tokens.Phases.Load()
 	own := bucketOf(s, n, b)
-	believed := own.Tok.Content + tokenbucket.HeldElsewhere(&n.Led.Tokens, own, ps, &c.Rule, own.Tok.At)
-	return believed-held > rule.Grains/2 || held-believed > rule.Grains/2
+	believed := own.Tokens.Content + tokenbucket.HeldElsewhere(&n.Led.Tokens, own, ps, &c.Rule, own.Tokens.At)
+	return believed-held > rule.Unit/2 || held-believed > rule.Unit/2
 }
 
 func bucketOf(s *sim.Sim, n *sim.SimNode, b int) *table.Bucket {
@@ -87,7 +87,7 @@ func rounds(s *sim.Sim, count int) {
 // Whatever the size of the cluster, after two intervals every node has heard of every change, and none of them twice.
 func TestRelay_ReachesEveryone_Long(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{tokenbucket.DirectMost + 1, tokenbucket.DirectMost + 2, 50, 101, 200} {
+	for _, nodes := range []int{tokenbucket.MaxDirectPeers + 1, tokenbucket.MaxDirectPeers + 2, 50, 101, 200} {
 		if sim.RaceEnabled && nodes > 50 {
 			break // one goroutine, so nothing for the race detector
 		}
@@ -110,7 +110,7 @@ func TestRelay_ReachesEveryone_Long(t *testing.T) {
 // The same of token buckets, of which most nodes cannot know by themselves what is left.
 func TestRelay_LevelsReachEveryone_Long(t *testing.T) {
 	t.Parallel()
-	for _, nodes := range []int{tokenbucket.DirectMost + 1, 50, 101} {
+	for _, nodes := range []int{tokenbucket.MaxDirectPeers + 1, 50, 101} {
 		if sim.RaceEnabled && nodes > 50 {
 			break // one goroutine, so nothing for the race detector
 		}
@@ -129,7 +129,7 @@ func TestRelay_LevelsReachEveryone_Long(t *testing.T) {
 func entriesHeard(s *sim.Sim) (entries int) {
 	for _, n := range s.Nodes {
 		for i := range n.Led.Shards {
-			entries += int(n.Led.Shards[i].Stats.Heard)
+			entries += int(n.Led.Shards[i].Stats.Merged)
 		}
 	}
 	return entries
@@ -175,7 +175,7 @@ func TestRelay_Budget(t *testing.T) {
 				}
 				s.Put(n, n.Led.Peers.At(peer).ID, append([]byte(nil), packet...))
 			})
-			if got := len(n.Led.Relay.News.Sending); got > 2*ledger.MaxPassing {
+			if got := len(n.Led.Relay.Updates.Sending); got > 2*ledger.MaxPassing {
 				t.Fatalf("%d bytes wait to be passed on", got)
 			}
 		}
@@ -200,13 +200,13 @@ func TestRelay_MergesByOrigin(t *testing.T) {
 	var out wire.Outbox
 	say := func(origin string, inc, seq uint64, used int64, pass byte) {
 		t.Helper()
-		c := wire.Counters{Limit: 100, Base: 33 * rule.Grains}
-		c.Set(0, used*rule.Grains, used*rule.Grains)
+		c := wire.Counters{Limit: 100, Base: 33 * rule.Unit}
+		c.Set(0, used*rule.Unit, used*rule.Unit)
 		p := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeRelay, Sender: rule.NodeHash("b"), Inc: 1, Seq: 1, Clock: now.Millis}), pass, 1)
-		p = append(wire.AppendGroup(p, wire.Header{Kind: wire.TypeNews, Sender: rule.NodeHash(origin), Inc: inc, Seq: seq, Clock: now.Millis}), 1)
-		before := l.Refused.Load() + l.Foreign.Load()
+		p = append(wire.AppendGroup(p, wire.Header{Kind: wire.TypeUpdates, Sender: rule.NodeHash(origin), Inc: inc, Seq: seq, Clock: now.Millis}), 1)
+		before := l.Malformed.Load() + l.Foreign.Load()
 		l.Receive(now, "b", wire.AppendCounters(wire.AppendBucket(p, &name), &c), &out)
-		if l.Refused.Load()+l.Foreign.Load() != before {
+		if l.Malformed.Load()+l.Foreign.Load() != before {
 			t.Fatal("refused")
 		}
 	}
@@ -217,7 +217,7 @@ func TestRelay_MergesByOrigin(t *testing.T) {
 			t.Errorf("%s: %d remain, want %d", what, got, want)
 		}
 	}
-	waiting := func() int { return len(l.Relay.News.Ends) }
+	waiting := func() int { return len(l.Relay.Updates.Ends) }
 	say("c", 2, 10, 20, 0)
 	check("passed on", 80)
 	say("c", 2, 9, 10, 0)
@@ -274,7 +274,7 @@ func bytesGrowLinearly(t *testing.T, rl rule.Rule) {
 		perNode[nodes] = float64(s.Bytes-before) / float64(nodes)
 		direct := perNode[sizes[0]] * float64(nodes-1) / float64(sizes[0]-1)
 		t.Logf("%d nodes: %.0f bytes from each in ten intervals, %.0f if each told all", nodes, perNode[nodes], direct)
-		if nodes > tokenbucket.DirectMost && perNode[nodes] > direct {
+		if nodes > tokenbucket.MaxDirectPeers && perNode[nodes] > direct {
 			t.Errorf("%d nodes: %.0f bytes from each in ten intervals, more than the %.0f of telling all", nodes, perNode[nodes], direct)
 		}
 		if s.Failure != "" {
@@ -299,10 +299,10 @@ func TestRelay_SignsOfLife(t *testing.T) {
 		l := s.Nodes[0].Led
 		now := rule.Instant{Millis: s.Now, Mono: c.quiet * 5}
 		for p := range uint16(c.nodes) {
-			l.Peers.At(p).ToldAt = now.Mono - c.quiet + int64(p%2) // half of them are due
+			l.Peers.At(p).SentAt = now.Mono - c.quiet + int64(p%2) // half of them are due
 		}
 		told := 0
-		l.SignsOfLife(now, func(peer uint16, packet []byte) {
+		l.SendHeartbeats(now, func(peer uint16, packet []byte) {
 			if told++; peer%2 != 0 {
 				t.Errorf("%d nodes: node %d is not due", c.nodes, peer)
 			}
@@ -313,7 +313,7 @@ func TestRelay_SignsOfLife(t *testing.T) {
 		}
 		sim.Tick(s, 2)
 		for _, n := range s.Nodes[1:] {
-			if n.Led.Refused.Load()+n.Led.Foreign.Load() > 0 {
+			if n.Led.Malformed.Load()+n.Led.Foreign.Load() > 0 {
 				t.Errorf("%s did not understand", n.ID)
 			}
 		}
@@ -324,7 +324,7 @@ func TestRelay_SignsOfLife(t *testing.T) {
 func TestRelay_RemainingAfterReturnedLoans(t *testing.T) {
 	t.Parallel()
 	p := sim.RandomSchedule(24005)
-	if p.Steps = nil; p.Opt.Nodes <= tokenbucket.DirectMost+1 || !p.Opt.Ending {
+	if p.Steps = nil; p.Opt.Nodes <= tokenbucket.MaxDirectPeers+1 || !p.Opt.Ending {
 		t.Fatalf("the seed no longer makes a large cluster that comes to rest: %+v", p.Opt)
 	}
 	if s := p.Run(false); s.Failure != "" {

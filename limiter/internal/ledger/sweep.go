@@ -13,12 +13,12 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 		}
 		sh.SweepBlock = at + 1
 		b := sh.Open(at)
-		had, audited, lent := len(b.Wins), b.Audited(), b.Loans()
+		had, audited, lent := len(b.Subwindows), b.Audited(), b.Loans()
 		l.Audit(sh, b)
-		l.DropWindows(b)
+		l.DropExpired(b)
 		idle := l.idle(sh, b)
-		if !idle && len(b.Wins) == had && b.Audited() == audited && b.Loans() == lent {
-			if to := sh.Arena.Gather(at); to != 0 {
+		if !idle && len(b.Subwindows) == had && b.Audited() == audited && b.Loans() == lent {
+			if to := sh.Arena.Compact(at); to != 0 {
 				sh.Index.Change(table.IndexHash(&b.ID), at, to)
 			}
 			continue
@@ -26,13 +26,13 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 		// Its record may be another's from here on: nothing may read the old block.
 		h := table.IndexHash(&b.ID)
 		if idle {
-			sh.Arena.Release(at)
+			sh.Arena.Free(at)
 			sh.Index.Change(h, at, table.Tombstone)
 			sh.Forget(b)
 			continue
 		}
-		kind := sh.Arena.Unmark(at)
-		sh.Arena.Release(at)
+		kind := sh.Arena.ClearDirty(at)
+		sh.Arena.Free(at)
 		sh.Buf = l.Records.AppendPacked(sh.Buf[:0], b)
 		to := sh.Arena.Alloc(len(sh.Buf))
 		if to == 0 { // it got its name back from the record, and the arena is full
@@ -40,17 +40,17 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 			i := full.Index
 			*full = *b
 			full.Index = i
-			full.Wins = append(full.First[:0], b.Wins...)
-			sh.Lent = nil
+			full.Subwindows = append(full.First[:0], b.Subwindows...)
+			sh.Scratch = nil
 			if kind >= 0 {
-				sh.List(full, kind)
+				sh.ListDirty(full, kind)
 			}
 			sh.Index.Change(h, at, table.EntryFull|table.Entry(i))
 			continue
 		}
 		copy(sh.Arena.Bytes(to), sh.Buf)
 		if kind >= 0 {
-			sh.Arena.Mark(to, kind)
+			sh.Arena.SetDirty(to, kind)
 		}
 		sh.Index.Change(h, at, to)
 	}
@@ -72,22 +72,22 @@ func (l *Ledger) SweepShard(sh *table.Shard, n int) {
 			continue
 		}
 		l.Audit(sh, b)
-		l.DropWindows(b)
+		l.DropExpired(b)
 		if l.idle(sh, b) {
 			sh.Drop(b)
 		}
 	}
 }
 
-// SweepCells frees overflow cells whose windows are gone. They are few.
-func (l *Ledger) SweepCells(sh *table.Shard) {
+// SweepOverflows frees overflow cells whose windows are gone. They are few.
+func (l *Ledger) SweepOverflows(sh *table.Shard) {
 	if sh.Closed {
 		return
 	}
-	for id, c := range sh.Cells { // the order decides nothing
-		l.DropWindows(c)
+	for id, c := range sh.Overflows { // the order decides nothing
+		l.DropExpired(c)
 		if l.idle(sh, c) {
-			delete(sh.Cells, id)
+			delete(sh.Overflows, id)
 		}
 	}
 }

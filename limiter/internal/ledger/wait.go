@@ -10,12 +10,12 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// seek asks for what the refused charges lack. If the peers are not believed to have enough for this request and for those
+// borrowOrRefuse asks for what the refused charges lack. If the peers are not believed to have enough for this request and for those
 // already waiting, the request is refused at once. Only the hopeless charges then stay refused, because the other policies do
 // not object.
-func (l *Ledger) seek(v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) bool {
+func (l *Ledger) borrowOrRefuse(v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) bool {
 	if !w.Probe { // all requests share the probe
-		w.Guest = false
+		w.NoShare = false
 	}
 	var hopeful uint64 // by index; a request of more charges than bits is refused by all of those beyond
 	hopeless := false
@@ -23,7 +23,7 @@ func (l *Ledger) seek(v *roster.View, charges []rule.Charge, verdicts []rule.Ver
 		if verdicts[i].Outcome != rule.Refused {
 			continue
 		}
-		if l.hopeful(v, charges, i, t, w) {
+		if l.mayBorrow(v, charges, i, t, w) {
 			hopeful |= 1 << i
 		} else {
 			hopeless = true
@@ -51,27 +51,27 @@ func (l *Ledger) seek(v *roster.View, charges []rule.Charge, verdicts []rule.Ver
 		if verdicts[i].Outcome != rule.Refused {
 			continue
 		}
-		sh, b := l.At(c)
-		l.borrowFor(sh, v, b, c, rule.Asked(charges, i)*rule.Grains, t, w, out)
+		sh, b := l.BucketOf(c)
+		l.borrow(sh, v, b, c, rule.TotalCost(charges, i)*rule.Unit, t, w, out)
 		overdueAt = max(overdueAt, b.Ask.OverdueAt)
 		if on == nil {
-			on, units = b, rule.Asked(charges, i)*rule.Grains
+			on, units = b, rule.TotalCost(charges, i)*rule.Unit
 		}
 	}
 	if on == nil {
 		return false
 	}
 	w.Rounds += int(rule.Bit(len(out.To) > sent))
-	w.Millis, w.Part = t.Millis, on.Grid().At(t.Millis)
-	w.Look(t.Mono, overdueAt)
+	w.Millis, w.Subwindow = t.Millis, on.Grid().At(t.Millis)
+	w.Retried(t.Mono, overdueAt)
 	if !w.Stuck() || !l.Windows.MoveOn(charges, verdicts, t, w) {
 		on.AddWaiter(w, units)
 	}
 	return true
 }
 
-// Leave takes w off the bucket it waits on. charges are those it was left with.
-func (l *Ledger) Leave(w *table.Waiter, charges []rule.Charge) {
+// CancelWait takes w off the bucket it waits on. charges are those it was left with.
+func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	var mask uint64
 	for i := range charges {
 		mask |= 1 << rule.ShardOf(&charges[i].Bucket)
@@ -91,7 +91,7 @@ func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant)
 	w.NowMillis = t.Millis
 	most := min(l.SkewMillis, 2*roster.LongWait/1e6) // donors serve no older part
 	if slices.ContainsFunc(charges, func(c rule.Charge) bool { return c.Rule.Algorithm == rule.TokenBucket }) {
-		most = roster.LongestPause / 1e6 // their rosters go by the clock
+		most = roster.MaxPause / 1e6 // their rosters go by the clock
 	}
 	if t.Millis > w.Millis && t.Millis <= w.Millis+most {
 		t.Millis = w.Millis

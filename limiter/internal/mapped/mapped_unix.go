@@ -9,9 +9,9 @@ import (
 	"unsafe"
 )
 
-// MapFile maps the file at path, shared. A size of -1 maps an existing file as it is; otherwise the file is made with every
+// Map maps the file at path, shared. A size of -1 maps an existing file as it is; otherwise the file is made with every
 // block of it reserved, because a full disk would otherwise kill the process at the first store to a hole.
-func MapFile(path string, size int64) (words []uint64, unmap func() error, err error) {
+func Map(path string, size int64) (words []uint64, unmap func() error, err error) {
 	flags := os.O_RDWR
 	if size >= 0 {
 		flags |= os.O_CREATE | os.O_EXCL
@@ -51,8 +51,8 @@ func MapFile(path string, size int64) (words []uint64, unmap func() error, err e
 	return words, func() error { return syscall.Munmap(data) }, nil
 }
 
-// SyncMapped writes a mapped file to the disk.
-func SyncMapped(words []uint64) error {
+// Sync writes a mapped file to the disk.
+func Sync(words []uint64) error {
 	if _, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&words[0])), uintptr(8*len(words)), syscall.MS_SYNC); errno != 0 {
 		return errno
 	}

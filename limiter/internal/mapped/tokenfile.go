@@ -38,9 +38,9 @@ type tokenHeader struct {
 
 // tokenSet belongs to one shard.
 type tokenSet struct {
-	tags [TokenWays]atomic.Uint64 // hashes of the buckets' names
-	ways [TokenWays]TokenRecord
-	Rest TokenRecord // stands for all buckets that found no way, as if they were empty
+	tags     [TokenWays]atomic.Uint64 // hashes of the buckets' names
+	ways     [TokenWays]TokenRecord
+	Overflow TokenRecord // stands for all buckets that found no way, as if they were empty
 }
 
 // TokenRecord's content is 0 while its other fields change, so a process may die between any two stores.
@@ -71,7 +71,7 @@ const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
 // TokenWords is the size of a file with room for twice the buckets of one policy.
 func TokenWords(maxBuckets int) int {
-	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxCensusCells)
+	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxSummarySlots)
 	return HeaderWords + tokenSetWords<<bits.Len(uint(sets-1))
 }
 
@@ -100,7 +100,7 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	for i := 0; i < len(f.Sets) && f.Used.Load(); i++ {
 		f.Sets[i].Each(func(_ uint64, r *TokenRecord) {
 			clock = max(clock, r.At.Load())
-			valid = valid && in(r.At.Load(), rule.MaxRefill) && in(r.Fill.Load(), rule.MaxRefill) && in(r.Content.Load(), rule.MaxLimit*rule.Grains) &&
+			valid = valid && in(r.At.Load(), rule.MaxRefill) && in(r.Fill.Load(), rule.MaxRefill) && in(r.Content.Load(), rule.MaxLimit*rule.Unit) &&
 				in(r.Limit.Load(), rule.MaxLimit) && in(r.Burst.Load(), rule.MaxLimit)
 		})
 	}
@@ -128,7 +128,7 @@ func NewTokens(words []uint64, s TokenStart) *TokenFile {
 
 func tokensIn(words []uint64) *TokenFile {
 	n := (len(words) - HeaderWords) / tokenSetWords
-	if n < rule.ShardCount || n > MaxCensusCells || n&(n-1) != 0 {
+	if n < rule.ShardCount || n > MaxSummarySlots || n&(n-1) != 0 {
 		return nil
 	}
 	return &TokenFile{
@@ -151,7 +151,7 @@ func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 			visit(tag, &s.ways[i])
 		}
 	}
-	visit(0, &s.Rest)
+	visit(0, &s.Overflow)
 }
 
 // TokenTag is the same on every node, and never 0. Its low bits are the shard.
@@ -185,7 +185,7 @@ func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
 			return r, true
 		}
 	}
-	return &s.Rest, false
+	return &s.Overflow, false
 }
 
 // Put avoids the cost of a store that changes nothing.
@@ -198,7 +198,7 @@ func Put(word *atomic.Int64, v int64) {
 // LoadTokens opens or makes the token file in dir. A file that proves something keeps its size.
 func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	path := filepath.Join(dir, tokensName)
-	words, unmap, err := MapFile(path, -1)
+	words, unmap, err := Map(path, -1)
 	if err == nil {
 		if f := OpenTokens(words, s); f != nil {
 			f.Unmap = unmap
@@ -209,7 +209,7 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("open token file: %w", err)
 	}
-	if words, unmap, err = MapFile(path, 8*int64(TokenWords(maxBuckets))); err != nil {
+	if words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets))); err != nil {
 		return nil, fmt.Errorf("make token file: %w", err)
 	}
 	f := NewTokens(words, s)
@@ -217,4 +217,4 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	return f, nil
 }
 
-const MaxCensusCells = 1 << 20
+const MaxSummarySlots = 1 << 20

@@ -18,10 +18,10 @@ import (
 
 // generations are the names of the buckets that were reset, immutable.
 type generations struct {
-	list   []rule.Reset
-	newest uint64
-	Names  map[rule.BucketID]generation
-	Twins  map[rule.BucketID]rule.BucketID // the other name of each name of a handed-back bucket
+	list       []rule.Reset
+	newest     uint64
+	Names      map[rule.BucketID]generation
+	OtherNames map[rule.BucketID]rule.BucketID // the other name of each name of a handed-back bucket
 }
 
 type generation struct {
@@ -41,13 +41,13 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	if before != nil && slices.Equal(before.list, resets) {
 		return before
 	}
-	g := &generations{list: slices.Clone(resets), Names: make(map[rule.BucketID]generation, len(resets)), Twins: map[rule.BucketID]rule.BucketID{}}
+	g := &generations{list: slices.Clone(resets), Names: make(map[rule.BucketID]generation, len(resets)), OtherNames: map[rule.BucketID]rule.BucketID{}}
 	for _, r := range resets {
 		g.newest = max(g.newest, r.Generation)
 		id := GenerationID(r.Bucket, r.Generation)
 		g.Names[r.Bucket] = generation{ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis}
 		if r.UntilMillis != 0 {
-			g.Twins[r.Bucket], g.Twins[id] = id, r.Bucket
+			g.OtherNames[r.Bucket], g.OtherNames[id] = id, r.Bucket
 		}
 	}
 	return g
@@ -68,10 +68,10 @@ func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 
 // Name is what the bucket with the first name id is called in the window of length seconds that holds ms.
 func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
-	if v.Gens == nil {
+	if v.Generations == nil {
 		return id
 	}
-	g, ok := v.Gens.Names[id]
+	g, ok := v.Generations.Names[id]
 	if !ok || !rule.ValidWindow(seconds) {
 		return id
 	}
@@ -85,9 +85,9 @@ func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 // what was spent there stands under another name. That stays so if it was reset once more: nodes that do not know that yet
 // spend and ask under the first name.
 func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
-	if v.Gens == nil {
+	if v.Generations == nil {
 		return false
 	}
-	g, ok := v.Gens.Names[*id]
+	g, ok := v.Generations.Names[*id]
 	return ok && begin < g.ended
 }

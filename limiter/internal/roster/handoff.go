@@ -21,47 +21,47 @@ import (
 // A sliding window is listed by parts. Its share counts only if the list covers every part of the runs in question.
 // Windows shorter than a minute are not listed, because they end before the list arrives.
 
-// Inheritance is one list of what a leaver spent, as its heir keeps it. It does not change except for entries, which go when
+// HandoffList is one list of what a leaver spent, as its heir keeps it. It does not change except for entries, which go when
 // all their windows are gone.
-type Inheritance struct {
+type HandoffList struct {
 	Leaver string
 	// The leaver had no counters for windows that begin at or below LostThrough. ended is the greatest clock reading that it
 	// acted on, and slack is how long it kept windows. Windows that were gone by then are not covered.
 	LostThrough, Ended, Slack int64
-	Until                     int64                       // when the window after the last of the entries ends
-	Entries                   atomic.Pointer[[]Inherited] // sorted by bucket and window
+	Until                     int64                          // when the window after the last of the entries ends
+	Entries                   atomic.Pointer[[]HandoffEntry] // sorted by bucket and window
 }
 
-// Inherited is what a leaver's counters say of one bucket in one window, in grains.
-type Inherited struct {
-	ID        rule.BucketID
-	N         int64
-	Used, Net int64
-	Limit     int64 // units, as last asked for there
-	Span      rule.Span
-	Alg       rule.Algorithm
-	Cell      bool // of an overflow cell: it stands for the buckets that have no entry
-	Lost      bool // the leaver could not prove what it did
-	Weighted  bool // n names a whole sliding window (lists written below level 4)
+// HandoffEntry is what a leaver's counters say of one bucket in one window, in grains.
+type HandoffEntry struct {
+	ID          rule.BucketID
+	N           int64
+	Used, Net   int64
+	Limit       int64 // units, as last asked for there
+	Span        rule.Span
+	Alg         rule.Algorithm
+	Overflow    bool // of an overflow cell: it stands for the buckets that have no entry
+	Lost        bool // the leaver could not prove what it did
+	WholeWindow bool // n names a whole sliding window (lists written below level 4)
 }
 
-func (e *Inherited) Grid() rule.Grid {
-	if e.Weighted {
-		return rule.Grid{Span: e.Span, Parts: 1}
+func (e *HandoffEntry) Grid() rule.Grid {
+	if e.WholeWindow {
+		return rule.Grid{Span: e.Span, Subwindows: 1}
 	}
 	return rule.NewGrid(e.Span, e.Alg)
 }
 
-func (e *Inherited) Compare(id *rule.BucketID, n int64) int {
+func (e *HandoffEntry) Compare(id *rule.BucketID, n int64) int {
 	return cmp.Or(bytes.Compare(e.ID[:], id[:]), cmp.Compare(e.N, n))
 }
 
-// StoredHandoff is what one node hands over: its own list first, then those that it inherited.
-type StoredHandoff struct {
-	Lists []*Inheritance
+// Handoff is what one node hands over: its own list first, then those that it inherited.
+type Handoff struct {
+	Lists []*HandoffList
 }
 
-func (q *StoredHandoff) of(leaver string) *Inheritance {
+func (q *Handoff) of(leaver string) *HandoffList {
 	for _, i := range q.Lists {
 		if i.Leaver == leaver {
 			return i
@@ -71,7 +71,7 @@ func (q *StoredHandoff) of(leaver string) *Inheritance {
 }
 
 // Covers reports whether the leaver knew what it had done in a window.
-func (i *Inheritance) Covers(w rule.Grid, n int64) bool {
+func (i *HandoffList) Covers(w rule.Grid, n int64) bool {
 	if i.OfPledges() && !w.Span.Pledged() {
 		return false
 	}
@@ -80,12 +80,12 @@ func (i *Inheritance) Covers(w rule.Grid, n int64) bool {
 }
 
 // Of returns the entries of a bucket.
-func (i *Inheritance) Of(id rule.BucketID) []Inherited {
+func (i *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 	list := i.Entries.Load()
 	if list == nil {
 		return nil
 	}
-	from, _ := slices.BinarySearchFunc(*list, 0, func(e Inherited, _ int) int { return bytes.Compare(e.ID[:], id[:]) })
+	from, _ := slices.BinarySearchFunc(*list, 0, func(e HandoffEntry, _ int) int { return bytes.Compare(e.ID[:], id[:]) })
 	to := from
 	for to < len(*list) && (*list)[to].ID == id {
 		to++
@@ -93,21 +93,21 @@ func (i *Inheritance) Of(id rule.BucketID) []Inherited {
 	return (*list)[from:to]
 }
 
-// Legacy is a leave whose leaver's shares have come to this node, by way of others or not.
-type Legacy struct {
-	Leaver uint16
-	Mark   int64
-	List   *Inheritance // nil if this node does not have it (any more)
+// InheritedLeave is a leave whose leaver's shares have come to this node, by way of others or not.
+type InheritedLeave struct {
+	Leaver    uint16
+	HighWater int64
+	List      *HandoffList // nil if this node does not have it (any more)
 	// Next is the heir's own leave if the heir has left too, or -1 if the heir is this node.
 	Next int
 }
 
-// heritage is a legacy that matters in the windows of a roster, and its leaver's place there, -1 for one that only
+// inheritedSlot is a legacy that matters in the windows of a roster, and its leaver's place there, -1 for one that only
 // others' shares came by way of.
-type heritage struct{ Legacy, Slot int }
+type inheritedSlot struct{ Leave, Slot int }
 
-// takeOver fills in what the leaves say: which legacies this node has, and who holds whose share under each roster.
-func (v *View) takeOver(leaves []rule.Leave, peers *PeerTable, self string, lists func(list [32]byte) *StoredHandoff) {
+// applyLeaves fills in what the leaves say: which legacies this node has, and who holds whose share under each roster.
+func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) {
 	if len(leaves) == 0 {
 		return
 	}
@@ -118,15 +118,15 @@ func (v *View) takeOver(leaves []rule.Leave, peers *PeerTable, self string, list
 		if mark = max(mark, f.MarkMillis); f.Heir == self {
 			v.InheritedTo = mark + 1 // the shares of any earlier leaver may have come along
 		}
-		if _, twice := index[f.Leaver]; twice || rule.Bequeathed(leaves, f.Leaver) != self {
+		if _, twice := index[f.Leaver]; twice || rule.FinalHeir(leaves, f.Leaver) != self {
 			continue
 		}
 		p, ok := peers.Add(f.Leaver)
 		if !ok {
 			continue
 		}
-		index[f.Leaver] = len(v.Legacies)
-		v.Legacies = append(v.Legacies, Legacy{Leaver: p, Mark: f.MarkMillis, Next: -1})
+		index[f.Leaver] = len(v.InheritedLeaves)
+		v.InheritedLeaves = append(v.InheritedLeaves, InheritedLeave{Leaver: p, HighWater: f.MarkMillis, Next: -1})
 	}
 	for _, f := range leaves {
 		if p, ok := peers.Find(f.Leaver); ok {
@@ -139,26 +139,26 @@ func (v *View) takeOver(leaves []rule.Leave, peers *PeerTable, self string, list
 		// The list is with the one that came to this node itself.
 		last := f
 		if next, ok := index[f.Heir]; ok {
-			v.Legacies[k].Next = next
+			v.InheritedLeaves[k].Next = next
 			for last.Heir != self {
 				last = leaves[slices.IndexFunc(leaves, func(g rule.Leave) bool { return g.Leaver == last.Heir })]
 			}
 		}
 		if q := lists(last.List); q != nil {
-			v.Legacies[k].List = q.of(f.Leaver)
+			v.InheritedLeaves[k].List = q.of(f.Leaver)
 		}
 	}
 	for i := range v.Rosters {
-		v.Rosters[i].takeOver(v, leaves, peers, self)
+		v.Rosters[i].applyLeaves(v, leaves, peers, self)
 	}
 }
 
-// takeOver computes which node holds which shares of the roster after some of its nodes have left.
-func (r *RosterView) takeOver(v *View, leaves []rule.Leave, peers *PeerTable, self string) {
+// applyLeaves computes which node holds which shares of the roster after some of its nodes have left.
+func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, self string) {
 	var holds [][]int
 	for slot := range r.Size {
 		id := peers.At(r.Peers[slot]).ID
-		heir := rule.Bequeathed(leaves, id)
+		heir := rule.FinalHeir(leaves, id)
 		if heir == id {
 			continue
 		}
@@ -185,21 +185,21 @@ func (r *RosterView) takeOver(v *View, leaves []rule.Leave, peers *PeerTable, se
 		holds[pos] = append(holds[pos], slot)
 	}
 	r.Holds = holds
-	for k := range v.Legacies {
+	for k := range v.InheritedLeaves {
 		// A leaver without a place may hold what it borrowed, or a share that came by way of it.
 		slot := -1
-		if pos := slices.Index(r.Peers, v.Legacies[k].Leaver); pos >= 0 && pos < r.Size {
+		if pos := slices.Index(r.Peers, v.InheritedLeaves[k].Leaver); pos >= 0 && pos < r.Size {
 			slot = pos
 		}
-		r.Heritage = append(r.Heritage, heritage{Legacy: k, Slot: slot})
+		r.InheritedSlots = append(r.InheritedSlots, inheritedSlot{Leave: k, Slot: slot})
 	}
 }
 
 // Left reports whether the node at pos handed its share to another.
-func (r *RosterView) Left(pos int) bool { return r.Holds != nil && len(r.Holds[pos]) == 0 }
+func (r *Version) Left(pos int) bool { return r.Holds != nil && len(r.Holds[pos]) == 0 }
 
 // Holding is what the node at pos holds of limit, in units: its own share and those of the nodes that left it theirs.
-func (r *RosterView) Holding(low uint64, pos int, limit int64) (sum int64) {
+func (r *Version) Holding(low uint64, pos int, limit int64) (sum int64) {
 	if r == nil || pos < 0 {
 		return 0
 	}
@@ -213,16 +213,16 @@ func (r *RosterView) Holding(low uint64, pos int, limit int64) (sum int64) {
 }
 
 // setEntries sorts and sets the entries.
-func (i *Inheritance) setEntries(list []Inherited) {
-	slices.SortFunc(list, func(a, b Inherited) int { return a.Compare(&b.ID, b.N) })
+func (i *HandoffList) setEntries(list []HandoffEntry) {
+	slices.SortFunc(list, func(a, b HandoffEntry) int { return a.Compare(&b.ID, b.N) })
 	for k := range list {
 		i.Until = max(i.Until, list[k].Grid().End(list[k].N)+list[k].Span.Length())
 	}
 	i.Entries.Store(&list)
 }
 
-// Welcomes reports whether the newest roster has a node that the one before the change did not have.
-func (v *View) Welcomes(old *View) bool {
+// AddsNode reports whether the newest roster has a node that the one before the change did not have.
+func (v *View) AddsNode(old *View) bool {
 	if len(v.Rosters) == 0 || len(old.Rosters) == 0 {
 		return false
 	}
@@ -243,4 +243,4 @@ func (v *View) Welcomes(old *View) bool {
 const RecordedMillis = int64(60_000)
 
 // OfPledges reports whether the list was made of a removed node's pledges. A node's own list always has slack.
-func (i *Inheritance) OfPledges() bool { return i != nil && i.Slack == 0 }
+func (i *HandoffList) OfPledges() bool { return i != nil && i.Slack == 0 }

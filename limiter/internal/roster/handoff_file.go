@@ -21,15 +21,15 @@ import (
 //
 // It is named by the SHA-256 of all its bytes, which the log entry of the leave repeats.
 const (
-	BequestMagic = "SLLEAVE1"
+	HandoffMagic = "SLLEAVE1"
 	entryLen     = 56
 	MaxLists     = 256
 	// blockEntries bounds what is in memory at a time while a list is written or read.
 	blockEntries = 4096
 
-	entryCell = 1
-	entryLost = 2
-	entryPart = 4 // the number is that of a part of a sliding window
+	entryOverflow  = 1
+	entryLost      = 2
+	entrySubwindow = 4 // the number is that of a part of a sliding window
 )
 
 // Bequest describes a leaver's list of spending to its heir and to the log.
@@ -59,7 +59,7 @@ func (o *ListWriter) Bytes(b []byte) {
 	_, o.Err = o.W.Write(b)
 }
 
-func (o *ListWriter) Head(i *Inheritance) {
+func (o *ListWriter) Head(i *HandoffList) {
 	b := append([]byte{byte(len(i.Leaver))}, i.Leaver...)
 	for _, v := range []int64{i.LostThrough, i.Ended, i.Slack} {
 		b = binary.LittleEndian.AppendUint64(b, uint64(v))
@@ -67,7 +67,7 @@ func (o *ListWriter) Head(i *Inheritance) {
 	o.Bytes(b)
 }
 
-func (o *ListWriter) Entries(list []Inherited) {
+func (o *ListWriter) Entries(list []HandoffEntry) {
 	for len(list) > 0 {
 		n := min(len(list), blockEntries)
 		b := binary.LittleEndian.AppendUint32(o.buf[:0], uint32(n))
@@ -79,14 +79,14 @@ func (o *ListWriter) Entries(list []Inherited) {
 			}
 			b = binary.LittleEndian.AppendUint32(b, uint32(e.Span.Window()))
 			var flags byte
-			if e.Cell {
-				flags |= entryCell
+			if e.Overflow {
+				flags |= entryOverflow
 			}
 			if e.Lost {
 				flags |= entryLost
 			}
-			if e.Grid().Parts > 1 {
-				flags |= entryPart
+			if e.Grid().Subwindows > 1 {
+				flags |= entrySubwindow
 			}
 			b = append(b, byte(e.Alg), flags, 0, 0)
 		}
@@ -97,24 +97,24 @@ func (o *ListWriter) Entries(list []Inherited) {
 
 func (o *ListWriter) End() { o.Bytes([]byte{0, 0, 0, 0}) }
 
-// ReadBequest reads what WriteBequest wrote, with at most MaxEntries entries, and returns its name. Every value is checked: the
+// ReadHandoff reads what WriteBequest wrote, with at most MaxEntries entries, and returns its name. Every value is checked: the
 // bytes come from another node, and from a disk.
-func ReadBequest(r io.Reader, maxEntries int) (*StoredHandoff, [32]byte, error) {
+func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	in := listReader{r: bufio.NewReaderSize(r, 64<<10), digest: sha256.New()}
 	var name [32]byte
-	if string(in.bytes(8)) != BequestMagic {
+	if string(in.bytes(8)) != HandoffMagic {
 		return nil, name, in.fail("not a list")
 	}
-	q := &StoredHandoff{}
+	q := &Handoff{}
 	count := int(binary.LittleEndian.Uint16(in.bytes(2)))
 	if count < 1 || count > MaxLists {
 		return nil, name, in.fail("number of lists")
 	}
 	for range count {
-		i, list := &Inheritance{}, []Inherited(nil)
+		i, list := &HandoffList{}, []HandoffEntry(nil)
 		i.Leaver = string(in.bytes(int(in.bytes(1)[0])))
 		i.LostThrough, i.Ended, i.Slack = in.int64(), in.int64(), in.int64()
-		if i.Leaver == "" || q.of(i.Leaver) != nil || i.Slack < 0 || i.Slack > rule.MaxWireUnit || !sane(i.LostThrough) || !sane(i.Ended) {
+		if i.Leaver == "" || q.of(i.Leaver) != nil || i.Slack < 0 || i.Slack > rule.MaxWireUnit || !inRange(i.LostThrough) || !inRange(i.Ended) {
 			return nil, name, in.fail("head of a list")
 		}
 		for {
@@ -153,8 +153,8 @@ func ReadBequest(r io.Reader, maxEntries int) (*StoredHandoff, [32]byte, error) 
 	return q, name, nil
 }
 
-// sane reports whether a time or a window number is small enough that arithmetic with it cannot overflow.
-func sane(v int64) bool { return v > -rule.MaxWireUnit && v < rule.MaxWireUnit }
+// inRange reports whether a time or a window number is small enough that arithmetic with it cannot overflow.
+func inRange(v int64) bool { return v > -rule.MaxWireUnit && v < rule.MaxWireUnit }
 
 type listReader struct {
 	r      *bufio.Reader
@@ -185,16 +185,16 @@ func (in *listReader) fail(what string) error {
 	return fmt.Errorf("%w: %s", rule.ErrBequest, what)
 }
 
-func (in *listReader) entry() (e Inherited, ok bool) {
+func (in *listReader) entry() (e HandoffEntry, ok bool) {
 	b := in.bytes(entryLen)
 	word := func(at int) int64 { return int64(binary.LittleEndian.Uint64(b[at:])) }
 	copy(e.ID[:], b)
 	e.N, e.Used, e.Net, e.Limit = word(16), word(24), word(32), word(40)
 	e.Span = rule.SpanOf(int64(binary.LittleEndian.Uint32(b[48:])))
 	e.Alg = rule.Algorithm(b[52])
-	e.Cell, e.Lost = b[53]&entryCell != 0, b[53]&entryLost != 0
-	e.Weighted = e.Alg == rule.SlidingWindow && b[53]&entryPart == 0
+	e.Overflow, e.Lost = b[53]&entryOverflow != 0, b[53]&entryLost != 0
+	e.WholeWindow = e.Alg == rule.SlidingWindow && b[53]&entrySubwindow == 0
 	rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-	return e, in.err == nil && rule.ValidRule(&rl) && b[53]&^(entryCell|entryLost|entryPart) == 0 && b[54] == 0 && b[55] == 0 &&
+	return e, in.err == nil && rule.ValidRule(&rl) && b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[54] == 0 && b[55] == 0 &&
 		e.Used >= 0 && e.Used <= rule.MaxWireUnit && e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit && e.N > -(int64(1)<<60)/e.Span.Length() && e.N < (int64(1)<<60)/e.Span.Length()
 }

@@ -15,13 +15,13 @@ func FuzzReadBequest(f *testing.F) {
 	s.Spend(3)
 	sim.Depart(s, s.Nodes[0])
 	var data bytes.Buffer
-	if _, err := ledger.WriteBequest(&data, s.Nodes[0].Led); err != nil {
+	if _, err := ledger.WriteHandoff(&data, s.Nodes[0].Led); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(data.Bytes())
-	f.Add([]byte(roster.BequestMagic))
+	f.Add([]byte(roster.HandoffMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		q, _, err := roster.ReadBequest(bytes.NewReader(data), 1000)
+		q, _, err := roster.ReadHandoff(bytes.NewReader(data), 1000)
 		if err != nil {
 			return
 		}

@@ -25,10 +25,10 @@ type Peer struct {
 	// Ahead is by how many milliseconds its clock was ahead of ours when it was last heard, the way of the packet left
 	// out. It decides nothing but whom to ask and when.
 	Ahead atomic.Int64
-	// HeardAt is the monotonic time of the last packet, 0 for none; ToldAt that of the last news to it, the gossip
+	// HeardAt is the monotonic time of the last packet, 0 for none; SentAt that of the last news to it, the gossip
 	// goroutine's own.
 	HeardAt atomic.Int64
-	ToldAt  int64
+	SentAt  int64
 	// AwaitedAt is the monotonic time from which on it should be heard, as it shares by the newest rosters; 0 if it does not.
 	AwaitedAt atomic.Int64
 	// Bound is what is known of its monotonic clock; WantClock says that it speaks of token buckets, ClockAskedAt when it was
@@ -44,8 +44,8 @@ const (
 	suspectNanos = int64(100e6) // doubled by each further silence, up to eight times
 )
 
-// Heard notes a sign of life.
-func (p *Peer) Heard(inc uint64, ahead, mono int64) {
+// NoteHeard notes a sign of life.
+func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	if mono-p.HeardAt.Load() > heardStep {
 		p.HeardAt.Store(mono)
 	}
@@ -58,7 +58,7 @@ func (p *Peer) Heard(inc uint64, ahead, mono int64) {
 			break
 		}
 		if p.Inc.CompareAndSwap(old, inc) {
-			p.Answered()
+			p.NoteAnswered()
 		}
 	}
 	if p.unanswered.Load() != 0 {
@@ -69,12 +69,12 @@ func (p *Peer) Heard(inc uint64, ahead, mono int64) {
 	}
 }
 
-// Answered notes that asks reach the peer. Other packets do not show that.
-func (p *Peer) Answered() { p.silence.Store(0) }
+// NoteAnswered notes that asks reach the peer. Other packets do not show that.
+func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 
-// Silent notes an ask that went without an answer. It reports whether the peer may merely be busy.
-func (p *Peer) Silent(mono int64) (busy bool) {
-	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -LongestPause), LongestPause))
+// NoteUnanswered notes an ask that went without an answer. It reports whether the peer may merely be busy.
+func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
+	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
 	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
 		return true
 	}
@@ -142,19 +142,19 @@ type ClockBound struct {
 	Mine, Theirs int64
 }
 
-// DriftPart is the part of a time by which two clocks differ at most after it.
-const DriftPart = 1000
+// DriftDivisor is the part of a time by which two clocks differ at most after it.
+const DriftDivisor = 1000
 
 // At is this node's reading before which the other's did not show theirs.
 func (c *ClockBound) At(theirs int64) int64 {
 	d := theirs - c.Theirs
-	return c.Mine + d - max(d, -d)/DriftPart
+	return c.Mine + d - max(d, -d)/DriftDivisor
 }
 
 const (
 	LongWait = int64(500e6)
-	// LongestPause is the most time between two looks. What is beyond it was a stall of this node, and does not count.
-	LongestPause = int64(50e6)
+	// MaxPause is the most time between two looks. What is beyond it was a stall of this node, and does not count.
+	MaxPause = int64(50e6)
 )
 
 // AliveNanos is how lately a node was heard that is trusted to pass something on.

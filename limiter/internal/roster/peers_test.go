@@ -16,7 +16,7 @@ func TestClockBound_NeverLate(t *testing.T) {
 	for range 200 {
 		var p roster.Peer
 		offset := rng.Int64N(1e15) - 5e14 // of their clock
-		drift := rng.Int64N(2*int64(1e6)/roster.DriftPart) - int64(1e6)/roster.DriftPart
+		drift := rng.Int64N(2*int64(1e6)/roster.DriftDivisor) - int64(1e6)/roster.DriftDivisor
 		theirs := func(mine int64) int64 { return mine + mine/1e6*drift + offset }
 		now := int64(0)
 		for range 50 {

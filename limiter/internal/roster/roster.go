@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// RosterView is a Roster prepared for the ledger. The first size elements of peers are the roster's nodes, each with its own
+// Version is a Roster prepared for the ledger. The first size elements of peers are the roster's nodes, each with its own
 // share. After them come heirs that the roster does not name.
-type RosterView struct {
+type Version struct {
 	Index  uint64
 	From   int64
 	Size   int
@@ -17,33 +17,33 @@ type RosterView struct {
 	Hashes []uint64 // NodeHash of each
 	Self   int      // this node's place, -1 if it holds no share
 	// Holds are the places whose shares each of peers has now, its own first; nil if each has its own.
-	Holds    [][]int
-	Heritage []heritage // this node's
+	Holds          [][]int
+	InheritedSlots []inheritedSlot // this node's
 }
 
 // View is the replicated state as the ledger sees it, immutable.
 type View struct {
-	Horizon int64
-	Rosters []RosterView // oldest first
-	Gens    *generations // nil for none
-	Leave   uint64       // index of the newest leave
-	// Legacies are the leaves whose shares this node has now, oldest first.
-	Legacies []Legacy
-	Leavers  []uint16 // all nodes that have an heir
+	Horizon     int64
+	Rosters     []Version    // oldest first
+	Generations *generations // nil for none
+	Leave       uint64       // index of the newest leave
+	// InheritedLeaves are the leaves whose shares this node has now, oldest first.
+	InheritedLeaves []InheritedLeave
+	Leavers         []uint16 // all nodes that have an heir
 	// InheritedTo is beyond the marks of the leavers whose shares this node holds or once held; 0 for none.
 	InheritedTo int64
 }
 
 // Governing returns the roster that governs a window beginning at begin, or nil.
-func (v *View) Governing(begin int64) *RosterView {
-	if i := v.Place(begin); i >= 0 {
+func (v *View) Governing(begin int64) *Version {
+	if i := v.IndexAt(begin); i >= 0 {
 		return &v.Rosters[i]
 	}
 	return nil
 }
 
-// Place is where the roster that governs ms stands, -1 for none.
-func (v *View) Place(ms int64) int {
+// IndexAt is where the roster that governs ms stands, -1 for none.
+func (v *View) IndexAt(ms int64) int {
 	for i := len(v.Rosters) - 1; i >= 0; i-- {
 		if v.Rosters[i].From <= ms {
 			return i
@@ -54,7 +54,7 @@ func (v *View) Place(ms int64) int {
 
 // Rank is the place of the node at pos in the bucket's rendezvous order: how many nodes come before it. All nodes reckon
 // the same order from the roster and the bucket's name alone.
-func (r *RosterView) Rank(low uint64, pos int) int {
+func (r *Version) Rank(low uint64, pos int) int {
 	mine := rule.Mix64(low ^ r.Hashes[pos])
 	rank := 0
 	for i, h := range r.Hashes[:r.Size] {
@@ -71,7 +71,7 @@ func (r *RosterView) Rank(low uint64, pos int) int {
 // Share is the part of limit that the node at pos holds: ⌊L/N⌋, and one more for the first L mod N nodes by
 // the rendezvous order. It never falls as limit rises, so nodes that know different limits together hold at most the
 // highest. A pos of -1 holds nothing.
-func (r *RosterView) Share(low uint64, pos int, limit int64) int64 {
+func (r *Version) Share(low uint64, pos int, limit int64) int64 {
 	if r == nil || pos < 0 || pos >= r.Size {
 		return 0
 	}
@@ -84,7 +84,7 @@ func (r *RosterView) Share(low uint64, pos int, limit int64) int64 {
 }
 
 // Position returns the peer's place in the roster, or -1.
-func (r *RosterView) Position(peer uint16) int {
+func (r *Version) Position(peer uint16) int {
 	if r == nil {
 		return -1
 	}
@@ -92,15 +92,15 @@ func (r *RosterView) Position(peer uint16) int {
 }
 
 // NewView checks and translates a State. Nodes named twice count once. lists finds what this node stored for leavers.
-func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *StoredHandoff) *View {
+func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis}
 	for _, r := range s.Rosters {
-		rv := RosterView{Index: r.Index, From: r.FromMillis, Self: -1}
+		rv := Version{Index: r.Index, From: r.FromMillis, Self: -1}
 		for _, id := range r.Nodes {
 			p, ok := peers.Add(id)
 			if !ok {
 				// Computing with fewer nodes than the others would make shares too great: hold none.
-				rv = RosterView{Index: r.Index, From: r.FromMillis, Self: -1}
+				rv = Version{Index: r.Index, From: r.FromMillis, Self: -1}
 				break
 			}
 			if slices.Contains(rv.Peers, p) {
@@ -115,7 +115,7 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 		rv.Size = len(rv.Peers)
 		v.Rosters = append(v.Rosters, rv)
 	}
-	slices.SortStableFunc(v.Rosters, func(a, b RosterView) int {
+	slices.SortStableFunc(v.Rosters, func(a, b Version) int {
 		switch {
 		case a.Index < b.Index:
 			return -1
@@ -124,14 +124,14 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 		}
 		return 0
 	})
-	v.takeOver(s.Leaves, peers, self, lists)
+	v.applyLeaves(s.Leaves, peers, self, lists)
 	return v
 }
 
 // Older reports whether v was read at an earlier log index than w. Horizon, newest roster and newest reset only ever grow: the
 // latter are never dropped.
 func (v *View) Older(w *View) bool {
-	if w.Gens != nil && (v.Gens == nil || v.Gens.newest < w.Gens.newest) {
+	if w.Generations != nil && (v.Generations == nil || v.Generations.newest < w.Generations.newest) {
 		return true
 	}
 	// In this order: leaves are dropped by an entry that sets a roster, so that the newest of a later state may be older.
@@ -157,8 +157,8 @@ type Phase struct {
 	Mono int64
 	Full bool // buckets are full at its beginning: of the first phase alone
 	// Rosters are those whose least part is held; none: nothing is held.
-	Rosters []RosterView
-	Heir    bool // what others left to this node counts
+	Rosters  []Version
+	Inherits bool // what others left to this node counts
 }
 
 // Phases is the node's history, immutable.
@@ -167,7 +167,7 @@ type Phases struct {
 	// While the view is this one, nothing changes for wall-clock readings in [from, until) and monotonic readings before
 	// UntilMono.
 	View        *View
-	Newest      *RosterView
+	Newest      *Version
 	From, Until int64
 	UntilMono   int64
 	First, Last uint64 // index + 1 of the newest phase's rosters; 0 for none
@@ -189,4 +189,4 @@ func (ps *Phases) Index(mono int64) int {
 func (ps *Phases) At(mono int64) *Phase { return &ps.List[ps.Index(mono)] }
 
 // Roster is the newest one whose parts are held, by all that is known of it; nil for none.
-func (ps *Phases) Roster() *RosterView { return ps.Newest }
+func (ps *Phases) Roster() *Version { return ps.Newest }

@@ -106,8 +106,8 @@ const (
 	ShardCount = 64 // a multi-charge decision locks its shards by a 64-bit mask, in rising order
 	// ClassShare is the part of the cap that the buckets of one policy may fill, so that a flood of addresses leaves
 	// room for keys.
-	ClassShare    = 4
-	cellsPerClass = 16
+	ClassShare        = 4
+	overflowsPerClass = 16
 )
 
 func ShardOf(id *BucketID) int { return int(id[15] & (ShardCount - 1)) }
@@ -116,7 +116,7 @@ func OverflowID(id *BucketID, s Span, alg Algorithm) BucketID {
 	var c BucketID
 	c[0] = Class(id)
 	c[1] = byte(alg)
-	c[2] = id[14] % cellsPerClass
+	c[2] = id[14] % overflowsPerClass
 	binary.LittleEndian.PutUint64(c[4:], uint64(s))
 	c[15] = id[15] & (ShardCount - 1)
 	return c

@@ -48,8 +48,8 @@ type Ticket struct {
 	// Charged is 1 + the part that Take charged, or which token bucket it was (tokens.birth); 0 for none. It tells Refund
 	// where the units belong, however late it comes, and makes a second Refund of the same Charge harmless.
 	Charged int64
-	// RoomUntil is the value of tokens.filled up to which a token bucket has room for what a refund gives back.
-	RoomUntil int64
+	// RefundUntil is the value of tokens.filled up to which a token bucket has room for what a refund gives back.
+	RefundUntil int64
 	// Spare is how many grains the rule left this node after the charge, in a bucket of windows.
 	Spare int64
 }
@@ -116,8 +116,8 @@ func (r Rule) End(unix int64) int64 {
 	return unix - unix%r.Window + r.Window
 }
 
-// MaxPassing is how many units may pass at once.
-func MaxPassing(r *Rule) int64 {
+// MaxAtOnce is how many units may pass at once.
+func MaxAtOnce(r *Rule) int64 {
 	switch {
 	case r.Algorithm != TokenBucket:
 		return r.Limit
@@ -127,8 +127,8 @@ func MaxPassing(r *Rule) int64 {
 	return r.Burst
 }
 
-// Asked is what all charges together take from the i-th one's bucket, which may be named more than once.
-func Asked(charges []Charge, i int) int64 {
+// TotalCost is what all charges together take from the i-th one's bucket, which may be named more than once.
+func TotalCost(charges []Charge, i int) int64 {
 	units := charges[i].Cost
 	for j := range charges {
 		if j != i && charges[j].Bucket == charges[i].Bucket {

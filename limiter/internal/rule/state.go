@@ -89,7 +89,7 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 		if last < g.First(now) || g.Begin(min(last, now)) < r.FromMillis {
 			continue
 		}
-		gone := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return slices.Contains(present, Bequeathed(s.Leaves, node)) })
+		gone := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return slices.Contains(present, FinalHeir(s.Leaves, node)) })
 		if len(gone) > 0 {
 			percent, untilMillis = max(percent, 100*len(gone)/len(r.Nodes), 1), g.End(g.Last(last))
 		}
@@ -97,8 +97,8 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	return percent, untilMillis
 }
 
-// Bequeathed is the node that has a node's shares now, itself if it did not leave.
-func Bequeathed(leaves []Leave, node string) string {
+// FinalHeir is the node that has a node's shares now, itself if it did not leave.
+func FinalHeir(leaves []Leave, node string) string {
 	for range leaves { // heirs that left have heirs in turn; the bound is for a state that no log makes
 		i := slices.IndexFunc(leaves, func(f Leave) bool { return f.Leaver == node })
 		if i < 0 {

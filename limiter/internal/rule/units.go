@@ -9,11 +9,11 @@ const (
 	MaxCost   = MaxLimit
 )
 
-// Grains is what a unit is made of. Token buckets gain and lend grains; windows move whole units only.
-const Grains = 1000
+// Unit is what a unit is made of. Token buckets gain and lend grains; windows move whole units only.
+const Unit = 1000
 
-// Whole rounds grains down to whole units.
-func Whole(g int64) int64 { return g - g%Grains }
+// FloorToUnit rounds grains down to whole units.
+func FloorToUnit(g int64) int64 { return g - g%Unit }
 
 // Instant is one reading of the clocks: Unix milliseconds, for windows, and monotonic nanoseconds, for token buckets and the
 // ages of asks. The latter count while the machine is suspended.
@@ -23,7 +23,7 @@ type Instant struct {
 }
 
 // CeilUnits is the number of units in g grains, rounded up.
-func CeilUnits(g int64) int64 { return g/Grains + int64(Bit(g%Grains > 0)) }
+func CeilUnits(g int64) int64 { return g/Unit + int64(Bit(g%Unit > 0)) }
 
 // MulFloor is ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, if the quotient fits.
 func MulFloor(a, b, c int64) int64 {

@@ -78,7 +78,7 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, whole rule.Outcome)
 		most := old.remaining
 		if c.Rule.Algorithm == rule.SlidingWindow {
 			for k := now.n + 2; k <= rule.GridOf(&c.Rule).At(now.ms+2*s.opt.Skew); k++ {
-				most += s.At(SimKey{r.windows[i].SimName, k - wire.ToldParts}).Used
+				most += s.At(SimKey{r.windows[i].SimName, k - wire.SentSubwindows}).Used
 			}
 		}
 		if now.remaining > most {
@@ -121,7 +121,7 @@ func (s *Sim) Audit(n *SimNode) (over uint64) {
 		packed := e != nil && *e&table.EntryFull == 0
 		if b := sh.Get(id); b != nil {
 			if packed {
-				s.packed[Btoi(b.Tok != nil)]++
+				s.packed[Btoi(b.Tokens != nil)]++
 			}
 			s.counts += Btoi(Counting(b) > 1)
 			n.Led.Advance(sh, s.Clock(n))

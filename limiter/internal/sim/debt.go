@@ -77,7 +77,7 @@ func (s *debtSim) request(n *SimNode) bool {
 	}
 	// One more limit is the margin for beliefs: a node may count on units that a silent peer has spent.
 	g := rule.GridOf(&c.Rule)
-	covered := c.Rule.Limit * (2 + (g.At(s.Now)-g.At(s.began))/g.Parts)
+	covered := c.Rule.Limit * (2 + (g.At(s.Now)-g.At(s.began))/g.Subwindows)
 	if c.Rule.Algorithm == rule.TokenBucket {
 		covered = 2*c.Rule.Burst + c.Rule.Limit*(s.Now-s.began)/g.Length()
 	}
@@ -113,7 +113,7 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 	}
 	s.loss = 0
 	for range 3 {
-		s.Advance(debt.CollectMost)
+		s.Advance(debt.MaxCollectPause)
 		s.collect()
 	}
 	// Even one node alone works the debts off by then.
@@ -129,7 +129,7 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 		if len(s.old) > 0 && s.charged == owed { // until a request has passed
 			s.post(s.old[g.rng.IntN(len(s.old))], 0)
 		}
-		s.Advance(debt.CollectMost)
+		s.Advance(debt.MaxCollectPause)
 		// A request may come before the collectors, but not each time: a dead node's share would stand for a small debt for ever.
 		if g.rng.IntN(4) > 0 && s.request(s.anyNode()) && !slices.ContainsFunc(s.running(), func(n *SimNode) bool { return n.debts.Debts.Count() > 0 }) {
 			break

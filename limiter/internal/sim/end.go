@@ -24,7 +24,7 @@ func end(s *Sim) {
 	b := s.Rng.IntN(len(s.Buckets))
 	rl := s.Buckets[b].Rule
 	switch {
-	case !room || rule.MaxPassing(&rl) > 1000:
+	case !room || rule.MaxAtOnce(&rl) > 1000:
 	case rl.Algorithm == rule.TokenBucket:
 		pourTokens(s, b, rl)
 	default:
@@ -57,7 +57,7 @@ func calmDown(s *Sim) {
 	}
 	// Beyond every mark, horizon and clock reading there ever was: then no window that counts began before.
 	for _, n := range s.Nodes {
-		s.Now = max(s.Now, n.Led.Times.Load().Most(), s.Horizon)
+		s.Now = max(s.Now, n.Led.History.Load().MaxMillis(), s.Horizon)
 	}
 	s.HorizonAt(s.Now + 15*longest + 200_000)
 	for range 3 { // what the nodes notice of rosters they notice by and by
@@ -81,7 +81,7 @@ func longest(s *Sim) (longest int64) {
 			if len(k.rules) > 0 {
 				limit, burst = k.lowest, k.largest
 			}
-			longest = max(longest, tokenbucket.NanosUntil(burst*rule.Grains, 0, limit*rule.Grains, r.Window*1e9)/1e6)
+			longest = max(longest, tokenbucket.NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, r.Window*1e9)/1e6)
 		}
 	}
 	return longest
@@ -119,7 +119,7 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 	members := func(i int) *SimNode { return s.Nodes[stay[i%len(stay)]] }
 	key := s.Key(members(0), b, begin)
 	used := func() (sum int64) {
-		for i := range rule.GridOf(&rl).Parts {
+		for i := range rule.GridOf(&rl).Subwindows {
 			sum += s.At(SimKey{key.SimName, key.N + i}).Used
 		}
 		return sum
@@ -212,7 +212,7 @@ func forget(s *Sim) {
 		live, cells := 0, 0
 		for i := range n.Led.Shards {
 			live += n.Led.Shards[i].Live
-			cells += len(n.Led.Shards[i].Cells)
+			cells += len(n.Led.Shards[i].Overflows)
 		}
 		used, _ := n.Led.Records.Usage()
 		if live+cells+used > 0 {

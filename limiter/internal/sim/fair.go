@@ -63,7 +63,7 @@ func (s *Sim) SignsOfLife() {
 	for _, n := range s.Nodes {
 		for _, from := range s.Nodes {
 			if n != from && n.Up && from.Up {
-				n.Led.Receive(s.Instant(n), from.ID, from.Led.NoNews(s.Instant(from)), nil)
+				n.Led.Receive(s.Instant(n), from.ID, from.Led.Heartbeat(s.Instant(from)), nil)
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func (g *planner) partScenes() *schedule {
 	r.crash, r.reboot, r.rosters, r.leaves, r.replays = g.pick(0, 0, 60), g.pick(0, 30), g.pick(0, 100), g.pick(0, 0, 40), g.pick(0, 100)
 	rl := rule.Rule{Limit: int64(g.pick(2, 6, 12, 40, 3000)), Window: int64(g.pick(2, 10, 60, 60, 3600)), Algorithm: rule.SlidingWindow}
 	o.Buckets = []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{0}), rl}}
-	part := rl.Window * 1000 / rule.SlidingParts
+	part := rl.Window * 1000 / rule.SlidingSubwindows
 	for range 30 {
 		node := g.rng.IntN(g.total)
 		g.faults()

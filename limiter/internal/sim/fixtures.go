@@ -15,40 +15,40 @@ import (
 )
 
 func SampleName() wire.BucketName {
-	return wire.BucketName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow}, N: 28_333_334 * rule.SlidingParts}
+	return wire.BucketName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow}, N: 28_333_334 * rule.SlidingSubwindows}
 }
 
 func SampleCounters() wire.Counters {
-	c := wire.Counters{N: SampleName().N, Limit: 100, Base: 34 * rule.Grains, Wait: 3, Vague: 2}
-	c.Set(0, 33*rule.Grains, -5*rule.Grains)
-	c.Set(2, 20*rule.Grains, 20*rule.Grains)
+	c := wire.Counters{N: SampleName().N, Limit: 100, Base: 34 * rule.Unit, Wait: 3, Inexact: 2}
+	c.Set(0, 33*rule.Unit, -5*rule.Unit)
+	c.Set(2, 20*rule.Unit, 20*rule.Unit)
 	return c
 }
 
 func SamplePackets() [][]byte {
 	a, b := rule.NodeHash("a"), rule.NodeHash("b")
 	ask := wire.AskMessage{Receiver: b, BucketName: SampleName(), Limit: 100, Want: 12, Counters: SampleCounters()}
-	answer := wire.AnswerMessage{Receiver: b, BucketName: SampleName(), ReceiverInc: 1, Cell: 4, Counters: SampleCounters()}
+	answer := wire.AnswerMessage{Receiver: b, BucketName: SampleName(), ReceiverInc: 1, Total: 4, Counters: SampleCounters()}
 	name, c := SampleName(), SampleCounters()
-	news := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeNews, Sender: a, Inc: 1, Seq: 3, Clock: 0}), 2)
+	news := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 3, Clock: 0}), 2)
 	for range 2 {
 		news = wire.AppendCounters(wire.AppendBucket(news, &name), &c)
 	}
 	relay := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeRelay, Sender: a, Inc: 1, Seq: 4, Clock: 0}), 1, 2)
-	for _, g := range []wire.Header{{Kind: wire.TypeNews, Sender: a, Inc: 1, Seq: 4, Clock: 0}, {Kind: wire.TypeNews, Sender: rule.NodeHash("c"), Inc: 1 << 40, Seq: 7, Clock: -1}} {
+	for _, g := range []wire.Header{{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 4, Clock: 0}, {Kind: wire.TypeUpdates, Sender: rule.NodeHash("c"), Inc: 1 << 40, Seq: 7, Clock: -1}} {
 		relay = wire.AppendCounters(wire.AppendBucket(append(wire.AppendGroup(relay, g), 1), &name), &c)
 	}
 	lease := wire.TokenName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
 	tokens := [][]byte{
 		wire.AppendLeaseAsk(nil, wire.Header{Kind: wire.TypeLeaseAsk, Sender: a, Inc: 1, Seq: 5, Clock: 28_333_334 * 60_000}, &wire.LeaseAsk{Receiver: b, TokenName: lease, Ask: 5, Want: 1200, More: 7, Content: 300}),
 		wire.AppendLeaseAnswer(nil, wire.Header{Kind: wire.TypeLeaseAnswer, Sender: a, Inc: 1, Seq: 6, Clock: 0}, &wire.LeaseAnswer{Receiver: b, TokenName: lease, ReceiverInc: 1, Ask: 9, Lent: 900, Content: 33}),
-		wire.AppendLeaseOver(nil, wire.Header{Kind: wire.TypeLeaseOver, Sender: a, Inc: 1, Seq: 7, Clock: 0}, &wire.LeaseOver{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
+		wire.AppendLeaseEnd(nil, wire.Header{Kind: wire.TypeLeaseEnd, Sender: a, Inc: 1, Seq: 7, Clock: 0}, &wire.LeaseEnd{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
 		AppendLevels(nil, wire.Header{Kind: wire.TypeLevels, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9, &wire.LevelEntry{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.LevelEntry{TokenName: lease}),
 		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, Mono: 1e9}),
 		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, ReceiverInc: 1, Echo: 0, Mono: 1e9}),
 	}
-	gifts := wire.GiftMessage{Receiver: b, BucketName: name, Limit: 100, Gifts: []wire.Gift{{N: name.N, Cell: wire.Cell{Inc: 1, Value: 3000}}, {N: name.N, Cell: wire.Cell{After: 1, Value: 1000}}}}
-	tokens = append(tokens, wire.AppendGifts(nil, wire.Header{Kind: wire.TypeGifts, Sender: a, Inc: 1, Seq: 10, Clock: 0}, &gifts))
+	gifts := wire.TransferMessage{Receiver: b, BucketName: name, Limit: 100, Transfers: []wire.Transfer{{N: name.N, TransferCounter: wire.TransferCounter{Inc: 1, Value: 3000}}, {N: name.N, TransferCounter: wire.TransferCounter{After: 1, Value: 1000}}}}
+	tokens = append(tokens, wire.AppendTransfers(nil, wire.Header{Kind: wire.TypeTransfers, Sender: a, Inc: 1, Seq: 10, Clock: 0}, &gifts))
 	return append(tokens, relay, wire.AppendAsk(nil, wire.Header{Kind: wire.TypeAsk, Sender: a, Inc: 1, Seq: 1, Clock: 0}, &ask), wire.AppendAnswer(nil, wire.Header{Kind: wire.TypeAnswer, Sender: a, Inc: 1, Seq: 2, Clock: 0}, &answer), news)
 }
 
@@ -153,7 +153,7 @@ func (s *Sim) Spend(n int) int {
 }
 
 // Allow lets the ledger act by the clocks of t, as the mark's goroutine does.
-func Allow(l *ledger.Ledger, t rule.Instant) { l.Times.Store(l.NextTimes(t)) }
+func Allow(l *ledger.Ledger, t rule.Instant) { l.History.Store(l.NextHistory(t)) }
 
 // ClockSim is a cluster at rest with one bucket of ten, in the first quarter of a window.
 func ClockSim(nodes int, rl rule.Rule) *Sim {
@@ -249,6 +249,8 @@ func (s *Sim) CalmNet() {
 }
 
 // SwitchOff returns a function that switches safeguards off in a ledger.
-func SwitchOff(s rule.Safeguards) func(*ledger.Ledger) { return func(l *ledger.Ledger) { l.Off |= s } }
+func SwitchOff(s rule.Safeguards) func(*ledger.Ledger) {
+	return func(l *ledger.Ledger) { l.Disabled |= s }
+}
 
 const TestStart = 28_333_334*60_000 + 10_000

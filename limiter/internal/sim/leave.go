@@ -30,12 +30,12 @@ func restoreLeaves(s *Sim, n *SimNode) {
 		n.Led.Depart()
 	}
 	for list, data := range n.lists { // the order decides nothing
-		q, name, err := roster.ReadBequest(bytes.NewReader(data), 1<<20)
+		q, name, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
 		if err != nil || name != list {
 			s.fail("list: %s reads %v", n.ID, err)
 			return
 		}
-		n.Led.AddList(list, q)
+		n.Led.AddHandoff(list, q)
 	}
 }
 
@@ -46,12 +46,12 @@ func Bequeath(s *Sim, n, heir *SimNode, lost bool) {
 		return
 	}
 	var data bytes.Buffer
-	q, err := ledger.WriteBequest(&data, n.Led)
+	q, err := ledger.WriteHandoff(&data, n.Led)
 	if err == nil {
-		var stored *roster.StoredHandoff
-		stored, _, err = roster.ReadBequest(bytes.NewReader(data.Bytes()), 1<<20)
+		var stored *roster.Handoff
+		stored, _, err = roster.ReadHandoff(bytes.NewReader(data.Bytes()), 1<<20)
 		if err == nil {
-			heir.Led.AddList(q.List, stored)
+			heir.Led.AddHandoff(q.List, stored)
 			if heir.lists == nil {
 				heir.lists = map[[32]byte][]byte{}
 			}
@@ -104,7 +104,7 @@ func finishLeaves(s *Sim) {
 			stay++
 			return false
 		}
-		heir := rule.Bequeathed(st.Leaves, n.ID)
+		heir := rule.FinalHeir(st.Leaves, n.ID)
 		return !keep || !n.left || !slices.ContainsFunc(s.Members, func(j int) bool { return s.Nodes[j].ID == heir && !s.Nodes[j].Leaving })
 	})
 	if stay == 0 {

@@ -40,12 +40,12 @@ func (s *Sim) WriteOff(n, heir *SimNode) {
 		return
 	}
 	data, _ := window.PledgeList(n.ID, n.pledges, s.Horizon)
-	q, name, err := roster.ReadBequest(bytes.NewReader(data), 1<<20)
+	q, name, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
 	if err != nil {
 		s.fail("list: %v", err)
 		return
 	}
-	if heir.Led.AddList(name, q); heir.lists == nil {
+	if heir.Led.AddHandoff(name, q); heir.lists == nil {
 		heir.lists = map[[32]byte][]byte{}
 	}
 	heir.lists[name] = data

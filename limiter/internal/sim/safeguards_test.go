@@ -9,67 +9,67 @@ import (
 
 // without names the fault that each safeguard prevents.
 var without = map[rule.Safeguards]string{
-	rule.LoanInItsPart:       "loans used in later parts",
-	rule.ShareOfEachRun:      "growth used at once",
-	rule.CountPartsAhead:     "parts ahead not counted",
-	rule.LostForAWindow:      "lost for one part only",
-	rule.DebitReturns:        "returned and spent",
-	rule.DebitGrants:         "granted and spent",
-	rule.GrantFromItsPart:    "grants for runs that are over",
-	rule.ChargeHandedBack:    "handed back, not charged",
-	rule.LoanUnderItsName:    "loans across a reset",
-	rule.RememberPastStarts:  "windows before the start",
-	rule.RememberStretches:   "one stretch of the clock",
-	rule.ObeyHorizon:         "newest roster, no horizon",
-	rule.WriteRecords:        "no record of what was spent",
-	rule.DebitFirst:          "answer before the debit",
-	rule.MatchIncarnation:    "cells of any incarnation",
-	rule.MergeByMaximum:      "cells added up",
-	rule.AdoptOverflow:       "overflow not taken over",
-	rule.NoHandBackToCell:    "handed back to a cell",
-	rule.PackGifts:           "packed without its gifts",
-	rule.VoidHeadroom:        "headroom after a gift",
-	rule.LeaverStops:         "a leaver that goes on",
-	rule.InheritCovered:      "more than a list covers",
-	rule.InheritWithCounters: "heir without counters",
-	rule.RestartEmpty:        "tokens full at every start",
-	rule.DonorWaits:          "lent tokens taken back",
-	rule.LendOwnOnly:         "borrowed tokens lent on",
-	rule.LeaseOnce:           "leases taken twice",
-	rule.LeaseExpires:        "leases without an end",
-	rule.RostersOverlap:      "token rosters at once",
-	rule.RefundWithinRoom:    "refunds beyond the room",
-	rule.RecordSpentTokens:   "no record of tokens",
-	rule.RecordLentTokens:    "no record of lent tokens",
-	rule.RecordCrowdedTokens: "no room for a record",
-	rule.ReplayRosters:       "proof by the newest roster",
-	rule.CensusOfSpending:    "census fills everything",
-	rule.CensusOfAll:         "census without the dead",
-	rule.KeepPledges:         "beyond the pledge",
-	rule.PledgeGifts:         "gifts beyond the pledge",
-	rule.ResumePledges:       "earlier pledges unknown",
-	rule.InheritUnpledged:    "pledges inherited",
-	rule.ChargeLostHeir:      "inherited twice",
-	rule.AwaitOverdue:        "no wait for busy peers",
-	rule.NoteLateAnswers:     "late answers seem prompt",
-	rule.NewestDenial:        "denials in any order",
-	rule.AwaitRoundTrips:     "short wait on any network",
-	rule.AwaitProgress:       "time is up while tokens come",
-	rule.MoveOvertaken:       "bound to the part of arrival",
-	rule.SaveDebts:           "debts saved later",
-	rule.RepeatNotes:         "debts told once",
-	rule.NewestNote:          "notes in any order",
-	rule.ExpireUnused:        "units pay two debts",
+	rule.LoanInItsSubwindow:    "loans used in later parts",
+	rule.ShareOfEachWindow:     "growth used at once",
+	rule.CountSubwindowsAhead:  "parts ahead not counted",
+	rule.LostForAWindow:        "lost for one part only",
+	rule.DebitReturns:          "returned and spent",
+	rule.DebitGrants:           "granted and spent",
+	rule.GrantFromItsSubwindow: "grants for runs that are over",
+	rule.ChargeHandedBack:      "handed back, not charged",
+	rule.LoanUnderItsName:      "loans across a reset",
+	rule.RememberPastStarts:    "windows before the start",
+	rule.RememberEpochs:        "one stretch of the clock",
+	rule.ObeyHorizon:           "newest roster, no horizon",
+	rule.WriteRecords:          "no record of what was spent",
+	rule.DebitFirst:            "answer before the debit",
+	rule.MatchIncarnation:      "cells of any incarnation",
+	rule.MergeByMaximum:        "cells added up",
+	rule.AdoptOverflow:         "overflow not taken over",
+	rule.NoHandBackToOverflow:  "handed back to a cell",
+	rule.PackTransfers:         "packed without its gifts",
+	rule.InvalidateHeadroom:    "headroom after a gift",
+	rule.LeaverStops:           "a leaver that goes on",
+	rule.InheritCovered:        "more than a list covers",
+	rule.InheritWithCounters:   "heir without counters",
+	rule.RestartEmpty:          "tokens full at every start",
+	rule.DonorWaits:            "lent tokens taken back",
+	rule.LendOwnOnly:           "borrowed tokens lent on",
+	rule.LeaseOnce:             "leases taken twice",
+	rule.LeaseExpires:          "leases without an end",
+	rule.RostersOverlap:        "token rosters at once",
+	rule.RefundWithinRoom:      "refunds beyond the room",
+	rule.RecordSpentTokens:     "no record of tokens",
+	rule.RecordLentTokens:      "no record of lent tokens",
+	rule.RecordCrowdedTokens:   "no room for a record",
+	rule.ReplayRosters:         "proof by the newest roster",
+	rule.SummaryOfSpending:     "census fills everything",
+	rule.SummaryOfAll:          "census without the dead",
+	rule.KeepPledges:           "beyond the pledge",
+	rule.PledgeTransfers:       "gifts beyond the pledge",
+	rule.ResumePledges:         "earlier pledges unknown",
+	rule.InheritUnpledged:      "pledges inherited",
+	rule.ChargeLostHeir:        "inherited twice",
+	rule.AwaitOverdue:          "no wait for busy peers",
+	rule.NoteLateAnswers:       "late answers seem prompt",
+	rule.NewestDenial:          "denials in any order",
+	rule.AwaitRoundTrips:       "short wait on any network",
+	rule.AwaitProgress:         "time is up while tokens come",
+	rule.MoveOvertaken:         "bound to the part of arrival",
+	rule.SaveDebts:             "debts saved later",
+	rule.RepeatNotes:           "debts told once",
+	rule.NewestNote:            "notes in any order",
+	rule.ExpireUnused:          "units pay two debts",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
 const tokenSafeguards = rule.RestartEmpty | rule.DonorWaits | rule.LendOwnOnly | rule.LeaseOnce | rule.LeaseExpires | rule.RostersOverlap | rule.RefundWithinRoom
 
 // partSafeguards concern only sliding windows, which have their own scenes.
-const partSafeguards = rule.LoanInItsPart | rule.DebitReturns | rule.DebitGrants | rule.GrantFromItsPart
+const partSafeguards = rule.LoanInItsSubwindow | rule.DebitReturns | rule.DebitGrants | rule.GrantFromItsSubwindow
 
 // slowSafeguards concern token buckets with records.
-const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.RecordCrowdedTokens | rule.ReplayRosters | rule.CensusOfSpending | rule.CensusOfAll
+const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.RecordCrowdedTokens | rule.ReplayRosters | rule.SummaryOfSpending | rule.SummaryOfAll
 
 // Each safeguard is missed when it is switched off: the simulator can see what it looks for.
 func TestLedger_SafeguardsMatter_Long(t *testing.T) {
@@ -101,7 +101,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(yieldingClient+seed, rule.TokenBucket, s) })
 				return
 			}
-			if s == rule.VoidHeadroom {
+			if s == rule.InvalidateHeadroom {
 				wantFailure(t, "I1", func(seed uint64) string {
 					seen, _ := BusyBuckets(seed, SwitchOff(s))
 					return seen[len(seen)-1]
@@ -133,7 +133,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = partSchedule
 			} else if s&slowSafeguards != 0 {
 				plan = SlowSchedule
-			} else if s&(rule.KeepPledges|rule.PledgeGifts|rule.ResumePledges|rule.InheritUnpledged) != 0 {
+			} else if s&(rule.KeepPledges|rule.PledgeTransfers|rule.ResumePledges|rule.InheritUnpledged) != 0 {
 				plan = CalendarSchedule
 			} else if s == rule.LoanUnderItsName {
 				plan = resetSchedule
@@ -155,7 +155,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 	}
 	for name, change := range map[string]func(*SimOptions){
 		"no lease waited for":        func(o *SimOptions) { o.Unsafely = func(l *ledger.Ledger) { l.Tokens.HeldUntil = 0 } },
-		"packed without its loans":   func(o *SimOptions) { o.Unsafely = SwitchOff(rule.PackGifts) },
+		"packed without its loans":   func(o *SimOptions) { o.Unsafely = SwitchOff(rule.PackTransfers) },
 		"clocks that stop in pauses": func(o *SimOptions) { o.dozing = true },
 	} {
 		t.Run(name, func(t *testing.T) {

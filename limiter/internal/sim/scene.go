@@ -12,7 +12,7 @@ func (s *Sim) Drain(b int) {
 		if !n.Up || n.paused {
 			continue
 		}
-		for cost := rule.MaxPassing(&s.Buckets[b].Rule); cost > 0; cost /= 2 {
+		for cost := rule.MaxAtOnce(&s.Buckets[b].Rule); cost > 0; cost /= 2 {
 			r := s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 			r.W = nil
 			// A loan from before the limit was lowered can hold billions of the new bursts.

@@ -80,7 +80,7 @@ type SimNode struct {
 	Offset  int64 // of its clock
 	dozed   int64 // milliseconds by which its monotonic clock is behind, and since when it is paused
 	since   int64
-	past    []clock.Stretch // persisted
+	past    []clock.Epoch // persisted
 	words   []uint64
 	synced  []uint64 // words as they were last on disk
 	slots   int
@@ -229,7 +229,7 @@ func (s *Sim) Start(n *SimNode, how int) {
 			n.slots = 2 + (n.slots*3+1)%97
 		}
 		c.Records = table.NewRecords(make([]uint64, mapped.HeaderWords+n.slots*mapped.SlotWords), n.slots, boot, c.LostThrough)
-		c.Records.TakeOver(c.Restored)
+		c.Records.CopyFrom(c.Restored)
 	}
 	n.words = c.Records.Words
 	n.synced = slices.Clone(n.words)
@@ -274,7 +274,7 @@ func (s *Sim) tear(n *SimNode) {
 
 func (s *Sim) raise(n *SimNode) {
 	Allow(n.Led, s.Instant(n))
-	n.past = slices.Clone(n.Led.Times.Load().List)
+	n.past = slices.Clone(n.Led.History.Load().Epochs)
 	if s.opt.lateMark {
 		n.past[0].To = s.Clock(n)
 	}
@@ -329,7 +329,7 @@ func (s *Sim) learn(n *SimNode, count int) {
 	}
 	n.Applied = to
 	n.Led.SetState(s.Log[to-1])
-	if !n.stalled && n.Led.Times.Load().HeldBack(s.Log[to-1].HorizonMillis) {
+	if !n.stalled && n.Led.History.Load().BehindHorizon(s.Log[to-1].HorizonMillis) {
 		s.raise(n)
 	}
 }
@@ -358,7 +358,7 @@ func (s *Sim) NewRequest(on []int, cost func(limit int64) int64, old bool) *simR
 		if old {
 			rl = s.earlier[i] // this node has not heard of the new one yet
 		}
-		r.Charges = append(r.Charges, rule.Charge{Bucket: s.Buckets[i].ID, Rule: rl, Cost: cost(rule.MaxPassing(&rl))})
+		r.Charges = append(r.Charges, rule.Charge{Bucket: s.Buckets[i].ID, Rule: rl, Cost: cost(rule.MaxAtOnce(&rl))})
 	}
 	r.Verdicts = make([]rule.Verdict, len(on))
 	r.windows = make([]SimKey, len(on))
@@ -375,7 +375,7 @@ func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 	w := r.W
 	r.looked = s.Now
 	if w != nil && w.Waited && w.Pause() == 0 {
-		n.Led.Leave(w, r.Charges)
+		n.Led.CancelWait(w, r.Charges)
 		w = nil
 	}
 	t := s.Instant(n)
@@ -476,10 +476,10 @@ func (s *Sim) sweep(n *SimNode) {
 		sh := &n.Led.Shards[i]
 		n.Led.Advance(sh, s.Clock(n))
 		n.Led.SweepShard(sh, 64)
-		n.Led.SweepCells(sh)
-		n.Led.Rest(sh, s.Now*1e6, 2)
-		if len(sh.Cells) > table.CellsPerShard || sh.Live > max(n.Led.MaxPerShard, len(s.Buckets)) {
-			s.fail("I5: a shard of %s holds %d buckets and %d cells", n.ID, sh.Live, len(sh.Cells))
+		n.Led.SweepOverflows(sh)
+		n.Led.PackIdle(sh, s.Now*1e6, 2)
+		if len(sh.Overflows) > table.OverflowsPerShard || sh.Live > max(n.Led.MaxPerShard, len(s.Buckets)) {
+			s.fail("I5: a shard of %s holds %d buckets and %d cells", n.ID, sh.Live, len(sh.Overflows))
 		}
 	}
 	s.died(n)

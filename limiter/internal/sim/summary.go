@@ -37,7 +37,7 @@ func Census(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
 	}
-	c := n.Led.Tokens.BeginCensus(s.Instant(n))
+	c := n.Led.Tokens.BeginSummary(s.Instant(n))
 	if c == nil {
 		return
 	}
@@ -46,13 +46,13 @@ func Census(s *Sim, n *SimNode) {
 		if m == n || !m.Up || m.paused || s.Cut[[2]int{m.Index, n.Index}] {
 			continue
 		}
-		d := tokenbucket.DecodeCensus(tokenbucket.Encode(m.Led.Tokens.OwnCensus(s.Instant(m))))
+		d := tokenbucket.DecodeSummary(tokenbucket.EncodeSummary(m.Led.Tokens.OwnSummary(s.Instant(m))))
 		c.Merge(d)
 		if running = append(running, m.ID); m.Leaving && !n.Leaving {
-			n.Led.Tokens.InheritCensus(s.Instant(n), d)
+			n.Led.Tokens.InheritSummary(s.Instant(n), d)
 		}
 	}
-	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndCensus(s.Instant(n), c, running))
+	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndSummary(s.Instant(n), c, running))
 }
 
 func SlowSchedule(seed uint64) *schedule {

@@ -67,24 +67,24 @@ func (k *simForce) highest(at int64) (limit, burst int64) {
 // drawn notes an admission and checks I1: in any time from one admission to another at most burst + rate · t pass.
 func drawn(s *Sim, n *SimNode, r *simRequest, i int) {
 	c, name := &r.Charges[i], r.windows[i].SimName
-	_, b := n.Led.At(c)
+	_, b := n.Led.BucketOf(c)
 	k := s.tokens[name]
 	if k == nil {
 		k = &simTokens{}
 		s.tokens[name] = k
 	}
-	sp := &simSpend{at: b.Tok.At + n.dozed*1e6, cost: c.Cost, limit: c.Rule.Limit, burst: c.Rule.Burst}
+	sp := &simSpend{at: b.Tokens.At + n.dozed*1e6, cost: c.Cost, limit: c.Rule.Limit, burst: c.Rule.Burst}
 	if f := &s.force[name.Bucket]; len(f.rules) > 0 {
 		sp.limit, sp.burst = f.highest(sp.at)
 	}
 	r.spends[i] = sp
 	k.list = append(k.list, sp)
-	s.logf("%s admits %d of %+v, %+v, at %d; %d grains left", n.ID, c.Cost, name, c.Rule, sp.at, b.Tok.Content)
-	if b.Tok.Content < 0 {
-		s.fail("tokens: %s holds %d grains of %+v", n.ID, b.Tok.Content, name)
+	s.logf("%s admits %d of %+v, %+v, at %d; %d grains left", n.ID, c.Cost, name, c.Rule, sp.at, b.Tokens.Content)
+	if b.Tokens.Content < 0 {
+		s.fail("tokens: %s holds %d grains of %+v", n.ID, b.Tokens.Content, name)
 	}
-	if rule.TicketOf(c).Charged != b.Tok.Birth || s.names[rule.TicketOf(c).ID] != name {
-		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v", rule.TicketOf(c).Charged, s.names[rule.TicketOf(c).ID], b.Tok.Birth, name)
+	if rule.TicketOf(c).Charged != b.Tokens.Birth || s.names[rule.TicketOf(c).ID] != name {
+		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v", rule.TicketOf(c).Charged, s.names[rule.TicketOf(c).ID], b.Tokens.Birth, name)
 	}
 	checkTokens(s, name, k, sp)
 }
@@ -145,11 +145,11 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 			x.at = 0
 			continue
 		}
-		full := x.burst * rule.Grains
+		full := x.burst * rule.Unit
 		if x.at == 0 {
 			x.content, x.frac, x.at = full, 0, sp.at
 		}
-		hi, lo := bits.Mul64(uint64(sp.at-x.at), uint64(x.limit*rule.Grains))
+		hi, lo := bits.Mul64(uint64(sp.at-x.at), uint64(x.limit*rule.Unit))
 		lo, carry := bits.Add64(lo, uint64(x.frac), 0)
 		if hi += carry; hi >= uint64(nanos) {
 			x.content = full
@@ -162,7 +162,7 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 			x.content, x.frac = full, 0
 		}
 		x.at = sp.at
-		if x.content -= sp.cost * rule.Grains; x.content < 0 {
+		if x.content -= sp.cost * rule.Unit; x.content < 0 {
 			s.fail("I1: %+v (%+v): %d grains more than burst + rate · t admitted at %d, where %d and a burst of %d were the highest in force",
 				name, s.Buckets[name.Bucket].Rule, -x.content, sp.at, x.limit, x.burst)
 			x.content = 0
@@ -231,7 +231,7 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 			Tick(s, 25)
 			quiet()
 			quiet() // the first round returned unused loans, and now their donors tell
-			if len(members(0).Led.Audience()) > tokenbucket.DirectMost {
+			if len(members(0).Led.GossipPeers()) > tokenbucket.MaxDirectPeers {
 				quiet() // relays pass that on
 			}
 			// What all hold together is what each should name.
@@ -241,12 +241,12 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 				c := s.One(b).Charges[0]
 				said[i] = s.Nodes[m].Led.Peek(s.Instant(s.Nodes[m]), c)
 				rule.TicketOf(&c).ID = s.Nodes[m].Led.View.Load().Name(c.Bucket, rl.Window, s.Clock(s.Nodes[m]))
-				if _, held := s.Nodes[m].Led.At(&c); held != nil && held.Tok != nil && !s.Nodes[m].Leaving {
-					left += held.Tok.Content
+				if _, held := s.Nodes[m].Led.BucketOf(&c); held != nil && held.Tokens != nil && !s.Nodes[m].Leaving {
+					left += held.Tokens.Content
 				}
 			}
 			for i, v := range said {
-				if off := v.Remaining - left/rule.Grains; v.Outcome == rule.Admitted && (off > 1 || off < -1-rl.Limit/(rl.Window*100)) {
+				if off := v.Remaining - left/rule.Unit; v.Outcome == rule.Admitted && (off > 1 || off < -1-rl.Limit/(rl.Window*100)) {
 					s.fail("I4: Remaining of bucket %d (%+v) at %s is %d after the news, all hold %d grains",
 						b, rl, members(i).ID, v.Remaining, left)
 				}
@@ -291,13 +291,13 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 
 // Counting is how many nodes are known to have admitted some of what the auditor of a token bucket sums up.
 func Counting(b *table.Bucket) (nodes int) {
-	if b.Tok == nil {
+	if b.Tokens == nil {
 		return 0
 	}
-	nodes = Btoi(b.Tok.Counted > 0)
-	if b.Tok.Trade != nil {
-		for i := range b.Tok.Trade.Levels {
-			nodes += Btoi(b.Tok.Trade.Levels[i].Counted > 0)
+	nodes = Btoi(b.Tokens.Counted > 0)
+	if b.Tokens.Loans != nil {
+		for i := range b.Tokens.Loans.Levels {
+			nodes += Btoi(b.Tokens.Loans.Levels[i].Counted > 0)
 		}
 	}
 	return nodes

@@ -13,8 +13,8 @@ type arena struct {
 	// Holes are the unused places in pages. avail heads each class's list of pages with free blocks.
 	Holes []uint16
 	avail [len(blockSizes)]uint16
-	// Marked blocks: buckets with news for the others, by its kind.
-	Marked [markKinds]int
+	// Dirty blocks: buckets with news for the others, by its kind.
+	Dirty [dirtyKinds]int
 }
 
 // A block is named by its page<<8 | its place there. No page has the number 0.
@@ -22,17 +22,17 @@ type block = Entry
 
 const (
 	pageSize = 4096
-	pageData = pageSize - (1+markKinds)*32 - 8
+	pageData = pageSize - (1+dirtyKinds)*32 - 8
 	maxPages = 1 << 16
 	maxBlock = pageData &^ 7
 )
 
 // Kinds of marks: windows near their limit, others, and token buckets.
 const (
-	MarkHot   = 0
-	MarkCold  = 1
-	MarkLevel = 2
-	markKinds = 3
+	DirtyUrgent = 0
+	DirtyNormal = 1
+	DirtyTokens = 2
+	dirtyKinds  = 3
 )
 
 // blockSizes are the lengths of blocks. At most 256 fit a page.
@@ -54,7 +54,7 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 
 type page struct {
 	taken      [4]uint64
-	marks      [markKinds][4]uint64
+	dirty      [dirtyKinds][4]uint64
 	Used       uint16
 	next, prev uint16 // pages of the class with room, 0 for none
 	class      uint8
@@ -137,8 +137,8 @@ func (a *arena) unlist(n uint16) {
 	p.listed = false
 }
 
-func (a *arena) Release(at block) {
-	a.Unmark(at)
+func (a *arena) Free(at block) {
+	a.ClearDirty(at)
 	n := uint16(at >> 8)
 	p := a.Pages[n]
 	p.taken[at>>6&3] &^= 1 << (at & 63)
@@ -153,9 +153,9 @@ func (a *arena) Release(at block) {
 	}
 }
 
-// Gather moves a block to a page that is at least as full, and returns its new name, or 0 if it stays. Otherwise a few blocks
+// Compact moves a block to a page that is at least as full, and returns its new name, or 0 if it stays. Otherwise a few blocks
 // would keep their pages after the others have grown or gone.
-func (a *arena) Gather(at block) block {
+func (a *arena) Compact(at block) block {
 	n := uint16(at >> 8)
 	p := a.Pages[n]
 	first := a.avail[p.class]
@@ -169,10 +169,10 @@ func (a *arena) Gather(at block) block {
 	}
 	to := a.Alloc(int(blockSizes[p.class]))
 	copy(a.Bytes(to), a.Bytes(at))
-	if kind := a.Unmark(at); kind >= 0 {
-		a.Mark(to, kind)
+	if kind := a.ClearDirty(at); kind >= 0 {
+		a.SetDirty(to, kind)
 	}
-	a.Release(at)
+	a.Free(at)
 	return to
 }
 
@@ -183,28 +183,28 @@ func (a *arena) Bytes(at block) []byte {
 	return p.data[off : off+size : off+size]
 }
 
-func (a *arena) Mark(at block, kind int) {
-	a.Pages[at>>8].marks[kind][at>>6&3] |= 1 << (at & 63)
-	a.Marked[kind]++
+func (a *arena) SetDirty(at block, kind int) {
+	a.Pages[at>>8].dirty[kind][at>>6&3] |= 1 << (at & 63)
+	a.Dirty[kind]++
 }
 
-// markAll marks all blocks that have no mark.
-func (a *arena) markAll() {
+// setAllDirty marks all blocks that have no mark.
+func (a *arena) setAllDirty() {
 	for at := a.Next(0); at != 0; at = a.Next(at + 1) {
 		p := a.Pages[at>>8]
-		if bit := uint64(1) << (at & 63); (p.marks[MarkHot][at>>6&3]|p.marks[MarkCold][at>>6&3]|p.marks[MarkLevel][at>>6&3])&bit == 0 {
-			a.Mark(at, coldMark(rule.Algorithm(a.Bytes(at)[0]&packedAlg)))
+		if bit := uint64(1) << (at & 63); (p.dirty[DirtyUrgent][at>>6&3]|p.dirty[DirtyNormal][at>>6&3]|p.dirty[DirtyTokens][at>>6&3])&bit == 0 {
+			a.SetDirty(at, normalKind(rule.Algorithm(a.Bytes(at)[0]&packedAlg)))
 		}
 	}
 }
 
-// Unmark removes a block's mark and returns it, or -1 if the block had no mark.
-func (a *arena) Unmark(at block) (kind int) {
+// ClearDirty removes a block's mark and returns it, or -1 if the block had no mark.
+func (a *arena) ClearDirty(at block) (kind int) {
 	p := a.Pages[at>>8]
-	for kind := range p.marks {
-		if w := &p.marks[kind][at>>6&3]; *w&(1<<(at&63)) != 0 {
+	for kind := range p.dirty {
+		if w := &p.dirty[kind][at>>6&3]; *w&(1<<(at&63)) != 0 {
 			*w &^= 1 << (at & 63)
-			a.Marked[kind]--
+			a.Dirty[kind]--
 			return kind
 		}
 	}
@@ -224,11 +224,11 @@ func (a *arena) Next(at block) block {
 	return 0
 }
 
-// NextMarked is next among those that have a mark.
-func (a *arena) NextMarked(at block, kind int) block {
+// NextDirty is next among those that have a mark.
+func (a *arena) NextDirty(at block, kind int) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
-			if i := firstBit(&p.marks[kind], int(at&255)); i < 256 {
+			if i := firstBit(&p.dirty[kind], int(at&255)); i < 256 {
 				return n<<8 | block(i)
 			}
 		}

@@ -6,7 +6,7 @@ import "sluice/limiter/internal/rule"
 type AuditStats struct {
 	Over      uint64 // grains spent beyond limits
 	Windows   uint64 // windows that ended and were summed up
-	Vague     uint64 // windows that ended and could not be
+	Inexact   uint64 // windows that ended and could not be
 	Contested uint64 // of those summed up, windows in which this node refused a request
 	Unused    uint64 // millionths of the limit that these left unused, summed up
 }

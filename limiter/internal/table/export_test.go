@@ -1,8 +1,8 @@
 package table
 
 const (
-	IndexMost  = indexMost
-	MarkKinds  = markKinds
+	IndexMost  = indexMaxUsed
+	MarkKinds  = dirtyKinds
 	PackedSlot = packedSlot
 	WordUsed   = wordUsed
 )

@@ -12,7 +12,7 @@ import (
 // usedAround is what was admitted in the runs that hold part k.
 func usedAround(s *sim.Sim, k sim.SimKey) (used int64) {
 	g := rule.GridOf(&s.Buckets[k.Bucket].Rule)
-	for n := g.First(k.N) - int64(sim.Btoi(g.Parts > 1))*2; n <= g.Last(k.N); n++ { // the requests took up to two parts
+	for n := g.First(k.N) - int64(sim.Btoi(g.Subwindows > 1))*2; n <= g.Last(k.N); n++ { // the requests took up to two parts
 		used += s.At(sim.SimKey{SimName: k.SimName, N: n}).Used
 	}
 	return used
@@ -126,7 +126,7 @@ func TestStretch_Bounded(t *testing.T) {
 		}
 		s.Live(10_000)
 		s.Ask(n, 1)
-		if got := len(n.Led.Times.Load().List); got > clock.MaxStretches {
+		if got := len(n.Led.History.Load().Epochs); got > clock.MaxEpochs {
 			t.Fatalf("%d stretches", got)
 		}
 	}

@@ -20,8 +20,8 @@ const (
 	noEntry   Entry = 0
 	Tombstone Entry = 1 // no block has this place
 
-	indexSlots = 127
-	indexMost  = 112
+	indexSlots   = 127
+	indexMaxUsed = 112
 	// maxDepth bounds what names made up to collide can cost.
 	maxDepth = 22
 )
@@ -73,7 +73,7 @@ func (sh *Shard) insert(h uint64, e Entry) bool {
 	if x.Dir == nil {
 		x.Dir = []*indexPage{{}}
 	}
-	for x.page(h).used >= indexMost {
+	for x.page(h).used >= indexMaxUsed {
 		if !sh.split(h) {
 			return false
 		}
@@ -100,7 +100,7 @@ func (p *indexPage) put(h uint64, e Entry) {
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)
-	if old.live <= indexMost/2 {
+	if old.live <= indexMaxUsed/2 {
 		entries := old.entries
 		*old = indexPage{depth: old.depth}
 		for _, e := range entries {

@@ -86,12 +86,12 @@ func (f *filling) hear(buckets int) {
 		count := byte(0)
 		for i := range buckets {
 			if count == 0 {
-				packet = append(wire.AppendHeader(packet[:0], wire.Header{Kind: wire.TypeNews, Sender: rule.NodeHash(peer), Inc: 2, Seq: uint64(seq+i+10_000_000) + uint64(f.now.Millis-sim.TestStart), Clock: f.now.Millis}), 0)
+				packet = append(wire.AppendHeader(packet[:0], wire.Header{Kind: wire.TypeUpdates, Sender: rule.NodeHash(peer), Inc: 2, Seq: uint64(seq+i+10_000_000) + uint64(f.now.Millis-sim.TestStart), Clock: f.now.Millis}), 0)
 			}
 			name := wire.BucketName{ID: f.id(i), Rule: rule.Rule{Window: f.rule.Window, Algorithm: f.rule.Algorithm}, N: s.At(f.now.Millis)}
-			used := rule.Grains * int64(1+i%16)
-			c := wire.Counters{Limit: f.rule.Limit, Base: 33 * rule.Grains}
-			for age := range min(name.N-s.At(sim.TestStart)+1, rule.SlidingParts) {
+			used := rule.Unit * int64(1+i%16)
+			c := wire.Counters{Limit: f.rule.Limit, Base: 33 * rule.Unit}
+			for age := range min(name.N-s.At(sim.TestStart)+1, rule.SlidingSubwindows) {
 				c.Set(age, used, used)
 			}
 			packet = wire.AppendCounters(wire.AppendBucket(packet, &name), &c)
@@ -114,7 +114,7 @@ func (f *filling) hearLevels(buckets int) {
 		tokenbucket.Bind(p, roster.ClockBound{Inc: 2, Mine: f.now.Mono, Theirs: f.now.Mono + 1e12}, f.now.Mono)
 		for i := range buckets {
 			levels = append(levels, &wire.LevelEntry{
-				TokenName: wire.TokenName{ID: f.id(i), Rule: f.rule}, Content: 1 + f.rng.Int64N(33*rule.Grains), Counted: 1 + f.rng.Int64N(16), Age: 1234,
+				TokenName: wire.TokenName{ID: f.id(i), Rule: f.rule}, Content: 1 + f.rng.Int64N(33*rule.Unit), Counted: 1 + f.rng.Int64N(16), Age: 1234,
 			})
 			if len(levels) == 30 || i == buckets-1 {
 				f.now.Mono += 1_234_567
@@ -129,12 +129,12 @@ func (f *filling) hearLevels(buckets int) {
 
 // rest lets everything be told and packed.
 func (f *filling) rest() {
-	f.l.News(f.now, 1<<40, wire.TypeNews, func([]byte) {})
-	f.l.NewsOfTokens(f.now, 1<<40, 0, func([]byte) {})
+	f.l.Updates(f.now, 1<<40, wire.TypeUpdates, func([]byte) {})
+	f.l.TokenUpdates(f.now, 1<<40, 0, func([]byte) {})
 	f.now.Mono += int64(1e9)
 	for i := range f.l.Shards {
 		for range 2 {
-			f.l.Rest(&f.l.Shards[i], f.now.Mono, len(f.l.Shards[i].Slab))
+			f.l.PackIdle(&f.l.Shards[i], f.now.Mono, len(f.l.Shards[i].Slab))
 		}
 	}
 }
@@ -243,7 +243,7 @@ func TestMemory_PerBusyBucket(t *testing.T) {
 	const buckets = 500
 	f := newFilling(t, buckets, 2)
 	f.rule.Limit = 900
-	for range rule.SlidingParts {
+	for range rule.SlidingSubwindows {
 		f.spend(t, buckets)
 		f.hear(buckets)
 		f.now.Millis += 3750
@@ -354,7 +354,7 @@ func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
 		for n := 0; sh.Live > 0 && n < 10_000; n++ {
 			f.l.SweepShard(sh, 8)
 		}
-		f.l.SweepCells(sh)
+		f.l.SweepOverflows(sh)
 	}
 	left := int64(heapBytes() - before)
 	used, _ := f.l.Records.Usage()
@@ -388,7 +388,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 	c := sim.SampleCounters()
 	tokens := rule.Rule{Limit: 1_000_000_000, Window: 60, Algorithm: rule.TokenBucket, Burst: 1_000_000_000}
 	charges[2] = rule.Charge{Bucket: rule.NewBucketID(&[16]byte{1}, "p", tokens, []byte{2}), Rule: tokens, Cost: 1}
-	level := wire.LevelEntry{TokenName: wire.TokenName{ID: charges[2].Bucket, Rule: tokens}, Content: 5 * rule.Grains, Counted: 3, Age: 1000}
+	level := wire.LevelEntry{TokenName: wire.TokenName{ID: charges[2].Bucket, Rule: tokens}, Content: 5 * rule.Unit, Counted: 3, Age: 1000}
 	var packet []byte
 	seq := uint64(0)
 	if n := testing.AllocsPerRun(2000, func() {
@@ -396,7 +396,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 			t.Fatalf("%+v", verdicts)
 		}
 		seq++
-		packet = append(wire.AppendHeader(packet[:0], wire.Header{Kind: wire.TypeNews, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}), 1)
+		packet = append(wire.AppendHeader(packet[:0], wire.Header{Kind: wire.TypeUpdates, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}), 1)
 		packet = wire.AppendCounters(wire.AppendBucket(packet, &name), &c)
 		l.Receive(now, "b", packet, &out)
 		packet = sim.AppendLevels(packet[:0], wire.Header{Kind: wire.TypeLevels, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}, now.Mono, &level)

@@ -7,44 +7,44 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Touch notes that the others do not know b's counters yet. Near its limit they matter most.
-func (sh *Shard) Touch(b *Bucket, limit int64, win *Window) {
-	if b.Cell || b.Dirty && b.kind == MarkHot {
+// MarkDirty notes that the others do not know b's counters yet. Near its limit they matter most.
+func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
+	if b.Overflow || b.Dirty && b.dirtyKind == DirtyUrgent {
 		return
 	}
 	kind, _ := b.Urgency(limit, win)
-	sh.TouchAs(b, kind)
+	sh.MarkDirtyAs(b, kind)
 }
 
-// TouchAs lists b among the news of a kind, unless it is listed as urgently already.
-func (sh *Shard) TouchAs(b *Bucket, kind int) {
+// MarkDirtyAs lists b among the news of a kind, unless it is listed as urgently already.
+func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	if b.Dirty {
-		if kind == MarkCold || b.kind == MarkHot {
+		if kind == DirtyNormal || b.dirtyKind == DirtyUrgent {
 			return
 		}
-		sh.unlist(b)
+		sh.unlistDirty(b)
 	}
-	sh.List(b, kind)
+	sh.ListDirty(b, kind)
 }
 
-// Urgency returns the kind of b's news after a change in win. For MarkCold, cold is how many more grains can be spent before
+// Urgency returns the kind of b's news after a change in win. For DirtyNormal, cold is how many more grains can be spent before
 // the news becomes hot.
-func (b *Bucket) Urgency(limit int64, win *Window) (kind int, cold int64) {
-	if cold = limit*rule.Grains/8 - 1 - b.Load(win.N); len(win.Cells) > 0 || cold < 0 {
-		return MarkHot, 0
+func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, cold int64) {
+	if cold = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || cold < 0 {
+		return DirtyUrgent, 0
 	}
-	return MarkCold, cold
+	return DirtyNormal, cold
 }
 
 // Load is what this node has used and given in the run that ends with part n, and after it.
 func (b *Bucket) Load(n int64) (sum int64) {
-	for i := len(b.Wins) - 1; i >= 0 && b.Wins[i].N >= b.Grid().First(n); i-- {
-		sum += b.Wins[i].Used + b.Wins[i].Given
+	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= b.Grid().First(n); i-- {
+		sum += b.Subwindows[i].Used + b.Subwindows[i].Given
 	}
 	return sum
 }
 
-type NewsPacket struct {
+type UpdatePacket struct {
 	Kind  uint8
 	Pass  uint8 // of levels
 	Buf   []byte
@@ -52,8 +52,8 @@ type NewsPacket struct {
 	Count uint8
 }
 
-// Begin starts the packet: of news, or of one group to be passed on.
-func (tb *Table) Begin(p *NewsPacket, t rule.Instant) {
+// BeginPacket starts the packet: of news, or of one group to be passed on.
+func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	seq := tb.Seq.Add(1)
 	h := wire.Header{Kind: p.Kind, Sender: tb.SelfHash, Inc: tb.Inc, Seq: seq, Clock: t.Millis}
 	p.Buf = wire.AppendHeader(p.Buf, h)
@@ -68,44 +68,44 @@ func (tb *Table) Begin(p *NewsPacket, t rule.Instant) {
 	p.Buf = append(p.Buf, 0)
 }
 
-func (p *NewsPacket) Room() bool {
+func (p *UpdatePacket) HasSpace() bool {
 	return len(p.Buf)+wire.MaxEntry <= rule.MaxPacket && p.Count < wire.MaxEntries
 }
 
-// Retell makes every bucket news.
-func (tb *Table) Retell() {
+// MarkAllDirty makes every bucket news.
+func (tb *Table) MarkAllDirty() {
 	for i := range tb.Shards {
 		sh := &tb.Shards[i]
 		sh.Mu.Lock()
 		for _, b := range sh.Slab {
 			if b != nil && b.Live && !sh.Closed {
-				sh.TouchCold(b)
+				sh.MarkDirtyNormal(b)
 			}
 		}
-		sh.Arena.markAll()
+		sh.Arena.setAllDirty()
 		sh.Mu.Unlock()
 	}
 }
 
-// TouchCold is touch if nothing changed that is near its limit.
-func (sh *Shard) TouchCold(b *Bucket) {
-	if !b.Dirty && !b.Cell {
-		sh.List(b, coldMark(b.Alg))
+// MarkDirtyNormal is touch if nothing changed that is near its limit.
+func (sh *Shard) MarkDirtyNormal(b *Bucket) {
+	if !b.Dirty && !b.Overflow {
+		sh.ListDirty(b, normalKind(b.Alg))
 	}
 }
 
-// coldMark is the kind of news of a bucket of which nothing is urgent.
-func coldMark(alg rule.Algorithm) int {
+// normalKind is the kind of news of a bucket of which nothing is urgent.
+func normalKind(alg rule.Algorithm) int {
 	if alg == rule.TokenBucket {
-		return MarkLevel
+		return DirtyTokens
 	}
-	return MarkCold
+	return DirtyNormal
 }
 
 // Pending reports whether the shard has news to tell or loans to return. The caller holds its lock.
 func (sh *Shard) Pending() bool {
-	for kind := range sh.News {
-		if len(sh.News[kind]) > 0 || sh.Arena.Marked[kind] > 0 {
+	for kind := range sh.Dirty {
+		if len(sh.Dirty[kind]) > 0 || sh.Arena.Dirty[kind] > 0 {
 			return true
 		}
 	}

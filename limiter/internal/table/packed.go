@@ -21,7 +21,7 @@ import (
 //	          that of the part before · used · slot, given, received, refusal, number of cells and cells as the flags want them
 //	cell      peer<<3 | kind<<1 | out · after (1) of a grant · incarnation · value
 //	peer      its number<<4 | flags · part number, limit, denials as the flags want them · incarnation · sequence · counts (wire.go) ·
-//	          with knowDense, the units used, which the counts then leave out (packed_dense.go)
+//	          with peerDense, the units used, which the counts then leave out (packed_dense.go)
 //
 // TestMemory_PerBucket_Long measures the sizes. Once memory is warm, packing and unpacking allocate nothing.
 const (
@@ -32,17 +32,17 @@ const (
 	winSlotMain  = 1 << 0
 	winGiven     = 1 << 1
 	winReceived  = 1 << 2
-	winCells     = 1 << 3
-	winVague     = 1 << 4
+	winTransfers = 1 << 3
+	winInexact   = 1 << 4
 	winAudited   = 1 << 5
 	winRefused   = 1 << 6
 	winSlotOther = 1 << 7
 	winIsLost    = 1 << 8
 
-	knowPart   = 1 << 0 // not the part named before
-	knowLimit  = 1 << 1 // not the bucket's limit
-	knowDenied = 1 << 2
-	knowDense  = 1 << 3
+	peerSubwindow = 1 << 0 // not the part named before
+	peerLimit     = 1 << 1 // not the bucket's limit
+	peerDenied    = 1 << 2
+	peerDense     = 1 << 3
 
 	// maxPacked bounds counts, so that every one has a bit to spare.
 	maxPacked = int64(1) << 60
@@ -52,20 +52,20 @@ const (
 
 // Packable reports whether nothing hangs on b that its packed form does not keep.
 func (b *Bucket) Packable(mono int64) bool {
-	if b.Ask.Waiters != nil || b.Ask.QuietTo > mono || b.Ask.SearchFrom > mono {
+	if b.Ask.Waiters != nil || b.Ask.BackoffUntil > mono || b.Ask.SearchFrom > mono {
 		return false
 	}
 	if b.Alg == rule.TokenBucket {
 		return b.tokensPackable(mono)
 	}
-	for i := range b.Know {
-		k := &b.Know[i]
-		if k.QuietTo > mono || k.AskSeq != 0 && mono-k.AskSent < forgetAsk {
+	for i := range b.Peers {
+		k := &b.Peers[i]
+		if k.BackoffUntil > mono || k.AskSeq != 0 && mono-k.AskSent < forgetAsk {
 			return false
 		}
 	}
-	for i := range b.Wins {
-		if w := &b.Wins[i]; !fits60(w.Used, w.Given, w.Received) {
+	for i := range b.Subwindows {
+		if w := &b.Subwindows[i]; !fits60(w.Used, w.Given, w.Received) {
 			return false
 		}
 	}
@@ -81,9 +81,9 @@ func fits60(counts ...int64) bool {
 	return true
 }
 
-func appendGrains(p []byte, g int64) []byte {
-	if g%rule.Grains == 0 {
-		return binary.AppendUvarint(p, uint64(g/rule.Grains)<<1)
+func appendMilliunits(p []byte, g int64) []byte {
+	if g%rule.Unit == 0 {
+		return binary.AppendUvarint(p, uint64(g/rule.Unit)<<1)
 	}
 	return binary.AppendUvarint(p, uint64(g)<<1|1)
 }
@@ -97,8 +97,8 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if len(b.Slots) > 0 {
 		main = b.Slots[0]
 	}
-	for i := 0; i < len(b.Wins) && main == NoSlot; i++ {
-		main = b.Wins[i].Slot
+	for i := 0; i < len(b.Subwindows) && main == NoSlot; i++ {
+		main = b.Subwindows[i].Slot
 	}
 	if main != NoSlot {
 		p = binary.LittleEndian.AppendUint32(append(p, byte(b.Alg)|packedSlot), uint32(main))
@@ -107,10 +107,10 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		p = binary.AppendUvarint(p, uint64(b.Span.Window()))
 	}
 	p = binary.AppendUvarint(p, uint64(b.Limit))
-	if further := b.Slots[min(len(b.Slots), 1):]; len(further) == 0 && len(b.Know) < packedMore {
-		p = binary.AppendUvarint(p, uint64(len(b.Wins)<<2|len(b.Know)))
+	if further := b.Slots[min(len(b.Slots), 1):]; len(further) == 0 && len(b.Peers) < packedMore {
+		p = binary.AppendUvarint(p, uint64(len(b.Subwindows)<<2|len(b.Peers)))
 	} else {
-		for _, count := range [...]int{len(b.Wins)<<2 | packedMore, len(b.Know), len(further)} {
+		for _, count := range [...]int{len(b.Subwindows)<<2 | packedMore, len(b.Peers), len(further)} {
 			p = binary.AppendUvarint(p, uint64(count))
 		}
 		for _, slot := range further {
@@ -118,14 +118,14 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		}
 	}
 	n := int64(0)
-	for i := range b.Wins {
-		w := &b.Wins[i]
-		p = appendWindow(p, w, main, n)
+	for i := range b.Subwindows {
+		w := &b.Subwindows[i]
+		p = appendSubwindow(p, w, main, n)
 		n = w.N
 	}
-	for i := range b.Know {
-		k := &b.Know[i]
-		p = appendKnown(p, k, b.Limit, n)
+	for i := range b.Peers {
+		k := &b.Peers[i]
+		p = appendPeerState(p, k, b.Limit, n)
 		n = k.N
 	}
 	return p
@@ -133,43 +133,43 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 
 func flagIf(set bool, flag uint64) uint64 { return uint64(rule.Bit(set)) * flag }
 
-func appendWindow(p []byte, w *Window, main int32, before int64) []byte {
-	flags := flagIf(w.Given != 0, winGiven) | flagIf(w.Received != 0, winReceived) | flagIf(len(w.Cells) > 0, winCells) |
-		flagIf(w.Vague, winVague) | flagIf(w.Audited, winAudited) | flagIf(w.Refused != 0, winRefused) | flagIf(w.Lost, winIsLost)
+func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
+	flags := flagIf(w.Given != 0, winGiven) | flagIf(w.Received != 0, winReceived) | flagIf(len(w.Transfers) > 0, winTransfers) |
+		flagIf(w.Inexact, winInexact) | flagIf(w.Audited, winAudited) | flagIf(w.Refused != 0, winRefused) | flagIf(w.Lost, winIsLost)
 	if w.Slot != NoSlot {
 		flags |= flagIf(w.Slot == main, winSlotMain) | flagIf(w.Slot != main, winSlotOther)
 	}
-	if flags == 0 && w.N == before+1 && w.Used%rule.Grains == 0 {
-		return appendGrains(p, w.Used)
+	if flags == 0 && w.N == before+1 && w.Used%rule.Unit == 0 {
+		return appendMilliunits(p, w.Used)
 	}
-	p = appendGrains(binary.AppendVarint(binary.AppendUvarint(p, flags<<1|1), w.N-before), w.Used)
+	p = appendMilliunits(binary.AppendVarint(binary.AppendUvarint(p, flags<<1|1), w.N-before), w.Used)
 	if flags&winSlotOther != 0 {
 		p = binary.AppendUvarint(p, uint64(w.Slot))
 	}
 	if flags&winGiven != 0 {
-		p = appendGrains(p, w.Given)
+		p = appendMilliunits(p, w.Given)
 	}
 	if flags&winReceived != 0 {
-		p = appendGrains(p, w.Received)
+		p = appendMilliunits(p, w.Received)
 	}
 	if flags&winRefused != 0 {
 		p = append(p, w.Refused)
 	}
-	if flags&winCells != 0 {
-		p = binary.AppendUvarint(p, uint64(len(w.Cells)))
+	if flags&winTransfers != 0 {
+		p = binary.AppendUvarint(p, uint64(len(w.Transfers)))
 	}
-	for _, c := range w.Cells {
-		if p = binary.AppendUvarint(p, uint64(c.Peer)<<3|uint64(c.Kind)<<1|flagIf(c.Out, 1)); c.Kind == wire.CellGrant {
+	for _, c := range w.Transfers {
+		if p = binary.AppendUvarint(p, uint64(c.Peer)<<3|uint64(c.Kind)<<1|flagIf(c.Out, 1)); c.Kind == wire.TransferGrant {
 			p = append(p, c.After)
 		}
-		p = appendGrains(binary.AppendUvarint(p, c.Inc), c.Value)
+		p = appendMilliunits(binary.AppendUvarint(p, c.Inc), c.Value)
 	}
 	return p
 }
 
-func appendKnown(p []byte, k *Known, limit, before int64) []byte {
+func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	width := k.DenseWidth()
-	flags := flagIf(k.N != before, knowPart) | flagIf(k.Limit != limit, knowLimit) | flagIf(k.Denied != 0, knowDenied) | flagIf(width != 0, knowDense)
+	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) | flagIf(k.Denied != 0, peerDenied) | flagIf(width != 0, peerDense)
 	p = binary.AppendUvarint(p, uint64(k.Peer)<<4|flags)
 	if k.N != before {
 		p = binary.AppendVarint(p, k.N-before)
@@ -178,7 +178,7 @@ func appendKnown(p []byte, k *Known, limit, before int64) []byte {
 		p = binary.AppendUvarint(p, uint64(k.Limit))
 	}
 	if k.Denied != 0 {
-		p = binary.AppendVarint(append(p, k.Denied), k.AskPart-k.N)
+		p = binary.AppendVarint(append(p, k.Denied), k.AskSubwindow-k.N)
 	}
 	if p = binary.AppendUvarint(binary.AppendUvarint(p, k.Inc), k.Seq); width != 0 {
 		return appendDense(p, &k.Counters, width)
@@ -211,10 +211,10 @@ func (u *unpacker) varint() int64 {
 	return v
 }
 
-func (u *unpacker) grains() int64 {
+func (u *unpacker) milliunits() int64 {
 	v := u.uvarint()
 	if v&1 == 0 {
-		return int64(v>>1) * rule.Grains
+		return int64(v>>1) * rule.Unit
 	}
 	return int64(v >> 1)
 }
@@ -262,74 +262,74 @@ func (r *recordFile) Unpack(p []byte, b *Bucket) {
 	}
 	n := int64(0)
 	for range wins {
-		b.Wins = append(b.Wins, Window{})
-		w := &b.Wins[len(b.Wins)-1]
-		unpackWindow(&u, b, w, main, n)
+		b.Subwindows = append(b.Subwindows, Subwindow{})
+		w := &b.Subwindows[len(b.Subwindows)-1]
+		unpackSubwindow(&u, b, w, main, n)
 		n = w.N
 	}
 	for range know {
-		b.Know = append(b.Know, Known{})
-		k := &b.Know[len(b.Know)-1]
-		unpackKnown(&u, k, b.Limit, n)
+		b.Peers = append(b.Peers, PeerState{})
+		k := &b.Peers[len(b.Peers)-1]
+		unpackPeerState(&u, k, b.Limit, n)
 		n = k.N
 	}
 }
 
-func unpackWindow(u *unpacker, b *Bucket, w *Window, main int32, before int64) {
+func unpackSubwindow(u *unpacker, b *Bucket, w *Subwindow, main int32, before int64) {
 	head := u.uvarint()
 	if w.Slot = NoSlot; head&1 == 0 {
-		w.N, w.Used = before+1, int64(head>>1)*rule.Grains
+		w.N, w.Used = before+1, int64(head>>1)*rule.Unit
 		return
 	}
 	flags := head >> 1
-	w.N, w.Used = before+u.varint(), u.grains()
-	w.Vague, w.Audited, w.Lost = flags&winVague != 0, flags&winAudited != 0, flags&winIsLost != 0
+	w.N, w.Used = before+u.varint(), u.milliunits()
+	w.Inexact, w.Audited, w.Lost = flags&winInexact != 0, flags&winAudited != 0, flags&winIsLost != 0
 	if flags&winSlotMain != 0 {
 		w.Slot = main
 	} else if flags&winSlotOther != 0 {
 		w.Slot = int32(u.uvarint())
 	}
 	if flags&winGiven != 0 {
-		w.Given = u.grains()
+		w.Given = u.milliunits()
 	}
 	if flags&winReceived != 0 {
-		w.Received = u.grains()
+		w.Received = u.milliunits()
 	}
 	if flags&winRefused != 0 {
 		w.Refused = u.byte()
 	}
-	if flags&winCells == 0 {
+	if flags&winTransfers == 0 {
 		return
 	}
-	from := len(b.cells)
+	from := len(b.transfers)
 	for range u.uvarint() {
 		ends := u.uvarint()
-		c := wire.Cell{Peer: uint16(ends >> 3), Kind: wire.CellKind(ends >> 1 & 3), Out: ends&1 != 0}
-		if c.Kind == wire.CellGrant {
+		c := wire.TransferCounter{Peer: uint16(ends >> 3), Kind: wire.TransferKind(ends >> 1 & 3), Out: ends&1 != 0}
+		if c.Kind == wire.TransferGrant {
 			c.After = u.byte()
 		}
-		c.Inc, c.Value = u.uvarint(), u.grains()
-		b.cells = append(b.cells, c)
+		c.Inc, c.Value = u.uvarint(), u.milliunits()
+		b.transfers = append(b.transfers, c)
 	}
-	w.Cells = b.cells[from:len(b.cells):len(b.cells)]
+	w.Transfers = b.transfers[from:len(b.transfers):len(b.transfers)]
 }
 
-func unpackKnown(u *unpacker, k *Known, limit, before int64) {
+func unpackPeerState(u *unpacker, k *PeerState, limit, before int64) {
 	head := u.uvarint()
 	k.Peer, k.N, k.Limit = uint16(head>>4), before, limit
-	if head&knowPart != 0 {
+	if head&peerSubwindow != 0 {
 		k.N += u.varint()
 	}
-	if head&knowLimit != 0 {
+	if head&peerLimit != 0 {
 		k.Limit = int64(u.uvarint())
 	}
-	if head&knowDenied != 0 {
-		k.Denied, k.AskPart = u.byte(), k.N+u.varint()
+	if head&peerDenied != 0 {
+		k.Denied, k.AskSubwindow = u.byte(), k.N+u.varint()
 	}
 	k.Inc, k.Seq = u.uvarint(), u.uvarint()
 	r := wire.Reader{B: u.p}
 	r.Counts(&k.Counters)
-	if u.p = r.B; head&knowDense != 0 {
+	if u.p = r.B; head&peerDense != 0 {
 		u.dense(&k.Counters)
 	}
 }

@@ -13,14 +13,14 @@ import (
 // appendDense writes the counts of c without the units used, and then these in the dense form.
 func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	rest := *c
-	for age, part := range c.Parts[:c.Ages] {
-		rest.Parts[age].Used, rest.Parts[age].Net = 0, part.Net-part.Used
+	for age, part := range c.Subwindows[:c.Ages] {
+		rest.Subwindows[age].Used, rest.Subwindows[age].Net = 0, part.Net-part.Used
 	}
 	p = append(wire.AppendCounts(p, &rest), byte((width-1)<<5|c.Ages))
 	var waiting uint64
 	held := 0
-	for _, part := range c.Parts[:c.Ages] {
-		waiting |= uint64(part.Used/rule.Grains) << held
+	for _, part := range c.Subwindows[:c.Ages] {
+		waiting |= uint64(part.Used/rule.Unit) << held
 		if held += width; held >= 8 {
 			p, waiting, held = append(p, byte(waiting)), waiting>>8, held-8
 		}
@@ -41,8 +41,8 @@ func (u *unpacker) dense(c *wire.Counters) {
 		if held < width {
 			waiting, held = waiting|uint64(u.byte())<<held, held+8
 		}
-		used := int64(waiting&(1<<width-1)) * rule.Grains
+		used := int64(waiting&(1<<width-1)) * rule.Unit
 		waiting, held = waiting>>width, held-width
-		c.Set(int64(age), used, c.Parts[age].Net+used)
+		c.Set(int64(age), used, c.Subwindows[age].Net+used)
 	}
 }

@@ -11,7 +11,7 @@ import (
 //
 //	bucket    algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent (1 byte) · name (16) · window length in seconds; without
 //	          tokensHeld that is all · flags | number of peers known<<5 (1), the latter in full if 7 or more · limit · burst ·
-//	          content · frac · at · room (appendRoom) · filled · birth · highest, spentAt, spentLimit, generation, what is counted and
+//	          content · frac · at · room (appendMissing) · filled · birth · highest, spentAt, spentLimit, generation, what is counted and
 //	          since when, losses and yieldTo after at as far as the flags want them · loans to others · peers
 //	loan      units · end after at · incarnation · sequence · peer
 //	peer      flags | its number<<5 (1), the latter in full if 7 or more · content, milliseconds from the one before, incarnation, sequence if it was heard ·
@@ -46,42 +46,42 @@ func (b *Bucket) MakeTokens() *Tokens {
 	if tk == nil {
 		tk = &Tokens{}
 	}
-	tr := tk.Trade
+	tr := tk.Loans
 	if tr != nil {
-		*tr = TokenTrade{In: tr.In[:0], Out: tr.Out[:0], Levels: tr.Levels[:0]}
+		*tr = TokenLoans{In: tr.In[:0], Out: tr.Out[:0], Levels: tr.Levels[:0]}
 	}
-	*tk = Tokens{Trade: tr}
-	b.Tok, b.Spare = tk, nil
+	*tk = Tokens{Loans: tr}
+	b.Tokens, b.Spare = tk, nil
 	return tk
 }
 
 // TokenMemory is what b has to make a token bucket of.
 func (b *Bucket) TokenMemory() *Tokens {
-	if b.Tok != nil {
-		return b.Tok
+	if b.Tokens != nil {
+		return b.Tokens
 	}
 	return b.Spare
 }
 
 // tokensPackable is packable for a token bucket. An ask too old for its answer to count is dropped.
 func (b *Bucket) tokensPackable(mono int64) bool {
-	tk := b.Tok
+	tk := b.Tokens
 	if tk == nil {
 		return true
 	}
-	if !fits60(tk.Content, tk.Room, tk.Filled, tk.Frac) || tk.Due != 0 {
+	if !fits60(tk.Content, tk.Missing, tk.Filled, tk.Frac) || tk.Due != 0 {
 		return false
 	}
-	if tk.Trade == nil {
+	if tk.Loans == nil {
 		return true
 	}
-	if len(tk.Trade.In) > 0 || tk.Trade.Listed {
+	if len(tk.Loans.In) > 0 || tk.Loans.Listed {
 		return false
 	}
 	now := max(mono, tk.At)
-	for i := range tk.Trade.Levels {
-		k := &tk.Trade.Levels[i]
-		if k.QuietTo > mono || k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos || k.Content >= maxPacked {
+	for i := range tk.Loans.Levels {
+		k := &tk.Loans.Levels[i]
+		if k.BackoffUntil > mono || k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos || k.Content >= maxPacked {
 			return false
 		}
 	}
@@ -92,15 +92,15 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	first := len(p)
 	p = append(append(p, byte(b.Alg)), b.ID[:]...)
 	p = binary.AppendUvarint(p, uint64(b.Span.Window()))
-	tk := b.Tok
+	tk := b.Tokens
 	if tk == nil {
 		return p
 	}
 	p[first] |= tokensHeld
 	var levels []Level
 	var out []Lease
-	if tk.Trade != nil {
-		levels, out = tk.Trade.Levels, tk.Trade.Out
+	if tk.Loans != nil {
+		levels, out = tk.Loans.Levels, tk.Loans.Out
 	}
 	flags := byte(min(len(levels), manyPeers)) << tokPeers
 	if tk.Burst == tk.Limit {
@@ -118,7 +118,7 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	if tk.Generation != 0 {
 		flags |= tokGeneration
 	}
-	if tk.Counted > 0 || tk.Blurred() {
+	if tk.Counted > 0 || tk.Inexact() {
 		flags |= tokCounted
 	}
 	p = append(p, flags)
@@ -129,11 +129,11 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	if flags&tokBurst == 0 {
 		p = binary.AppendUvarint(p, uint64(tk.Burst))
 	}
-	p = appendGrains(p, tk.Content)
+	p = appendMilliunits(p, tk.Content)
 	p = binary.AppendUvarint(p, uint64(tk.Frac))
 	p = binary.AppendUvarint(p, uint64(tk.At))
-	p = appendRoom(p, tk)
-	p = appendGrains(p, tk.Filled)
+	p = appendMissing(p, tk)
+	p = appendMilliunits(p, tk.Filled)
 	p = binary.AppendUvarint(p, uint64(tk.Birth))
 	if flags&tokHighest == 0 {
 		p = binary.AppendUvarint(p, uint64(tk.Highest))
@@ -149,9 +149,9 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		p = binary.AppendUvarint(p, uint64(tk.Counted))
 		p = binary.AppendVarint(p, tk.At/wire.LevelNanos-tk.CountFrom/wire.LevelNanos)
 	}
-	if tk.Trade != nil && tk.Trade.Lost > 0 {
+	if tk.Loans != nil && tk.Loans.Lost > 0 {
 		p[first] |= tokensLost
-		p = binary.AppendVarint(append(p, tk.Trade.Lost), tk.Trade.YieldTo-tk.At)
+		p = binary.AppendVarint(append(p, tk.Loans.Lost), tk.Loans.YieldTo-tk.At)
 	}
 	if len(out) > 0 {
 		p[first] |= tokensLent
@@ -168,19 +168,19 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendRoom names what part of the burst content and room are together, if that is what one of up to 127 nodes has.
-func appendRoom(p []byte, tk *Tokens) []byte {
+// appendMissing names what part of the burst content and room are together, if that is what one of up to 127 nodes has.
+func appendMissing(p []byte, tk *Tokens) []byte {
 	if n := tk.nodes(); n != 0 {
-		more := tk.Content + tk.Room - tk.Burst*rule.Grains/n
+		more := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
 		return append(p, byte(n<<1|more))
 	}
-	return appendGrains(append(p, 0), tk.Room)
+	return appendMilliunits(append(p, 0), tk.Missing)
 }
 
 // nodes returns the number of nodes among which the burst is split, judging by content and room, or 0 if no number fits.
 func (tk *Tokens) nodes() int64 {
-	full := tk.Burst * rule.Grains
-	if most := tk.Content + tk.Room; most > 0 {
+	full := tk.Burst * rule.Unit
+	if most := tk.Content + tk.Missing; most > 0 {
 		if n := (full + most/2) / most; n > 0 && n <= 127 && uint64(most-full/n) <= 1 {
 			return n
 		}
@@ -188,16 +188,16 @@ func (tk *Tokens) nodes() int64 {
 	return 0
 }
 
-func (u *unpacker) room(tk *Tokens) int64 {
+func (u *unpacker) missing(tk *Tokens) int64 {
 	part := int64(u.byte())
 	if part == 0 {
-		return u.grains()
+		return u.milliunits()
 	}
-	return tk.Burst*rule.Grains/(part>>1) + part&1 - tk.Content
+	return tk.Burst*rule.Unit/(part>>1) + part&1 - tk.Content
 }
 
 func appendLoan(p []byte, o *Lease, at int64) []byte {
-	p = appendGrains(p, o.Units)
+	p = appendMilliunits(p, o.Units)
 	p = binary.AppendVarint(p, o.End-at)
 	p = binary.AppendUvarint(p, o.Inc)
 	p = binary.AppendUvarint(p, o.Seq)
@@ -226,7 +226,7 @@ func appendLevel(p []byte, k *Level, before int64) []byte {
 		p = binary.AppendUvarint(p, uint64(k.Peer))
 	}
 	if flags&levelHeard != 0 {
-		p = appendGrains(p, k.Content)
+		p = appendMilliunits(p, k.Content)
 		p = binary.AppendVarint(p, k.Heard/wire.LevelNanos-before)
 		p = binary.AppendUvarint(p, k.Inc)
 		p = binary.AppendUvarint(p, k.Seq)
@@ -262,10 +262,10 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	if tk.Burst = tk.Limit; flags&tokBurst == 0 {
 		tk.Burst = int64(u.uvarint())
 	}
-	tk.Content = u.grains()
+	tk.Content = u.milliunits()
 	tk.Frac, tk.At = int64(u.uvarint()), int64(u.uvarint())
-	tk.Room = u.room(tk)
-	tk.Filled = u.grains()
+	tk.Missing = u.missing(tk)
+	tk.Filled = u.milliunits()
 	tk.Birth = int64(u.uvarint())
 	if tk.Highest = tk.Burst; flags&tokHighest == 0 {
 		tk.Highest = int64(u.uvarint())
@@ -284,18 +284,18 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 		tk.CountFrom -= u.varint() * wire.LevelNanos
 	}
 	if kind&tokensLost != 0 {
-		tr := tk.Dealings()
+		tr := tk.EnsureLoans()
 		tr.Lost, tr.YieldTo = u.byte(), tk.At+u.varint()
 	}
 	if kind&tokensLent != 0 {
-		tr := tk.Dealings()
+		tr := tk.EnsureLoans()
 		for range u.uvarint() {
-			tr.Out = append(tr.Out, Lease{Units: u.grains(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint())})
+			tr.Out = append(tr.Out, Lease{Units: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint())})
 		}
 	}
 	before := rule.CeilDiv(tk.At, wire.LevelNanos)
 	for range peers {
-		tr := tk.Dealings()
+		tr := tk.EnsureLoans()
 		tr.Levels = append(tr.Levels, Level{})
 		k := &tr.Levels[len(tr.Levels)-1]
 		unpackLevel(u, k, before)
@@ -309,7 +309,7 @@ func unpackLevel(u *unpacker, k *Level, before int64) {
 		k.Peer = uint16(u.uvarint())
 	}
 	if flags&levelHeard != 0 {
-		k.Content = u.grains()
+		k.Content = u.milliunits()
 		k.Heard = (before + u.varint()) * wire.LevelNanos
 		k.Inc, k.Seq = u.uvarint(), u.uvarint()
 	}

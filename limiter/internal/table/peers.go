@@ -28,12 +28,12 @@ func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uin
 	if h.Inc > tb.Peers.At(p).Inc.Load() && (h.Inc > 1 || tb.RanBefore) {
 		tb.Restarted.Store(true)
 	}
-	tb.Peers.At(p).Heard(h.Inc, h.Clock-t.Millis, t.Mono)
+	tb.Peers.At(p).NoteHeard(h.Inc, h.Clock-t.Millis, t.Mono)
 	return p, true
 }
 
-// Named finds or makes the bucket that a peer names; nil if there is no room for it.
-func (tb *Table) Named(sh *Shard, name *wire.BucketName, limit int64, t rule.Instant) *Bucket {
+// ObtainRemote finds or makes the bucket that a peer names; nil if there is no room for it.
+func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t rule.Instant) *Bucket {
 	if sh.Closed {
 		return nil
 	}
@@ -48,9 +48,9 @@ func (tb *Table) Named(sh *Shard, name *wire.BucketName, limit int64, t rule.Ins
 	return b
 }
 
-// Keeps reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
+// OutranksAsker reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
 // each have to gather both rests, one must win.
-func (tb *Table) Keeps(b *Bucket, asker uint64) bool {
+func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 	low := rule.LowHash(&b.ID)
 	return b.Ask.Waiting > 0 && rule.Mix64(low^tb.SelfHash) < rule.Mix64(low^asker)
 }

@@ -22,8 +22,8 @@ const (
 	wordLost = 6
 	wordUsed = 7
 
-	shapeAlg  = 22
-	shapeCell = 1 << 26
+	shapeAlg      = 22
+	shapeOverflow = 1 << 26
 
 	winPresent = 1 << 63
 	winLost    = 1 << 62
@@ -80,7 +80,7 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 
 // OpenRecords reads words as an earlier process left them. ok is false if they prove nothing: not a records file, of another
 // version or boot, or torn.
-func OpenRecords(words []uint64, boot string) (r *recordFile, restored []RestoredWindow, lostThrough int64, ok bool) {
+func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
 	if len(words) < mapped.HeaderWords || words[0] != clock.RecordMagic || words[1] != recordVersion ||
 		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots || uint64(len(words)) != mapped.HeaderWords+words[2]*mapped.SlotWords ||
 		words[wordUsed] > words[2] {
@@ -93,12 +93,12 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Restore
 	for i := int32(words[wordUsed]) - 1; i >= 0; i-- {
 		s := r.slot(i)
 		if s[0] == 0 {
-			r.giveBack(i)
+			r.pushFree(i)
 			continue
 		}
 		shape := uint32(s[0] >> 32)
-		w := RestoredWindow{Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15), Cell: shape&shapeCell != 0}
-		if w.Parts = w.Alg == algParts; w.Parts {
+		w := Record{Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15), Overflow: shape&shapeOverflow != 0}
+		if w.Sliding = w.Alg == algSubwindows; w.Sliding {
 			w.Alg, w.Lane = rule.SlidingWindow, r.lane(i)
 		}
 		rl := rule.Rule{Window: w.Span.Window(), Algorithm: w.Alg}
@@ -108,10 +108,10 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Restore
 		r.inUse++
 		putWords(&w.ID, s[1], s[2])
 		had := len(restored)
-		if w.Parts {
+		if w.Sliding {
 			restored = r.appendDigits(restored, w)
 		}
-		for odd := int64(0); odd < 2 && !w.Parts; odd++ {
+		for odd := int64(0); odd < 2 && !w.Sliding; odd++ {
 			c := s[4+odd]
 			if c&winPresent == 0 {
 				continue
@@ -159,13 +159,13 @@ func unscale(x uint64) int64 {
 }
 
 func scaleLent(v int64) uint64 {
-	units := uint64(v / rule.Grains)
+	units := uint64(v / rule.Unit)
 	e := max(bits.Len64(units)-lentBits, 0)
 	return winLent | uint64(e)<<lentBits | units>>e
 }
 
 func unscaleLent(x uint64) int64 {
-	return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * rule.Grains
+	return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * rule.Unit
 }
 
 func slotCheck(shape uint32, id0, id1 uint64) uint32 {
@@ -194,14 +194,14 @@ func (r *recordFile) set(i int, w uint64) {
 	}
 }
 
-// giveBack puts an empty slot on the list of free ones.
-func (r *recordFile) giveBack(slot int32) {
+// pushFree puts an empty slot on the list of free ones.
+func (r *recordFile) pushFree(slot int32) {
 	r.set(r.at(slot)+1, r.free)
 	r.free = uint64(slot) + 1
 }
 
-// fresh takes a slot off the list of free ones; NoSlot if the table is full.
-func (r *recordFile) fresh(begin int64) int32 {
+// popFree takes a slot off the list of free ones; NoSlot if the table is full.
+func (r *recordFile) popFree(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.free != 0 {
@@ -212,7 +212,7 @@ func (r *recordFile) fresh(begin int64) int32 {
 	}
 	used := r.Words[wordUsed]
 	if used == uint64(r.slots) {
-		r.Losing(begin)
+		r.NoteLost(begin)
 		return NoSlot
 	}
 	r.set(wordUsed, used+1)
@@ -220,9 +220,9 @@ func (r *recordFile) fresh(begin int64) int32 {
 	return int32(used)
 }
 
-// Losing notes that a window beginning at begin has no record: those up to it are lost at the next start unless they
+// NoteLost notes that a window beginning at begin has no record: those up to it are lost at the next start unless they
 // have one. The caller holds mu.
-func (r *recordFile) Losing(begin int64) {
+func (r *recordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
 	}
@@ -237,11 +237,11 @@ func (r *recordFile) Usage() (used, total int) {
 
 // LoadRecords opens or makes the records file in dir. proven is false if windows from before prove nothing; then everything
 // that begins at or below mark is lost.
-func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *recordFile, restored []RestoredWindow, lostThrough int64, err error) {
+func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *recordFile, restored []Record, lostThrough int64, err error) {
 	path := filepath.Join(dir, RecordsName)
 	slots := slotCount(maxBuckets)
 	lostThrough = mark
-	if words, unmap, err := mapped.MapFile(path, -1); err == nil {
+	if words, unmap, err := mapped.Map(path, -1); err == nil {
 		old, windows, lost, ok := OpenRecords(words, boot)
 		switch {
 		case ok && len(words) == mapped.HeaderWords+slots*mapped.SlotWords:
@@ -261,15 +261,15 @@ func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 	if err := os.Remove(next); err != nil && !os.IsNotExist(err) {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
-	words, unmap, err := mapped.MapFile(next, mapped.RecordBytes(slots))
+	words, unmap, err := mapped.Map(next, mapped.RecordBytes(slots))
 	if err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
 	r = NewRecords(words, slots, boot, lostThrough)
 	r.Unmap = unmap
-	r.TakeOver(restored)
+	r.CopyFrom(restored)
 	// The seal of the previous process may still say that the records are on the disk.
-	if err := mapped.SyncMapped(words); err != nil {
+	if err := mapped.Sync(words); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
 	if err := os.Rename(next, path); err != nil {
@@ -296,12 +296,12 @@ func TakeBackRecords(dir string, inc uint64) error {
 	return err
 }
 
-// RestoredWindow is what one record proves, in grains.
-type RestoredWindow struct {
+// Record is what one record proves, in grains.
+type Record struct {
 	ID       rule.BucketID
 	Span     rule.Span
 	Alg      rule.Algorithm
-	Cell     bool
+	Overflow bool
 	Lost     bool
 	N        int64
 	Ceiling  int64
@@ -309,7 +309,7 @@ type RestoredWindow struct {
 	Received int64
 	Slot     int32
 	// A record of parts has, in place of ceiling and received, one byte of a count for each part from n on.
-	Parts  bool
-	Lane   lane
-	Digits [RingParts]byte
+	Sliding bool
+	Lane    lane
+	Digits  [RingLen]byte
 }

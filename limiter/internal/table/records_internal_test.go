@@ -77,7 +77,7 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 		if !ok {
 			t.Fatalf("seed %d, store %d (%s): the records prove nothing", seed, stores, doing)
 		}
-		proven := map[key]RestoredWindow{}
+		proven := map[key]Record{}
 		for _, w := range restored {
 			k := key{w.ID, w.N}
 			if first, twice := proven[k]; twice && (w.Ceiling != first.Ceiling || w.Received != first.Received || w.Lost != first.Lost) {
@@ -105,16 +105,16 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 		case k == 0:
 			newest++
 			continue
-		case k == 1 && len(b.Wins) > 0: // what is gone is forgotten: it counts as lost, and the file need not say so
-			i := rng.IntN(len(b.Wins))
-			w := b.Wins[i]
+		case k == 1 && len(b.Subwindows) > 0: // what is gone is forgotten: it counts as lost, and the file need not say so
+			i := rng.IntN(len(b.Subwindows))
+			w := b.Subwindows[i]
 			doing = fmt.Sprintf("release of window %d, or what follows", w.N)
 			delete(truth, key{b.ID, w.N})
-			b.Wins = slices.Delete(b.Wins, i, i+1)
+			b.Subwindows = slices.Delete(b.Subwindows, i, i+1)
 			if w.Slot != NoSlot {
-				r.Release(w.Slot, w.N)
+				r.Erase(w.Slot, w.N)
 			}
-			r.gather(b)
+			r.compact(b)
 			continue
 		}
 		n := newest - rng.Int64N(3)
@@ -136,7 +136,7 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 		if win.Slot == NoSlot {
 			win.Slot = r.Claim(b, win)
 		} else {
-			r.raise(win)
+			r.update(win)
 		}
 		if win.Slot == NoSlot { // the file says so, for good
 			delete(truth, at)
@@ -146,13 +146,13 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 		truth[at] = was
 	}
 	for _, b := range buckets {
-		for _, w := range b.Wins {
+		for _, w := range b.Subwindows {
 			if w.Slot != NoSlot {
 				delete(truth, key{b.ID, w.N})
-				r.Release(w.Slot, w.N)
+				r.Erase(w.Slot, w.N)
 			}
 		}
-		b.Wins = nil
+		b.Subwindows = nil
 	}
 	if used, _ := r.Usage(); used != 0 {
 		t.Fatalf("seed %d: %d slots are in use after all was released", seed, used)

@@ -11,15 +11,15 @@ import (
 // borrowed than lent. A slot holds one byte of one of these counts for 20 consecutive parts. So most buckets take one slot. Those
 // with loans, or with more than 255 units in a part, take some more.
 //
-//	slot  0 to 2 as in records.go, with algParts as the algorithm, and the count <<30 | the byte's place <<27 in the shape ·
+//	slot  0 to 2 as in records.go, with algSubwindows as the algorithm, and the count <<30 | the byte's place <<27 in the shape ·
 //	      3 to 5 the number of the first part (4 bytes), then a ring: part n has byte n mod 20
 //
 // The bytes of a count do not change at once. They are stored in an order by which the net is never below both its old and its new
 // value. The first part changes only while all parts that leave the ring are zero.
 const (
-	algParts  = 10 // versions without parts take such a file for damaged, and trust nothing in it
-	shapeLane = 27
-	RingParts = 20
+	algSubwindows = 10 // versions without parts take such a file for damaged, and trust nothing in it
+	shapeLane     = 27
+	RingLen       = 20
 
 	CountUsed     = 0
 	CountLent     = 1
@@ -32,32 +32,32 @@ type lane uint8
 
 func (r *recordFile) lane(slot int32) lane { return lane(r.slot(slot)[0] >> (32 + shapeLane)) }
 
-func (r *recordFile) firstPart(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
+func (r *recordFile) firstSubwindow(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
 
 // ringPlace returns the word of a slot that holds part n, and the byte's shift.
 func ringPlace(n int64) (word int, shift uint64) {
-	at := 4 + uint64(n)%RingParts
+	at := 4 + uint64(n)%RingLen
 	return 3 + int(at/8), at % 8 * 8
 }
 
 // digit returns the slot's byte for part n.
 func (r *recordFile) digit(slot int32, n int64) byte {
-	if uint64(n-r.firstPart(slot)) >= RingParts {
+	if uint64(n-r.firstSubwindow(slot)) >= RingLen {
 		return 0
 	}
 	word, shift := ringPlace(n)
 	return byte(r.slot(slot)[word] >> shift)
 }
 
-// WritePart makes b's records say what win does.
-func (r *recordFile) WritePart(b *Bucket, win *Window) {
+// WriteSubwindow makes b's records say what win does.
+func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	var old [3]int64
 	for _, slot := range b.Slots {
 		ln := r.lane(slot)
 		old[ln>>3] += int64(r.digit(slot, win.N)) << (ln & 7 * 8)
 	}
 	lent := win.Given - win.Received
-	for count, to := range [3]int64{rule.CeilDiv(win.Used, rule.Grains), rule.CeilDiv(max(lent, 0), rule.Grains), max(-lent, 0) / rule.Grains} {
+	for count, to := range [3]int64{rule.CeilDiv(win.Used, rule.Unit), rule.CeilDiv(max(lent, 0), rule.Unit), max(-lent, 0) / rule.Unit} {
 		from := old[count]
 		highFirst := (to > from) != (count == CountBorrowed)
 		for i := 0; i < countBytes && from != to; i++ {
@@ -76,7 +76,7 @@ func (r *recordFile) WritePart(b *Bucket, win *Window) {
 func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
-		if i = r.roomFor(b, ln, n); i < 0 {
+		if i = r.slotFor(b, ln, n); i < 0 {
 			return NoSlot
 		}
 	}
@@ -91,34 +91,34 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	return slot
 }
 
-// roomFor returns the place in b.slots of a slot whose ring holds part n, or -1.
-func (r *recordFile) roomFor(b *Bucket, ln lane, n int64) int {
+// slotFor returns the place in b.slots of a slot whose ring holds part n, or -1.
+func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
 	reach := g.Begin(g.Last(n)) // a return or a grant is written so long after its part
-	if n < RingParts || n > math.MaxUint32 {
+	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.Losing(reach)
+		r.NoteLost(reach)
 		return -1
 	}
 	for i, slot := range b.Slots {
-		if r.lane(slot) == ln && r.turn(slot, n) {
+		if r.lane(slot) == ln && r.rotate(slot, n) {
 			return i
 		}
 	}
-	slot := r.fresh(reach)
+	slot := r.popFree(reach)
 	if slot == NoSlot {
 		return -1
 	}
-	r.name(slot, b, algParts<<shapeAlg|uint32(ln)<<shapeLane, [3]uint64{uint64(n - RingParts + 1)})
+	r.assign(slot, b, algSubwindows<<shapeAlg|uint32(ln)<<shapeLane, [3]uint64{uint64(n - RingLen + 1)})
 	b.Slots = append(b.Slots, slot)
 	return len(b.Slots) - 1
 }
 
-// turn moves a slot's ring forward until it holds part n. It reports false if that would drop a count.
-func (r *recordFile) turn(slot int32, n int64) bool {
-	first, to := r.firstPart(slot), n-RingParts+1
-	for k := first; k < min(to, first+RingParts); k++ {
+// rotate moves a slot's ring forward until it holds part n. It reports false if that would drop a count.
+func (r *recordFile) rotate(slot int32, n int64) bool {
+	first, to := r.firstSubwindow(slot), n-RingLen+1
+	for k := first; k < min(to, first+RingLen); k++ {
 		if r.digit(slot, k) != 0 {
 			return false
 		}
@@ -130,12 +130,12 @@ func (r *recordFile) turn(slot int32, n int64) bool {
 }
 
 // appendDigits appends what the slot of w holds.
-func (r *recordFile) appendDigits(restored []RestoredWindow, w RestoredWindow) []RestoredWindow {
-	w.N = r.firstPart(w.Slot)
+func (r *recordFile) appendDigits(restored []Record, w Record) []Record {
+	w.N = r.firstSubwindow(w.Slot)
 	for i := range w.Digits {
 		w.Digits[i] = r.digit(w.Slot, w.N+int64(i))
 	}
-	if w.Digits == [RingParts]byte{} {
+	if w.Digits == [RingLen]byte{} {
 		return restored
 	}
 	return append(restored, w)

@@ -28,10 +28,10 @@ func TestRecords_PartsAreSafeAtEveryMoment(t *testing.T) {
 		}
 		return got
 	}
-	var before table.Window
+	var before table.Subwindow
 	r.Stored = func() {
 		got := read()
-		for _, w := range b.Wins {
+		for _, w := range b.Subwindows {
 			if net := got.Open(w.N).Net(); net < w.Net() && (w.N != before.N || net < before.Net()) {
 				t.Fatalf("%+v is recorded as %d; before: %+v", w, net, before)
 			}
@@ -40,15 +40,15 @@ func TestRecords_PartsAreSafeAtEveryMoment(t *testing.T) {
 	for step := range int64(1000) {
 		w := b.Open(453_333_344 + step/8 - rng.Int64N(3)*rng.Int64N(12))
 		before = *w
-		*[]*int64{&w.Used, &w.Given, &w.Received}[rng.IntN(3)] = rng.Int64N(1<<rng.IntN(26)) * rule.Grains
-		r.WritePart(b, w)
+		*[]*int64{&w.Used, &w.Given, &w.Received}[rng.IntN(3)] = rng.Int64N(1<<rng.IntN(26)) * rule.Unit
+		r.WriteSubwindow(b, w)
 		if got := read().Open(w.N); got.Used != w.Used || got.Net() != w.Net() {
 			t.Fatalf("%+v is recorded as %+v", w, got)
 		}
-		for len(b.Wins) > 18 || step == 999 && len(b.Wins) > 0 {
-			n := b.Wins[0].N
-			b.Wins = b.Wins[1:]
-			r.WritePart(b, &table.Window{N: n})
+		for len(b.Subwindows) > 18 || step == 999 && len(b.Subwindows) > 0 {
+			n := b.Subwindows[0].N
+			b.Subwindows = b.Subwindows[1:]
+			r.WriteSubwindow(b, &table.Subwindow{N: n})
 		}
 	}
 	if used, _ := r.Usage(); used != 0 {

@@ -9,17 +9,17 @@ import (
 
 // Claim writes the first record of win. It uses the slot of a neighbouring window if possible, otherwise a new slot. If the
 // table is full, it returns NoSlot. Windows up to this one are then lost at the next start, unless they have a record.
-func (r *recordFile) Claim(b *Bucket, win *Window) int32 {
+func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	if win.N < 0 || win.N > math.MaxUint32 { // a clock before 1970, or far beyond any
 		r.mu.Lock()
-		r.Losing(b.Span.Begin(win.N))
+		r.NoteLost(b.Span.Begin(win.N))
 		r.mu.Unlock()
 		return NoSlot
 	}
 	odd := int(win.N & 1)
 	count := recordWord(win)
-	for i := range b.Wins {
-		slot := b.Wins[i].Slot
+	for i := range b.Subwindows {
+		slot := b.Subwindows[i].Slot
 		if slot == NoSlot || r.slot(slot)[4+odd] != 0 {
 			continue
 		}
@@ -28,21 +28,21 @@ func (r *recordFile) Claim(b *Bucket, win *Window) int32 {
 		r.set(at+4+odd, count)
 		return slot
 	}
-	slot := r.fresh(b.Span.Begin(win.N))
+	slot := r.popFree(b.Span.Begin(win.N))
 	if slot == NoSlot {
 		return NoSlot
 	}
 	content := [3]uint64{windowPair(0, win.N)}
 	content[1+odd] = count
-	r.name(slot, b, uint32(b.Alg)<<shapeAlg, content)
+	r.assign(slot, b, uint32(b.Alg)<<shapeAlg, content)
 	return slot
 }
 
-// name fills a fresh slot and makes it b's.
-func (r *recordFile) name(slot int32, b *Bucket, shape uint32, content [3]uint64) {
+// assign fills a fresh slot and makes it b's.
+func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
 	shape |= uint32(b.Span.Window())
-	if b.Cell {
-		shape |= shapeCell
+	if b.Overflow {
+		shape |= shapeOverflow
 	}
 	id0, id1 := getWords(&b.ID)
 	at := r.at(slot)
@@ -60,10 +60,10 @@ func windowPair(old uint64, n int64) uint64 {
 }
 
 // recordWord is win's record.
-func recordWord(win *Window) uint64 {
+func recordWord(win *Subwindow) uint64 {
 	lent := win.Given - win.Received
 	w := winPresent | scaleUp(win.Used+max(lent, 0))<<winCeiling | scaleDown(max(-lent, 0))
-	if lent >= rule.Grains {
+	if lent >= rule.Unit {
 		w |= scaleLent(lent)
 	}
 	if win.Lost {
@@ -72,8 +72,8 @@ func recordWord(win *Window) uint64 {
 	return w
 }
 
-// raise makes win's record say what win does.
-func (r *recordFile) raise(win *Window) {
+// update makes win's record say what win does.
+func (r *recordFile) update(win *Subwindow) {
 	at := r.at(win.Slot) + 4 + int(win.N&1)
 	if w := recordWord(win); w != r.Words[at] {
 		r.set(at, w)
@@ -85,8 +85,8 @@ func (r *recordFile) span(slot int32) rule.Span {
 	return rule.SpanOf(int64(r.slot(slot)[0] >> 32 & (1<<shapeAlg - 1)))
 }
 
-// Release takes win's record away, and gives the slot back once it holds no other.
-func (r *recordFile) Release(slot int32, n int64) {
+// Erase takes win's record away, and gives the slot back once it holds no other.
+func (r *recordFile) Erase(slot int32, n int64) {
 	at := r.at(slot)
 	r.set(at+4+int(n&1), 0)
 	if r.Words[at+5-int(n&1)] == 0 {
@@ -98,28 +98,28 @@ func (r *recordFile) Release(slot int32, n int64) {
 func (r *recordFile) vacate(slot int32) {
 	r.set(r.at(slot), 0)
 	r.mu.Lock()
-	r.giveBack(slot)
+	r.pushFree(slot)
 	r.inUse--
 	r.mu.Unlock()
 }
 
-// gather brings two windows of b that have a slot each together again. In between both slots say the same of one.
-func (r *recordFile) gather(b *Bucket) {
-	for i := range b.Wins {
-		w := &b.Wins[i]
+// compact brings two windows of b that have a slot each together again. In between both slots say the same of one.
+func (r *recordFile) compact(b *Bucket) {
+	for i := range b.Subwindows {
+		w := &b.Subwindows[i]
 		odd := int(w.N & 1)
 		if w.Slot == NoSlot || r.slot(w.Slot)[5-odd] != 0 {
 			continue
 		}
-		for j := range b.Wins {
-			to := b.Wins[j].Slot
+		for j := range b.Subwindows {
+			to := b.Subwindows[j].Slot
 			if to == NoSlot || to == w.Slot || r.slot(to)[4+odd] != 0 {
 				continue
 			}
 			at := r.at(to)
 			r.set(at+3, windowPair(r.Words[at+3], w.N))
 			r.set(at+4+odd, r.slot(w.Slot)[4+odd])
-			r.Release(w.Slot, w.N)
+			r.Erase(w.Slot, w.N)
 			w.Slot = to
 			break
 		}
@@ -127,14 +127,14 @@ func (r *recordFile) gather(b *Bucket) {
 }
 
 // takeOver writes the records that another file proved, and notes their slots in restored.
-func (r *recordFile) TakeOver(restored []RestoredWindow) {
+func (r *recordFile) CopyFrom(restored []Record) {
 	var b *Bucket
 	for i := range restored {
 		w := &restored[i]
-		if b == nil || b.ID != w.ID || b.Cell != w.Cell { // windows of one slot follow each other
-			b = &Bucket{ID: w.ID, Span: w.Span, Alg: w.Alg, Cell: w.Cell}
+		if b == nil || b.ID != w.ID || b.Overflow != w.Overflow { // windows of one slot follow each other
+			b = &Bucket{ID: w.ID, Span: w.Span, Alg: w.Alg, Overflow: w.Overflow}
 		}
-		if w.Parts {
+		if w.Sliding {
 			b.Slots = nil // its digits stay together
 			for k, digit := range w.Digits {
 				if digit != 0 {
@@ -143,26 +143,26 @@ func (r *recordFile) TakeOver(restored []RestoredWindow) {
 			}
 			continue
 		}
-		win := Window{N: w.N, Used: w.Ceiling - w.Given, Given: w.Given, Received: w.Received, Lost: w.Lost, Slot: NoSlot}
+		win := Subwindow{N: w.N, Used: w.Ceiling - w.Given, Given: w.Given, Received: w.Received, Lost: w.Lost, Slot: NoSlot}
 		win.Slot = r.Claim(b, &win)
 		w.Slot = win.Slot
-		b.Wins = append(b.Wins, win)
+		b.Subwindows = append(b.Subwindows, win)
 	}
 }
 
-// Record writes win's ceiling ahead of the use that it covers. It is exact: one store to mapped memory costs less than
+// Persist writes win's ceiling ahead of the use that it covers. It is exact: one store to mapped memory costs less than
 // what raising by chunks would leave unused after a restart.
-func (tb *Table) Record(b *Bucket, win *Window) {
-	if tb.Records == nil || tb.Off&rule.WriteRecords != 0 || int64(b.Span) < roster.RecordedMillis {
+func (tb *Table) Persist(b *Bucket, win *Subwindow) {
+	if tb.Records == nil || tb.Disabled&rule.WriteRecords != 0 || int64(b.Span) < roster.RecordedMillis {
 		return
 	}
 	if b.Alg == rule.SlidingWindow {
-		tb.Records.WritePart(b, win)
+		tb.Records.WriteSubwindow(b, win)
 		return
 	}
 	if win.Slot == NoSlot {
 		win.Slot = tb.Records.Claim(b, win)
 		return
 	}
-	tb.Records.raise(win)
+	tb.Records.update(win)
 }

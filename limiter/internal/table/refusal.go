@@ -22,9 +22,9 @@ func (sh *Shard) RefusalSlot(id *rule.BucketID) *RefusalNote { return &sh.refusa
 // success.
 func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool, t rule.Instant, last bool) rule.Reason {
 	switch {
-	case c.Cost > rule.MaxPassing(&c.Rule):
+	case c.Cost > rule.MaxAtOnce(&c.Rule):
 		return rule.ReasonCost
-	case b.Cell:
+	case b.Overflow:
 		return rule.ReasonOverflow
 	case last:
 		return rule.ReasonWait
@@ -43,10 +43,10 @@ func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool
 	return rule.ReasonUsedUp
 }
 
-// Keeping reports whether b's client seems to keep its limit: this node has not refused it in the last second. Such a client gets the
+// WithinLimit reports whether b's client seems to keep its limit: this node has not refused it in the last second. Such a client gets the
 // benefit of the doubt. Once its request waits, the request goes on asking whatever the peers are believed to hold, because no node
 // knows where the pieces are while several gather them. For other clients, that would only make more refusals wait.
-func (tb *Table) Keeping(b *Bucket, t rule.Instant) bool {
+func (tb *Table) WithinLimit(b *Bucket, t rule.Instant) bool {
 	note := tb.Shards[rule.ShardOf(&b.ID)].RefusalSlot(&b.ID)
 	return rule.LowHash(&note.ID) != rule.LowHash(&b.ID) || t.Millis-note.Millis >= 1000
 }

@@ -47,7 +47,7 @@ func (n *nearby) hint(id *rule.BucketID) *hint { return &n[int(id[13])%len(n)] }
 func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	b := sh.Find(id)
 	if b != nil {
-		b.Headroom.Void = true
+		b.Headroom.Stale = true
 	}
 	return b
 }
@@ -80,16 +80,16 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	at := *e & entryAt
 	b := sh.Alloc()
 	sh.Records.Unpack(sh.Arena.Bytes(at), b)
-	if kind := sh.Arena.Unmark(at); kind >= 0 {
-		sh.List(b, kind)
+	if kind := sh.Arena.ClearDirty(at); kind >= 0 {
+		sh.ListDirty(b, kind)
 	}
-	sh.Arena.Release(at)
+	sh.Arena.Free(at)
 	*e = EntryFull | *e&entryTag | Entry(b.Index)
 	return b
 }
 
-// Look is get for reading. It changes nothing in the shard: of a packed bucket it returns a copy.
-func (sh *Shard) Look(id *rule.BucketID) *Bucket {
+// Peek is get for reading. It changes nothing in the shard: of a packed bucket it returns a copy.
+func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	if sh.Closed {
 		return nil
 	}
@@ -129,7 +129,7 @@ func (sh *Shard) Alloc() *Bucket {
 	b := sh.Slab[i]
 	if b == nil {
 		b = &Bucket{Index: i}
-		b.Wins = b.First[:0]
+		b.Subwindows = b.First[:0]
 		sh.Slab[i] = b
 	}
 	b.Live, b.recent = true, true
@@ -139,7 +139,7 @@ func (sh *Shard) Alloc() *Bucket {
 // recycle empties a bucket that nothing names any more. What it allocated is kept for the next buckets.
 func (sh *Shard) recycle(b *Bucket) {
 	i := b.Index
-	b.empty()
+	b.reset()
 	sh.Free = append(sh.Free, i)
 	if cold := len(sh.Free) - 1 - warmSpares; cold >= 0 {
 		sh.Slab[sh.Free[cold]] = nil
@@ -148,7 +148,7 @@ func (sh *Shard) recycle(b *Bucket) {
 
 // Drop forgets a bucket.
 func (sh *Shard) Drop(b *Bucket) {
-	sh.unlist(b)
+	sh.unlistDirty(b)
 	sh.Index.Change(IndexHash(&b.ID), EntryFull|Entry(b.Index), Tombstone)
 	sh.Forget(b)
 	sh.recycle(b)
@@ -167,12 +167,12 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false
 	}
-	if tb.Off&rule.PackGifts != 0 {
-		for i := range b.Wins {
-			b.Wins[i].Given = 0
+	if tb.Disabled&rule.PackTransfers != 0 {
+		for i := range b.Subwindows {
+			b.Subwindows[i].Given = 0
 		}
-		if b.Tok != nil && b.Tok.Trade != nil {
-			b.Tok.Trade.Out = b.Tok.Trade.Out[:0]
+		if b.Tokens != nil && b.Tokens.Loans != nil {
+			b.Tokens.Loans.Out = b.Tokens.Loans.Out[:0]
 		}
 	}
 	sh.Buf = tb.Records.AppendPacked(sh.Buf[:0], b)
@@ -182,9 +182,9 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	}
 	copy(sh.Arena.Bytes(at), sh.Buf)
 	if b.Dirty {
-		kind := b.kind
-		sh.unlist(b)
-		sh.Arena.Mark(at, kind)
+		kind := b.dirtyKind
+		sh.unlistDirty(b)
+		sh.Arena.SetDirty(at, kind)
 	}
 	sh.Index.Change(IndexHash(&b.ID), EntryFull|Entry(b.Index), at)
 	sh.recycle(b)
@@ -198,8 +198,8 @@ func (tb *Table) Trim(sh *Shard, mono int64) {
 	}
 }
 
-// Rest packs those of up to n buckets that were not used since it last came by.
-func (tb *Table) Rest(sh *Shard, mono int64, n int) {
+// PackIdle packs those of up to n buckets that were not used since it last came by.
+func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
 	}
@@ -219,32 +219,32 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 	}
 }
 
-// List notes a bucket in full form among those with news.
-func (sh *Shard) List(b *Bucket, kind int) {
-	b.Dirty, b.kind, b.ListAt = true, kind, int32(len(sh.News[kind]))
-	sh.News[kind] = append(sh.News[kind], b.Index)
+// ListDirty notes a bucket in full form among those with news.
+func (sh *Shard) ListDirty(b *Bucket, kind int) {
+	b.Dirty, b.dirtyKind, b.ListAt = true, kind, int32(len(sh.Dirty[kind]))
+	sh.Dirty[kind] = append(sh.Dirty[kind], b.Index)
 }
 
-func (sh *Shard) unlist(b *Bucket) {
+func (sh *Shard) unlistDirty(b *Bucket) {
 	if !b.Dirty {
 		return
 	}
 	b.Dirty = false
-	list := sh.News[b.kind]
+	list := sh.Dirty[b.dirtyKind]
 	last := list[len(list)-1]
 	list[b.ListAt] = last
 	sh.Slab[last].ListAt = b.ListAt
-	sh.News[b.kind] = list[:len(list)-1]
+	sh.Dirty[b.dirtyKind] = list[:len(list)-1]
 }
 
 // Open unpacks the bucket at at into a struct that the shard lends until the next call. It stays packed.
 func (sh *Shard) Open(at block) *Bucket {
-	b := sh.Lent
+	b := sh.Scratch
 	if b == nil {
 		b = &Bucket{Index: -1}
-		sh.Lent = b
+		sh.Scratch = b
 	}
-	b.empty()
+	b.reset()
 	b.Live = true
 	sh.Records.Unpack(sh.Arena.Bytes(at), b)
 	return b
@@ -260,23 +260,23 @@ func (sh *Shard) All(visit func(b *Bucket)) {
 	for at := sh.Arena.Next(0); at != 0; at = sh.Arena.Next(at + 1) {
 		visit(sh.Open(at))
 	}
-	for _, b := range sh.Cells {
+	for _, b := range sh.Overflows {
 		visit(b)
 	}
 }
 
 // Loans is how many loans to others run.
 func (b *Bucket) Loans() int {
-	if b.Tok == nil || b.Tok.Trade == nil {
+	if b.Tokens == nil || b.Tokens.Loans == nil {
 		return 0
 	}
-	return len(b.Tok.Trade.Out)
+	return len(b.Tokens.Loans.Out)
 }
 
 // Audited is how many of its windows the auditor is done with.
 func (b *Bucket) Audited() (count int) {
-	for i := range b.Wins {
-		if b.Wins[i].Audited {
+	for i := range b.Subwindows {
+		if b.Subwindows[i].Audited {
 			count++
 		}
 	}

@@ -34,7 +34,7 @@ func TestArena_ReusesBlocks(t *testing.T) {
 			lengths[at] = n
 			blocks = append(blocks, at)
 			if rng.IntN(3) == 0 {
-				a.Mark(at, rng.IntN(2))
+				a.SetDirty(at, rng.IntN(2))
 			}
 		} else {
 			i := rng.IntN(len(blocks))
@@ -44,7 +44,7 @@ func TestArena_ReusesBlocks(t *testing.T) {
 					t.Fatalf("step %d: block %x was overwritten", step, at)
 				}
 			}
-			a.Release(at)
+			a.Free(at)
 			delete(lengths, at)
 			blocks[i] = blocks[len(blocks)-1]
 			blocks = blocks[:len(blocks)-1]
@@ -82,23 +82,23 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		of   any
 		want string
 	}{
-		{Bucket{}, "id span alg cell live dirty recent index kind listAt limit wins headroom slots rank know cells ask tok spare first"},
-		{Window{}, "n used given received cells slot lost vague audited refused"},
-		{wire.Cell{}, "value inc peer out kind after"},
-		{wire.Counters{}, "n limit base wait lost vague ages parts"},
-		{Known{}, "peer denied owing inc seq askSeq askPart askWant askSent quietTo counters"},
-		{ask{}, "quietTo waiting byPart queued overdueAt waiters missed vain searchedAt searchFrom repeatFrom"},
-		{Tokens{}, "content frac at limit burst spent spentAt spentLimit highest due room filled birth generation counted countFrom trade"},
-		{TokenTrade{}, "in out levels listed lost yieldTo"},
-		{Lease{}, "units end inc seq peer"},
-		{Level{}, "content heard inc seq askSeq askMono askSent askWant askSilent replaced servedInc servedSeq quietTo counted countFrom denied peer"},
+		{Bucket{}, "ID Span Alg Overflow Live Dirty recent Index dirtyKind ListAt Limit Subwindows Headroom Slots rank Peers transfers Ask Tokens Spare First"},
+		{Subwindow{}, "N Used Given Received Transfers Slot Lost Inexact Audited Refused"},
+		{wire.TransferCounter{}, "Value Inc Peer Out Kind After"},
+		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows"},
+		{PeerState{}, "Peer Denied Unanswered Inc Seq AskSeq AskSubwindow AskWant AskSent BackoffUntil Counters"},
+		{ask{}, "BackoffUntil Waiting BySubwindow Queued OverdueAt Waiters Missed FailedSearches SearchedAt SearchFrom RepeatFrom"},
+		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Birth Generation Counted CountFrom Loans"},
+		{TokenLoans{}, "In Out Levels Listed Lost YieldTo"},
+		{Lease{}, "Units End Inc Seq Peer"},
+		{Level{}, "Content Heard Inc Seq AskSeq AskMono AskSent AskWant AskSilent Replaced ServedInc ServedSeq BackoffUntil Counted CountFrom Denied Peer"},
 	} {
 		var fields []string
 		kind := reflect.TypeOf(c.of)
 		for i := range kind.NumField() {
 			fields = append(fields, kind.Field(i).Name)
 		}
-		if got := strings.Join(fields, " "); !strings.EqualFold(got, c.want) {
+		if got := strings.Join(fields, " "); got != c.want {
 			t.Errorf("%s has the fields %q, its packed form knows of %q", kind, got, c.want)
 		}
 	}

@@ -48,7 +48,7 @@ func TestStore_MatchesMap(t *testing.T) {
 			b.Limit = rng.Int64N(1 << rng.IntN(40))
 			want[id] = b.Limit
 			if rng.IntN(4) == 0 && !b.Dirty {
-				sh.List(b, rng.IntN(2))
+				sh.ListDirty(b, rng.IntN(2))
 			}
 		default:
 			i := rng.IntN(len(ids))
@@ -72,8 +72,8 @@ func TestStore_MatchesMap(t *testing.T) {
 				}
 				listed += int(rule.Bit(b.Dirty))
 			})
-			if seen != len(want) || listed != len(sh.News[0])+len(sh.News[1]) {
-				t.Fatalf("step %d: %d buckets, %d listed; want %d, %d", step, seen, listed, len(want), len(sh.News[0])+len(sh.News[1]))
+			if seen != len(want) || listed != len(sh.Dirty[0])+len(sh.Dirty[1]) {
+				t.Fatalf("step %d: %d buckets, %d listed; want %d, %d", step, seen, listed, len(want), len(sh.Dirty[0])+len(sh.Dirty[1]))
 			}
 		}
 		if step%20_000 == 19_999 {
@@ -82,8 +82,8 @@ func TestStore_MatchesMap(t *testing.T) {
 			}
 			ids = nil
 			clear(want)
-			if sh.Live != 0 || sh.Index.Dir != nil || sh.Arena.Marked != [table.MarkKinds]int{} {
-				t.Fatalf("step %d: %d live, marks %v after all were dropped", step, sh.Live, sh.Arena.Marked)
+			if sh.Live != 0 || sh.Index.Dir != nil || sh.Arena.Dirty != [table.MarkKinds]int{} {
+				t.Fatalf("step %d: %d live, marks %v after all were dropped", step, sh.Live, sh.Arena.Dirty)
 			}
 			for _, p := range sh.Arena.Pages {
 				if p != nil && p.Used > 0 {
@@ -138,7 +138,7 @@ func TestPacked_RoundTrip(t *testing.T) {
 	grain := func() int64 {
 		v := rng.Int64N(1 << (1 + rng.IntN(55)))
 		if rng.IntN(2) == 0 {
-			v = rule.Whole(v)
+			v = rule.FloorToUnit(v)
 		}
 		return v
 	}
@@ -149,7 +149,7 @@ func TestPacked_RoundTrip(t *testing.T) {
 		binary.LittleEndian.PutUint64(b.ID[8:], rng.Uint64())
 		n := rng.Int64N(30_000_000)
 		for i := range rng.IntN(5) {
-			w := table.Window{N: n + int64(i) - rng.Int64N(2)*3, Used: grain(), Slot: table.NoSlot, Lost: rng.IntN(8) == 0}
+			w := table.Subwindow{N: n + int64(i) - rng.Int64N(2)*3, Used: grain(), Slot: table.NoSlot, Lost: rng.IntN(8) == 0}
 			if b.Find(w.N) != nil || w.N < 0 {
 				continue
 			}
@@ -160,14 +160,14 @@ func TestPacked_RoundTrip(t *testing.T) {
 				w.Received = grain()
 			}
 			for range rng.IntN(3) {
-				w.Cells = append(w.Cells, wire.Cell{Value: grain(), Inc: rng.Uint64() >> rng.IntN(64), Peer: uint16(rng.IntN(roster.MaxPeers)), Out: rng.IntN(2) == 0})
+				w.Transfers = append(w.Transfers, wire.TransferCounter{Value: grain(), Inc: rng.Uint64() >> rng.IntN(64), Peer: uint16(rng.IntN(roster.MaxPeers)), Out: rng.IntN(2) == 0})
 			}
-			w.Vague, w.Audited, w.Refused = rng.IntN(3) == 0, rng.IntN(3) == 0, uint8(rng.IntN(2)*rng.IntN(256))
+			w.Inexact, w.Audited, w.Refused = rng.IntN(3) == 0, rng.IntN(3) == 0, uint8(rng.IntN(2)*rng.IntN(256))
 			if rng.IntN(4) == 0 {
-				w.Raise(wire.Cell{Kind: wire.CellGrant, After: uint8(1 + rng.IntN(15))}, grain())
+				w.AddTransfer(wire.TransferCounter{Kind: wire.TransferGrant, After: uint8(1 + rng.IntN(15))}, grain())
 			}
 			if recorded := rng.IntN(3) > 0; recorded && b.Alg == rule.SlidingWindow {
-				r.WritePart(b, &w)
+				r.WriteSubwindow(b, &w)
 			} else if recorded {
 				w.Slot = r.Claim(b, &w)
 			}
@@ -177,28 +177,28 @@ func TestPacked_RoundTrip(t *testing.T) {
 			*b.Open(w.N) = w
 		}
 		for range rng.IntN(20) / (1 + rng.IntN(10)) {
-			k := table.Known{Inc: rng.Uint64() >> rng.IntN(64), Seq: rng.Uint64() >> rng.IntN(64), Peer: uint16(rng.IntN(roster.MaxPeers))}
-			k.Counters = wire.Counters{N: n - rng.Int64N(3), Base: rule.Whole(grain() >> 5), Limit: rng.Int64N(1 << rng.IntN(40))}
+			k := table.PeerState{Inc: rng.Uint64() >> rng.IntN(64), Seq: rng.Uint64() >> rng.IntN(64), Peer: uint16(rng.IntN(roster.MaxPeers))}
+			k.Counters = wire.Counters{N: n - rng.Int64N(3), Base: rule.FloorToUnit(grain() >> 5), Limit: rng.Int64N(1 << rng.IntN(40))}
 			if rng.IntN(2) == 0 {
-				k.Denied, k.AskPart, k.Wait, k.Lost, k.Vague = uint8(1+rng.IntN(8)), n, uint8(rng.IntN(32)), rng.IntN(2) == 0, rng.Uint32N(wire.AllVague)
+				k.Denied, k.AskSubwindow, k.Wait, k.Lost, k.Inexact = uint8(1+rng.IntN(8)), n, uint8(rng.IntN(32)), rng.IntN(2) == 0, rng.Uint32N(wire.AllInexact)
 			}
 			for range rng.IntN(5) {
-				used := rule.Whole(grain() >> 5)
-				k.Set(rng.Int64N(wire.ToldParts), used, used-rng.Int64N(2)*rule.Whole(grain()>>5))
+				used := rule.FloorToUnit(grain() >> 5)
+				k.Set(rng.Int64N(wire.SentSubwindows), used, used-rng.Int64N(2)*rule.FloorToUnit(grain()>>5))
 			}
 			if most := int64(2) << rng.IntN(9); rng.IntN(3) == 0 { // a little in many parts
-				for age := range rng.Int64N(wire.ToldParts + 1) {
-					used := rng.Int64N(most) * rule.Grains
-					k.Set(age, used, used+rng.Int64N(2)*(rng.Int64N(9)-4)*rule.Grains)
+				for age := range rng.Int64N(wire.SentSubwindows + 1) {
+					used := rng.Int64N(most) * rule.Unit
+					k.Set(age, used, used+rng.Int64N(2)*(rng.Int64N(9)-4)*rule.Unit)
 				}
 			}
 			if rng.IntN(2) == 0 {
 				k.Limit = b.Limit
 			}
-			b.Know = append(b.Know, k)
+			b.Peers = append(b.Peers, k)
 		}
 		if rng.IntN(10) == 0 {
-			window.Learn(b, 0) // of which nothing is known yet
+			window.EnsurePeer(b, 0) // of which nothing is known yet
 		}
 		if !b.Packable(0) {
 			t.Fatalf("step %d: not packable", step)
@@ -210,25 +210,25 @@ func TestPacked_RoundTrip(t *testing.T) {
 		}
 		got := &table.Bucket{}
 		r.Unpack(append(p, 0xee), got) // blocks are longer than what is in them
-		if got.ID != b.ID || got.Span != b.Span || got.Alg != b.Alg || got.Limit != b.Limit || len(got.Wins) != len(b.Wins) || len(got.Know) != len(b.Know) ||
+		if got.ID != b.ID || got.Span != b.Span || got.Alg != b.Alg || got.Limit != b.Limit || len(got.Subwindows) != len(b.Subwindows) || len(got.Peers) != len(b.Peers) ||
 			!slices.Equal(got.Slots, b.Slots) {
 			t.Fatalf("step %d: got %+v, want %+v", step, got, b)
 		}
-		for i := range b.Wins {
-			if got, want := got.Wins[i], b.Wins[i]; !reflect.DeepEqual(got, want) {
+		for i := range b.Subwindows {
+			if got, want := got.Subwindows[i], b.Subwindows[i]; !reflect.DeepEqual(got, want) {
 				t.Fatalf("step %d: window %+v, want %+v", step, got, want)
 			}
 		}
-		for i := range b.Know {
-			if got.Know[i] != b.Know[i] {
-				t.Fatalf("step %d: known %+v, want %+v", step, got.Know[i], b.Know[i])
+		for i := range b.Peers {
+			if got.Peers[i] != b.Peers[i] {
+				t.Fatalf("step %d: known %+v, want %+v", step, got.Peers[i], b.Peers[i])
 			}
 		}
-		for i := range b.Wins {
-			if w := &b.Wins[i]; w.Slot != table.NoSlot {
-				r.Release(w.Slot, w.N)
+		for i := range b.Subwindows {
+			if w := &b.Subwindows[i]; w.Slot != table.NoSlot {
+				r.Erase(w.Slot, w.N)
 			} else {
-				r.WritePart(b, &table.Window{N: w.N})
+				r.WriteSubwindow(b, &table.Subwindow{N: w.N})
 			}
 		}
 	}
@@ -244,7 +244,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 	grain := func() int64 {
 		v := rng.Int64N(1 << (1 + rng.IntN(55)))
 		if rng.IntN(2) == 0 {
-			v = rule.Whole(v)
+			v = rule.FloorToUnit(v)
 		}
 		return v
 	}
@@ -257,16 +257,16 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 		binary.LittleEndian.PutUint64(b.ID[8:], rng.Uint64())
 		if !some(20) {
 			tk := b.MakeTokens()
-			tk.Content, tk.Room, tk.Filled = grain(), grain(), grain()
+			tk.Content, tk.Missing, tk.Filled = grain(), grain(), grain()
 			tk.Frac, tk.At = rng.Int64N(b.Span.Nanos()), 1+rng.Int64N(1<<61)
 			tk.Limit, tk.Birth = rng.Int64N(1<<rng.IntN(40)), rng.Int64N(1<<rng.IntN(60))
 			tk.Burst = tk.Limit
 			if some(2) {
 				tk.Burst = rng.Int64N(1 << rng.IntN(40))
 			}
-			if part := tk.Burst * rule.Grains / int64(1+rng.IntN(200)); some(2) && part > 0 {
+			if part := tk.Burst * rule.Unit / int64(1+rng.IntN(200)); some(2) && part > 0 {
 				tk.Content = rng.Int64N(part)
-				tk.Room = part + rng.Int64N(3) - tk.Content
+				tk.Missing = part + rng.Int64N(3) - tk.Content
 			}
 			if tk.Highest = tk.Burst; some(4) {
 				tk.Highest += rng.Int64N(1000)
@@ -289,16 +289,16 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				tk.CountFrom += (1 + rng.Int64N(1<<rng.IntN(40))) * wire.LevelNanos
 			}
 			if some(4) {
-				tk.Dealings().Lost, tk.Dealings().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
+				tk.EnsureLoans().Lost, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
 			}
 			for range rng.IntN(3) {
-				tr := tk.Dealings()
+				tr := tk.EnsureLoans()
 				tr.Out = append(tr.Out, table.Lease{Units: grain(), End: tk.At + rng.Int64N(rule.LeaseNanos), Inc: wide(), Seq: wide(), Peer: uint16(rng.IntN(roster.MaxPeers))})
 			}
 			for range rng.IntN(20) / (1 + rng.IntN(10)) {
 				k := table.Level{Peer: uint16(rng.IntN(roster.MaxPeers)), Denied: uint8(rng.IntN(2) * rng.IntN(9))}
 				if !some(4) {
-					k.Hear(grain(), wide()|1, wide()|1, rng.Int64N(1<<62))
+					k.Merge(grain(), wide()|1, wide()|1, rng.Int64N(1<<62))
 				}
 				if some(2) {
 					k.Counted = 1 + rng.Int64N(1<<rng.IntN(56))
@@ -309,7 +309,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				} else if some(2) {
 					k.ServedInc, k.ServedSeq = wide(), wide()
 				}
-				tk.Dealings().Levels = append(tk.Trade.Levels, k)
+				tk.EnsureLoans().Levels = append(tk.Loans.Levels, k)
 			}
 		}
 		if !b.Packable(0) {
@@ -322,19 +322,19 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 		}
 		*got = table.Bucket{Spare: got.TokenMemory()} // with what the last one left there
 		r.Unpack(append(p, 0xee), got)
-		if got.ID != b.ID || got.Span != b.Span || got.Alg != b.Alg || (got.Tok == nil) != (b.Tok == nil) {
+		if got.ID != b.ID || got.Span != b.Span || got.Alg != b.Alg || (got.Tokens == nil) != (b.Tokens == nil) {
 			t.Fatalf("step %d: got %+v, want %+v", step, got, b)
 		}
-		if b.Tok == nil {
+		if b.Tokens == nil {
 			continue
 		}
-		gotTrade, wantTrade := got.Tok.Dealings(), b.Tok.Dealings()
+		gotTrade, wantTrade := got.Tokens.EnsureLoans(), b.Tokens.EnsureLoans()
 		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Levels, wantTrade.Levels) || len(gotTrade.In) > 0 || gotTrade.Listed ||
 			gotTrade.Lost != wantTrade.Lost || gotTrade.YieldTo != wantTrade.YieldTo {
 			t.Fatalf("step %d: got %+v, want %+v", step, gotTrade, wantTrade)
 		}
-		g, w := *got.Tok, *b.Tok
-		if g.Trade, w.Trade = nil, nil; g != w {
+		g, w := *got.Tokens, *b.Tokens
+		if g.Loans, w.Loans = nil, nil; g != w {
 			t.Fatalf("step %d: got %+v, want %+v", step, g, w)
 		}
 	}
@@ -345,19 +345,19 @@ func TestPacked_TokensInUse(t *testing.T) {
 	t.Parallel()
 	const now = int64(5e9)
 	for what, use := range map[string]func(b *table.Bucket){
-		"a loan from another": func(b *table.Bucket) { b.Tok.Trade.In = append(b.Tok.Trade.In, table.Lease{Units: 1}) },
-		"a loan to return":    func(b *table.Bucket) { b.Tok.Trade.Listed = true },
+		"a loan from another": func(b *table.Bucket) { b.Tokens.Loans.In = append(b.Tokens.Loans.In, table.Lease{Units: 1}) },
+		"a loan to return":    func(b *table.Bucket) { b.Tokens.Loans.Listed = true },
 		"an ask under way": func(b *table.Bucket) {
-			tokenbucket.Learn(b.Tok.Trade, 1).AskSeq, tokenbucket.Learn(b.Tok.Trade, 1).AskMono = 1, now-rule.LeaseNanos+1
+			tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskSeq, tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskMono = 1, now-rule.LeaseNanos+1
 		},
-		"a pause":        func(b *table.Bucket) { tokenbucket.Learn(b.Tok.Trade, 1).QuietTo = now + 1 },
-		"a pause of all": func(b *table.Bucket) { b.Ask.QuietTo = now + 1 },
+		"a pause":        func(b *table.Bucket) { tokenbucket.EnsureLevel(b.Tokens.Loans, 1).BackoffUntil = now + 1 },
+		"a pause of all": func(b *table.Bucket) { b.Ask.BackoffUntil = now + 1 },
 		"a request that waits": func(b *table.Bucket) {
 			b.AddWaiter(&table.Waiter{}, 1)
 		},
 	} {
 		b := &table.Bucket{Alg: rule.TokenBucket, Span: 60_000}
-		tokenbucket.Learn(b.MakeTokens().Dealings(), 1)
+		tokenbucket.EnsureLevel(b.MakeTokens().EnsureLoans(), 1)
 		if !b.Packable(now) {
 			t.Fatal("a bucket left alone is not packable")
 		}
@@ -379,9 +379,9 @@ func TestSweep_MovesPackedBucketsTogether(t *testing.T) {
 	}
 	for i := range buckets {
 		b := sh.Add(name(i), 60_000, rule.FixedWindow)
-		b.Limit, window.Learn(b, 1).N = int64(i), b.Grid().At(f.now.Millis)
+		b.Limit, window.EnsurePeer(b, 1).N = int64(i), b.Grid().At(f.now.Millis)
 		if i%20 == 0 {
-			sh.List(b, table.MarkCold)
+			sh.ListDirty(b, table.DirtyNormal)
 		}
 		f.l.Pack(sh, b, 0)
 	}

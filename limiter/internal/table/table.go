@@ -18,9 +18,9 @@ import (
 // looser.
 
 const (
-	// CellsPerShard bounds the overflow cells; cellsPerClass is how many the buckets of one policy, window and algorithm
+	// OverflowsPerShard bounds the overflow cells; cellsPerClass is how many the buckets of one policy, window and algorithm
 	// spread over in a shard.
-	CellsPerShard = 64
+	OverflowsPerShard = 64
 	// maxWindows bounds the windows kept for one bucket: those in reach of clocks within the skew bound, and more after a
 	// clock stepped.
 	maxWindows = 12
@@ -32,7 +32,7 @@ type Table struct {
 	SelfHash  uint64
 	Inc       uint64
 	Available bool
-	Off       rule.Safeguards // 0 in production
+	Disabled  rule.Safeguards // 0 in production
 	// SkewMillis bounds how far from a window an ask for it is answered; SlackMillis is how long after its last use a
 	// window is kept for clocks behind.
 	SkewMillis, SlackMillis int64
@@ -49,7 +49,7 @@ type Table struct {
 	Boot        uint64      // names this boot of the machine
 	Records     *recordFile // nil for none
 
-	Times     atomic.Pointer[clock.Times] // by which clock readings it may act, and did
+	History   atomic.Pointer[clock.History] // by which clock readings it may act, and did
 	View      atomic.Pointer[roster.View]
 	Peers     *roster.PeerTable
 	Seq       atomic.Uint64
@@ -68,11 +68,11 @@ func New(c *Config) *Table {
 		RanBefore: len(c.Past) > 0, LostThrough: c.LostThrough, Boot: c.Boot, Records: c.Records,
 		Peers: roster.NewPeerTable(),
 	}
-	before := &clock.Times{List: slices.Clone(c.Past), Mono: c.StartMono}
-	for i := range before.List {
-		before.List[i].Old = true
+	before := &clock.History{Epochs: slices.Clone(c.Past), Mono: c.StartMono}
+	for i := range before.Epochs {
+		before.Epochs[i].EarlierProcess = true
 	}
-	l.Times.Store(before)
+	l.History.Store(before)
 	l.View.Store(&roster.View{})
 	l.Peers.Add(c.Self)
 	for i := range l.Shards {
@@ -86,7 +86,7 @@ type Shard struct {
 	Mu sync.Mutex
 	// MaxMillis is the greatest clock reading acted on here in the present stretch, whose number is stretch.
 	MaxMillis int64
-	stretch   uint64
+	epoch     uint64
 	Closed    bool      // nothing may be decided or recorded any more
 	Left      bool      // this node leaves permanently: it spends and gives nothing any more
 	Slab      []*Bucket // in full form, at the places that free does not name
@@ -98,21 +98,21 @@ type Shard struct {
 	Arena     arena
 	Live      int
 	classes   [256]int32
-	Cells     map[rule.BucketID]*Bucket
+	Overflows map[rule.BucketID]*Bucket
 	Pledges   map[PledgeKey]Pledge
 	// Where sweeping, packing and telling go on.
 	SweepAt, trimAt int
-	crowded         uint // newcomers since makeRoom last freed a bucket
+	crowded         uint // newcomers since evictIdle last freed a bucket
 	SweepBlock      block
-	NewsBlock       [markKinds]block
-	// News lists buckets in full form with news for the others, by MarkHot and the other kinds; the arena marks packed ones.
-	News [markKinds][]int32
+	DirtyBlock      [dirtyKinds]block
+	// Dirty lists buckets in full form with news for the others, by DirtyUrgent and the other kinds; the arena marks packed ones.
+	Dirty [dirtyKinds][]int32
 	// Borrowers are token buckets that hold what they borrowed. Some may have been forgotten since.
 	Borrowers []int32
 	// ForgotMono is up to when token buckets that were forgotten here had been computed.
 	ForgotMono int64
 	Buf        []byte  // for packing
-	Lent       *Bucket // for looking at packed ones
+	Scratch    *Bucket // for looking at packed ones
 	refusals   [refusalSlots]RefusalNote
 	over       map[AuditKey]int64 // grains found over so far; nil as long as nothing was
 }
@@ -121,20 +121,20 @@ type shardStats struct {
 	Admitted, Refused, Undecided uint64
 	Asks, AsksAnswered           uint64
 	Given, Received              uint64 // grains
-	Heard                        uint64 // entries of news
+	Merged                       uint64 // entries of news
 	Overflow                     uint64 // decisions in an overflow cell
-	CellsFull                    uint64 // decisions without any place to count
+	OverflowFull                 uint64 // decisions without any place to count
 	AsksUnanswered, Answers      uint64
 	Audit                        AuditStats
 }
 
 // Advance notes a clock reading that is about to be acted on. One beyond the mark is not.
 func (tb *Table) Advance(sh *Shard, ms int64) {
-	h := tb.Times.Load()
-	if sh.stretch != h.Number {
-		sh.stretch, sh.MaxMillis = h.Number, h.Millis
+	h := tb.History.Load()
+	if sh.epoch != h.EpochNumber {
+		sh.epoch, sh.MaxMillis = h.EpochNumber, h.Millis
 	}
-	if ms = min(ms, h.Mark); ms > sh.MaxMillis {
+	if ms = min(ms, h.HighWater); ms > sh.MaxMillis {
 		sh.MaxMillis = ms
 	}
 }
@@ -152,12 +152,12 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool)
 	classRoom := max(room/rule.ClassShare, 1)
 	class := rule.Class(id)
 	if sh.Live >= room || int(sh.classes[class]) >= classRoom {
-		tb.makeRoom(sh)
+		tb.evictIdle(sh)
 		if sh.Live >= room || int(sh.classes[class]) >= classRoom {
 			if remote {
 				return nil
 			}
-			return overflowCell(tb, sh, id, rl)
+			return overflowBucket(tb, sh, id, rl)
 		}
 	}
 	b := sh.Add(id, rule.SpanOf(rl.Window), rl.Algorithm)
@@ -165,14 +165,14 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool)
 		if remote {
 			return nil
 		}
-		return overflowCell(tb, sh, id, rl)
+		return overflowBucket(tb, sh, id, rl)
 	}
-	tb.Adopt(sh, b)
+	tb.ChargeOverflow(sh, b)
 	return b
 }
 
-// makeRoom sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
-func (tb *Table) makeRoom(sh *Shard) {
+// evictIdle sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
+func (tb *Table) evictIdle(sh *Shard) {
 	const every = 8
 	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
 		return
@@ -183,19 +183,19 @@ func (tb *Table) makeRoom(sh *Shard) {
 	}
 }
 
-// Adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
+// ChargeOverflow charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
 // has no counters.
-func (tb *Table) Adopt(sh *Shard, b *Bucket) {
-	if len(sh.Cells) == 0 || tb.Off&rule.AdoptOverflow != 0 {
+func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
+	if len(sh.Overflows) == 0 || tb.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
 	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
-	c := sh.Cells[id]
+	c := sh.Overflows[id]
 	if c == nil {
 		return
 	}
-	for i := range c.Wins {
-		w := &c.Wins[i]
+	for i := range c.Subwindows {
+		w := &c.Subwindows[i]
 		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
 			continue
 		}
@@ -203,44 +203,44 @@ func (tb *Table) Adopt(sh *Shard, b *Bucket) {
 		// room in the file, what it spent since it left the cell is not known.
 		// A part's own record may have been cut short, so the greater count holds.
 		own := b.Open(w.N)
-		own.Used, own.Lost, own.Vague = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
+		own.Used, own.Lost, own.Inexact = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
 	}
 }
 
-// overflowCell is where a bucket counts that found no room: shared with others of its policy, which makes its limit
+// overflowBucket is where a bucket counts that found no room: shared with others of its policy, which makes its limit
 // come sooner and never later.
-func overflowCell(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {
+func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {
 	cid := rule.OverflowID(id, rule.SpanOf(rl.Window), rl.Algorithm)
-	if c := sh.Cells[cid]; c != nil {
+	if c := sh.Overflows[cid]; c != nil {
 		sh.Stats.Overflow++
 		return c
 	}
-	if len(sh.Cells) >= CellsPerShard {
-		sh.Stats.CellsFull++
+	if len(sh.Overflows) >= OverflowsPerShard {
+		sh.Stats.OverflowFull++
 		return nil
 	}
 	sh.Stats.Overflow++
-	return sh.AddCell(cid, rule.SpanOf(rl.Window), rl.Algorithm)
+	return sh.AddOverflow(cid, rule.SpanOf(rl.Window), rl.Algorithm)
 }
 
-func (sh *Shard) AddCell(cid rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
-	c := &Bucket{ID: cid, Span: s, Alg: alg, Cell: true, Live: true}
-	c.Wins = c.First[:0]
-	if sh.Cells == nil {
-		sh.Cells = make(map[rule.BucketID]*Bucket)
+func (sh *Shard) AddOverflow(cid rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
+	c := &Bucket{ID: cid, Span: s, Alg: alg, Overflow: true, Live: true}
+	c.Subwindows = c.First[:0]
+	if sh.Overflows == nil {
+		sh.Overflows = make(map[rule.BucketID]*Bucket)
 	}
-	sh.Cells[cid] = c
+	sh.Overflows[cid] = c
 	return c
 }
 
-// Window finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
+// Subwindow finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
 // clock that jumps about.
-func (tb *Table) Window(b *Bucket, n int64) *Window {
+func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	if w := b.Find(n); w != nil {
 		return w
 	}
-	tb.DropWindows(b)
-	if g := b.Grid(); int64(len(b.Wins)) >= maxWindows*g.Parts+2*tb.SlackMillis*(g.Parts-1)/g.Length() || tb.expired(b, n) {
+	tb.DropExpired(b)
+	if g := b.Grid(); int64(len(b.Subwindows)) >= maxWindows*g.Subwindows+2*tb.SlackMillis*(g.Subwindows-1)/g.Length() || tb.expired(b, n) {
 		return nil
 	}
 	w := b.Open(n)
@@ -248,18 +248,18 @@ func (tb *Table) Window(b *Bucket, n int64) *Window {
 	return w
 }
 
-// DropWindows forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
+// DropExpired forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
 // lost from then on (lostWindow), so a clock that steps back further gains nothing.
-func (tb *Table) DropWindows(b *Bucket) {
-	old := tb.oldParts(b)
-	keep := b.Wins[:0]
-	for _, w := range b.Wins[:old] {
+func (tb *Table) DropExpired(b *Bucket) {
+	old := tb.oldSubwindows(b)
+	keep := b.Subwindows[:0]
+	for _, w := range b.Subwindows[:old] {
 		if tb.expired(b, w.N) {
 			if len(b.Slots) > 0 {
-				tb.Records.WritePart(b, &Window{N: w.N})
+				tb.Records.WriteSubwindow(b, &Subwindow{N: w.N})
 			}
 			if w.Slot != NoSlot {
-				tb.Records.Release(w.Slot, w.N)
+				tb.Records.Erase(w.Slot, w.N)
 			}
 			continue
 		}
@@ -268,21 +268,21 @@ func (tb *Table) DropWindows(b *Bucket) {
 	if len(keep) == old {
 		return
 	}
-	keep = append(keep, b.Wins[old:]...)
-	clear(b.Wins[len(keep):])
-	b.Wins = keep
+	keep = append(keep, b.Subwindows[old:]...)
+	clear(b.Subwindows[len(keep):])
+	b.Subwindows = keep
 	if len(keep) > 1 && tb.Records != nil {
-		tb.Records.gather(b)
+		tb.Records.compact(b)
 	}
 }
 
-// oldParts is how many of b's first parts ended so long ago that they may have expired.
-func (tb *Table) oldParts(b *Bucket) (count int) {
+// oldSubwindows is how many of b's first parts ended so long ago that they may have expired.
+func (tb *Table) oldSubwindows(b *Bucket) (count int) {
 	var ended int64
-	for _, s := range tb.Times.Load().List {
+	for _, s := range tb.History.Load().Epochs {
 		ended = max(ended, s.Ended)
 	}
-	for g := b.Grid(); count < len(b.Wins) && g.End(b.Wins[count].N)+g.Length()+tb.SlackMillis <= ended; {
+	for g := b.Grid(); count < len(b.Subwindows) && g.End(b.Subwindows[count].N)+g.Length()+tb.SlackMillis <= ended; {
 		count++
 	}
 	return count
@@ -296,12 +296,12 @@ type Config struct {
 	Pledges     bool
 	SkewMillis  int64
 	MaxBuckets  int
-	Past        []clock.Stretch // in which earlier processes acted
+	Past        []clock.Epoch // in which earlier processes acted
 	Boot        uint64
 	LostThrough int64
 	StartMono   int64 // the monotonic clock at the start
 	Records     *recordFile
-	Restored    []RestoredWindow
+	Restored    []Record
 	Tokens      *mapped.TokenFile
 }
 
@@ -311,11 +311,11 @@ func (tb *Table) Unlock(mask uint64) {
 	}
 }
 
-// At finds the bucket that c is counted in: its own, or the overflow cell that stood for it.
-func (tb *Table) At(c *rule.Charge) (*Shard, *Bucket) {
+// BucketOf finds the bucket that c is counted in: its own, or the overflow cell that stood for it.
+func (tb *Table) BucketOf(c *rule.Charge) (*Shard, *Bucket) {
 	sh := &tb.Shards[rule.ShardOf(&c.Bucket)]
 	if b := sh.Get(&rule.TicketOf(c).ID); b != nil {
 		return sh, b
 	}
-	return sh, sh.Cells[rule.OverflowID(&rule.TicketOf(c).ID, rule.SpanOf(c.Rule.Window), c.Rule.Algorithm)]
+	return sh, sh.Overflows[rule.OverflowID(&rule.TicketOf(c).ID, rule.SpanOf(c.Rule.Window), c.Rule.Algorithm)]
 }

@@ -24,18 +24,18 @@ type Tokens struct {
 	Highest             int64
 	// Due is when all that was spent here would be back in the buckets that an overflow cell stands for, by each one's rule.
 	Due int64
-	// Room is cap − content. filled is by how much it ever fell, in all: what a refund may give back is what the bucket would
+	// Missing is cap − content. filled is by how much it ever fell, in all: what a refund may give back is what the bucket would
 	// hold now had the units never been spent, and that is no more than had room all the time.
-	Room, Filled int64
-	Birth        int64  // of no other bucket in this process, 0 in none
-	Generation   uint64 // of the newest reset of the bucket that it was emptied after (ledger.inName)
+	Missing, Filled int64
+	Birth           int64  // of no other bucket in this process, 0 in none
+	Generation      uint64 // of the newest reset of the bucket that it was emptied after (ledger.inName)
 	// For the auditor (token_audit.go): the units admitted since CountFrom, in whole LevelNanos. In the future: none are counted yet.
 	Counted, CountFrom int64
-	Trade              *TokenTrade
+	Loans              *TokenLoans
 }
 
-// TokenTrade is the part of a token bucket that only buckets with a life on other nodes need.
-type TokenTrade struct {
+// TokenLoans is the part of a token bucket that only buckets with a life on other nodes need.
+type TokenLoans struct {
 	In, Out []Lease
 	Levels  []Level // what peers said of themselves
 	Listed  bool    // among the shard's borrowers
@@ -54,11 +54,11 @@ type Lease struct {
 	Peer  uint16
 }
 
-func (tk *Tokens) Dealings() *TokenTrade {
-	if tk.Trade == nil {
-		tk.Trade = &TokenTrade{}
+func (tk *Tokens) EnsureLoans() *TokenLoans {
+	if tk.Loans == nil {
+		tk.Loans = &TokenLoans{}
 	}
-	return tk.Trade
+	return tk.Loans
 }
 
 // Level is what is known of a peer's part of a token bucket: knowledge, never a right.
@@ -75,15 +75,15 @@ type Level struct {
 	Replaced         uint64 // an unanswered ask that a later one has replaced; what it brings goes back
 	// The newest ask of its that was answered here: an older one is a replay.
 	ServedInc, ServedSeq uint64
-	QuietTo              int64 // monotonic time before which it is not asked
+	BackoffUntil         int64 // monotonic time before which it is not asked
 	// What it counts (token_audit.go), since CountFrom or later by this node's monotonic clock; 0 for nothing known.
 	Counted, CountFrom int64
 	Denied             uint8
 	Peer               uint16
 }
 
-// Hear takes over what a peer said of itself, if it is news.
-func (k *Level) Hear(content int64, inc, seq uint64, mono int64) bool {
+// Merge takes over what a peer said of itself, if it is news.
+func (k *Level) Merge(content int64, inc, seq uint64, mono int64) bool {
 	if inc < k.Inc || inc == k.Inc && seq <= k.Seq {
 		return false
 	}
@@ -91,9 +91,9 @@ func (k *Level) Hear(content int64, inc, seq uint64, mono int64) bool {
 	return true
 }
 
-// Runs reports whether an ask was sent so lately that the answer may be on its way.
-func (k *Level) Runs(mono int64) bool {
+// AskPending reports whether an ask was sent so lately that the answer may be on its way.
+func (k *Level) AskPending(mono int64) bool {
 	return k.AskSeq != 0 && mono-k.AskSent < AskAgainNanos
 }
 
-func (tk *Tokens) Blurred() bool { return tk.At < tk.CountFrom }
+func (tk *Tokens) Inexact() bool { return tk.At < tk.CountFrom }

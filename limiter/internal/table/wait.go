@@ -15,18 +15,18 @@ import (
 const (
 	// shortWait is how long a request waits on a fast network. LongWait bounds the whole wait.
 	shortWait = int64(18e6)
-	// gatherTrips is how many round trips it may take to gather the last units while several nodes race for them.
-	gatherTrips = 9
-	// partTrips is how many round trips a long wait spends on one part. Moving sooner would abandon loans that are only slow.
-	partTrips = 5
+	// borrowTrips is how many round trips it may take to gather the last units while several nodes race for them.
+	borrowTrips = 9
+	// subwindowTrips is how many round trips a long wait spends on one part. Moving sooner would abandon loans that are only slow.
+	subwindowTrips = 5
 )
 
-// patience is how a request's wait stands, in monotonic nanoseconds.
-type patience struct {
-	looked    int64 // when the request was last tried
+// waitTimer is how a request's wait stands, in monotonic nanoseconds.
+type waitTimer struct {
+	retriedAt int64 // when the request was last tried
 	total     int64
 	prompt    int64  // since an answer was last overdue, or the short wait began again
-	Gathered  int64  // the request's part of the grains lent to this node since prompt was last reset
+	Borrowed  int64  // the request's part of the grains lent to this node since prompt was last reset
 	overdueAt int64  // as of the last look
 	Trips     int    // round trips, one after the other, for the request's present part
 	tripFrom  uint64 // the answer to an ask with a higher sequence ends the next round trip
@@ -35,39 +35,39 @@ type patience struct {
 	trip atomic.Int64
 }
 
-// Look notes that the request goes on waiting at mono. overdueAt is when an ask for its buckets was last found overdue.
-func (w *Waiter) Look(mono, overdueAt int64) {
+// Retried notes that the request goes on waiting at mono. overdueAt is when an ask for its buckets was last found overdue.
+func (w *Waiter) Retried(mono, overdueAt int64) {
 	if !w.Waited {
-		w.patience = patience{looked: mono, overdueAt: overdueAt}
+		w.waitTimer = waitTimer{retriedAt: mono, overdueAt: overdueAt}
 		return
 	}
-	passed := max(mono-w.looked, 0)
-	w.total += min(passed, roster.LongestPause)
+	passed := max(mono-w.retriedAt, 0)
+	w.total += min(passed, roster.MaxPause)
 	w.prompt += min(passed, AskAgainNanos)
-	if w.Guest || overdueAt > w.overdueAt || w.Woken && passed > AskAgainNanos || w.prompt >= w.short() && 2*w.Gathered >= w.Units {
-		w.prompt, w.Gathered = 0, 0
+	if w.NoShare || overdueAt > w.overdueAt || w.Woken && passed > AskAgainNanos || w.prompt >= w.short() && 2*w.Borrowed >= w.Cost {
+		w.prompt, w.Borrowed = 0, 0
 	}
-	w.looked, w.overdueAt = mono, overdueAt
+	w.retriedAt, w.overdueAt = mono, overdueAt
 }
 
 // MayAsk reports whether the request may cause more asks now. After maxRounds only its timer lets it.
 func (w *Waiter) MayAsk() bool { return w.Rounds < maxRounds || !w.Woken }
 
 // short returns how long the request waits while no answer is overdue.
-func (p *patience) short() int64 { return max(shortWait, gatherTrips*p.trip.Load()) }
+func (p *waitTimer) short() int64 { return max(shortWait, borrowTrips*p.trip.Load()) }
 
 // Pause returns the nanoseconds until the next look, or 0 if the time is up. Pauses grow, because each look repeats the asks.
-func (p *patience) Pause() int64 {
+func (p *waitTimer) Pause() int64 {
 	next := min(AskAgainNanos, p.short()-p.prompt)
 	if p.prompt == 0 {
-		next = min(max(next, p.total/4), roster.LongestPause)
+		next = min(max(next, p.total/4), roster.MaxPause)
 	}
 	return max(min(next, roster.LongWait-p.total), 0)
 }
 
 // Overdue notes that a peer has not answered an ask for b in time.
 func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
-	if tb.Peers.At(peer).Silent(t.Mono) && tb.Off&rule.AwaitOverdue == 0 {
+	if tb.Peers.At(peer).NoteUnanswered(t.Mono) && tb.Disabled&rule.AwaitOverdue == 0 {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
@@ -75,17 +75,17 @@ func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
 // AnsweredLate notes that an answer for b was overdue when it arrived. A waiting request can miss that: it sees only the asks that
 // are open when it looks, and a repeated ask seems new.
 func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
-	if b.Ask.Queued > 0 && tb.Off&(rule.AwaitOverdue|rule.NoteLateAnswers) == 0 {
+	if b.Ask.Queued > 0 && tb.Disabled&(rule.AwaitOverdue|rule.NoteLateAnswers) == 0 {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
 
 // AnsweredAfter tells b's waiting requests how many nanoseconds a prompt answer took, if their client seems to keep its limit.
 func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
-	if gatherTrips*trip <= shortWait || tb.Off&rule.AwaitRoundTrips != 0 || !tb.Keeping(b, t) {
+	if borrowTrips*trip <= shortWait || tb.Disabled&rule.AwaitRoundTrips != 0 || !tb.WithinLimit(b, t) {
 		return
 	}
-	if b.Tok != nil && b.Tok.Content < b.Ask.Waiting/4 {
+	if b.Tokens != nil && b.Tokens.Content < b.Ask.Waiting/4 {
 		return // no progress: if the bucket is empty, a longer wait only costs packets
 	}
 	for w := b.Ask.Waiters; w != nil; w = w.next {
@@ -93,52 +93,52 @@ func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
 	}
 }
 
-// Gather tells b's waiting requests that grains of tokens were lent to this node. If a request has received half of its cost,
+// NoteBorrowed tells b's waiting requests that grains of tokens were lent to this node. If a request has received half of its cost,
 // it gets another short wait. Grains that it yields and borrows again count again, so only LongWait bounds a long race.
-func (b *Bucket) Gather(lent int64) {
+func (b *Bucket) NoteBorrowed(lent int64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
-		w.Gathered += lent / int64(b.Ask.Queued)
+		w.Borrowed += lent / int64(b.Ask.Queued)
 	}
 }
 
 // CountTrip counts the answer to an ask for part n as a round trip of the requests that wait in that part.
 func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
-		if w.Part == n && askSeq > w.tripFrom {
+		if w.Subwindow == n && askSeq > w.tripFrom {
 			w.Trips, w.tripFrom = w.Trips+1, tb.Seq.Load()
 		}
 	}
 }
 
 // Stuck reports whether the request should give up its part. It has then used half of its wait, and answers have not helped.
-func (p *patience) Stuck() bool {
-	return p.prompt >= p.short()/2 && p.Trips > 0 || p.total >= roster.LongWait/2 && p.Trips >= partTrips
+func (p *waitTimer) Stuck() bool {
+	return p.prompt >= p.short()/2 && p.Trips > 0 || p.total >= roster.LongWait/2 && p.Trips >= subwindowTrips
 }
 
 // ask is how a bucket's requests for shares stand. Times are monotonic.
 type ask struct {
-	QuietTo   int64    // no share is asked for ahead of need before it
-	Waiting   int64    // grains that requests wait for
-	ByPart    [2]int64 // of these, in even and in odd parts
-	Queued    int
-	OverdueAt int64 // when a living peer's answer was last found overdue
-	Waiters   *Waiter
-	Missed    bool // an answer brought less than its sender was believed to have
+	BackoffUntil int64    // no share is asked for ahead of need before it
+	Waiting      int64    // grains that requests wait for
+	BySubwindow  [2]int64 // of these, in even and in odd parts
+	Queued       int
+	OverdueAt    int64 // when a living peer's answer was last found overdue
+	Waiters      *Waiter
+	Missed       bool // an answer brought less than its sender was believed to have
 	// Of searches (stranded.go): how many failed in a row, when the last one was, and when the next search and repetition may be.
-	Vain                               uint8
+	FailedSearches                     uint8
 	SearchedAt, SearchFrom, RepeatFrom int64
 }
 
 // Waiter is a request that waits for shares. The shell wakes it over ch.
 type Waiter struct {
-	patience
+	waitTimer
 	Ch         chan struct{}
 	Probe      bool // it only wants to know whether there would be something to wait for
 	Woken      bool
 	Waited     bool  // it was left with a bucket
-	Guest      bool  // this node has no share in the window: see guest.go
-	Units      int64 // grains
-	Part       int64
+	NoShare    bool  // this node has no share in the window: see guest.go
+	Cost       int64 // grains
+	Subwindow  int64
 	Millis     int64 // when the request arrived, or where MoveOn put it
 	Rounds     int   // how often it has caused asks
 	On         *Bucket
@@ -146,13 +146,13 @@ type Waiter struct {
 }
 
 func (b *Bucket) AddWaiter(w *Waiter, units int64) {
-	w.On, w.Units, w.Woken, w.Waited, w.prev, w.next = b, units, false, true, nil, b.Ask.Waiters
+	w.On, w.Cost, w.Woken, w.Waited, w.prev, w.next = b, units, false, true, nil, b.Ask.Waiters
 	if w.next != nil {
 		w.next.prev = w
 	}
 	b.Ask.Waiters = w
 	b.Ask.Waiting += units
-	b.Ask.ByPart[w.Part&1] += units
+	b.Ask.BySubwindow[w.Subwindow&1] += units
 	b.Ask.Queued++
 }
 
@@ -168,8 +168,8 @@ func (b *Bucket) DropWaiter(w *Waiter) {
 	if w.next != nil {
 		w.next.prev = w.prev
 	}
-	b.Ask.Waiting -= w.Units
-	b.Ask.ByPart[w.Part&1] -= w.Units
+	b.Ask.Waiting -= w.Cost
+	b.Ask.BySubwindow[w.Subwindow&1] -= w.Cost
 	b.Ask.Queued--
 	w.On, w.next, w.prev = nil, nil, nil
 	select { // it may have been woken while its timer went off
@@ -181,7 +181,7 @@ func (b *Bucket) DropWaiter(w *Waiter) {
 // Awaits reports whether a request waits in part n.
 func (b *Bucket) Awaits(n int64) bool {
 	w := b.Ask.Waiters
-	for w != nil && w.Part != n {
+	for w != nil && w.Subwindow != n {
 		w = w.next
 	}
 	return w != nil

@@ -90,7 +90,7 @@ func count(tk *table.Tokens, units, nanos int64) {
 	if tk.At < tk.CountFrom {
 		return
 	}
-	if !tk.Spent || tk.At-tk.CountFrom > max(countNanos, refill(tk, nanos, countFills)) {
+	if !tk.Spent || tk.At-tk.CountFrom > max(countNanos, fillNanos(tk, nanos, countFills)) {
 		tk.CountFrom, tk.Counted = tk.At/wire.LevelNanos*wire.LevelNanos, 0
 	}
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
@@ -103,20 +103,20 @@ func uncount(tk *table.Tokens, units int64) {
 	}
 }
 
-// refill is how long it takes to fill the bucket so many times.
-func refill(tk *table.Tokens, nanos, times int64) int64 {
+// fillNanos is how long it takes to fill the bucket so many times.
+func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	if tk.Limit == 0 {
 		return rule.MaxRefill
 	}
-	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Grains, 0, tk.Limit*rule.Grains, nanos), rule.MaxRefill/times) * times
+	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos), rule.MaxRefill/times) * times
 }
 
-// blur ends the counting until a bucket that is empty now would be full, and all loans are over. least is the lowest limit
+// markInexact ends the counting until a bucket that is empty now would be full, and all loans are over. least is the lowest limit
 // that has to do with it.
-func blur(tk *table.Tokens, least, nanos int64) {
+func markInexact(tk *table.Tokens, least, nanos int64) {
 	till := rule.MaxRefill
 	if least > 0 {
-		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Grains, 0, least*rule.Grains, nanos)
+		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, least*rule.Unit, nanos)
 	}
 	// Twice the lease: an answer that was lost is given again as long as its loan runs.
 	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.LevelNanos) * wire.LevelNanos
@@ -125,9 +125,9 @@ func blur(tk *table.Tokens, least, nanos int64) {
 
 // forgetCounts drops what peers count, by the rule that was in force here before.
 func forgetCounts(tk *table.Tokens) {
-	if tk.Trade != nil {
-		for i := range tk.Trade.Levels {
-			tk.Trade.Levels[i].Counted = 0
+	if tk.Loans != nil {
+		for i := range tk.Loans.Levels {
+			tk.Loans.Levels[i].Counted = 0
 		}
 	}
 }
@@ -137,16 +137,16 @@ func countAge(tk *table.Tokens, mono int64) int64 {
 	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
 }
 
-// hearCount takes over what a peer counts: age milliseconds after it began, by its clock then, which showed theirs. Counts by
+// mergeCount takes over what a peer counts: age milliseconds after it began, by its clock then, which showed theirs. Counts by
 // another rule are left out: which one was in force where is not known.
-func (bs *Buckets) hearCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
+func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
 	p := bs.Peers.At(k.Peer)
 	k.Counted = 0
 	if !p.WantClock.Load() {
 		p.WantClock.Store(true)
 	}
 	c := p.Bound.Load()
-	if counted == 0 || rl.Limit != b.Tok.Limit || rl.Burst != b.Tok.Burst || c == nil || c.Inc != k.Inc {
+	if counted == 0 || rl.Limit != b.Tokens.Limit || rl.Burst != b.Tokens.Burst || c == nil || c.Inc != k.Inc {
 		return
 	}
 	if c.At(theirs) > k.Heard {
@@ -158,8 +158,8 @@ func (bs *Buckets) hearCount(b *table.Bucket, k *table.Level, rl *rule.Rule, cou
 
 // Audit looks for an excess in b.
 func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
-	tk := b.Tok
-	if tk == nil || tk.Limit == 0 || tk.Trade == nil {
+	tk := b.Tokens
+	if tk == nil || tk.Limit == 0 || tk.Loans == nil {
 		return
 	}
 	most := int64(0)
@@ -168,8 +168,8 @@ func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 		most = excess(b, tk.CountFrom)
 		tried++
 	}
-	for i := range tk.Trade.Levels {
-		if k := &tk.Trade.Levels[i]; k.Counted > 0 && tried < auditStarts {
+	for i := range tk.Loans.Levels {
+		if k := &tk.Loans.Levels[i]; k.Counted > 0 && tried < auditStarts {
 			most = max(most, excess(b, k.CountFrom))
 			tried++
 		}
@@ -181,25 +181,25 @@ func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 
 // excess is by how many grains all that began to count at start or after it is beyond what may have passed since.
 func excess(b *table.Bucket, start int64) int64 {
-	tk := b.Tok
+	tk := b.Tokens
 	sum, end := int64(0), start
 	if tk.Counted > 0 && tk.CountFrom >= start {
 		sum, end = tk.Counted, max(end, tk.At)
 	}
-	for i := range tk.Trade.Levels {
-		if k := &tk.Trade.Levels[i]; k.Counted > 0 && k.CountFrom >= start {
-			sum, end = min(sum+k.Counted, table.MaxSum/rule.Grains), max(end, k.Heard)
+	for i := range tk.Loans.Levels {
+		if k := &tk.Loans.Levels[i]; k.Counted > 0 && k.CountFrom >= start {
+			sum, end = min(sum+k.Counted, table.MaxSum/rule.Unit), max(end, k.Heard)
 		}
 	}
 	t := end - start
-	if t += t/roster.DriftPart + wire.LevelNanos; t < 0 || sum <= tk.Burst {
+	if t += t/roster.DriftDivisor + wire.LevelNanos; t < 0 || sum <= tk.Burst {
 		return 0
 	}
-	hi, lo := bits.Mul64(uint64(t), uint64(tk.Limit*rule.Grains))
+	hi, lo := bits.Mul64(uint64(t), uint64(tk.Limit*rule.Unit))
 	nanos := uint64(b.Span.Nanos())
 	if hi >= nanos {
 		return 0
 	}
 	gained, _ := bits.Div64(hi, lo, nanos)
-	return max((sum-tk.Burst)*rule.Grains-int64(min(gained, uint64(table.MaxSum))), 0)
+	return max((sum-tk.Burst)*rule.Unit-int64(min(gained, uint64(table.MaxSum))), 0)
 }

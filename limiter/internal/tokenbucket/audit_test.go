@@ -21,7 +21,7 @@ func tellAgain(s *sim.Sim) {
 			for i := range s.Buckets {
 				sh := &n.Led.Shards[rule.ShardOf(&s.Buckets[i].ID)]
 				if b := sh.Get(&s.Buckets[i].ID); b != nil {
-					sh.TouchCold(b)
+					sh.MarkDirtyNormal(b)
 				}
 			}
 		}
@@ -42,7 +42,7 @@ func TestAudit_FindsTokenOverAdmission(t *testing.T) {
 		"leases taken twice":       sim.SwitchOff(rule.LeaseOnce),
 		"leases without an end":    sim.SwitchOff(rule.LeaseExpires),
 		"token rosters at once":    sim.SwitchOff(rule.RostersOverlap),
-		"packed without its loans": sim.SwitchOff(rule.PackGifts),
+		"packed without its loans": sim.SwitchOff(rule.PackTransfers),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -94,7 +94,7 @@ func tokenSim(t *testing.T, nodes int, rl rule.Rule) *sim.Sim {
 
 func tokensOf(s *sim.Sim, n *sim.SimNode) *table.Tokens {
 	id := &s.Buckets[0].ID
-	return n.Led.Shards[rule.ShardOf(id)].Get(id).Tok
+	return n.Led.Shards[rule.ShardOf(id)].Get(id).Tokens
 }
 
 // What all nodes admit is summed up on each of them, and held against burst + rate · t exactly.
@@ -128,7 +128,7 @@ func TestAudit_SumsUpTokens(t *testing.T) {
 			if s.Failure != "" && !want {
 				t.Fatal(s.Failure)
 			}
-			if s.Failure = ""; (over > 0) != want || over > uint64(extra*rule.Grains) {
+			if s.Failure = ""; (over > 0) != want || over > uint64(extra*rule.Unit) {
 				t.Errorf("%d too many: %s finds %d grains over", extra, n.ID, over)
 			}
 			if again := s.Audit(n); again != over {
@@ -157,15 +157,15 @@ func TestAudit_RefundedTokensAreMarked(t *testing.T) {
 	}
 	a.Done = nil
 	take(a, 5)
-	if tk := tokensOf(s, a); tk.Counted != 5 || tk.Blurred() {
+	if tk := tokensOf(s, a); tk.Counted != 5 || tk.Inexact() {
 		t.Fatalf("%d counted of 5 spent", tk.Counted)
 	}
 	s.Refund(a)
-	if !tokensOf(s, a).Blurred() {
+	if !tokensOf(s, a).Inexact() {
 		t.Fatal("a refund leaves no mark")
 	}
 	take(b, 7) // two of them are refunded ones
-	if !tokensOf(s, b).Blurred() {
+	if !tokensOf(s, b).Inexact() {
 		t.Error("who borrows refunded tokens is not marked")
 	}
 	s = tokenSim(t, 2, rl)
@@ -178,9 +178,9 @@ func TestAudit_RefundedTokensAreMarked(t *testing.T) {
 	id := s.Buckets[0].ID
 	h := wire.Header{Kind: wire.TypeLeaseAsk, Sender: rule.NodeHash(b.ID), Inc: b.Inc, Seq: 1 << 30, Clock: s.Now}
 	a.Led.Receive(s.Instant(a), b.ID, wire.AppendLeaseAsk(nil, h, &wire.LeaseAsk{Receiver: rule.NodeHash(a.ID), TokenName: wire.TokenName{ID: id, Rule: rl}, Ask: 1 << 30, Want: 1000}), &out)
-	h = wire.Header{Kind: wire.TypeLeaseOver, Sender: rule.NodeHash(b.ID), Inc: b.Inc, Seq: 1<<30 + 1, Clock: s.Now}
-	a.Led.Receive(s.Instant(a), b.ID, wire.AppendLeaseOver(nil, h, &wire.LeaseOver{Receiver: rule.NodeHash(a.ID), TokenName: wire.TokenName{ID: id, Rule: rl}, Ask: 1 << 30, Back: 1000, Flags: wire.FlagBlurred}), &out)
-	if !tokensOf(s, a).Blurred() {
+	h = wire.Header{Kind: wire.TypeLeaseEnd, Sender: rule.NodeHash(b.ID), Inc: b.Inc, Seq: 1<<30 + 1, Clock: s.Now}
+	a.Led.Receive(s.Instant(a), b.ID, wire.AppendLeaseEnd(nil, h, &wire.LeaseEnd{Receiver: rule.NodeHash(a.ID), TokenName: wire.TokenName{ID: id, Rule: rl}, Ask: 1 << 30, Back: 1000, Flags: wire.FlagInexact}), &out)
+	if !tokensOf(s, a).Inexact() {
 		t.Error("who gets back what another had refunded is not marked")
 	}
 }

@@ -19,26 +19,26 @@ import (
 
 const (
 	// yieldNanos is how long a node leaves tokens to others. It doubles with each loss in a row, up to MaxLost losses. If
-	// tokens do not pile up meanwhile, yieldMost bounds it, so that a wanted token does not stay unused for long.
-	yieldNanos, yieldMost = int64(25e6), int64(150e6)
-	MaxLost               = 9
+	// tokens do not pile up meanwhile, maxYield bounds it, so that a wanted token does not stay unused for long.
+	yieldNanos, maxYield = int64(25e6), int64(150e6)
+	MaxLost              = 9
 )
 
 // yields reports whether this node leaves to the others what they are believed to hold: sum grains, which would do for need, what it
 // lacks of units.
 func yields(tk *table.Tokens, rl *rule.Rule, units, need, sum, nanos, mono int64) bool {
-	tr := tk.Trade
+	tr := tk.Loans
 	if tr == nil || tr.Lost == 0 {
 		return false
 	}
-	room := (rl.Burst*rule.Grains - units) / 2
-	if full := rl.Burst*rule.Grains - tk.Content - tk.Room; room > 0 && sum >= full-full/64 {
+	room := (rl.Burst*rule.Unit - units) / 2
+	if full := rl.Burst*rule.Unit - tk.Content - tk.Missing; room > 0 && sum >= full-full/64 {
 		return false // the others are full: no node is gathering, and waiting brings no more
 	}
 	if mono >= tr.YieldTo {
 		return pilesUp(rl, units, nanos) && sum < need+min(room, units) // whoever gathers leaves less than that
 	}
-	rate := rl.Limit * rule.Grains
+	rate := rl.Limit * rule.Unit
 	more := min(rule.MulFloor(yieldPause(tr.Lost), rate, nanos), units+rule.MulFloor(table.StaleNanos, rate, nanos))
 	return room <= 0 || sum < need+min(room, more)
 }
@@ -46,7 +46,7 @@ func yields(tk *table.Tokens, rl *rule.Rule, units, need, sum, nanos, mono int64
 // pilesUp reports whether units come within a second, so that whoever yields finds more of them soon. If they come less often, few
 // requests meet, and one that is there would wait for its like.
 func pilesUp(rl *rule.Rule, units, nanos int64) bool {
-	return rule.MulFloor(int64(1e9), rl.Limit*rule.Grains, nanos) >= units
+	return rule.MulFloor(int64(1e9), rl.Limit*rule.Unit, nanos) >= units
 }
 
 func yieldPause(lost uint8) int64 { return yieldNanos << (lost - 1) }
@@ -54,43 +54,43 @@ func yieldPause(lost uint8) int64 { return yieldNanos << (lost - 1) }
 // lose notes that a request waited without success for what others gathered. spread differs from node to node, or those that
 // lost together would meet again.
 func lose(tk *table.Tokens, rl *rule.Rule, units, mono int64, spread uint8) {
-	tr := tk.Dealings()
+	tr := tk.EnsureLoans()
 	tr.Lost = min(tr.Lost+1, MaxLost)
 	pause := yieldPause(tr.Lost)
-	if rl.Burst*rule.Grains-units < 2 || !pilesUp(rl, units, rl.Window*1e9) {
-		pause = min(pause, yieldMost)
+	if rl.Burst*rule.Unit-units < 2 || !pilesUp(rl, units, rl.Window*1e9) {
+		pause = min(pause, maxYield)
 	}
 	tr.YieldTo = mono + pause + pause*int64(spread)/256
 }
 
-// Contest notes a loss for each refused charge that had something to wait for.
-func (bs *Buckets) Contest(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
+// NoteLoss notes a loss for each refused charge that had something to wait for.
+func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]
-		if verdicts[i].Outcome != rule.Refused || c.Rule.Algorithm != rule.TokenBucket || !rule.ValidCharge(c) || rule.Asked(charges, i) > rule.MaxPassing(&c.Rule) {
+		if verdicts[i].Outcome != rule.Refused || c.Rule.Algorithm != rule.TokenBucket || !rule.ValidCharge(c) || rule.TotalCost(charges, i) > rule.MaxAtOnce(&c.Rule) {
 			continue
 		}
-		_, b := bs.At(c)
-		if b == nil || b.Tok == nil || b.Cell || w == nil && (b.Tok.Trade == nil || !gathers(b.Tok.Trade)) {
+		_, b := bs.BucketOf(c)
+		if b == nil || b.Tokens == nil || b.Overflow || w == nil && (b.Tokens.Loans == nil || !borrowing(b.Tokens.Loans)) {
 			continue
 		}
-		lose(b.Tok, &c.Rule, rule.Asked(charges, i)*rule.Grains, t.Mono, uint8(rule.Mix64(rule.LowHash(&b.ID)^bs.SelfHash)))
+		lose(b.Tokens, &c.Rule, rule.TotalCost(charges, i)*rule.Unit, t.Mono, uint8(rule.Mix64(rule.LowHash(&b.ID)^bs.SelfHash)))
 	}
 }
 
-// Won notes that admitted charges waited for what they needed.
-func (bs *Buckets) Won(charges []rule.Charge) {
+// NoteWin notes that admitted charges waited for what they needed.
+func (bs *Buckets) NoteWin(charges []rule.Charge) {
 	for i := range charges {
 		if c := &charges[i]; c.Rule.Algorithm == rule.TokenBucket {
-			if _, b := bs.At(c); b.Tok.Trade != nil {
-				b.Tok.Trade.Lost = 0
+			if _, b := bs.BucketOf(c); b.Tokens.Loans != nil {
+				b.Tokens.Loans.Lost = 0
 			}
 		}
 	}
 }
 
-// gathers reports whether anything was asked for that was not answered, or came and is not returned yet.
-func gathers(tr *table.TokenTrade) bool {
+// borrowing reports whether anything was asked for that was not answered, or came and is not returned yet.
+func borrowing(tr *table.TokenLoans) bool {
 	for i := range tr.Levels {
 		if tr.Levels[i].AskSeq != 0 {
 			return true

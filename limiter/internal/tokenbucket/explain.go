@@ -14,7 +14,7 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	if r := v.Governing(t.Millis); r != nil {
 		e.RosterIndex = r.Index
 	}
-	ps := bs.Entitled(v, t)
+	ps := bs.Governing(v, t)
 	switch {
 	case sh.Closed:
 		e.Undecided = rule.ReasonClosed
@@ -24,24 +24,24 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	if e.Undecided != 0 || e.Rule.Limit == 0 {
 		return
 	}
-	own := bs.reckon(b, ps, &e.Rule, t.Mono)
-	tk := b.Tok
+	own := bs.refill(b, ps, &e.Rule, t.Mono)
+	tk := b.Tokens
 	lent, borrowed := lent(tk), Borrowed(tk)
 	e.Base, e.Given, e.Received, e.Room = rule.Milli(own+lent), rule.Milli(lent), rule.Milli(borrowed), rule.Milli(tk.Content)
 	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
 	e.Lost = own == 0 && t.Mono < bs.HeldUntil
 	held := tk.Content + HeldElsewhere(bs, b, ps, &e.Rule, tk.At)
-	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Grains-held, tk.Frac, e.Rule.Limit*rule.Grains, b.Span.Nanos()), 1e6)
+	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos()), 1e6)
 	if b.Ask.Queued > 0 {
 		e.Ask = &rule.AskView{Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
 	}
-	if tk.Trade != nil {
-		bs.explainTrade(b, ps, t, e)
+	if tk.Loans != nil {
+		bs.explainLoans(b, ps, t, e)
 	}
 }
 
-func (bs *Buckets) explainTrade(b *table.Bucket, ps *roster.Phases, t rule.Instant, e *rule.Explanation) {
-	tr, r := b.Tok.Trade, ps.Roster()
+func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Instant, e *rule.Explanation) {
+	tr, r := b.Tokens.Loans, ps.Roster()
 	for _, lent := range tr.Out {
 		e.Cells = append(e.Cells, rule.CellView{Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Units)})
 	}
@@ -51,13 +51,13 @@ func (bs *Buckets) explainTrade(b *table.Bucket, ps *roster.Phases, t rule.Insta
 	for i := range tr.Levels {
 		k := &tr.Levels[i]
 		p := bs.Peers.At(k.Peer)
-		view := rule.PeerView{Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.QuietTo-t.Mono, 0) / 1e6}
+		view := rule.PeerView{Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6}
 		if r != nil && r.Position(k.Peer) >= 0 {
 			view.Base = rule.Milli(portionOf(r, r.Position(k.Peer), e.Rule.Burst))
-			view.Used = view.Base - rule.Milli(expected(b, r, r.Position(k.Peer), k, &e.Rule, b.Tok.At))
+			view.Used = view.Base - rule.Milli(expected(b, r, r.Position(k.Peer), k, &e.Rule, b.Tokens.At))
 			view.Net = view.Used
 		}
-		if e.Ask != nil && k.Runs(t.Mono) {
+		if e.Ask != nil && k.AskPending(t.Mono) {
 			e.Ask.Peer, e.Ask.AgeMillis = p.ID, max(t.Mono-k.AskSent, 0)/1e6
 		}
 		e.Peers = append(e.Peers, view)

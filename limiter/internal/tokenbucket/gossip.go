@@ -26,13 +26,13 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
 			bs.onLeaseAnswer(t, p, h, &m, out)
 		}
-	case wire.TypeLeaseOver:
-		m := r.LeaseOver()
+	case wire.TypeLeaseEnd:
+		m := r.LeaseEnd()
 		if !r.Done() {
 			return false
 		}
 		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
-			bs.onLeaseOver(t, p, h, &m)
+			bs.onLeaseEnd(t, p, h, &m)
 		}
 	case wire.TypeClock:
 		m := r.Clock()
@@ -52,7 +52,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	sh := &bs.Shards[rule.ShardOf(&e.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
-	ps := bs.Entitled(bs.View.Load(), t)
+	ps := bs.Governing(bs.View.Load(), t)
 	if sh.Closed || ps == nil {
 		return
 	}
@@ -61,29 +61,29 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	if b == nil || !b.Is(&e.Rule) {
 		return
 	}
-	if b.Tok == nil {
-		bs.reckon(b, ps, &e.Rule, t.Mono)
+	if b.Tokens == nil {
+		bs.refill(b, ps, &e.Rule, t.Mono)
 	}
-	k := Learn(b.Tok.Dealings(), from)
-	if k.Hear(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tok.At)) {
-		bs.hearCount(b, k, &e.Rule, e.Counted, e.Age, mono)
+	k := EnsureLevel(b.Tokens.EnsureLoans(), from)
+	if k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At)) {
+		bs.mergeCount(b, k, &e.Rule, e.Counted, e.Age, mono)
 	}
 }
 
 // Encode appends what a token bucket holds.
-func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rule.Instant, p *table.NewsPacket) bool {
-	if b.Tok == nil {
+func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
+	if b.Tokens == nil {
 		return true
 	}
 	if p.Count == 0 {
-		bs.Begin(p, t)
+		bs.BeginPacket(p, t)
 	}
 	name := tokenName(b)
-	if ps := bs.Entitled(bs.View.Load(), t); ps != nil {
-		bs.reckon(b, ps, &name.Rule, t.Mono) // it has gained since
+	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
+		bs.refill(b, ps, &name.Rule, t.Mono) // it has gained since
 	}
-	e := wire.LevelEntry{TokenName: name, Content: b.Tok.Content}
-	if tk := b.Tok; !tk.Blurred() && tk.Counted > 0 {
+	e := wire.LevelEntry{TokenName: name, Content: b.Tokens.Content}
+	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {
 		e.Counted, e.Age = tk.Counted, countAge(tk, t.Mono)
 	}
 	p.Buf = wire.AppendLevelEntry(p.Buf, &e)
@@ -94,5 +94,5 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 
 // tokenName is how packets name b.
 func tokenName(b *table.Bucket) wire.TokenName {
-	return wire.TokenName{ID: b.ID, Rule: rule.Rule{Limit: b.Tok.Limit, Window: b.Span.Window(), Algorithm: rule.TokenBucket, Burst: b.Tok.Burst}}
+	return wire.TokenName{ID: b.ID, Rule: rule.Rule{Limit: b.Tokens.Limit, Window: b.Span.Window(), Algorithm: rule.TokenBucket, Burst: b.Tokens.Burst}}
 }

@@ -23,34 +23,34 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	bs.Advance(sh, t.Millis)
 	b := bs.Obtain(sh, &m.ID, m.Rule, true)
 	v := bs.View.Load()
-	if ps := bs.Entitled(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
-		own := bs.reckon(b, ps, &m.Rule, t.Mono)
-		named := inName(bs, v, b, t)
-		k := Learn(b.Tok.Dealings(), from)
+	if ps := bs.Governing(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
+		own := bs.refill(b, ps, &m.Rule, t.Mono)
+		named := underCurrentName(bs, v, b, t)
+		k := EnsureLevel(b.Tokens.EnsureLoans(), from)
 		if h.Inc < k.ServedInc || h.Inc == k.ServedInc && m.Ask < k.ServedSeq {
 			sh.Mu.Unlock()
 			return
 		}
 		if h.Inc == k.ServedInc && m.Ask == k.ServedSeq {
 			// The answer was lost, or this is a copy of the ask. A lease that is over is not given again.
-			if i := findOut(b.Tok.Trade, from, h.Inc, m.Ask); i >= 0 {
-				answer.Lent = b.Tok.Trade.Out[i].Units
+			if i := findLent(b.Tokens.Loans, from, h.Inc, m.Ask); i >= 0 {
+				answer.Lent = b.Tokens.Loans.Out[i].Units
 			}
 		} else {
 			k.ServedInc, k.ServedSeq = h.Inc, m.Ask
-			k.Hear(m.Content, h.Inc, h.Seq, t.Mono)
+			k.Merge(m.Content, h.Inc, h.Seq, t.Mono)
 			if named {
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
 			}
-			if b.Tok.Content > 0 && !bs.Keeps(b, h.Sender) {
+			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
 				// It yields to the asker, who may need what others lent to this node: they must have it to lend it.
-				bs.giveBack(sh, b, bs.most(b, ps.At(b.Tok.At), b.Tok.Limit, b.Tok.Burst), t, out)
+				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
 		if answer.Lent > 0 {
-			answer.Flags = rule.Bit(b.Tok.Blurred()) * wire.FlagBlurred
+			answer.Flags = rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact
 		}
-		answer.Content = b.Tok.Content
+		answer.Content = b.Tokens.Content
 	}
 	sh.Stats.AsksAnswered++
 	bs.Trim(sh, t.Mono)
@@ -61,7 +61,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	})
 }
 
-func findOut(tr *table.TokenTrade, peer uint16, inc, seq uint64) int {
+func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	for i := range tr.Out {
 		if o := &tr.Out[i]; o.Peer == peer && o.Inc == inc && o.Seq == seq {
 			return i
@@ -72,30 +72,30 @@ func findOut(tr *table.TokenTrade, peer uint16, inc, seq uint64) int {
 
 // lend takes content only from this node's own part. Borrowed content is due sooner than the asker would return it.
 func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk) int64 {
-	tk := b.Tok
+	tk := b.Tokens
 	have := min(tk.Content, own)
-	if bs.Off&rule.LendOwnOnly != 0 {
+	if bs.Disabled&rule.LendOwnOnly != 0 {
 		have = tk.Content
 	}
-	if have <= 0 || sh.Left || bs.Keeps(b, h.Sender) || len(tk.Trade.Out) >= maxLeases {
+	if have <= 0 || sh.Left || bs.OutranksAsker(b, h.Sender) || len(tk.Loans.Out) >= maxLeases {
 		return 0
 	}
 	x := min(have, max(m.Want, min(tk.Content/2, m.More)))
 	end := tk.At + rule.LeaseNanos + rule.GraceNanos
-	if bs.Off&rule.DonorWaits != 0 {
+	if bs.Disabled&rule.DonorWaits != 0 {
 		end = tk.At + 1
 	}
-	tk.Trade.Out = append(tk.Trade.Out, table.Lease{Units: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
+	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Units: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
 	spend(tk, x) // and the cap with it: the room stays
 	bs.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
-	touchTokens(sh, b)
+	markDirty(sh, b)
 	return x
 }
 
 // onLeaseAnswer takes what a donor lent, once.
 func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAnswer, out *wire.Outbox) {
-	bs.Peers.At(from).Answered()
+	bs.Peers.At(from).NoteAnswered()
 	if m.ReceiverInc != bs.Inc {
 		return // lent to an incarnation that has ended
 	}
@@ -103,135 +103,135 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer bs.Trim(sh, t.Mono)
-	b, own := bs.dealt(sh, &m.TokenName, t)
+	b, own := bs.leasedBucket(sh, &m.TokenName, t)
 	if b == nil {
 		return
 	}
-	tk := b.Tok
-	k := Learn(tk.Dealings(), from)
-	k.Hear(m.Content, h.Inc, h.Seq, tk.At)
+	tk := b.Tokens
+	k := EnsureLevel(tk.EnsureLoans(), from)
+	k.Merge(m.Content, h.Inc, h.Seq, tk.At)
 	if k.AskSeq != m.Ask || t.Mono-k.AskMono >= table.AskAgainNanos {
 		bs.AnsweredLate(b, t)
 	} else {
 		bs.AnsweredAfter(b, t.Mono-k.AskMono, t)
 	}
 	if m.Ask == k.Replaced && m.Lent > 0 {
-		bs.over(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
+		bs.sendLeaseEnd(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
 		return
 	}
-	if k.AskSeq != m.Ask && (bs.Off&rule.LeaseOnce == 0 || m.Ask == 0) {
+	if k.AskSeq != m.Ask && (bs.Disabled&rule.LeaseOnce == 0 || m.Ask == 0) {
 		return
 	}
 	end := k.AskMono + rule.LeaseNanos
 	k.AskSeq = 0
 	switch {
 	case m.Flags&wire.FlagDenied != 0:
-		k.QuietTo = t.Mono + min(denyTokensNanos<<k.Denied, denyTokensMaxNanos)
+		k.BackoffUntil = t.Mono + min(denyTokensNanos<<k.Denied, denyTokensMaxNanos)
 		k.Denied = min(k.Denied+1, 8)
-	case tk.At >= end || len(tk.Trade.In) >= maxLeases:
-		bs.over(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
+	case tk.At >= end || len(tk.Loans.In) >= maxLeases:
+		bs.sendLeaseEnd(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
 	default:
 		k.Denied = 0
-		tk.Trade.In = append(tk.Trade.In, table.Lease{Units: m.Lent, End: end, Seq: m.Ask, Peer: from})
+		tk.Loans.In = append(tk.Loans.In, table.Lease{Units: m.Lent, End: end, Seq: m.Ask, Peer: from})
 		tk.Content += m.Lent
-		b.Gather(m.Lent)
-		if m.Flags&wire.FlagBlurred != 0 {
-			blur(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
+		b.NoteBorrowed(m.Lent)
+		if m.Flags&wire.FlagInexact != 0 {
+			markInexact(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
 		}
 		sh.Stats.Received += uint64(m.Lent)
 		if tk.Content <= own {
 			bs.giveBack(sh, b, own, t, out)
-		} else if !tk.Trade.Listed {
-			tk.Trade.Listed = true
+		} else if !tk.Loans.Listed {
+			tk.Loans.Listed = true
 			sh.Borrowers = append(sh.Borrowers, b.Index)
 		}
-		touchTokens(sh, b)
+		markDirty(sh, b)
 	}
 	b.Wake()
 }
 
 // giveBack ends all loans to this node, and returns what it cannot keep in its own room.
 func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.Instant, out *wire.Outbox) {
-	tk := b.Tok
-	if tk.Trade == nil || len(tk.Trade.In) == 0 || bs.Off&rule.LeaseExpires != 0 {
+	tk := b.Tokens
+	if tk.Loans == nil || len(tk.Loans.In) == 0 || bs.Disabled&rule.LeaseExpires != 0 {
 		return
 	}
-	for i := range tk.Trade.In {
-		in := &tk.Trade.In[i]
+	for i := range tk.Loans.In {
+		in := &tk.Loans.In[i]
 		back := min(in.Units, max(tk.Content-own, 0))
 		tk.Content -= back
-		bs.over(in, back, b, t, out)
+		bs.sendLeaseEnd(in, back, b, t, out)
 	}
-	tk.Trade.In = tk.Trade.In[:0]
-	note(tk, own)
+	tk.Loans.In = tk.Loans.In[:0]
+	applyCap(tk, own)
 	bs.recordTokens(b, &b.ID)
-	touchTokens(sh, b)
+	markDirty(sh, b)
 }
 
 // ReturnUnused gives back what was borrowed for a request that was refused in the end.
 func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox) {
-	sh, b := bs.At(c)
-	if b == nil || b.Tok == nil || b.Ask.Queued > 0 || b.Tok.Trade == nil || len(b.Tok.Trade.In) == 0 {
+	sh, b := bs.BucketOf(c)
+	if b == nil || b.Tokens == nil || b.Ask.Queued > 0 || b.Tokens.Loans == nil || len(b.Tokens.Loans.In) == 0 {
 		return
 	}
-	bs.giveBack(sh, b, bs.most(b, bs.Phases.Load().At(b.Tok.At), b.Tok.Limit, b.Tok.Burst), t, out)
+	bs.giveBack(sh, b, bs.ownCap(b, bs.Phases.Load().At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 }
 
-// over tells a donor that a lease is over, and how much of it comes back.
-func (bs *Buckets) over(in *table.Lease, back int64, b *table.Bucket, t rule.Instant, out *wire.Outbox) {
-	m := wire.LeaseOver{Receiver: bs.Peers.At(in.Peer).Hash, TokenName: tokenName(b), Ask: in.Seq, Back: back, Flags: rule.Bit(b.Tok.Blurred()) * wire.FlagBlurred}
-	h := bs.Header(wire.TypeLeaseOver, t)
-	out.Add(in.Peer, func(buf []byte) []byte { return wire.AppendLeaseOver(buf, h, &m) })
+// sendLeaseEnd tells a donor that a lease is over, and how much of it comes back.
+func (bs *Buckets) sendLeaseEnd(in *table.Lease, back int64, b *table.Bucket, t rule.Instant, out *wire.Outbox) {
+	m := wire.LeaseEnd{Receiver: bs.Peers.At(in.Peer).Hash, TokenName: tokenName(b), Ask: in.Seq, Back: back, Flags: rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact}
+	h := bs.Header(wire.TypeLeaseEnd, t)
+	out.Add(in.Peer, func(buf []byte) []byte { return wire.AppendLeaseEnd(buf, h, &m) })
 }
 
-// onLeaseOver takes back what was lent, sooner than the lease would end.
-func (bs *Buckets) onLeaseOver(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseOver) {
+// onLeaseEnd takes back what was lent, sooner than the lease would end.
+func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseEnd) {
 	sh := &bs.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer bs.Trim(sh, t.Mono)
-	b, _ := bs.dealt(sh, &m.TokenName, t)
-	if b == nil || b.Tok.Trade == nil {
+	b, _ := bs.leasedBucket(sh, &m.TokenName, t)
+	if b == nil || b.Tokens.Loans == nil {
 		return
 	}
-	tk := b.Tok
-	i := findOut(tk.Trade, from, h.Inc, m.Ask)
+	tk := b.Tokens
+	i := findLent(tk.Loans, from, h.Inc, m.Ask)
 	if i < 0 {
 		return
 	}
-	back := min(m.Back, tk.Trade.Out[i].Units)
-	tk.Trade.Out = append(tk.Trade.Out[:i], tk.Trade.Out[i+1:]...)
+	back := min(m.Back, tk.Loans.Out[i].Units)
+	tk.Loans.Out = append(tk.Loans.Out[:i], tk.Loans.Out[i+1:]...)
 	tk.Content += back
-	missing(tk)
-	if back > 0 && m.Flags&wire.FlagBlurred != 0 {
-		blur(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
+	noteSpent(tk)
+	if back > 0 && m.Flags&wire.FlagInexact != 0 {
+		markInexact(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
 	}
-	note(tk, bs.most(b, bs.Phases.Load().At(tk.At), tk.Limit, tk.Burst)+Borrowed(tk))
+	applyCap(tk, bs.ownCap(b, bs.Phases.Load().At(tk.At), tk.Limit, tk.Burst)+Borrowed(tk))
 	if back > 0 {
 		bs.recordTokens(b, &b.ID)
-		touchTokens(sh, b)
+		markDirty(sh, b)
 		b.Wake()
 	}
 }
 
-// dealt returns the bucket that a packet about a loan names, updated to t by the bucket's rule, and this node's own cap. It
+// leasedBucket returns the bucket that a packet about a loan names, updated to t by the bucket's rule, and this node's own cap. It
 // returns nil if the bucket is missing or may not be used.
-func (bs *Buckets) dealt(sh *table.Shard, name *wire.TokenName, t rule.Instant) (b *table.Bucket, own int64) {
+func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.Instant) (b *table.Bucket, own int64) {
 	bs.Advance(sh, t.Millis)
 	b = sh.Get(&name.ID)
-	ps := bs.Entitled(bs.View.Load(), t)
-	if sh.Closed || b == nil || !b.Is(&name.Rule) || b.Tok == nil || ps == nil {
+	ps := bs.Governing(bs.View.Load(), t)
+	if sh.Closed || b == nil || !b.Is(&name.Rule) || b.Tokens == nil || ps == nil {
 		return nil, 0
 	}
-	rl := rule.Rule{Limit: b.Tok.Limit, Burst: b.Tok.Burst}
-	return b, bs.reckon(b, ps, &rl, t.Mono)
+	rl := rule.Rule{Limit: b.Tokens.Limit, Burst: b.Tokens.Burst}
+	return b, bs.refill(b, ps, &rl, t.Mono)
 }
 
 // Tick is what a node does by itself, some times a second: it notices a change of rosters, and returns loans that no request
 // waits for any more.
 func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	v := bs.View.Load()
-	if ps := bs.Entitled(v, t); ps == nil {
+	if ps := bs.Governing(v, t); ps == nil {
 		return
 	}
 	bs.ticked.Store(t.Mono)
@@ -249,17 +249,17 @@ func (bs *Buckets) returnLoans(sh *table.Shard, v *roster.View, t rule.Instant, 
 	keep := sh.Borrowers[:0]
 	for _, index := range sh.Borrowers {
 		b := sh.Slab[index]
-		if b == nil || b.Tok == nil || b.Tok.Trade == nil || !b.Tok.Trade.Listed {
+		if b == nil || b.Tokens == nil || b.Tokens.Loans == nil || !b.Tokens.Loans.Listed {
 			continue
 		}
-		ps := bs.Entitled(v, t)
+		ps := bs.Governing(v, t)
 		if ps == nil || b.Ask.Queued > 0 {
 			keep = append(keep, index)
 			continue
 		}
-		rl := rule.Rule{Limit: b.Tok.Limit, Burst: b.Tok.Burst}
-		bs.giveBack(sh, b, bs.reckon(b, ps, &rl, t.Mono), t, out)
-		b.Tok.Trade.Listed = false
+		rl := rule.Rule{Limit: b.Tokens.Limit, Burst: b.Tokens.Burst}
+		bs.giveBack(sh, b, bs.refill(b, ps, &rl, t.Mono), t, out)
+		b.Tokens.Loans.Listed = false
 	}
 	sh.Borrowers = keep
 }

@@ -23,7 +23,7 @@ type tokenModel struct {
 }
 
 func (m *tokenModel) parts(units int64) *big.Int {
-	return new(big.Int).Mul(big.NewInt(units*rule.Grains), big.NewInt(m.nanos))
+	return new(big.Int).Mul(big.NewInt(units*rule.Unit), big.NewInt(m.nanos))
 }
 
 // live brings it up to now by rule. Where the rule changed, the lower of both counts for the time since; a bucket of which
@@ -46,7 +46,7 @@ func (m *tokenModel) live(now int64, rl rule.Rule) {
 }
 
 func (m *tokenModel) accrue(now, limit, burst int64) {
-	gained := new(big.Int).Mul(big.NewInt(now-m.at), big.NewInt(limit*rule.Grains))
+	gained := new(big.Int).Mul(big.NewInt(now-m.at), big.NewInt(limit*rule.Unit))
 	m.content.Add(m.content, gained)
 	if most := m.parts(burst); m.content.Cmp(most) > 0 {
 		m.content = most
@@ -62,7 +62,7 @@ func (m *tokenModel) settle() {
 
 // overdue: so long nothing was taken that the greatest burst would be back.
 func (m *tokenModel) overdue() bool {
-	gone := new(big.Int).Mul(big.NewInt(m.at-m.touched), big.NewInt(m.touchedLimit*rule.Grains))
+	gone := new(big.Int).Mul(big.NewInt(m.at-m.touched), big.NewInt(m.touchedLimit*rule.Unit))
 	return gone.Cmp(m.parts(m.highest)) >= 0
 }
 
@@ -107,7 +107,7 @@ func (m *tokenModel) after(units int64) *big.Int {
 	if lack.Sub(lack, m.held()); lack.Sign() <= 0 {
 		return new(big.Int)
 	}
-	return ceilQuo(lack, big.NewInt(m.limit*rule.Grains))
+	return ceilQuo(lack, big.NewInt(m.limit*rule.Unit))
 }
 
 func ceilQuo(a, b *big.Int) *big.Int {

@@ -33,15 +33,15 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 // beginning, and decides nothing after it. Unlike the bound for windows, this one fails if clocks differ by more than the skew
 // bound.
 func (bs *Buckets) pauseMillis() int64 {
-	if bs.Off&rule.RostersOverlap != 0 {
+	if bs.Disabled&rule.RostersOverlap != 0 {
 		return 0
 	}
 	return bs.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
 }
 
-// Entitled returns the history up to t if the node may spend or lend tokens at t, otherwise nil. The node must know a governing
+// Governing returns the history up to t if the node may spend or lend tokens at t, otherwise nil. The node must know a governing
 // roster, and its horizon must not have passed.
-func (bs *Buckets) Entitled(v *roster.View, t rule.Instant) *roster.Phases {
+func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !bs.Available {
 		return nil
 	}
@@ -63,11 +63,11 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 }
 
 func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
-	newest := v.Place(t.Millis)
+	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
 		newest++ // a clock that stepped back does not bring an old roster back
 	}
-	oldest := v.Place(t.Millis - bs.pauseMillis())
+	oldest := v.IndexAt(t.Millis - bs.pauseMillis())
 	q := &roster.Phases{List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6}
 	if newest+1 < len(v.Rosters) {
 		q.Until = v.Rosters[newest+1].From
@@ -75,13 +75,13 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	if oldest+1 < len(v.Rosters) && oldest < newest {
 		q.Until = min(q.Until, v.Rosters[oldest+1].From+bs.pauseMillis())
 	}
-	var rosters []roster.RosterView
+	var rosters []roster.Version
 	if oldest >= 0 {
 		rosters = v.Rosters[oldest : newest+1]
 		q.Newest = &rosters[len(rosters)-1]
 		q.First, q.Last = rosters[0].Index+1, rosters[len(rosters)-1].Index+1
 	}
-	was := p.List[len(p.List)-1].Heir
+	was := p.List[len(p.List)-1].Inherits
 	q.Leave, q.HeirMono, q.UntilMono = p.Leave, p.HeirMono, rule.Forever
 	if v.Leave != p.Leave {
 		q.Leave, q.HeirMono, was = v.Leave, t.Mono+rule.LeaseNanos+rule.GraceNanos, false
@@ -90,31 +90,31 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	if inherits(rosters) && !heir {
 		q.UntilMono = q.HeirMono
 	}
-	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Heir {
+	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Inherits {
 		return q
 	}
 	list := append(make([]roster.Phase, 0, len(p.List)+2), p.List...)
 	mono := max(t.Mono, list[len(list)-1].Mono)
 	switch {
-	case p.Last == 0 && len(list) == 1 && (!bs.RanBefore || bs.Off&rule.RestartEmpty != 0) && newest >= 0 && v.Rosters[0].From == 0:
+	case p.Last == 0 && len(list) == 1 && (!bs.RanBefore || bs.Disabled&rule.RestartEmpty != 0) && newest >= 0 && v.Rosters[0].From == 0:
 		// It never acted, and every roster there ever was is known.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
 	case p.Last != 0:
 		// In between, every roster from the last phase's to the present one may have governed.
-		before := placeOf(v, p.First-1)
+		before := indexOfRoster(v, p.First-1)
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})
 		} else if before < oldest {
-			list = append(list, roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Heir: heir && was})
+			list = append(list, roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Inherits: heir && was})
 		}
 	}
-	list = append(list, roster.Phase{Mono: mono, Rosters: rosters, Heir: heir})
+	list = append(list, roster.Phase{Mono: mono, Rosters: rosters, Inherits: heir})
 	q.List = list[max(len(list)-maxPhases, 0):]
 	return q
 }
 
 // inherits reports whether one of the rosters gives this node what another left.
-func inherits(rosters []roster.RosterView) bool {
+func inherits(rosters []roster.Version) bool {
 	for i := range rosters {
 		if r := &rosters[i]; r.Holds != nil && r.Self >= 0 && len(r.Holds[r.Self]) > 0 && (r.Self >= r.Size || len(r.Holds[r.Self]) > 1) {
 			return true
@@ -123,8 +123,8 @@ func inherits(rosters []roster.RosterView) bool {
 	return false
 }
 
-// placeOf is if the roster of a log index stands, -1 if it is not known any more.
-func placeOf(v *roster.View, index uint64) int {
+// indexOfRoster is if the roster of a log index stands, -1 if it is not known any more.
+func indexOfRoster(v *roster.View, index uint64) int {
 	for i := range v.Rosters {
 		if v.Rosters[i].Index == index {
 			return i

@@ -30,53 +30,53 @@ func monoAt(ps *roster.Phases, ms int64) int64 {
 	return min(max(ms-ps.Wall, -rule.Forever/1e6), rule.Forever/1e6) * 1e6
 }
 
-// lift raises b, which has just run, to what is proven.
-func (bs *Buckets) lift(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
-	tk := b.Tok
-	if !bs.recordsTokens(b) || tk.Room == 0 || b.Cell || limit == 0 || ps.Newest == nil || trading(tk) {
+// raiseToProven raises b, which has just run, to what is proven.
+func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
+	tk := b.Tokens
+	if !bs.recordsTokens(b) || tk.Missing == 0 || b.Overflow || limit == 0 || ps.Newest == nil || hasLoans(tk) {
 		return
 	}
-	if gens := ps.View.Gens; gens != nil {
+	if gens := ps.View.Generations; gens != nil {
 		if _, reset := gens.Names[b.ID]; reset {
 			return // it has spent under another name
 		}
 	}
 	const loan = rule.LeaseNanos + rule.GraceNanos // a bucket gains nothing in room that it has lent
 	f, tag := bs.TokenFile, mapped.TokenTag(&b.ID)
-	fill := NanosUntil(burst*rule.Grains, 0, limit*rule.Grains, b.Span.Nanos())
+	fill := NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
 	p := proof{at: max(tk.At-2*fill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1}
 	if set, r := f.Find(tag); r != nil && r.Within(2, tk.At+f.Ahead) {
-		p.content, p.at, p.roster = r.Content.Load(), r.At.Load()-f.Ahead+loan, placeOf(ps.View, uint64(r.Roster.Load())-1)
+		p.content, p.at, p.roster = r.Content.Load(), r.At.Load()-f.Ahead+loan, indexOfRoster(ps.View, uint64(r.Roster.Load())-1)
 		p.limit, p.burst = min(limit, r.Limit.Load()), min(burst, r.Burst.Load())
-	} else if set.Rest.Within(2, tk.At+f.Ahead) && bs.Off&rule.RecordCrowdedTokens == 0 {
-		p.at = max(p.at, set.Rest.At.Load()-f.Ahead+loan)
+	} else if set.Overflow.Within(2, tk.At+f.Ahead) && bs.Disabled&rule.RecordCrowdedTokens == 0 {
+		p.at = max(p.at, set.Overflow.At.Load()-f.Ahead+loan)
 	}
 	content := bs.replay(b, ps, p)
-	for _, c := range bs.Censuses() {
+	for _, c := range bs.Summaries() {
 		if p.at > c.At || c.At > tk.At {
 			continue
 		}
 		q := p
-		if quiet, untouched := quiet(c, tag); untouched && quiet >= fill || bs.Off&rule.CensusOfSpending != 0 {
-			q.content, q.at, q.roster = burst*rule.Grains, c.At, placeOf(ps.View, c.Roster)
+		if quiet, untouched := idleFor(c, tag); untouched && quiet >= fill || bs.Disabled&rule.SummaryOfSpending != 0 {
+			q.content, q.at, q.roster = burst*rule.Unit, c.At, indexOfRoster(ps.View, c.Roster)
 		} else {
 			q.quietFrom, q.quietTo = c.At-quiet+bs.pauseMillis()*1e6, c.At
 		}
 		content = max(content, bs.replay(b, ps, q))
 	}
-	if most := tk.Content + tk.Room; content > tk.Content {
+	if most := tk.Content + tk.Missing; content > tk.Content {
 		tk.Content, tk.Frac = content, 0
-		note(tk, most)
+		applyCap(tk, most)
 	}
 }
 
 // replay returns what b holds now if it has only gained since p. Rosters overlap as they do in phases.
 func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
-	rosters, now, pause := ps.View.Rosters, b.Tok.At, bs.pauseMillis()*1e6
+	rosters, now, pause := ps.View.Rosters, b.Tokens.At, bs.pauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
 	oldest := max(len(rosters)-maxReplayed, 0)
 	lo := p.roster
-	for lo >= oldest && begins(lo)+pause > min(p.at, now) && bs.Off&rule.ReplayRosters == 0 {
+	for lo >= oldest && begins(lo)+pause > min(p.at, now) && bs.Disabled&rule.ReplayRosters == 0 {
 		lo--
 	}
 	if lo < oldest {
@@ -94,9 +94,9 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 			lo++
 			to = begins(lo) + pause
 		}
-		most := bs.least(b, &part, p.burst)
+		most := bs.minPortion(b, &part, p.burst)
 		if tk.Content < most || from < p.quietFrom || from >= p.quietTo {
-			accrue(&tk, min(to, now)-max(from, p.at), bs.least(b, &part, p.limit), b.Span.Nanos(), most)
+			accrue(&tk, min(to, now)-max(from, p.at), bs.minPortion(b, &part, p.limit), b.Span.Nanos(), most)
 		}
 		if from = to; to > now {
 			return min(tk.Content, most)
@@ -106,21 +106,21 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 
 // provesMore reports whether a phase began or a census ended after from, up to now.
 func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
-	if list := bs.Censuses(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
+	if list := bs.Summaries(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
 		return true
 	}
 	return from < ps.At(now).Mono
 }
 
-// recall makes the peers hear of a new bucket that an earlier process has spent from. They would believe that it is full.
-func (bs *Buckets) recall(b *table.Bucket) {
-	if !bs.recordsTokens(b) || b.Tok.Room == 0 || b.Cell || !b.Live {
+// announceRestored makes the peers hear of a new bucket that an earlier process has spent from. They would believe that it is full.
+func (bs *Buckets) announceRestored(b *table.Bucket) {
+	if !bs.recordsTokens(b) || b.Tokens.Missing == 0 || b.Overflow || !b.Live {
 		return
 	}
 	sh := &bs.Shards[rule.ShardOf(&b.ID)]
-	if _, r := bs.TokenFile.Find(mapped.TokenTag(&b.ID)); r != nil && b != sh.Lent {
-		missing(b.Tok)
-		touchTokens(sh, b)
+	if _, r := bs.TokenFile.Find(mapped.TokenTag(&b.ID)); r != nil && b != sh.Scratch {
+		noteSpent(b.Tokens)
+		markDirty(sh, b)
 	}
 }
 
@@ -132,13 +132,13 @@ func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
 // recordTokens notes what b holds, before a client or a peer hears of the change. If b is an overflow cell, the bucket id
 // counts as empty.
 func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
-	if !bs.recordsTokens(b) || bs.Off&rule.RecordSpentTokens != 0 {
+	if !bs.recordsTokens(b) || bs.Disabled&rule.RecordSpentTokens != 0 {
 		return
 	}
-	tk := b.Tok
+	tk := b.Tokens
 	clock := tk.At + bs.TokenFile.Ahead
 	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), clock)
-	fill := min(max(refill(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
+	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
 	if r.Within(2, clock) {
 		fill = max(fill, r.Fill.Load()-max(clock-r.At.Load(), 0))
 	}
@@ -148,14 +148,14 @@ func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	mapped.Put(&r.Limit, tk.Limit)
 	mapped.Put(&r.Burst, tk.Burst)
 	mapped.Put(&r.Roster, int64(bs.Phases.Load().First))
-	if own && !b.Cell {
+	if own && !b.Overflow {
 		mapped.Put(&r.Content, max(tk.Content-Borrowed(tk), 0))
 	}
 }
 
 // recordLoan notes that b has lent until end.
 func (bs *Buckets) recordLoan(b *table.Bucket, end int64) {
-	if bs.TokenFile == nil || bs.Off&rule.RecordLentTokens != 0 {
+	if bs.TokenFile == nil || bs.Disabled&rule.RecordLentTokens != 0 {
 		return
 	}
 	bs.recordTokens(b, &b.ID)

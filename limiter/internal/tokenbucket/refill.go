@@ -9,40 +9,40 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// trading reports whether a loan runs.
-func trading(tk *table.Tokens) bool {
-	return tk.Trade != nil && len(tk.Trade.In)+len(tk.Trade.Out) > 0
+// hasLoans reports whether a loan runs.
+func hasLoans(tk *table.Tokens) bool {
+	return tk.Loans != nil && len(tk.Loans.In)+len(tk.Loans.Out) > 0
 }
 
 // lent and borrowed are the sums of the loans that run.
 func lent(tk *table.Tokens) (sum int64) {
-	if tk.Trade != nil {
-		for i := range tk.Trade.Out {
-			sum += tk.Trade.Out[i].Units
+	if tk.Loans != nil {
+		for i := range tk.Loans.Out {
+			sum += tk.Loans.Out[i].Units
 		}
 	}
 	return sum
 }
 
 func Borrowed(tk *table.Tokens) (sum int64) {
-	if tk.Trade != nil {
-		for i := range tk.Trade.In {
-			sum += tk.Trade.In[i].Units
+	if tk.Loans != nil {
+		for i := range tk.Loans.In {
+			sum += tk.Loans.In[i].Units
 		}
 	}
 	return sum
 }
 
-// note takes account of a cap, which may have changed, after a change of the content.
-func note(tk *table.Tokens, most int64) {
+// applyCap takes account of a cap, which may have changed, after a change of the content.
+func applyCap(tk *table.Tokens, most int64) {
 	if tk.Content >= most {
 		tk.Content, tk.Frac = most, 0
 	}
 	room := most - tk.Content
-	if room < tk.Room {
-		tk.Filled += tk.Room - room
+	if room < tk.Missing {
+		tk.Filled += tk.Missing - room
 	}
-	tk.Room = room
+	tk.Missing = room
 }
 
 // accrue adds what rate grains in a window of nanos bring in elapsed nanoseconds, rounded down; what was rounded off
@@ -59,17 +59,17 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, most int64) {
 			tk.Frac = int64(rest)
 		}
 	}
-	note(tk, most)
+	applyCap(tk, most)
 }
 
 // portion is this node's part of units under r, in grains: a whole number of them, so that a bucket smaller than the
 // roster is held in parts that loans put together. An overflow cell gets what is certain whatever the order, and inherits
 // nothing.
-func (bs *Buckets) portion(b *table.Bucket, r *roster.RosterView, units int64, heir bool) (part int64) {
+func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (part int64) {
 	if r.Self < 0 {
 		return 0
 	}
-	if r.Holds == nil || !heir || b.Cell {
+	if r.Holds == nil || !heir || b.Overflow {
 		if r.Self >= r.Size {
 			return 0
 		}
@@ -81,15 +81,15 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.RosterView, units int64, h
 	return part
 }
 
-func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.RosterView, slot int, units int64) int64 {
+func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
 	n := int64(r.Size)
-	q, rest := units*rule.Grains/n, units*rule.Grains%n
-	if rest == 0 || b.Cell {
+	q, rest := units*rule.Unit/n, units*rule.Unit%n
+	if rest == 0 || b.Overflow {
 		return q
 	}
 	var place int
 	if slot == r.Self {
-		place = int(table.Order(bs.Table, b, r))
+		place = int(table.OwnRank(bs.Table, b, r))
 	} else {
 		place = r.Rank(rule.LowHash(&b.ID), slot)
 	}
@@ -99,95 +99,95 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.RosterView, slot int, 
 	return q
 }
 
-// least is the smallest part of units that any of the phase's rosters gives this node: 0 without a roster.
-func (bs *Buckets) least(b *table.Bucket, p *roster.Phase, units int64) int64 {
+// minPortion is the smallest part of units that any of the phase's rosters gives this node: 0 without a roster.
+func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
 	if len(p.Rosters) == 0 {
 		return 0
 	}
-	part := bs.portion(b, &p.Rosters[0], units, p.Heir)
+	part := bs.portion(b, &p.Rosters[0], units, p.Inherits)
 	for i := 1; i < len(p.Rosters); i++ {
-		part = min(part, bs.portion(b, &p.Rosters[i], units, p.Heir))
+		part = min(part, bs.portion(b, &p.Rosters[i], units, p.Inherits))
 	}
 	return part
 }
 
-// most is what this node may hold in a phase, apart from what it borrowed: its part of the burst less what it lent.
-func (bs *Buckets) most(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
+// ownCap is what this node may hold in a phase, apart from what it borrowed: its part of the burst less what it lent.
+func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
 	}
-	return max(bs.least(b, p, burst)-lent(b.Tok), 0)
+	return max(bs.minPortion(b, p, burst)-lent(b.Tokens), 0)
 }
 
-// reckon brings b up to the instant by rule, and returns this node's own cap. A reading of the clock that is older than what
+// refill brings b up to the instant by rule, and returns this node's own cap. A reading of the clock that is older than what
 // was acted on counts as that: no time is lived through twice.
-func (bs *Buckets) reckon(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
-	if b.Tok == nil {
+func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
+	if b.Tokens == nil {
 		tk := b.MakeTokens()
 		tk.Birth, tk.Limit, tk.Burst, tk.Highest = bs.births.Add(1), rl.Limit, rl.Burst, rl.Burst
 		// It may have been here before: a reading of the clock from then must not find it full.
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		bs.fillUntouched(b, ps, mono)
-		bs.adoptTokens(b, ps)
-		bs.recall(b)
+		bs.chargeOverflow(b, ps)
+		bs.announceRestored(b)
 		tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos
 	}
-	tk := b.Tok
+	tk := b.Tokens
 	now := max(mono, tk.At)
 	limit, burst := rl.Limit, rl.Burst
-	if b.Cell {
+	if b.Overflow {
 		// Its buckets' rules may differ. By the lowest it holds no more than each of them alone would.
 		limit, burst = min(limit, tk.Limit), min(burst, tk.Burst)
 	}
 	// If the rule changed, the time of the change is unknown, so the content does not jump.
-	bs.run(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
+	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if limit != tk.Limit || burst != tk.Burst {
 		if burst >= tk.Burst {
-			settle(tk)
+			clearIfFull(tk)
 		}
-		if overdue(tk, b.Span.Nanos()) {
+		if refilledByNow(tk, b.Span.Nanos()) {
 			tk.Spent = false
 		}
 		least := min(limit, tk.Limit)
 		tk.Limit, tk.Burst = limit, burst
 		tk.Highest = max(tk.Highest, burst)
-		blur(tk, least, b.Span.Nanos())
+		markInexact(tk, least, b.Span.Nanos())
 		forgetCounts(tk)
-		if !tk.Spent && !trading(tk) {
+		if !tk.Spent && !hasLoans(tk) {
 			tk.Highest = burst
 			bs.fillUntouched(b, ps, now)
 		}
-		note(tk, bs.most(b, ps.At(now), limit, burst)+Borrowed(tk))
+		applyCap(tk, bs.ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 	}
-	settle(tk)
-	return bs.most(b, ps.At(now), limit, burst)
+	clearIfFull(tk)
+	return bs.ownCap(b, ps.At(now), limit, burst)
 }
 
-// inName reports whether b, just updated, counts under its name at t. After a reset it does not. If it has its first name back,
+// underCurrentName reports whether b, just updated, counts under its name at t. After a reset it does not. If it has its first name back,
 // it is empty: the spending in between stands under the other name.
-func inName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
-	if v.Gens == nil {
+func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
+	if v.Generations == nil {
 		return true
 	}
-	g, ok := v.Gens.Names[b.ID]
+	g, ok := v.Generations.Names[b.ID]
 	if !ok {
 		return true
 	}
 	if v.Name(b.ID, b.Span.Window(), t.Millis) != b.ID {
 		return false
 	}
-	if tk := b.Tok; tk.Generation < g.Number {
+	if tk := b.Tokens; tk.Generation < g.Number {
 		tk.Generation = g.Number
-		tk.Room += tk.Content
+		tk.Missing += tk.Content
 		tk.Content, tk.Frac = 0, 0
-		missing(tk)
+		noteSpent(tk)
 	}
 	return true
 }
 
-// settle forgets that something was spent once it has all come back, by the greatest burst that there was.
-func settle(tk *table.Tokens) {
-	if tk.Spent && tk.Room == 0 && tk.Limit > 0 && tk.Burst == tk.Highest && !trading(tk) {
+// clearIfFull forgets that something was spent once it has all come back, by the greatest burst that there was.
+func clearIfFull(tk *table.Tokens) {
+	if tk.Spent && tk.Missing == 0 && tk.Limit > 0 && tk.Burst == tk.Highest && !hasLoans(tk) {
 		tk.Spent = false
 	}
 }
@@ -195,16 +195,16 @@ func settle(tk *table.Tokens) {
 // spend takes grains out.
 func spend(tk *table.Tokens, grains int64) {
 	tk.Content -= grains
-	missing(tk)
+	noteSpent(tk)
 }
 
-// missing notes that something is missing now, because it was spent, or because a cap came back without what it had held.
-func missing(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
+// noteSpent notes that something is missing now, because it was spent, or because a cap came back without what it had held.
+func noteSpent(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
 
-// run lets b live from its last instant to now by limit and burst: through the ends of its loans, and through the phases
+// advance lets b live from its last instant to now by limit and burst: through the ends of its loans, and through the phases
 // of the rosters.
-func (bs *Buckets) run(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
-	tk := b.Tok
+func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
+	tk := b.Tokens
 	from := tk.At
 	if tk.At < ps.List[0].Mono {
 		// What held then is forgotten: it may have been nothing.
@@ -217,19 +217,19 @@ func (bs *Buckets) run(b *table.Bucket, ps *roster.Phases, now, limit, burst int
 			next = &ps.List[i+1]
 			to = next.Mono
 		}
-		if tk.Trade != nil {
-			to = nextEnd(tk.Trade, tk.At, to)
+		if tk.Loans != nil {
+			to = nextEnd(tk.Loans, tk.At, to)
 		}
 		p := &ps.List[i]
-		own, rate := bs.most(b, p, limit, burst), bs.least(b, p, limit)
+		own, rate := bs.ownCap(b, p, limit, burst), bs.minPortion(b, p, limit)
 		if next != nil {
 			// When between the two the rosters changed is not known.
-			own, rate = min(own, bs.most(b, next, limit, burst)), min(rate, bs.least(b, next, limit))
+			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
 		}
 		accrue(tk, to-tk.At, rate, b.Span.Nanos(), own+Borrowed(tk))
 		tk.At = to
-		if tk.Trade != nil && end(tk.Trade, to, bs.Off&rule.LeaseExpires != 0) {
-			missing(tk)
+		if tk.Loans != nil && expireLoans(tk.Loans, to, bs.Disabled&rule.LeaseExpires != 0) {
+			noteSpent(tk)
 		}
 		if next != nil && to == next.Mono {
 			i++
@@ -239,14 +239,14 @@ func (bs *Buckets) run(b *table.Bucket, ps *roster.Phases, now, limit, burst int
 			break
 		}
 	}
-	note(tk, bs.most(b, &ps.List[i], limit, burst)+Borrowed(tk))
+	applyCap(tk, bs.ownCap(b, &ps.List[i], limit, burst)+Borrowed(tk))
 	if bs.provesMore(ps, from, now) {
-		bs.lift(b, ps, limit, burst)
+		bs.raiseToProven(b, ps, limit, burst)
 	}
 }
 
 // nextEnd is the first end of a loan between at and to.
-func nextEnd(tr *table.TokenTrade, at, to int64) int64 {
+func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	for _, list := range [2][]table.Lease{tr.In, tr.Out} {
 		for i := range list {
 			if e := list[i].End; e > at && e < to {
@@ -257,8 +257,8 @@ func nextEnd(tr *table.TokenTrade, at, to int64) int64 {
 	return to
 }
 
-// end drops the loans that are over at now, and reports whether one of them was this node's.
-func end(tr *table.TokenTrade, now int64, noClip bool) (back bool) {
+// expireLoans drops the loans that are over at now, and reports whether one of them was this node's.
+func expireLoans(tr *table.TokenLoans, now int64, noClip bool) (back bool) {
 	if !noClip {
 		tr.In = dropEnded(tr.In, now)
 	}
@@ -280,42 +280,42 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 // fillUntouched sets what b holds if nothing was spent of it since this node's start: it is full if the node has held its part
 // since the cluster began, and otherwise as full as it has become since the node has held one.
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
-	tk := b.Tok
+	tk := b.Tokens
 	first := &ps.List[0]
 	tk.Content, tk.Frac, tk.At = 0, 0, first.Mono
-	own := bs.most(b, first, tk.Limit, tk.Burst)
+	own := bs.ownCap(b, first, tk.Limit, tk.Burst)
 	if first.Full {
 		tk.Content = own
 	}
-	tk.Room = own - tk.Content
-	bs.run(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
+	tk.Missing = own - tk.Content
+	bs.advance(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
 	if !bs.provesMore(ps, first.Mono, tk.At) { // otherwise run has done it
-		bs.lift(b, ps, tk.Limit, tk.Burst)
+		bs.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
 }
 
-// overdue reports whether nothing was spent for long enough to refill the greatest recent burst. Less may have accrued in fact,
+// refilledByNow reports whether nothing was spent for long enough to refill the greatest recent burst. Less may have accrued in fact,
 // if lower rules were in force for a while.
-func overdue(tk *table.Tokens, nanos int64) bool {
+func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
 	}
-	return tk.Spent && !trading(tk) && tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Grains, 0, tk.SpentLimit*rule.Grains, nanos)
+	return tk.Spent && !hasLoans(tk) && tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
 }
 
-// adoptTokens charges a new bucket with what its overflow cell has spent.
-func (bs *Buckets) adoptTokens(b *table.Bucket, ps *roster.Phases) {
-	c := bs.Shards[rule.ShardOf(&b.ID)].Cells[rule.OverflowID(&b.ID, b.Span, b.Alg)]
-	if b.Cell || c == nil || c.Tok == nil || bs.Off&rule.AdoptOverflow != 0 {
+// chargeOverflow charges a new bucket with what its overflow cell has spent.
+func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
+	c := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
+	if b.Overflow || c == nil || c.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
-	bs.run(c, ps, max(b.Tok.At, c.Tok.At), c.Tok.Limit, c.Tok.Burst)
-	if tk := b.Tok; c.Tok.Spent && !overdue(c.Tok, b.Span.Nanos()) {
-		tk.Spent, tk.SpentAt, tk.SpentLimit = true, c.Tok.SpentAt, c.Tok.SpentLimit
-		tk.Highest = max(tk.Highest, c.Tok.Highest)
-		if gone := tk.Content - c.Tok.Content; gone > 0 {
+	bs.advance(c, ps, max(b.Tokens.At, c.Tokens.At), c.Tokens.Limit, c.Tokens.Burst)
+	if tk := b.Tokens; c.Tokens.Spent && !refilledByNow(c.Tokens, b.Span.Nanos()) {
+		tk.Spent, tk.SpentAt, tk.SpentLimit = true, c.Tokens.SpentAt, c.Tokens.SpentLimit
+		tk.Highest = max(tk.Highest, c.Tokens.Highest)
+		if gone := tk.Content - c.Tokens.Content; gone > 0 {
 			tk.Content -= gone
-			tk.Room += gone
+			tk.Missing += gone
 		}
 	}
 }

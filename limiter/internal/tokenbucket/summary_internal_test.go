@@ -12,20 +12,20 @@ import (
 func TestAgeCode_RoundsDown(t *testing.T) {
 	for range 10_000 {
 		age := rand.Int64N(rule.MaxRefill) >> rand.IntN(32)
-		if got := ageOf(ageCode(age)); got > age || got < age-age/8-1e9 || ageCode(age) == cellUntouched {
+		if got := ageOf(ageCode(age)); got > age || got < age-age/8-1e9 || ageCode(age) == ageUntouched {
 			t.Fatalf("%d reads back as %d", age, got)
 		}
 	}
 }
 
 func FuzzCensus(f *testing.F) {
-	f.Add(Encode((&roster.Census{Nodes: []string{"a", "b"}, Known: 5e9, Due: 1, Cells: []byte{3, 255}})))
+	f.Add(EncodeSummary((&roster.SpendSummary{Nodes: []string{"a", "b"}, Known: 5e9, Due: 1, Ages: []byte{3, 255}})))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		c := DecodeCensus(b)
+		c := DecodeSummary(b)
 		if c == nil {
 			return
 		}
-		if quiet, _ := quiet(c, 7); quiet > c.Known || !bytes.Equal(Encode(DecodeCensus(Encode(c))), Encode(c)) {
+		if quiet, _ := idleFor(c, 7); quiet > c.Known || !bytes.Equal(EncodeSummary(DecodeSummary(EncodeSummary(c))), EncodeSummary(c)) {
 			t.Fatalf("%+v", c)
 		}
 	})

@@ -13,45 +13,45 @@ import (
 // Buckets runs the token buckets of a table.
 type Buckets struct {
 	*table.Table
-	HeldUntil  int64                         // until when this node holds nothing, on the monotonic clock
-	Phases     atomic.Pointer[roster.Phases] // which rosters it used
-	ticked     atomic.Int64                  // when tick last ran
-	births     atomic.Int64                  // how many token buckets there ever were
-	TokenFile  *mapped.TokenFile             // nil for none
-	counted    atomic.Pointer[[]*roster.Census]
-	LeftCensus atomic.Pointer[roster.Census] // of the nodes that left it to this one
+	HeldUntil        int64                         // until when this node holds nothing, on the monotonic clock
+	Phases           atomic.Pointer[roster.Phases] // which rosters it used
+	ticked           atomic.Int64                  // when tick last ran
+	births           atomic.Int64                  // how many token buckets there ever were
+	TokenFile        *mapped.TokenFile             // nil for none
+	summaries        atomic.Pointer[[]*roster.SpendSummary]
+	InheritedSummary atomic.Pointer[roster.SpendSummary] // of the nodes that left it to this one
 }
 
 // Try is try for a token bucket.
 func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
-	ps := bs.Entitled(v, t)
+	ps := bs.Governing(v, t)
 	if ps == nil || sh.Left {
 		return rule.Undecided
 	}
 	if c.Rule.Limit == 0 {
 		return rule.Refused
 	}
-	bs.reckon(b, ps, &c.Rule, t.Mono)
-	tk := b.Tok
-	if !b.Cell && !inName(bs, v, b, t) || c.Cost*rule.Grains > tk.Content {
+	bs.refill(b, ps, &c.Rule, t.Mono)
+	tk := b.Tokens
+	if !b.Overflow && !underCurrentName(bs, v, b, t) || c.Cost*rule.Unit > tk.Content {
 		return rule.Refused
 	}
 	count(tk, c.Cost, b.Span.Nanos())
-	spend(tk, c.Cost*rule.Grains)
-	tk.Room += c.Cost * rule.Grains
-	if b.Cell {
-		tk.Due = max(tk.Due, tk.At+NanosUntil(c.Rule.Burst*rule.Grains, 0, c.Rule.Limit*rule.Grains, b.Span.Nanos()))
+	spend(tk, c.Cost*rule.Unit)
+	tk.Missing += c.Cost * rule.Unit
+	if b.Overflow {
+		tk.Due = max(tk.Due, tk.At+NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()))
 	}
-	rule.TicketOf(c).Charged, rule.TicketOf(c).RoomUntil = tk.Birth, tk.Filled+tk.Room
+	rule.TicketOf(c).Charged, rule.TicketOf(c).RefundUntil = tk.Birth, tk.Filled+tk.Missing
 	return rule.Admitted
 }
 
 // Commit makes what Try spent known, and sees that more comes before it is needed.
 func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
-	touchTokens(sh, b)
+	markDirty(sh, b)
 	ps := bs.Phases.Load()
-	if tk := b.Tok; tk.Trade != nil && len(tk.Trade.In) > 0 {
-		if own := bs.most(b, ps.At(tk.At), tk.Limit, tk.Burst); tk.Content <= own {
+	if tk := b.Tokens; tk.Loans != nil && len(tk.Loans.In) > 0 {
+		if own := bs.ownCap(b, ps.At(tk.At), tk.Limit, tk.Burst); tk.Content <= own {
 			bs.giveBack(sh, b, own, t, out)
 		}
 	}
@@ -61,33 +61,33 @@ func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 
 // Undo takes back what Try spent at this very instant.
 func (bs *Buckets) Undo(b *table.Bucket, c *rule.Charge) {
-	if tk := b.Tok; tk != nil && tk.Birth == rule.TicketOf(c).Charged {
-		tk.Content += c.Cost * rule.Grains
-		tk.Room -= c.Cost * rule.Grains
+	if tk := b.Tokens; tk != nil && tk.Birth == rule.TicketOf(c).Charged {
+		tk.Content += c.Cost * rule.Unit
+		tk.Missing -= c.Cost * rule.Unit
 		uncount(tk, c.Cost)
-		settle(tk)
+		clearIfFull(tk)
 	}
 }
 
 // Refund gives back what c took, as far as the bucket had room for it all the time: it must not hold more than if
 // nothing had been spent.
 func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
-	tk := b.Tok
+	tk := b.Tokens
 	if tk == nil || tk.Birth != rule.TicketOf(c).Charged {
 		return false
 	}
-	x := min(c.Cost*rule.Grains, rule.TicketOf(c).RoomUntil-tk.Filled)
-	if bs.Off&rule.RefundWithinRoom != 0 {
-		x = c.Cost * rule.Grains
+	x := min(c.Cost*rule.Unit, rule.TicketOf(c).RefundUntil-tk.Filled)
+	if bs.Disabled&rule.RefundWithinRoom != 0 {
+		x = c.Cost * rule.Unit
 	}
-	if x = min(x, tk.Room); x <= 0 {
+	if x = min(x, tk.Missing); x <= 0 {
 		return false
 	}
 	tk.Content += x
-	note(tk, tk.Content-x+tk.Room)
-	blur(tk, tk.Limit, b.Span.Nanos())
-	settle(tk)
-	touchTokens(sh, b)
+	applyCap(tk, tk.Content-x+tk.Missing)
+	markInexact(tk, tk.Limit, b.Span.Nanos())
+	clearIfFull(tk)
+	markDirty(sh, b)
 	return true
 }
 
@@ -101,19 +101,19 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	if verdict.Outcome == rule.Refused {
 		verdict.RetryAfter = c.Rule.Window
 	}
-	ps := bs.Entitled(v, t)
-	_, b := bs.At(c)
+	ps := bs.Governing(v, t)
+	_, b := bs.BucketOf(c)
 	if ps == nil || b == nil || c.Rule.Limit == 0 {
 		if verdict.Outcome == rule.Refused {
 			return rule.ReasonCost
 		}
 		return 0
 	}
-	own := bs.reckon(b, ps, &c.Rule, t.Mono)
-	held := min(b.Tok.Content+HeldElsewhere(bs, b, ps, &c.Rule, b.Tok.At), c.Rule.Burst*rule.Grains)
-	verdict.Remaining = held / rule.Grains
+	own := bs.refill(b, ps, &c.Rule, t.Mono)
+	held := min(b.Tokens.Content+HeldElsewhere(bs, b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
+	verdict.Remaining = held / rule.Unit
 	after := func(units int64) int64 {
-		return NanosUntil(units*rule.Grains-held, b.Tok.Frac, c.Rule.Limit*rule.Grains, b.Span.Nanos())
+		return NanosUntil(units*rule.Unit-held, b.Tokens.Frac, c.Rule.Limit*rule.Unit, b.Span.Nanos())
 	}
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(after(c.Rule.Burst), 1e6))
 	if verdict.Outcome != rule.Refused {
@@ -143,19 +143,19 @@ func (bs *Buckets) whyNoTokens(sh *table.Shard, v *roster.View, t rule.Instant) 
 // Idle reports whether a token bucket may be forgotten: nothing is missing here, no loan runs, and what is missing
 // elsewhere has come back by what was heard.
 func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
-	tk := b.Tok
+	tk := b.Tokens
 	if tk == nil {
 		return true
 	}
 	now, ps := bs.ticked.Load(), bs.Phases.Load()
 	if now > tk.At {
-		bs.run(b, ps, now, tk.Limit, tk.Burst)
-		settle(tk)
+		bs.advance(b, ps, now, tk.Limit, tk.Burst)
+		clearIfFull(tk)
 	}
-	if trading(tk) || tk.Spent && !overdue(tk, b.Span.Nanos()) {
+	if hasLoans(tk) || tk.Spent && !refilledByNow(tk, b.Span.Nanos()) {
 		return false
 	}
-	if tk.Trade != nil && !forgettable(bs, b, ps) {
+	if tk.Loans != nil && !forgettable(bs, b, ps) {
 		return false
 	}
 	sh.ForgotMono = max(sh.ForgotMono, tk.At)

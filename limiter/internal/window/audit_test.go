@@ -39,8 +39,8 @@ func TestAudit_FindsOverAdmission_Long(t *testing.T) {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger.Ledger){
-		"growth used at once":         sim.SwitchOff(rule.ShareOfEachRun),
-		"parts ahead not counted":     sim.SwitchOff(rule.CountPartsAhead),
+		"growth used at once":         sim.SwitchOff(rule.ShareOfEachWindow),
+		"parts ahead not counted":     sim.SwitchOff(rule.CountSubwindowsAhead),
 		"cells added up":              sim.SwitchOff(rule.MergeByMaximum),
 		"newest roster, no horizon":   sim.SwitchOff(rule.ObeyHorizon),
 		"windows before the start":    sim.SwitchOff(rule.RememberPastStarts),
@@ -88,7 +88,7 @@ func audited(s *sim.Sim) (a table.AuditStats) {
 			st := &n.Led.Shards[i].Stats.Audit
 			a.Over += st.Over
 			a.Windows += st.Windows
-			a.Vague += st.Vague
+			a.Inexact += st.Inexact
 			a.Contested += st.Contested
 			a.Unused += st.Unused
 		}
@@ -131,7 +131,7 @@ func TestAudit_Unused(t *testing.T) {
 				if got.Over != 0 || got.Contested != c.nodes || got.Unused+window.Million/window.RefusedParts < c.unused || got.Unused > c.unused {
 					t.Errorf("got %+v, want %d contested with %d unused", got, c.nodes, c.unused)
 				}
-				if got.Windows == 0 || got.Vague != 0 {
+				if got.Windows == 0 || got.Inexact != 0 {
 					t.Errorf("got %+v: windows were not summed up", got)
 				}
 			})
@@ -163,7 +163,7 @@ func TestAudit_LeavesOut(t *testing.T) {
 				t.Fatal("no news has come")
 			}
 			a := window.Sum(b, s.Nodes[1].Led.View.Load(), b.Span.At(s.Now))
-			if !a.Vague || a.Used == 0 {
+			if !a.Inexact || a.Used == 0 {
 				t.Errorf("the other node sums up %+v", a)
 			}
 		})
@@ -186,18 +186,18 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	sim.Tick(s, 5)
 	s.Refund(s.Nodes[0])
 	// The news of the refund is lost, but the ask of the other node is not.
-	s.Nodes[0].Led.News(s.Instant(s.Nodes[0]), 1<<20, wire.TypeNews, func([]byte) {})
+	s.Nodes[0].Led.Updates(s.Instant(s.Nodes[0]), 1<<20, wire.TypeUpdates, func([]byte) {})
 	id := &s.Buckets[0].ID
 	b := s.Nodes[1].Led.Shards[rule.ShardOf(id)].Get(id)
-	b.Know[0].Parts[0].Used, b.Know[0].Parts[0].Net = 0, -1000 // it believes that there is something to ask for
+	b.Peers[0].Subwindows[0].Used, b.Peers[0].Subwindows[0].Net = 0, -1000 // it believes that there is something to ask for
 	s.Attempt(s.Nodes[1], s.One(0))
 	sim.Tick(s, 30)
 	b = s.Nodes[1].Led.Shards[rule.ShardOf(id)].Get(id)
-	b.Know[0].Parts[0].Used, b.Know[0].Vague = 2*rule.Grains, 0 // as the last news said
+	b.Peers[0].Subwindows[0].Used, b.Peers[0].Inexact = 2*rule.Unit, 0 // as the last news said
 	if s.Admitted != 3 {
 		t.Fatalf("%d admitted, want the refunded unit to move", s.Admitted)
 	}
-	if w := b.Find(b.Span.At(s.Now)); w == nil || !w.Vague {
+	if w := b.Find(b.Span.At(s.Now)); w == nil || !w.Inexact {
 		t.Errorf("the refunded unit is spent in %+v, which is not marked", w)
 	}
 	if over := s.Audit(s.Nodes[1]); over != 0 {
@@ -237,7 +237,7 @@ func TestAudit_RefundBeforeALeave(t *testing.T) {
 			s.Drain(0)
 			id := &s.Buckets[0].ID
 			b := heir.Led.Shards[rule.ShardOf(id)].Get(id)
-			if a := window.Sum(b, heir.Led.View.Load(), b.Grid().At(s.Now)); a.Vague || a.Used == 0 {
+			if a := window.Sum(b, heir.Led.View.Load(), b.Grid().At(s.Now)); a.Inexact || a.Used == 0 {
 				t.Errorf("algorithm %d, %s: a later window is not audited: %+v", alg, way, a)
 			}
 		}
@@ -260,12 +260,12 @@ func lendUnit(s *sim.Sim, donor, asker *sim.SimNode, lost bool) {
 	peer, _ := l.Peers.Find(donor.ID)
 	b := sh.Get(id)
 	var ask, cells wire.Outbox
-	l.Windows.Send(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: window.Name(b, n), Limit: rl.Limit, Want: rule.Grains}, s.Instant(asker), &ask)
+	l.Windows.SendAsk(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: window.Name(b, n), Limit: rl.Limit, Want: rule.Unit}, s.Instant(asker), &ask)
 	s.Cut[[2]int{donor.Index, asker.Index}] = lost
 	s.Transmit(asker, &ask)
 	sim.Tick(s, 3)
 	if clear(s.Cut); lost {
-		donor.Led.Windows.Repeat(donor.Led.Shards[rule.ShardOf(id)].Get(id), n, s.Instant(donor), &cells)
+		donor.Led.Windows.ResendTransfers(donor.Led.Shards[rule.ShardOf(id)].Get(id), n, s.Instant(donor), &cells)
 		s.Transmit(donor, &cells)
 		sim.Tick(s, 3)
 	}
@@ -281,10 +281,10 @@ func TestAudit_AbsurdClaims(t *testing.T) {
 	id := s.Buckets[0].ID
 	n := rule.GridOf(&rl).At(s.Now)
 	for _, from := range s.Nodes[1:] {
-		h := wire.Header{Kind: wire.TypeNews, Sender: rule.NodeHash(from.ID), Inc: 1, Seq: 1 << 40, Clock: s.Now}
+		h := wire.Header{Kind: wire.TypeUpdates, Sender: rule.NodeHash(from.ID), Inc: 1, Seq: 1 << 40, Clock: s.Now}
 		name := wire.BucketName{ID: id, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow}, N: n}
 		c := wire.Counters{Limit: rule.MaxLimit}
-		for age := range int64(wire.ToldParts) {
+		for age := range int64(wire.SentSubwindows) {
 			c.Set(age, rule.MaxWireUnit, rule.MaxWireUnit)
 		}
 		var out wire.Outbox

@@ -14,27 +14,27 @@ import (
 // Beyond wakePeers, an answer that only brings counters wakes no request: each look goes through all peers.
 const wakePeers = 32
 
-// Hopeful reports whether peers are believed to have what b lacks of cost grains. It notes in w, which may be nil, if the
+// MayBorrow reports whether peers are believed to have what b lacks of cost grains. It notes in w, which may be nil, if the
 // request should wait even though peers answer promptly.
-func (ws *Windows) Hopeful(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter) bool {
+func (ws *Windows) MayBorrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter) bool {
 	n, limit := b.Grid().At(t.Millis), c.Rule.Limit
-	s := ws.stand(sh, v, b, n, limit, t)
+	s := ws.evaluate(sh, v, b, n, limit, t)
 	if s.undecided {
 		return false
 	}
 	r := v.Governing(b.Grid().Begin(n))
-	if w != nil && (ws.guest(sh, v, b, r, &s, n, c, t) || ws.pledges(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.ByPart[n&1], t)) {
+	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) || ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
 		if !w.Probe {
-			w.Guest = true
+			w.NoShare = true
 		}
 		return true
 	}
-	all := cost + b.Ask.ByPart[n&1]
-	own, used := ws.usedInRun(sh, v, b, n)
-	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Grains {
+	all := cost + b.Ask.BySubwindow[n&1]
+	own, used := ws.usedInWindow(sh, v, b, n)
+	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
 		return false // others may have room if the limit was lowered
 	}
-	return ws.elsewhere(v, b, r, n, limit, t, all-s.room) >= all-s.room || ws.worthSearch(v, b, &s, n, limit, limit*rule.Grains-used, all, t)
+	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available || ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
 }
 
 // Borrow asks for what a request of cost grains and those that wait already lack.
@@ -45,19 +45,19 @@ func (ws *Windows) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	g, limit := b.Grid(), c.Rule.Limit
 	n := g.At(t.Millis)
 	r := v.Governing(g.Begin(n))
-	m := wire.AskMessage{BucketName: name(b, n), Limit: limit}
-	need := cost + b.Ask.ByPart[n&1] - ws.stand(sh, v, b, n, limit, t).room - ws.awaited(sh, b, n, t)
+	m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit}
+	need := cost + b.Ask.BySubwindow[n&1] - ws.evaluate(sh, v, b, n, limit, t).available - ws.awaited(sh, b, n, t)
 	for need > 0 {
-		pos, spare := ws.choose(v, b, r, n, limit, t)
+		pos, spare := ws.chooseDonor(v, b, r, n, limit, t)
 		if pos < 0 {
 			break
 		}
-		m.Want, m.Extra = min(need, spare), pace(b, n)
-		ws.Send(sh, v, b, r.Peers[pos], &m, t, out)
+		m.Want, m.Extra = min(need, spare), expectedDemand(b, n)
+		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 		need -= m.Want
 	}
-	m.Want, m.Extra, m.Search = 0, 0, need > 0 && ws.elsewhere(v, b, r, n, limit, t, need) < need
-	ws.release(sh, v, b, n, limit, m.Search, t, out)
+	m.Want, m.Extra, m.Search = 0, 0, need > 0 && ws.spareElsewhere(v, b, r, n, limit, t, need) < need
+	ws.returnLoans(sh, v, b, n, limit, m.Search, t, out)
 	if m.Search {
 		m.Want, b.Ask.SearchedAt = need, t.Mono
 	} else if !b.Ask.Missed {
@@ -65,19 +65,19 @@ func (ws *Windows) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	}
 	// What is known is out of date. An ask for nothing brings a peer's counters.
 	b.Ask.Missed = false
-	holders(v, g, n, func(of *roster.RosterView, pos int) {
-		k := Learn(b, of.Peers[pos])
+	holders(v, g, n, func(of *roster.Version, pos int) {
+		k := EnsurePeer(b, of.Peers[pos])
 		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(k.Peer, k, n, t) &&
-			(m.Search || of == r && ws.believed(v, b, r, pos, n, limit, t) > 0) {
-			ws.Send(sh, v, b, k.Peer, &m, t, out)
+			(m.Search || of == r && ws.peerSpare(v, b, r, pos, n, limit, t) > 0) {
+			ws.SendAsk(sh, v, b, k.Peer, &m, t, out)
 		}
 	})
 }
 
 // awaited returns what the asks under way should bring in part n. It gives up those that are too old.
 func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Instant) (sum int64) {
-	for i := range b.Know {
-		k := &b.Know[i]
+	for i := range b.Peers {
+		k := &b.Peers[i]
 		switch age := t.Mono - k.AskSent; {
 		case k.AskSeq == 0:
 		case age >= table.AskAgainNanos || age <= -table.AskAgainNanos:
@@ -86,21 +86,21 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 			if age < roster.LongWait { // an older ask says nothing of the peer now
 				ws.Overdue(b, k.Peer, t)
 			}
-		case k.AskPart == n:
+		case k.AskSubwindow == n:
 			sum += k.AskWant
 		}
 	}
 	return sum
 }
 
-// pace is how many more grains part n is likely to take here. A loan in a fixed window never strands, so it may be large.
+// expectedDemand is how many more grains part n is likely to take here. A loan in a fixed window never strands, so it may be large.
 // But what is left of it is lost with the borrower's counters, which matters in a window with pledges.
-func pace(b *table.Bucket, n int64) int64 {
+func expectedDemand(b *table.Bucket, n int64) int64 {
 	if b.Span.Pledged() {
-		return b.Limit / pledgedLoans * rule.Grains
+		return b.Limit / pledgedLoans * rule.Unit
 	}
 	if b.Alg != rule.SlidingWindow {
-		return b.Limit * rule.Grains
+		return b.Limit * rule.Unit
 	}
 	var now, before int64
 	if w := b.Find(n); w != nil {
@@ -109,22 +109,22 @@ func pace(b *table.Bucket, n int64) int64 {
 	if w := b.Find(n - 1); w != nil {
 		before = w.Used
 	}
-	return rule.Whole(max(before-now-rule.Grains, now/2))
+	return rule.FloorToUnit(max(before-now-rule.Unit, now/2))
 }
 
-// Send completes an ask and sends it.
-func (ws *Windows) Send(sh *table.Shard, v *roster.View, b *table.Bucket, peer uint16, m *wire.AskMessage, t rule.Instant, out *wire.Outbox) {
-	p, k := ws.Peers.At(peer), Learn(b, peer)
-	if k.AskPart != m.N {
-		k.Denied, k.QuietTo = 0, 0
+// SendAsk completes an ask and sends it.
+func (ws *Windows) SendAsk(sh *table.Shard, v *roster.View, b *table.Bucket, peer uint16, m *wire.AskMessage, t rule.Instant, out *wire.Outbox) {
+	p, k := ws.Peers.At(peer), EnsurePeer(b, peer)
+	if k.AskSubwindow != m.N {
+		k.Denied, k.BackoffUntil = 0, 0
 	}
-	k.AskSeq, k.AskPart, k.AskWant, k.AskSent, k.Owing = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
+	k.AskSeq, k.AskSubwindow, k.AskWant, k.AskSent, k.Unanswered = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
 	if m.Search {
 		k.AskWant = 0 // nothing is counted on
 	}
-	key := wire.Cell{Peer: peer, Inc: p.Inc.Load()}
+	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
 	// The donor gives up to what is known here plus what is wanted, so a repeated or replayed ask gives nothing more.
-	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Value(key)
+	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
 	sh.Stats.Asks++
@@ -136,31 +136,31 @@ func (ws *Windows) Send(sh *table.Shard, v *roster.View, b *table.Bucket, peer u
 // askAhead asks before a large share is gone, so that no request has to wait.
 func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	n, limit := rule.TicketOf(c).Charged-1, c.Rule.Limit
-	if b.Cell || t.Mono < b.Ask.QuietTo || limit < table.AheadShare || b.Ask.Queued > 0 {
+	if b.Overflow || t.Mono < b.Ask.BackoffUntil || limit < table.AheadShare || b.Ask.Queued > 0 {
 		return
 	}
 	r := v.Governing(b.Grid().Begin(n))
 	share := evenShare(r, limit)
-	if share < table.AheadShare*rule.Grains || b.Load(n) < share/2 {
+	if share < table.AheadShare*rule.Unit || b.Load(n) < share/2 {
 		return
 	}
-	want := min(rule.Whole(share/table.AheadDivisor), pace(b, n))
-	if s := ws.stand(sh, v, b, n, limit, t); s.undecided || want == 0 || s.room >= want || ws.awaited(sh, b, n, t) > 0 {
+	want := min(rule.FloorToUnit(share/table.AheadDivisor), expectedDemand(b, n))
+	if s := ws.evaluate(sh, v, b, n, limit, t); s.undecided || want == 0 || s.available >= want || ws.awaited(sh, b, n, t) > 0 {
 		return
 	}
-	b.Ask.QuietTo = t.Mono + table.AheadNanos
-	ws.release(sh, v, b, n, limit, false, t, out)
-	if pos, spare := ws.choose(v, b, r, n, limit, t); spare >= 2*want {
-		ws.Send(sh, v, b, r.Peers[pos], &wire.AskMessage{BucketName: name(b, n), Limit: limit, Want: want, Extra: pace(b, n) - want}, t, out)
+	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
+	ws.returnLoans(sh, v, b, n, limit, false, t, out)
+	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
+		ws.SendAsk(sh, v, b, r.Peers[pos], &wire.AskMessage{BucketName: wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}, t, out)
 	}
 }
 
 // evenShare is the least share that a node has of limit under r, in grains.
-func evenShare(r *roster.RosterView, limit int64) int64 {
-	return limit / int64(max(r.Size, 1)) * rule.Grains
+func evenShare(r *roster.Version, limit int64) int64 {
+	return limit / int64(max(r.Size, 1)) * rule.Unit
 }
 
-func name(b *table.Bucket, n int64) wire.BucketName {
+func wireName(b *table.Bucket, n int64) wire.BucketName {
 	return wire.BucketName{ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n}
 }
 
@@ -183,13 +183,13 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if p, ok := ws.Sender(t, from, h, m.Receiver); ok {
 			ws.onAnswer(t, p, h, &m)
 		}
-	case wire.TypeGifts:
-		m := r.Gifts()
+	case wire.TypeTransfers:
+		m := r.Transfers()
 		if !r.Done() {
 			return false
 		}
 		if p, ok := ws.Sender(t, from, h, m.Receiver); ok {
-			ws.onGifts(t, p, h, &m)
+			ws.onTransfers(t, p, h, &m)
 		}
 	default:
 		return false
@@ -209,14 +209,14 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 		sh.Mu.Unlock()
 		return
 	}
-	if b := ws.Named(sh, &m.BucketName, m.Limit, t); b != nil {
+	if b := ws.ObtainRemote(sh, &m.BucketName, m.Limit, t); b != nil {
 		v, g, n := ws.View.Load(), b.Grid(), m.N
-		ws.believe(b, from, h, &m.Counters, t)
-		GoBy(b, m.Limit)
+		ws.mergePeer(b, from, h, &m.Counters, t)
+		SetLimit(b, m.Limit)
 		if t.Millis >= g.Begin(n)-ws.SkewMillis && t.Millis <= g.End(n)+ws.SkewMillis {
-			ws.give(sh, v, b, t, from, h, m, &answer)
-			ws.release(sh, v, b, n, m.Limit, m.Search, t, out)
-			n = min(max(n, g.At(t.Millis)), n+g.Parts)
+			ws.lend(sh, v, b, t, from, h, m, &answer)
+			ws.returnLoans(sh, v, b, n, m.Limit, m.Search, t, out)
+			n = min(max(n, g.At(t.Millis)), n+g.Subwindows)
 		}
 		ws.ownCounters(&answer.Counters, sh, v, b, n, m.Limit, t)
 	}
@@ -229,57 +229,57 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 	})
 }
 
-// give is the loan itself. It lies in the asker's part.
-func (ws *Windows) give(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage) {
-	ws.redeem(sh, v, b, m.N, m.Limit, t)
-	s := ws.stand(sh, v, b, m.N, m.Limit, t)
+// lend is the loan itself. It lies in the asker's part.
+func (ws *Windows) lend(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage) {
+	ws.recoverLost(sh, v, b, m.N, m.Limit, t)
+	s := ws.evaluate(sh, v, b, m.N, m.Limit, t)
 	if s.undecided {
 		return
 	}
-	key := wire.Cell{Peer: from, Inc: h.Inc, Out: true}
-	answer.Cell = b.Find(m.N).Value(key)
+	key := wire.TransferCounter{Peer: from, Inc: h.Inc, Out: true}
+	answer.Total = b.Find(m.N).Transferred(key)
 	heard := int64(0)
 	if m.KnownInc == ws.Inc {
-		heard = min(m.Known, answer.Cell)
+		heard = min(m.Known, answer.Total)
 	}
 	// What is on its way, or was lost on it, counts towards what is wanted.
-	need := rule.CeilUnits(m.Want-(answer.Cell-heard)) * rule.Grains
-	if need > 0 && ws.pledges(b) && ws.Off&rule.PledgeGifts == 0 {
-		room, _ := ws.pledgedRoom(sh, b, m.N, need, &s, t)
-		s.room = min(s.room, room)
+	need := rule.CeilUnits(m.Want-(answer.Total-heard)) * rule.Unit
+	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
+		room, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
+		s.available = min(s.available, room)
 	}
-	if w := b.Ask.Waiters; w != nil && (s.room >= w.Units || ws.Keeps(b, h.Sender)) {
-		s.room -= b.Ask.Waiting
+	if w := b.Ask.Waiters; w != nil && (s.available >= w.Cost || ws.OutranksAsker(b, h.Sender)) {
+		s.available -= b.Ask.Waiting
 	}
-	if x := rule.Whole(min(s.room, max(need, min(need+m.Extra, s.room/2)))); need > 0 && x > 0 {
-		if win := ws.Window(b, m.N); win != nil && ws.debit(sh, b, win, key, x) != nil {
-			answer.Cell += x
+	if x := rule.FloorToUnit(min(s.available, max(need, min(need+m.Extra, s.available/2)))); need > 0 && x > 0 {
+		if win := ws.Subwindow(b, m.N); win != nil && ws.debit(sh, b, win, key, x) != nil {
+			answer.Total += x
 		}
 	}
-	if need <= 0 || answer.Cell > heard {
+	if need <= 0 || answer.Total > heard {
 		answer.Flags &^= wire.FlagDenied
 	}
 }
 
 // debit gives x grains of win away, and returns the cell that says so; nil if there is no room for one.
-func (ws *Windows) debit(sh *table.Shard, b *table.Bucket, win *table.Window, to wire.Cell, x int64) *wire.Cell {
-	c := win.Raise(to, x)
+func (ws *Windows) debit(sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, x int64) *wire.TransferCounter {
+	c := win.AddTransfer(to, x)
 	if c == nil {
 		return nil
 	}
 	win.Given += x
-	if ws.Off&rule.DebitFirst == 0 {
-		ws.Record(b, win)
+	if ws.Disabled&rule.DebitFirst == 0 {
+		ws.Persist(b, win)
 	}
 	sh.Stats.Given += uint64(x)
-	sh.Touch(b, b.Limit, win)
+	sh.MarkDirty(b, b.Limit, win)
 	return c
 }
 
 // onAnswer processes what a donor gave.
 func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.AnswerMessage) {
-	ws.Peers.At(from).Answered()
-	if m.ReceiverInc != ws.Inc && ws.Off&rule.MatchIncarnation == 0 {
+	ws.Peers.At(from).NoteAnswered()
+	if m.ReceiverInc != ws.Inc && ws.Disabled&rule.MatchIncarnation == 0 {
 		return // given to an incarnation that has ended
 	}
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
@@ -292,10 +292,10 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	if sh.Closed || b == nil || !b.Is(&m.Rule) {
 		return
 	}
-	k := Learn(b, from)
-	x := wire.Gift{N: m.N, Cell: wire.Cell{Peer: from, Inc: h.Inc, Value: m.Cell}}
-	got := ws.credit(sh, b, x, m.Counters.Vague != 0 || m.Counters.Limit != b.Limit)
-	ws.believe(b, from, h, &m.Counters, t)
+	k := EnsurePeer(b, from)
+	x := wire.Transfer{N: m.N, TransferCounter: wire.TransferCounter{Peer: from, Inc: h.Inc, Value: m.Total}}
+	got := ws.credit(sh, b, x, m.Counters.Inexact != 0 || m.Counters.Limit != b.Limit)
+	ws.mergePeer(b, from, h, &m.Counters, t)
 	ws.CountTrip(b, m.N, m.AskSeq)
 	if k.AskSeq != m.AskSeq || t.Mono-k.AskSent >= table.AskAgainNanos {
 		ws.AnsweredLate(b, t)
@@ -305,48 +305,48 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	if k.AskSeq != m.AskSeq {
 		return
 	}
-	k.AskSeq, k.Owing = 0, false
+	k.AskSeq, k.Unanswered = 0, false
 	b.Ask.Missed = b.Ask.Missed || got < k.AskWant
 	v := ws.View.Load()
 	r := v.Governing(b.Grid().Begin(m.N))
 	// If newer counters have overtaken a denial, it does not show that the peer keeps what it has now.
-	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Off&rule.NewestDenial != 0)
-	if pos := r.Position(from); denied && pos >= 0 && ws.believed(v, b, r, pos, m.N, b.Limit, t) > 0 {
-		k.QuietTo = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
+	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Disabled&rule.NewestDenial != 0)
+	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
+		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
 		k.Denied = min(k.Denied+1, 8)
 	} else if got > 0 {
 		k.Denied = 0
 	}
-	if k.AskWant > 0 || len(b.Know) <= wakePeers {
+	if k.AskWant > 0 || len(b.Peers) <= wakePeers {
 		b.Wake()
 	}
 }
 
 // credit merges a cell by maximum, and returns what that brought. vague is true if the units come from vague counts, or were
 // given under another limit (audit.go).
-func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Gift, vague bool) int64 {
+func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, vague bool) int64 {
 	more := x.Value
-	if ws.Off&rule.MergeByMaximum == 0 {
-		more -= b.Find(x.N).Value(x.Cell)
+	if ws.Disabled&rule.MergeByMaximum == 0 {
+		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
 	// A part that the clock was never in is never gone: its cells could be dropped and then count again.
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
-	win := ws.Window(b, x.N)
-	if win == nil || win.Raise(x.Cell, more) == nil {
+	win := ws.Subwindow(b, x.N)
+	if win == nil || win.AddTransfer(x.TransferCounter, more) == nil {
 		return 0
 	}
-	if x.Kind != wire.CellGrant {
+	if x.Kind != wire.TransferGrant {
 		win.Received += more
 	}
-	win.Vague = win.Vague || vague
+	win.Inexact = win.Inexact || vague
 	if win.Slot != table.NoSlot || b.Alg == rule.SlidingWindow {
-		ws.Record(b, win)
+		ws.Persist(b, win)
 	}
 	sh.Stats.Received += uint64(more)
-	sh.Touch(b, b.Limit, win)
-	b.Ask.Vain, b.Ask.SearchFrom = 0, 0
+	sh.MarkDirty(b, b.Limit, win)
+	b.Ask.FailedSearches, b.Ask.SearchFrom = 0, 0
 	b.Wake()
 	return more
 }
@@ -356,7 +356,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Gift, vague b
 // A unit must be free at one node in all runs that hold the request's part. Later requests may have taken those units, and left only
 // units that became free afterwards. Moving is the last resort and goes part by part, because the request then counts for longer.
 func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter) bool {
-	if !w.Waited || w.Pause() == 0 || ws.Off&rule.MoveOvertaken != 0 {
+	if !w.Waited || w.Pause() == 0 || ws.Disabled&rule.MoveOvertaken != 0 {
 		return false
 	}
 	for i := range charges {
@@ -366,9 +366,9 @@ func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule
 		}
 		g := rule.GridOf(&c.Rule)
 		next := g.At(t.Millis) + 1
-		if _, b := ws.At(c); b != nil && g.Begin(next) <= w.NowMillis && ws.Keeping(b, t) {
-			w.Millis, w.Part, w.Rounds, w.Trips = g.Begin(next), next, 0, 0
-			b.AddWaiter(w, rule.Asked(charges, i)*rule.Grains)
+		if _, b := ws.BucketOf(c); b != nil && g.Begin(next) <= w.NowMillis && ws.WithinLimit(b, t) {
+			w.Millis, w.Subwindow, w.Rounds, w.Trips = g.Begin(next), next, 0, 0
+			b.AddWaiter(w, rule.TotalCost(charges, i)*rule.Unit)
 			w.Wake()
 			return true
 		}

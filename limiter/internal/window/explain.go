@@ -9,11 +9,11 @@ import (
 
 // whyUndecided returns why try could not decide. It repeats try's work: a node in that state has the time.
 func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) rule.Reason {
-	if sh, b := ws.At(c); b != nil {
-		if st := ws.stand(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
+	if sh, b := ws.BucketOf(c); b != nil {
+		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
 		}
-		if ws.pledges(b) {
+		if ws.needsPledge(b) {
 			return rule.ReasonPledge
 		}
 	}
@@ -24,36 +24,36 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	explainPeers(ws.Table, b, t, e)
 	g, limit := b.Grid(), e.Rule.Limit
 	n := g.At(t.Millis)
-	e.Window, e.BeginMillis, e.EndMillis = b.Span.At(t.Millis), g.End(n-g.Parts), g.End(n)
+	e.Window, e.BeginMillis, e.EndMillis = b.Span.At(t.Millis), g.End(n-g.Subwindows), g.End(n)
 	if r := v.Governing(g.Begin(n)); r != nil {
 		e.RosterIndex = r.Index
 	}
-	holders(v, g, n, func(r *roster.RosterView, pos int) { e.Idle = e.Idle || ws.Absent(v, r.Peers[pos], t) })
-	var sum table.Window
-	for i := range b.Wins {
-		if w := &b.Wins[i]; w.N >= g.First(n) && w.N <= n {
+	holders(v, g, n, func(r *roster.Version, pos int) { e.Idle = e.Idle || ws.Absent(v, r.Peers[pos], t) })
+	var sum table.Subwindow
+	for i := range b.Subwindows {
+		if w := &b.Subwindows[i]; w.N >= g.First(n) && w.N <= n {
 			sum.Given, sum.Received = sum.Given+w.Given, sum.Received+w.Received
-			for _, c := range w.Cells {
-				sum.Raise(c, c.Value)
+			for _, c := range w.Transfers {
+				sum.AddTransfer(c, c.Value)
 			}
 		}
 	}
-	for _, c := range sum.Cells {
+	for _, c := range sum.Transfers {
 		e.Cells = append(e.Cells, rule.CellView{Peer: ws.Peers.At(c.Peer).ID, Incarnation: c.Inc, Given: c.Out, Units: rule.Milli(c.Value)})
 	}
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
-	used, load, net := c.Run(g, n)
-	for _, p := range c.Parts[1:g.Parts] {
+	used, load, net := c.SumWindow(g, n)
+	for _, p := range c.Subwindows[1:g.Subwindows] {
 		e.Charge -= rule.Milli(min(p.Net, 0))
 	}
 	inherited := load + net - int64(e.Charge) - used - sum.Net()
 	e.Used, e.Given, e.Received = rule.Milli(used), rule.Milli(sum.Given+max(inherited, 0)), rule.Milli(sum.Received-min(inherited, 0))
-	if g.Parts == 1 {
-		e.UsedBefore = rule.Milli(c.Parts[1].Used)
+	if g.Subwindows == 1 {
+		e.UsedBefore = rule.Milli(c.Subwindows[1].Used)
 	}
-	st := ws.stand(sh, v, b, n, limit, t)
-	e.Base, e.Room, e.Lost = rule.Milli(st.base), rule.Milli(st.room), st.lost
+	st := ws.evaluate(sh, v, b, n, limit, t)
+	e.Base, e.Room, e.Lost = rule.Milli(st.base), rule.Milli(st.available), st.lost
 	if sh.Closed {
 		st = undecided(rule.ReasonClosed)
 	}
@@ -62,25 +62,25 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 		return
 	}
 	f := ws.ownForecast(sh, v, b, &st, n, limit)
-	for _, free := range f[:g.Parts] {
+	for _, free := range f[:g.Subwindows] {
 		e.Free = append(e.Free, rule.Milli(free))
 	}
-	e.NextMillis = ws.retryMillis(sh, v, b, &st, limit, rule.Grains, t)
+	e.NextMillis = ws.retryMillis(sh, v, b, &st, limit, rule.Unit, t)
 }
 
 func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	g := b.Grid()
-	for i := range b.Know {
-		k := &b.Know[i]
+	for i := range b.Peers {
+		k := &b.Peers[i]
 		p := tb.Peers.At(k.Peer)
 		if k.AskSeq != 0 {
 			// It may have been sent while this call waited for the lock.
 			e.Ask = &rule.AskView{Peer: p.ID, AgeMillis: max(t.Mono-k.AskSent, 0) / 1e6, Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
 		}
-		used, load, net := k.Run(g, k.N)
+		used, load, net := k.SumWindow(g, k.N)
 		e.Peers = append(e.Peers, rule.PeerView{
-			Peer: p.ID, Window: k.N / g.Parts, Base: rule.Milli(k.Base), Used: rule.Milli(used), Net: rule.Milli(load + net),
-			Owing: k.Owing, Silent: p.Suspect(t.Mono), QuietMillis: max(k.QuietTo-t.Mono, 0) / 1e6,
+			Peer: p.ID, Window: k.N / g.Subwindows, Base: rule.Milli(k.Base), Used: rule.Milli(used), Net: rule.Milli(load + net),
+			Owing: k.Unanswered, Silent: p.Suspect(t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		})
 	}
 }

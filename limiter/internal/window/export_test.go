@@ -2,11 +2,11 @@ package window
 
 const (
 	Million      = million
-	RefusedParts = refusedParts
+	RefusedParts = refusedSteps
 )
 
 var (
-	Name      = name
-	OutlookOf = outlookOf
+	Name      = wireName
+	OutlookOf = peerShareOf
 	Sum       = sum
 )

@@ -148,7 +148,7 @@ func TestHeir_LeaverAhead(t *testing.T) {
 		s.Advance(60_000 - s.Now%60_000 - 10_000)
 		leaver, heir := s.Nodes[0], s.Nodes[1]
 		if unsafe {
-			sim.SwitchOff(rule.CountPartsAhead)(heir.Led)
+			sim.SwitchOff(rule.CountSubwindowsAhead)(heir.Led)
 		}
 		leaver.Offset = 12_000
 		s.HorizonAt(s.Now + 60_000)

@@ -22,8 +22,8 @@ func TestOutlook_LimitChangedSince(t *testing.T) {
 		for pos, peer := range r.Peers {
 			for _, said := range []int64{0, 1, 2, 30} {
 				for _, lost := range []bool{false, true} {
-					k := table.Known{Counters: wire.Counters{N: 7, Limit: said, Base: r.Share(rule.LowHash(&b.ID), pos, said) * rule.Grains}, Peer: peer}
-					want := r.Share(rule.LowHash(&b.ID), pos, 8) * rule.Grains
+					k := table.PeerState{Counters: wire.Counters{N: 7, Limit: said, Base: r.Share(rule.LowHash(&b.ID), pos, said) * rule.Unit}, Peer: peer}
+					want := r.Share(rule.LowHash(&b.ID), pos, 8) * rule.Unit
 					if lost && k.Base > 0 {
 						k.Base, want = 0, 0
 					}

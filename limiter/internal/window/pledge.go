@@ -21,41 +21,41 @@ import (
 // from it, and an heir has the rest of its share, even if the node still runs.
 const (
 	// unpledged grains are pledged in every bucket without a log entry. All versions must agree on it.
-	unpledged = 8 * rule.Grains
+	unpledged = 8 * rule.Unit
 	// A pledge reaches ahead by a pledgeSteps-th of the share. That doubles while pledges follow each other within pledgeHurry.
 	pledgeSteps = 200
 	pledgeHurry = int64(100e6)
 	// A loan reaches ahead by a pledgedLoans-th of the limit.
 	pledgedLoans = 1000
-	// pledgePatience is how long requests wait for a pledge. Then they are undecided.
-	pledgePatience = int64(400e6)
+	// pledgeTimeout is how long requests wait for a pledge. Then they are undecided.
+	pledgeTimeout = int64(400e6)
 )
 
-func (ws *Windows) pledges(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
+func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
 
-// pledgedRoom returns how many grains the node may take from window n of b by its pledge. It asks for a higher pledge if need
+// pledgedAvailable returns how many grains the node may take from window n of b by its pledge. It asks for a higher pledge if need
 // grains come close to that. room is what the rule allows. late is true if a pledge has been awaited for too long.
-func (ws *Windows) pledgedRoom(sh *table.Shard, b *table.Bucket, n, need int64, s *standing, t rule.Instant) (room int64, late bool) {
+func (ws *Windows) pledgedAvailable(sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant) (room int64, late bool) {
 	var net int64
 	if w := b.Find(n); w != nil {
 		net = w.Net()
 	}
 	key := table.PledgeKey{ID: b.ID, Span: b.Span, N: n}
 	p := sh.Pledges[key]
-	held, all := max(p.Held, unpledged), net+s.room
+	held, all := max(p.Held, unpledged), net+s.available
 	if p.Wanted <= p.Held && held < all && net+need > held-max(p.Step, unpledged)/2 {
 		if t.Mono-p.At >= pledgeHurry {
 			p.Step = 0
 		}
 		p.Step = max(min(2*p.Step, all), s.base/pledgeSteps, unpledged)
-		p.Wanted, p.At = rule.CeilUnits(min(max(net+need+p.Step, held+rule.Grains), all))*rule.Grains, t.Mono
+		p.Wanted, p.At = rule.CeilUnits(min(max(net+need+p.Step, held+rule.Unit), all))*rule.Unit, t.Mono
 		setPledge(sh, key, p)
 		ws.Book.Enqueue(key)
 	}
-	if ws.Off&rule.KeepPledges != 0 || ws.Available && t.Millis >= ws.View.Load().Horizon {
-		return s.room, false
+	if ws.Disabled&rule.KeepPledges != 0 || ws.Available && t.Millis >= ws.View.Load().Horizon {
+		return s.available, false
 	}
-	return held - net, p.Wanted > p.Held && t.Mono-p.At >= pledgePatience
+	return held - net, p.Wanted > p.Held && t.Mono-p.At >= pledgeTimeout
 }
 
 func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
@@ -66,54 +66,54 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 }
 
 // tryPledged decides a cost that the rule allows.
-func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *standing, t rule.Instant) rule.Outcome {
-	switch room, late := ws.pledgedRoom(sh, b, n, cost, s, t); {
+func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
+	switch room, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
 	case cost <= room:
 		return rule.Admitted
-	case late || b.Cell: // nothing waits at a cell
+	case late || b.Overflow: // nothing waits at a cell
 		return rule.Undecided
 	}
 	return rule.Refused
 }
 
 // awaitsPledge reports whether this node and those that answer have need grains, so that only a pledge can be missing.
-func (ws *Windows) awaitsPledge(v *roster.View, b *table.Bucket, r *roster.RosterView, s *standing, n, limit, need int64, t rule.Instant) bool {
-	need -= s.room
+func (ws *Windows) awaitsPledge(v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant) bool {
+	need -= s.available
 	for pos, peer := range r.Peers {
 		if need > 0 && pos != r.Self && !r.Left(pos) && !ws.Peers.At(peer).Suspect(t.Mono) {
-			k := knowledge(b, peer)
-			o := outlookOf(v, b, r, pos, k, n, limit)
+			k := peerState(b, peer)
+			o := peerShareOf(v, b, r, pos, k, n, limit)
 			need -= o.spare(b.Grid(), k, n)
 		}
 	}
 	return need <= 0
 }
 
-// redeemable returns the most grains that this node can have taken from a lost window, if its share covers them.
-func (ws *Windows) redeemable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
-	if known := ws.Book.Resumed.Load(); !ws.pledges(b) || b.Cell || known == 0 && ws.Off&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
+// recoverable returns the most grains that this node can have taken from a lost window, if its share covers them.
+func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
+	if known := ws.Book.Resumed.Load(); !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
 		return 0, false
 	}
 	taken = max(unpledged, sh.Pledges[table.PledgeKey{ID: b.ID, Span: b.Span, N: n}].Held, sh.Pledges[table.PledgeKey{ID: rule.OverflowID(&b.ID, b.Span, b.Alg), Span: b.Span, N: n}].Held)
 	return taken, taken <= ws.share(b, v.Governing(b.Span.Begin(n)), limit)
 }
 
-// redeem makes a lost window count again. It must precede a spend or gift.
-func (ws *Windows) redeem(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
-	if !ws.pledges(b) {
+// recoverLost makes a lost window count again. It must precede a spend or gift.
+func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
+	if !ws.needsPledge(b) {
 		return
 	}
 	if !ws.Book.Used.Load() {
 		ws.Book.Used.Store(true)
 	}
-	if ws.LostFor(v, b, n) == 0 || ws.barred(sh, v, b, n, t) != 0 {
+	if ws.LostFor(v, b, n) == 0 || ws.blockedBy(sh, v, b, n, t) != 0 {
 		return
 	}
-	if taken, ok := ws.redeemable(sh, v, b, n, limit); ok {
-		if w := ws.Window(b, n); w != nil {
-			w.Used, w.Lost, w.Vague = w.Used+taken, false, true
-			ws.Record(b, w)
-			sh.Touch(b, limit, w)
+	if taken, ok := ws.recoverable(sh, v, b, n, limit); ok {
+		if w := ws.Subwindow(b, n); w != nil {
+			w.Used, w.Lost, w.Inexact = w.Used+taken, false, true
+			ws.Persist(b, w)
+			sh.MarkDirty(b, limit, w)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 	for _, key := range keys {
 		sh := &ws.Shards[rule.ShardOf(&key.ID)]
 		sh.Mu.Lock()
-		list = append(list, rule.Pledge{Bucket: key.ID, Window: key.Span.Window(), Number: key.N, Units: sh.Pledges[key].Wanted / rule.Grains})
+		list = append(list, rule.Pledge{Bucket: key.ID, Window: key.Span.Window(), Number: key.N, Units: sh.Pledges[key].Wanted / rule.Unit})
 		sh.Mu.Unlock()
 	}
 	for i := 0; sweep && i < rule.ShardCount; i++ {
@@ -154,7 +154,7 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 		key, sh := table.PledgeKey{ID: c.Bucket, Span: rule.SpanOf(c.Window), N: c.Number}, &ws.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
 		p := sh.Pledges[key]
-		p.Held = max(p.Held, c.Units*rule.Grains)
+		p.Held = max(p.Held, c.Units*rule.Unit)
 		if p.Wanted > 0 && !sh.Closed {
 			p.At = t.Mono
 			if b := sh.Get(&key.ID); b != nil {
@@ -171,12 +171,12 @@ func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int
 	ws.Pledged(t, list)
 	ws.Book.Resumed.Store(max(horizon, 1))
 	if ws.Book.Used.Load() {
-		ws.Retell() // the peers may have heard that windows are lost
+		ws.MarkAllDirty() // the peers may have heard that windows are lost
 	}
 }
 
 // taken returns the most grains that the node of a list of pledges can have taken.
-func taken(i *roster.Inheritance, b *table.Bucket, n int64) int64 {
+func taken(i *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	most := int64(unpledged)
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
 		for _, e := range i.Of(id) {
@@ -192,16 +192,16 @@ func taken(i *roster.Inheritance, b *table.Bucket, n int64) int64 {
 func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) {
 	var b bytes.Buffer
 	out := roster.ListWriter{W: bufio.NewWriter(&b), Digest: sha256.New()}
-	out.Bytes([]byte(roster.BequestMagic + "\x01\x00"))
-	out.Head(&roster.Inheritance{Leaver: node, Ended: horizon - horizon%rule.DayMillis + rule.DayMillis})
-	var entries []roster.Inherited
+	out.Bytes([]byte(roster.HandoffMagic + "\x01\x00"))
+	out.Head(&roster.HandoffList{Leaver: node, Ended: horizon - horizon%rule.DayMillis + rule.DayMillis})
+	var entries []roster.HandoffEntry
 	for _, p := range list {
 		if !rule.ValidPledge(p) {
 			return nil, rule.ErrBequest // of a later version
 		}
-		entries = append(entries, roster.Inherited{ID: p.Bucket, N: p.Number, Net: p.Units * rule.Grains, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow})
+		entries = append(entries, roster.HandoffEntry{ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow})
 	}
-	slices.SortFunc(entries, func(a, b roster.Inherited) int { return a.Compare(&b.ID, b.N) })
+	slices.SortFunc(entries, func(a, b roster.HandoffEntry) int { return a.Compare(&b.ID, b.N) })
 	out.Entries(entries)
 	out.End()
 	err := out.W.Flush()

@@ -25,17 +25,17 @@ import (
 // counts the grant only from the part in which it was made.
 
 const (
-	// searchPause is how long a node does not search after a request has waited in vain. It doubles up to maxVainSearches times.
-	searchPause     = int64(100e6)
-	maxVainSearches = 5
+	// searchPause is how long a node does not search after a request has waited in vain. It doubles up to maxFailedSearches times.
+	searchPause       = int64(100e6)
+	maxFailedSearches = 5
 	// repeatNanos is the least time between two repetitions of a bucket's cells.
 	repeatNanos = int64(4e6)
 )
 
 // holders calls visit for each other node that has a share in a run that holds part n, with the last roster that names it.
-func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.RosterView, pos int)) {
-	last := v.Place(g.Begin(n))
-	for i := max(v.Place(g.Begin(g.First(n))), 0); i <= last; i++ {
+func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version, pos int)) {
+	last := v.IndexAt(g.Begin(n))
+	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); i <= last; i++ {
 		r := &v.Rosters[i]
 		for pos, peer := range r.Peers {
 			skip := pos == r.Self || r.Left(pos)
@@ -50,20 +50,20 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.RosterVi
 }
 
 // worthSearch reports whether need grains are among the left ones in part n, once the shares that are out of reach are taken off.
-func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *standing, n, limit, left, need int64, t rule.Instant) bool {
+func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
 	}
 	g := b.Grid()
 	now := v.Governing(g.Begin(n))
 	if s.lost {
-		left -= now.Holding(rule.LowHash(&b.ID), now.Self, limit) * rule.Grains
+		left -= now.Holding(rule.LowHash(&b.ID), now.Self, limit) * rule.Unit
 	}
 	reachable := false
-	holders(v, g, n, func(r *roster.RosterView, pos int) {
+	holders(v, g, n, func(r *roster.Version, pos int) {
 		peer := r.Peers[pos]
-		k := knowledge(b, peer)
-		o := outlookOf(v, b, r, pos, k, n, limit)
+		k := peerState(b, peer)
+		o := peerShareOf(v, b, r, pos, k, n, limit)
 		switch {
 		case o.lost:
 			left -= o.full
@@ -76,37 +76,37 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *standing, n, 
 	return reachable && left >= need
 }
 
-// waitedInVain pauses the searches for b.
-func waitedInVain(b *table.Bucket, t rule.Instant) {
+// noteFailedWait pauses the searches for b.
+func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	if t.Mono >= b.Ask.SearchFrom && t.Mono < b.Ask.SearchedAt+table.StaleNanos && b.Ask.SearchedAt != 0 {
-		b.Ask.SearchFrom = t.Mono + searchPause<<b.Ask.Vain
-		b.Ask.Vain = min(b.Ask.Vain+1, maxVainSearches)
+		b.Ask.SearchFrom = t.Mono + searchPause<<b.Ask.FailedSearches
+		b.Ask.FailedSearches = min(b.Ask.FailedSearches+1, maxFailedSearches)
 	}
 }
 
-// release passes on what is stranded here in part n. For a search, it also repeats the cells of the run.
-func (ws *Windows) release(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox) {
-	if b.Cell || ws.barred(sh, v, b, n, t) != 0 {
+// returnLoans passes on what is stranded here in part n. For a search, it also repeats the cells of the run.
+func (ws *Windows) returnLoans(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox) {
+	if b.Overflow || ws.blockedBy(sh, v, b, n, t) != 0 {
 		return
 	}
 	g := b.Grid()
 	if search && t.Mono >= b.Ask.RepeatFrom {
 		b.Ask.RepeatFrom = t.Mono + repeatNanos
-		ws.Repeat(b, n, t, out)
+		ws.ResendTransfers(b, n, t, out)
 	}
-	if g.Parts == 1 {
+	if g.Subwindows == 1 {
 		return
 	}
-	var s sheet
+	var s usageBySubwindow
 	lost := ws.LostFor(v, b, n) > 0
 	if lost {
-		ws.fill(&s, sh, &roster.View{}, b, n) // without the inheritance
+		ws.collectUsage(&s, sh, &roster.View{}, b, n) // without the inheritance
 	} else {
-		ws.fill(&s, sh, v, b, n)
+		ws.collectUsage(&s, sh, v, b, n)
 	}
-	for i, net := range s.net[:g.Parts-1] {
+	for i, net := range s.net[:g.Subwindows-1] {
 		if j := s.first + int64(i); net < 0 && !b.Awaits(j) {
-			ws.returnRest(sh, b, j, rule.Whole(-net), search, t, out)
+			ws.returnRest(sh, b, j, rule.FloorToUnit(-net), search, t, out)
 		}
 	}
 	if lost || v.Governing(g.Begin(n)).From <= g.Begin(s.first) {
@@ -122,21 +122,21 @@ func (ws *Windows) release(sh *table.Shard, v *roster.View, b *table.Bucket, n, 
 // returnRest gives rest grains of part j back to the donors. A restart or a leave forgets who they were; in a search, the rest
 // then goes to any node that has a load in that part.
 func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
-	w := ws.Window(b, j)
+	w := ws.Subwindow(b, j)
 	if w == nil {
 		return
 	}
 	for pass := range 1 + rule.Bit(search) {
-		for i := range b.Know {
-			k := &b.Know[i]
+		for i := range b.Peers {
+			k := &b.Peers[i]
 			x := owed(w, k.Peer)
 			if pass == 1 {
-				_, _, x = k.Run(b.Grid(), j)
+				_, _, x = k.SumWindow(b.Grid(), j)
 			}
-			to := wire.Cell{Peer: k.Peer, Inc: ws.Peers.At(k.Peer).Inc.Load(), Out: true}
-			if x = min(x, rest); x > 0 && ws.hand(sh, b, w, to, x, t, out) {
+			to := wire.TransferCounter{Peer: k.Peer, Inc: ws.Peers.At(k.Peer).Inc.Load(), Out: true}
+			if x = min(x, rest); x > 0 && ws.transfer(sh, b, w, to, x, t, out) {
 				rest -= x
-				if ws.Off&rule.DebitReturns != 0 {
+				if ws.Disabled&rule.DebitReturns != 0 {
 					w.Given -= x
 				}
 			}
@@ -145,10 +145,10 @@ func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, s
 }
 
 // owed is what a peer has lent in this part, less what went back.
-func owed(w *table.Window, peer uint16) (sum int64) {
-	for _, c := range w.Cells {
+func owed(w *table.Subwindow, peer uint16) (sum int64) {
+	for _, c := range w.Transfers {
 		switch {
-		case c.Peer != peer || c.Kind != table.CellLoan:
+		case c.Peer != peer || c.Kind != table.TransferLoan:
 		case c.Out:
 			sum -= c.Value
 		default:
@@ -163,16 +163,16 @@ func owed(w *table.Window, peer uint16) (sum int64) {
 func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n, limit int64, t rule.Instant, out *wire.Outbox) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(c-1)), v.Governing(g.Begin(c))
-	more := func(r, than *roster.RosterView, pos int) int64 {
-		return max(r.Holding(low, pos, limit)-than.Holding(low, than.Position(r.Peers[pos]), limit), 0) * rule.Grains
+	more := func(r, than *roster.Version, pos int) int64 {
+		return max(r.Holding(low, pos, limit)-than.Holding(low, than.Position(r.Peers[pos]), limit), 0) * rule.Unit
 	}
 	if before.Self < 0 || more(before, after, before.Self) == 0 {
 		return
 	}
-	var s sheet
-	ws.fill(&s, sh, v, b, n)
-	free := ws.runs(&s, v, b, limit)
-	spare := rule.Whole(slices.Min(free[:c-s.first]) - max(free[c-s.first], s.net[g.Parts-1], 0))
+	var s usageBySubwindow
+	ws.collectUsage(&s, sh, v, b, n)
+	free := ws.freeByWindow(&s, v, b, limit)
+	spare := rule.FloorToUnit(slices.Min(free[:c-s.first]) - max(free[c-s.first], s.net[g.Subwindows-1], 0))
 	if spare <= 0 {
 		return
 	}
@@ -181,79 +181,79 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n,
 		from += more(before, after, pos)
 	}
 	to := from + more(before, after, before.Self)
-	w := ws.Window(b, c-1)
+	w := ws.Subwindow(b, c-1)
 	for pos := 0; pos < len(after.Peers) && w != nil; pos++ {
 		gain := more(after, before, pos)
 		x := min(to, gain) - max(from, 0)
 		from, to = from-gain, to-gain
-		key := wire.Cell{Peer: after.Peers[pos], Kind: wire.CellGrant, Out: true, After: uint8(n - w.N)}
-		if x = min(x-w.Value(key), spare); x > 0 && ws.hand(sh, b, w, key, x, t, out) {
+		key := wire.TransferCounter{Peer: after.Peers[pos], Kind: wire.TransferGrant, Out: true, After: uint8(n - w.N)}
+		if x = min(x-w.Transferred(key), spare); x > 0 && ws.transfer(sh, b, w, key, x, t, out) {
 			spare -= x
-			if ws.Off&rule.DebitGrants != 0 {
+			if ws.Disabled&rule.DebitGrants != 0 {
 				w.Given -= x
 			}
 		}
 	}
 }
 
-// hand debits x grains and sends them unasked. It reports whether it could.
-func (ws *Windows) hand(sh *table.Shard, b *table.Bucket, w *table.Window, to wire.Cell, x int64, t rule.Instant, out *wire.Outbox) bool {
+// transfer debits x grains and sends them unasked. It reports whether it could.
+func (ws *Windows) transfer(sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, x int64, t rule.Instant, out *wire.Outbox) bool {
 	if ws.Peers.At(to.Peer).Suspect(t.Mono) {
 		return false
 	}
 	c := ws.debit(sh, b, w, to, x)
 	if c != nil {
-		ws.sendGifts(b, to.Peer, []wire.Gift{{N: w.N, Cell: *c}}, t, out)
+		ws.sendTransfers(b, to.Peer, []wire.Transfer{{N: w.N, TransferCounter: *c}}, t, out)
 	}
 	return c != nil
 }
 
-// Repeat sends this node's cells of the run that ends with part n once more.
-func (ws *Windows) Repeat(b *table.Bucket, n int64, t rule.Instant, out *wire.Outbox) {
-	var all []wire.Gift
-	for i := range b.Wins {
-		w := &b.Wins[i]
-		for _, c := range w.Cells {
+// ResendTransfers sends this node's cells of the run that ends with part n once more.
+func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out *wire.Outbox) {
+	var all []wire.Transfer
+	for i := range b.Subwindows {
+		w := &b.Subwindows[i]
+		for _, c := range w.Transfers {
 			if c.Out && w.N >= b.Grid().First(n) && w.N <= n {
-				all = append(all, wire.Gift{N: w.N, Cell: c})
+				all = append(all, wire.Transfer{N: w.N, TransferCounter: c})
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b wire.Gift) int { return int(a.Peer) - int(b.Peer) })
+	slices.SortStableFunc(all, func(a, b wire.Transfer) int { return int(a.Peer) - int(b.Peer) })
 	for len(all) > 0 {
 		count := 1
-		for count < min(len(all), wire.MaxGifts) && all[count].Peer == all[0].Peer {
+		for count < min(len(all), wire.MaxTransfers) && all[count].Peer == all[0].Peer {
 			count++
 		}
-		ws.sendGifts(b, all[0].Peer, all[:count], t, out)
+		ws.sendTransfers(b, all[0].Peer, all[:count], t, out)
 		all = all[count:]
 	}
 }
 
-func (ws *Windows) sendGifts(b *table.Bucket, peer uint16, gifts []wire.Gift, t rule.Instant, out *wire.Outbox) {
-	m := wire.GiftMessage{Receiver: ws.Peers.At(peer).Hash, BucketName: name(b, gifts[0].N), Limit: b.Limit, Gifts: gifts}
-	m.Vague = slices.ContainsFunc(b.Wins, func(w table.Window) bool { return w.Vague }) ||
-		inheritedPart(ws.View.Load(), b.Grid(), b.Grid().First(m.N))
+func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, gifts []wire.Transfer, t rule.Instant, out *wire.Outbox) {
+	m := wire.TransferMessage{Receiver: ws.Peers.At(peer).Hash, BucketName: wireName(b, gifts[0].N), Limit: b.Limit, Transfers: gifts}
+	m.Inexact = slices.ContainsFunc(b.Subwindows, func(w table.Subwindow) bool { return w.Inexact }) ||
+		mayBeInherited(ws.View.Load(), b.Grid(), b.Grid().First(m.N))
 	out.Add(peer, func(buf []byte) []byte {
-		return wire.AppendGifts(buf, ws.Header(wire.TypeGifts, t), &m)
+		return wire.AppendTransfers(buf, ws.Header(wire.TypeTransfers, t), &m)
 	})
 }
 
-// onGifts processes cells that came unasked.
-func (ws *Windows) onGifts(t rule.Instant, from uint16, h wire.Header, m *wire.GiftMessage) {
+// onTransfers processes cells that came unasked.
+func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wire.TransferMessage) {
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer ws.Trim(sh, t.Mono)
-	b := ws.Named(sh, &m.BucketName, m.Limit, t)
+	b := ws.ObtainRemote(sh, &m.BucketName, m.Limit, t)
 	if b == nil {
 		return
 	}
-	for _, x := range m.Gifts {
+	for _, x := range m.Transfers {
 		// A grant is part of the share, so it holds for every incarnation.
-		if x.Kind == wire.CellGrant || x.Inc == ws.Inc {
+		if x.Kind == wire.TransferGrant || x.Inc == ws.Inc {
 			x.Peer, x.Inc = from, h.Inc
-			ws.credit(sh, b, x, m.Vague || m.Limit != b.Limit)
+			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
 		}
 	}
 }

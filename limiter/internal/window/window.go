@@ -18,36 +18,36 @@ type Windows struct {
 func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	g := b.Grid()
 	n := g.At(t.Millis)
-	if b.Cell && g.Parts > 1 && ws.Off&rule.NoHandBackToCell == 0 && v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
+	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 && v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
 		return rule.Undecided // the cell does not know what the bucket spent in the window before
 	}
-	GoBy(b, c.Rule.Limit)
-	ws.redeem(sh, v, b, n, c.Rule.Limit, t)
-	s := ws.stand(sh, v, b, n, c.Rule.Limit, t)
+	SetLimit(b, c.Rule.Limit)
+	ws.recoverLost(sh, v, b, n, c.Rule.Limit, t)
+	s := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 	if s.undecided {
 		return rule.Undecided
 	}
-	if c.Cost*rule.Grains > s.room {
+	if c.Cost*rule.Unit > s.available {
 		return rule.Refused
 	}
-	if ws.pledges(b) {
-		if outcome := ws.tryPledged(sh, b, n, c.Cost*rule.Grains, &s, t); outcome != rule.Admitted {
+	if ws.needsPledge(b) {
+		if outcome := ws.tryPledged(sh, b, n, c.Cost*rule.Unit, &s, t); outcome != rule.Admitted {
 			return outcome
 		}
 	}
-	win := ws.Window(b, n)
+	win := ws.Subwindow(b, n)
 	if win == nil {
 		return rule.Undecided
 	}
-	win.Used += c.Cost * rule.Grains
-	rule.TicketOf(c).Charged, rule.TicketOf(c).Spare = n+1, s.room-c.Cost*rule.Grains
+	win.Used += c.Cost * rule.Unit
+	rule.TicketOf(c).Charged, rule.TicketOf(c).Spare = n+1, s.available-c.Cost*rule.Unit
 	return rule.Admitted
 }
 
 // Undo takes back what Try spent under the same lock.
 func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 	if win := b.Find(rule.TicketOf(c).Charged - 1); win != nil {
-		win.Used -= c.Cost * rule.Grains
+		win.Used -= c.Cost * rule.Unit
 	}
 }
 
@@ -55,20 +55,20 @@ func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 // are released.
 func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
-	ws.Record(b, win)
-	sh.Touch(b, c.Rule.Limit, win)
+	ws.Persist(b, win)
+	sh.MarkDirty(b, c.Rule.Limit, win)
 	ws.askAhead(sh, v, b, c, t, out)
 }
 
 // Refund gives c back to the part that it was charged in, and reports whether it could.
 func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
-	if win == nil || win.Used < c.Cost*rule.Grains {
+	if win == nil || win.Used < c.Cost*rule.Unit {
 		return false
 	}
-	win.Used -= c.Cost * rule.Grains
-	win.Vague = true
-	sh.Touch(b, c.Rule.Limit, win)
+	win.Used -= c.Cost * rule.Unit
+	win.Inexact = true
+	sh.MarkDirty(b, c.Rule.Limit, win)
 	return true
 }
 
@@ -78,7 +78,7 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
 	at := g.End(g.Last(n))
-	sh, b := ws.At(c)
+	sh, b := ws.BucketOf(c)
 	switch {
 	case verdict.Outcome == rule.Undecided:
 		rule.SetReset(verdict, at)
@@ -92,12 +92,12 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 			noteRefusal(b, n, left, c)
 		}
 		if last {
-			waitedInVain(b, t)
+			noteFailedWait(b, t)
 		}
 		// Units that could not be fetched in time are not promised to this client.
 		verdict.Remaining = min(left, c.Cost-1)
-		st := ws.stand(sh, v, b, n, c.Rule.Limit, t)
-		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Grains, t), t.Millis+1)
+		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
+		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
 		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
 			at = t.Millis + 1 // units on their way are in no node's counters
 		}
@@ -113,11 +113,11 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 
 // Idle reports whether b has no counters left, and nothing current is known of its peers.
 func (ws *Windows) Idle(sh *table.Shard, b *table.Bucket) bool {
-	if len(b.Wins) > 0 {
+	if len(b.Subwindows) > 0 {
 		return false
 	}
-	for i := range b.Know {
-		if n := b.Know[i].N; b.Grid().End(n)+b.Span.Length() > sh.MaxMillis && b.Grid().Begin(n) <= sh.MaxMillis+ws.SlackMillis {
+	for i := range b.Peers {
+		if n := b.Peers[i].N; b.Grid().End(n)+b.Span.Length() > sh.MaxMillis && b.Grid().Begin(n) <= sh.MaxMillis+ws.SlackMillis {
 			return false
 		}
 	}

@@ -106,27 +106,27 @@ func (r *Reader) Counters(c *Counters, n int64) {
 
 func (r *Reader) Counts(c *Counters) {
 	flags := r.Units(countsFlags)
-	c.Base, c.Lost = r.Units(maxCount)*rule.Grains, flags&countsLost != 0
+	c.Base, c.Lost = r.Units(maxCount)*rule.Unit, flags&countsLost != 0
 	if flags&countsWait != 0 {
-		c.Wait = uint8(r.Units(2 * rule.SlidingParts))
+		c.Wait = uint8(r.Units(2 * rule.SlidingSubwindows))
 	}
-	if flags&countsVague != 0 {
-		c.Vague = uint32(r.Units(AllVague))
+	if flags&countsInexact != 0 {
+		c.Inexact = uint32(r.Units(AllInexact))
 	}
 	set := uint64(1)
 	if flags&countsNewest == 0 {
-		set = uint64(r.Units(AllVague))
+		set = uint64(r.Units(AllInexact))
 	}
 	for ; set != 0; set &= set - 1 {
-		used := r.Units(maxCount) * rule.Grains
+		used := r.Units(maxCount) * rule.Unit
 		c.Set(int64(bits.TrailingZeros64(set)), used, used)
 	}
 	if flags&countsLoans != 0 {
-		set = uint64(r.Units(AllVague))
+		set = uint64(r.Units(AllInexact))
 	}
 	for ; set != 0; set &= set - 1 {
 		age := int64(bits.TrailingZeros64(set))
-		c.Set(age, c.Parts[age].Used, c.Parts[age].Used+r.signed(maxCount)*rule.Grains)
+		c.Set(age, c.Subwindows[age].Used, c.Subwindows[age].Used+r.signed(maxCount)*rule.Unit)
 	}
 }
 
@@ -137,16 +137,16 @@ func (r *Reader) Entry(c *Counters) (m BucketName) {
 	return m
 }
 
-func (r *Reader) Gifts() GiftMessage {
-	m := GiftMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
-	m.Limit, m.Vague = r.Units(rule.MaxLimit), r.Units(1) == 1
-	most := rule.GridOf(&m.Rule).Parts - 1
-	for range r.Units(MaxGifts) {
-		x := Gift{m.N + r.Units(most), Cell{After: uint8(r.Units(most)), Inc: r.Uvarint(), Value: r.Units(rule.MaxWireUnit)}}
+func (r *Reader) Transfers() TransferMessage {
+	m := TransferMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
+	m.Limit, m.Inexact = r.Units(rule.MaxLimit), r.Units(1) == 1
+	most := rule.GridOf(&m.Rule).Subwindows - 1
+	for range r.Units(MaxTransfers) {
+		x := Transfer{m.N + r.Units(most), TransferCounter{After: uint8(r.Units(most)), Inc: r.Uvarint(), Value: r.Units(rule.MaxWireUnit)}}
 		if x.After != 0 {
-			x.Kind = CellGrant
+			x.Kind = TransferGrant
 		}
-		m.Gifts = append(m.Gifts, x)
+		m.Transfers = append(m.Transfers, x)
 	}
 	return m
 }
@@ -170,14 +170,14 @@ func (r *Reader) Answer() AnswerMessage {
 	if m.Flags > FlagDenied {
 		r.fail()
 	}
-	m.Cell = r.Units(rule.MaxWireUnit)
-	r.Counters(&m.Counters, m.N+r.Units(rule.SlidingParts))
+	m.Total = r.Units(rule.MaxWireUnit)
+	r.Counters(&m.Counters, m.N+r.Units(rule.SlidingSubwindows))
 	return m
 }
 
 // Group reads a group and hands its entries to visit.
 func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
-	g := Header{Kind: TypeNews, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
+	g := Header{Kind: TypeUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {
 		r.fail()
 	}

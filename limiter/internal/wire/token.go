@@ -26,12 +26,12 @@ import (
 const (
 	TypeLeaseAsk    = 5
 	TypeLeaseAnswer = 6
-	TypeLeaseOver   = 7
+	TypeLeaseEnd    = 7
 	TypeLevels      = 8
 	TypeClock       = 9
 
-	// FlagBlurred, of an answer and of an over: what is lent, or comes back, may have been counted twice (token_audit.go).
-	FlagBlurred = 2
+	// FlagInexact, of an answer and of an over: what is lent, or comes back, may have been counted twice (token_audit.go).
+	FlagInexact = 2
 )
 
 type TokenName struct {
@@ -57,7 +57,7 @@ type LeaseAnswer struct {
 	Content     int64
 }
 
-type LeaseOver struct {
+type LeaseEnd struct {
 	Receiver uint64
 	TokenName
 	Ask   uint64
@@ -103,7 +103,7 @@ func AppendLeaseAnswer(b []byte, h Header, m *LeaseAnswer) []byte {
 	return binary.AppendUvarint(b, uint64(m.Content))
 }
 
-func AppendLeaseOver(b []byte, h Header, m *LeaseOver) []byte {
+func AppendLeaseEnd(b []byte, h Header, m *LeaseEnd) []byte {
 	b = binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver)
 	b = appendToken(b, &m.TokenName)
 	b = binary.AppendUvarint(b, m.Ask)
@@ -154,15 +154,15 @@ func (r *Reader) LeaseAnswer() LeaseAnswer {
 		Lent: r.Units(rule.MaxWireUnit), Content: r.Units(rule.MaxWireUnit),
 	}
 	// Denied or something lent, one of the two, and no more than there is.
-	if m.Flags > FlagBlurred || (m.Flags == FlagDenied) != (m.Lent == 0) || m.Lent > m.Rule.Burst*rule.Grains {
+	if m.Flags > FlagInexact || (m.Flags == FlagDenied) != (m.Lent == 0) || m.Lent > m.Rule.Burst*rule.Unit {
 		r.fail()
 	}
 	return m
 }
 
-func (r *Reader) LeaseOver() LeaseOver {
-	m := LeaseOver{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Units(rule.MaxWireUnit), Flags: r.Byte()}
-	if m.Flags&^FlagBlurred != 0 {
+func (r *Reader) LeaseEnd() LeaseEnd {
+	m := LeaseEnd{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Units(rule.MaxWireUnit), Flags: r.Byte()}
+	if m.Flags&^FlagInexact != 0 {
 		r.fail()
 	}
 	return m

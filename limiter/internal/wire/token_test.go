@@ -39,9 +39,9 @@ func TestTokenWire_Golden(t *testing.T) {
 	if got := r.LeaseAnswer(); got != answer || !r.Done() {
 		t.Fatalf("got %+v, want %+v", got, answer)
 	}
-	over := wire.LeaseOver{Receiver: 77, TokenName: name, Ask: 9, Back: 7, Flags: wire.FlagBlurred}
-	r = check(wire.AppendLeaseOver(nil, h(wire.TypeLeaseOver), &over), head("07")+"4d00000000000000"+bucket+"09"+"07"+"02")
-	if got := r.LeaseOver(); got != over || !r.Done() {
+	over := wire.LeaseEnd{Receiver: 77, TokenName: name, Ask: 9, Back: 7, Flags: wire.FlagInexact}
+	r = check(wire.AppendLeaseEnd(nil, h(wire.TypeLeaseEnd), &over), head("07")+"4d00000000000000"+bucket+"09"+"07"+"02")
+	if got := r.LeaseEnd(); got != over || !r.Done() {
 		t.Fatalf("got %+v, want %+v", got, over)
 	}
 	clock := wire.ClockMessage{Receiver: 77, ReceiverInc: 3, Echo: 8, Mono: 258}
@@ -82,8 +82,8 @@ func TestTokenWire_RefusesNonsense(t *testing.T) {
 		"an unknown flag":            answer(4, 1),
 		"more than there is":         answer(0, 20_001),
 		"an ask without one":         wire.AppendLeaseAsk(nil, wire.Header{wire.TypeLeaseAsk, a, 1, 1, 0}, &wire.LeaseAsk{Receiver: b, TokenName: name, Want: 1}),
-		"no burst":                   wire.AppendLeaseOver(nil, wire.Header{wire.TypeLeaseOver, a, 1, 1, 0}, &wire.LeaseOver{Receiver: b, TokenName: empty, Ask: 3}),
-		"an unknown flag of an over": wire.AppendLeaseOver(nil, wire.Header{wire.TypeLeaseOver, a, 1, 1, 0}, &wire.LeaseOver{Receiver: b, TokenName: name, Ask: 3, Flags: 1}),
+		"no burst":                   wire.AppendLeaseEnd(nil, wire.Header{wire.TypeLeaseEnd, a, 1, 1, 0}, &wire.LeaseEnd{Receiver: b, TokenName: empty, Ask: 3}),
+		"an unknown flag of an over": wire.AppendLeaseEnd(nil, wire.Header{wire.TypeLeaseEnd, a, 1, 1, 0}, &wire.LeaseEnd{Receiver: b, TokenName: name, Ask: 3, Flags: 1}),
 		"a question that answers":    wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Echo: 1, Mono: 1}),
 		"a clock before its start":   wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Mono: -1}),
 		"levels cut short":           sim.AppendLevels(nil, wire.Header{wire.TypeLevels, a, 1, 1, 0}, 5, &wire.LevelEntry{TokenName: name})[:100],
@@ -92,8 +92,8 @@ func TestTokenWire_RefusesNonsense(t *testing.T) {
 		l := sim.NewTestLedger("b", 1)
 		var out wire.Outbox
 		l.Receive(rule.Instant{Millis: sim.TestStart}, "a", packet, &out)
-		if l.Refused.Load() != 1 || len(out.To) > 0 {
-			t.Errorf("%s: refused %d times, %d packets answered", what, l.Refused.Load(), len(out.To))
+		if l.Malformed.Load() != 1 || len(out.To) > 0 {
+			t.Errorf("%s: refused %d times, %d packets answered", what, l.Malformed.Load(), len(out.To))
 		}
 	}
 }

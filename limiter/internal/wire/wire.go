@@ -35,25 +35,25 @@ const (
 	wireVersion = 1
 
 	// Types 1 to 4 were those of nodes below level 4. Never reuse them.
-	TypeAsk    = 14
-	TypeAnswer = 15
-	TypeNews   = 16
-	TypeRelay  = 17
-	TypeGifts  = 18
+	TypeAsk       = 14
+	TypeAnswer    = 15
+	TypeUpdates   = 16
+	TypeRelay     = 17
+	TypeTransfers = 18
 
 	// Flags of an answer. FlagDenied: nothing was given though more was wanted.
 	FlagDenied = 1
 
 	// Flags of counts.
-	countsWait   = 1 << 0
-	countsLost   = 1 << 1
-	countsVague  = 1 << 2
-	countsLoans  = 1 << 3
-	countsNewest = 1 << 5 // only the newest part is in use; bit 4 is not reused
-	countsFlags  = 1<<6 - 1
+	countsWait    = 1 << 0
+	countsLost    = 1 << 1
+	countsInexact = 1 << 2
+	countsLoans   = 1 << 3
+	countsNewest  = 1 << 5 // only the newest part is in use; bit 4 is not reused
+	countsFlags   = 1<<6 - 1
 
-	maxCount = 4 * rule.MaxLimit
-	MaxGifts = 32
+	maxCount     = 4 * rule.MaxLimit
+	MaxTransfers = 32
 
 	HeaderLen  = 34
 	RelayLead  = HeaderLen + 2
@@ -95,22 +95,22 @@ type AnswerMessage struct {
 	ReceiverInc uint64
 	AskSeq      uint64
 	Flags       uint8
-	Cell        int64
+	Total       int64
 	Counters    Counters
 }
 
-// Gift is a cell of part n.
-type Gift struct {
+// Transfer is a cell of part n.
+type Transfer struct {
 	N int64
-	Cell
+	TransferCounter
 }
 
-type GiftMessage struct {
+type TransferMessage struct {
 	Receiver uint64
 	BucketName
-	Limit int64
-	Vague bool
-	Gifts []Gift
+	Limit     int64
+	Inexact   bool
+	Transfers []Transfer
 }
 
 // AppendGroup begins what one node said at once, as others pass it on: of its header all but the kind.
@@ -142,39 +142,39 @@ func AppendCounters(b []byte, c *Counters) []byte {
 
 func AppendCounts(b []byte, c *Counters) []byte {
 	var inUse, loans uint64
-	for age, p := range c.Parts[:c.Ages] {
+	for age, p := range c.Subwindows[:c.Ages] {
 		inUse |= uint64(rule.Bit(p.Used != 0)) << age
 		loans |= uint64(rule.Bit(p.Net != p.Used)) << age
 	}
-	b = append(b, rule.Bit(c.Wait != 0)*countsWait|rule.Bit(c.Lost)*countsLost|rule.Bit(c.Vague != 0)*countsVague|
+	b = append(b, rule.Bit(c.Wait != 0)*countsWait|rule.Bit(c.Lost)*countsLost|rule.Bit(c.Inexact != 0)*countsInexact|
 		rule.Bit(loans != 0)*countsLoans|rule.Bit(inUse == 1)*countsNewest)
-	b = binary.AppendUvarint(b, uint64(min(c.Base/rule.Grains, maxCount)))
+	b = binary.AppendUvarint(b, uint64(min(c.Base/rule.Unit, maxCount)))
 	if c.Wait != 0 {
 		b = append(b, c.Wait)
 	}
-	if c.Vague != 0 {
-		b = binary.AppendUvarint(b, uint64(c.Vague))
+	if c.Inexact != 0 {
+		b = binary.AppendUvarint(b, uint64(c.Inexact))
 	}
 	if inUse != 1 {
 		b = binary.AppendUvarint(b, inUse)
 	}
 	for ; inUse != 0; inUse &= inUse - 1 {
-		b = binary.AppendUvarint(b, uint64(min(c.Parts[bits.TrailingZeros64(inUse)].Used/rule.Grains, maxCount)))
+		b = binary.AppendUvarint(b, uint64(min(c.Subwindows[bits.TrailingZeros64(inUse)].Used/rule.Unit, maxCount)))
 	}
 	if loans != 0 {
 		b = binary.AppendUvarint(b, loans)
 	}
 	for ; loans != 0; loans &= loans - 1 {
-		p := c.Parts[bits.TrailingZeros64(loans)]
-		b = binary.AppendVarint(b, min(max(rule.CeilUnits(p.Net)-p.Used/rule.Grains, -maxCount), maxCount))
+		p := c.Subwindows[bits.TrailingZeros64(loans)]
+		b = binary.AppendVarint(b, min(max(rule.CeilUnits(p.Net)-p.Used/rule.Unit, -maxCount), maxCount))
 	}
 	return b
 }
 
-func AppendGifts(b []byte, h Header, m *GiftMessage) []byte {
+func AppendTransfers(b []byte, h Header, m *TransferMessage) []byte {
 	b = AppendBucket(binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver), &m.BucketName)
-	b = append(binary.AppendUvarint(b, uint64(m.Limit)), rule.Bit(m.Vague), byte(len(m.Gifts)))
-	for _, x := range m.Gifts {
+	b = append(binary.AppendUvarint(b, uint64(m.Limit)), rule.Bit(m.Inexact), byte(len(m.Transfers)))
+	for _, x := range m.Transfers {
 		b = binary.AppendUvarint(append(b, byte(x.N-m.N), x.After), x.Inc)
 		b = binary.AppendUvarint(b, uint64(x.Value))
 	}
@@ -200,7 +200,7 @@ func AppendAnswer(b []byte, h Header, m *AnswerMessage) []byte {
 	b = binary.AppendUvarint(b, m.ReceiverInc)
 	b = binary.AppendUvarint(b, m.AskSeq)
 	b = append(b, m.Flags)
-	b = append(binary.AppendUvarint(b, uint64(m.Cell)), byte(m.Counters.N-m.N))
+	b = append(binary.AppendUvarint(b, uint64(m.Total)), byte(m.Counters.N-m.N))
 	return AppendCounters(b, &m.Counters)
 }
 

@@ -23,7 +23,7 @@ func TestWire_RoundTrip(t *testing.T) {
 		t.Fatalf("ask: got %+v (done %v), want %+v", got, r.Done(), ask)
 	}
 	h.Kind = wire.TypeAnswer
-	answer := wire.AnswerMessage{Receiver: 77, BucketName: sim.SampleName(), ReceiverInc: 8, AskSeq: 900, Flags: wire.FlagDenied, Cell: 40, Counters: sim.SampleCounters()}
+	answer := wire.AnswerMessage{Receiver: 77, BucketName: sim.SampleName(), ReceiverInc: 8, AskSeq: 900, Flags: wire.FlagDenied, Total: 40, Counters: sim.SampleCounters()}
 	q := wire.AppendAnswer(nil, h, &answer)
 	r = wire.Reader{B: q}
 	r.Header()
@@ -46,7 +46,7 @@ func TestWire_Golden(t *testing.T) {
 		t.Fatalf("ask:\n got %s\nwant %s", got, want)
 	}
 	name, c := sim.SampleName(), sim.SampleCounters()
-	relay := append(wire.AppendGroup(append(wire.AppendHeader(nil, wire.Header{wire.TypeRelay, 5, 2, 900, 258}), 1, 1), wire.Header{wire.TypeNews, 6, 3, 300, -129}), 1)
+	relay := append(wire.AppendGroup(append(wire.AppendHeader(nil, wire.Header{wire.TypeRelay, 5, 2, 900, 258}), 1, 1), wire.Header{wire.TypeUpdates, 6, 3, 300, -129}), 1)
 	got = hex.EncodeToString(wire.AppendCounters(wire.AppendBucket(relay, &name), &c))
 	want = "0111050000000000000002000000000000008403000000000000" + "0201000000000000" + "01" + "01" + "0600000000000000" + "03" + "ac02" + "8102" +
 		"01" + "01020300000000000000000000000009" + "3c" + "02" + "c0c5aab003" + "640d220302052114014b"
@@ -60,23 +60,23 @@ func TestWire_RefusesEveryCut(t *testing.T) {
 	for _, packet := range sim.SamplePackets() {
 		l := sim.NewTestLedger("b", 1)
 		for n := range len(packet) {
-			before := l.Refused.Load() + l.Foreign.Load()
+			before := l.Malformed.Load() + l.Foreign.Load()
 			var out wire.Outbox
 			l.Receive(rule.Instant{Millis: 1_700_000_040_000}, "a", packet[:n], &out)
-			if l.Refused.Load()+l.Foreign.Load() != before+1 {
+			if l.Malformed.Load()+l.Foreign.Load() != before+1 {
 				t.Fatalf("type %d cut to %d of %d bytes was not refused", packet[1], n, len(packet))
 			}
 		}
 		var out wire.Outbox
-		before := l.Refused.Load()
+		before := l.Malformed.Load()
 		l.Receive(rule.Instant{Millis: 1_700_000_040_000}, "a", append(bytes.Clone(packet), 0), &out)
-		if l.Refused.Load() != before+1 {
+		if l.Malformed.Load() != before+1 {
 			t.Fatalf("type %d with a byte too many was not refused", packet[1])
 		}
 		bad := bytes.Clone(packet)
 		bad[0] = wire.WireVersion + 1
 		l.Receive(rule.Instant{Millis: 1_700_000_040_000}, "a", bad, &out)
-		if l.Refused.Load() != before+2 {
+		if l.Malformed.Load() != before+2 {
 			t.Fatalf("type %d of an unknown version was not refused", packet[1])
 		}
 	}
