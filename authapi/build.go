@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/internal/testhook"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
@@ -20,10 +21,6 @@ import (
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
 )
-
-// passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they
-// would take minutes otherwise.
-var passwordFloor Argon2Config
 
 // handlerTimeout is longer than a failover, so that a write outlives the loss of the leader.
 const handlerTimeout = 8 * time.Second
@@ -88,7 +85,9 @@ func (s *Server) buildEdge() (err error) {
 // buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
 	cfg, listener := &s.cfg, s.cfg.listener()
-	s.passwords = password.New(password.Config{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
+	s.passwords = password.New(password.Config{
+		Argon2: cfg.Auth.Argon2, Floor: testhook.PasswordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger,
+	})
 	s.gateway = gateway.New(gateway.Config{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
 		HTTP: listener,

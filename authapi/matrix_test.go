@@ -8,9 +8,29 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
+
+// permission is a row of the matrix.
+type permission struct {
+	Name  string
+	Roles []string
+	Scope string // the scope that a key needs; "" if no key is allowed, and in the rows of scopes
+}
+
+// permissions returns the matrix of operations, and which roles give the scopes of configured routes.
+func permissions() (operations, scopes []permission) {
+	for _, p := range organization.Permissions() {
+		operations = append(operations, permission{p.Name, p.Roles, p.Scope})
+	}
+	for _, r := range policy.RoleGrants() {
+		scopes = append(scopes, permission{r.Name, r.Roles, ""})
+	}
+	return operations, scopes
+}
 
 var roles = []string{state.RoleOwner, state.RoleAdmin, state.RoleMember, state.RoleViewer}
 
@@ -21,9 +41,9 @@ func TestPermissionsDocument_IsTheTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	operations, scopes := authapi.Permissions()
+	operations, scopes := permissions()
 	var want []string
-	row := func(p authapi.Permission, key string) {
+	row := func(p permission, key string) {
 		cells := "| " + p.Name + " |"
 		for _, role := range roles {
 			if slices.Contains(p.Roles, role) {
@@ -72,43 +92,38 @@ type matrixRow struct {
 	exempt string
 }
 
-const (
-	organizationsPath = "/api/v1/organizations/"
-	keysPath          = "/api/v1/api-keys/"
-)
-
 func noBody(place) object { return nil }
 
 // matrixRows has every route that takes an id, in its path, its query or its body.
 var matrixRows = map[string]matrixRow{
 	"GET /api/v1/organizations/{id}": {operation: "read the organization",
-		path: func(p place) string { return organizationsPath + p.org }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org }, body: noBody, good: 200},
 	"PATCH /api/v1/organizations/{id}": {operation: "change its name and metadata",
-		path: func(p place) string { return organizationsPath + p.org }, body: func(place) object { return object{"name": "new"} }, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org }, body: func(place) object { return object{"name": "new"} }, good: 200},
 	"DELETE /api/v1/organizations/{id}": {operation: "delete it",
-		path: func(p place) string { return organizationsPath + p.org }, body: noBody, good: 204},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org }, body: noBody, good: 204},
 	"POST /api/v1/organizations/{id}/transfer": {operation: "transfer it",
-		path: func(p place) string { return organizationsPath + p.org + "/transfer" },
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/transfer" },
 		body: func(p place) object { return object{"user_id": p.extra} }, good: 200},
 	"POST /api/v1/organizations/{id}/why": {operation: "ask why requests were refused (members and viewers: only their own)",
-		path: func(p place) string { return organizationsPath + p.org + "/why" },
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/why" },
 		body: func(place) object { return object{"subject": "192.0.2.1"} }, good: 200},
 	"GET /api/v1/organizations/{id}/members": {operation: "list and read members",
-		path: func(p place) string { return organizationsPath + p.org + "/members" }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/members" }, body: noBody, good: 200},
 	"POST /api/v1/organizations/{id}/members": {operation: "add, change and remove members",
-		path: func(p place) string { return organizationsPath + p.org + "/members" },
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/members" },
 		body: func(place) object { return object{"user_id": "usr_free", "role": "viewer"} }, good: 201},
 	"GET /api/v1/organizations/{id}/members/{user_id}": {operation: "list and read members",
-		path: func(p place) string { return organizationsPath + p.org + "/members/" + p.extra }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/members/" + p.extra }, body: noBody, good: 200},
 	"PATCH /api/v1/organizations/{id}/members/{user_id}": {operation: "add, change and remove members",
-		path: func(p place) string { return organizationsPath + p.org + "/members/" + p.extra },
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/members/" + p.extra },
 		body: func(place) object { return object{"role": "member"} }, good: 200},
 	"DELETE /api/v1/organizations/{id}/members/{user_id}": {operation: "add, change and remove members",
-		path: func(p place) string { return organizationsPath + p.org + "/members/" + p.extra }, body: noBody, good: 204},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/members/" + p.extra }, body: noBody, good: 204},
 	"GET /api/v1/organizations/{id}/invitations": {operation: "list and read members",
-		path: func(p place) string { return organizationsPath + p.org + "/invitations" }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/invitations" }, body: noBody, good: 200},
 	"DELETE /api/v1/organizations/{id}/invitations/{user_id}": {operation: "add, change and remove members",
-		path: func(p place) string { return organizationsPath + p.org + "/invitations/usr_free" }, body: noBody, good: 404}, // not invited
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/invitations/usr_free" }, body: noBody, good: 404}, // not invited
 	// TestInvitations_AcceptRefuseExpire tries these two.
 	"POST /api/v1/auth/me/invitations/{id}/accept": {body: noBody},
 	"DELETE /api/v1/auth/me/invitations/{id}":      {body: noBody},
@@ -120,21 +135,21 @@ var matrixRows = map[string]matrixRow{
 	"GET /api/v1/api-keys": {operation: "make, list, change, rotate and revoke API keys",
 		path: func(p place) string { return "/api/v1/api-keys?organization_id=" + p.org }, body: noBody, good: 200},
 	"GET /api/v1/api-keys/{id}": {operation: "make, list, change, rotate and revoke API keys",
-		path: func(p place) string { return keysPath + p.key }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.KeysPath + p.key }, body: noBody, good: 200},
 	"PATCH /api/v1/api-keys/{id}": {operation: "make, list, change, rotate and revoke API keys",
-		path: func(p place) string { return keysPath + p.key }, body: func(place) object { return object{"name": "new"} }, good: 200},
+		path: func(p place) string { return apitest.KeysPath + p.key }, body: func(place) object { return object{"name": "new"} }, good: 200},
 	"POST /api/v1/api-keys/{id}/rotate": {operation: "make, list, change, rotate and revoke API keys",
-		path: func(p place) string { return keysPath + p.key + "/rotate" }, body: func(place) object { return object{} }, good: 200},
+		path: func(p place) string { return apitest.KeysPath + p.key + "/rotate" }, body: func(place) object { return object{} }, good: 200},
 	"DELETE /api/v1/api-keys/{id}": {operation: "make, list, change, rotate and revoke API keys",
-		path: func(p place) string { return keysPath + p.key }, body: noBody, good: 204},
+		path: func(p place) string { return apitest.KeysPath + p.key }, body: noBody, good: 204},
 	"GET /api/v1/organizations/{id}/api-keys/stats": {operation: "make, list, change, rotate and revoke API keys",
-		path: func(p place) string { return organizationsPath + p.org + "/api-keys/stats" }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/api-keys/stats" }, body: noBody, good: 200},
 	"GET /api/v1/audit-logs": {operation: "read the audit log",
 		path: func(p place) string { return "/api/v1/audit-logs?organization_id=" + p.org }, body: noBody, good: 200},
 	"GET /api/v1/organizations/{id}/usage": {operation: "read the usage",
-		path: func(p place) string { return organizationsPath + p.org + "/usage" }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/usage" }, body: noBody, good: 200},
 	"GET /api/v1/organizations/{id}/usage/top": {operation: "read the usage",
-		path: func(p place) string { return organizationsPath + p.org + "/usage/top" }, body: noBody, good: 200},
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/usage/top" }, body: noBody, good: 200},
 	"DELETE /api/v1/auth/sessions/{id}": {
 		path: func(place) string { return "/api/v1/auth/sessions/ses_extra" }, body: noBody, good: 204},
 	"GET /api/v1/auth/{provider}":                  {exempt: "the name of a provider, for anybody"},
@@ -145,24 +160,24 @@ var matrixRows = map[string]matrixRow{
 
 // matrixTest has the callers of all cells.
 type matrixTest struct {
-	*edge
-	people   map[string]person // by role
-	stranger person
+	*apitest.API
+	people   map[string]apitest.Person // by role
+	stranger apitest.Person
 	foreign  string // a stranger's key with every scope
 	narrow   string // one with none that any cell asks for
 	n        int
 }
 
 func newMatrixTest(t *testing.T) *matrixTest {
-	e := newAccounts(t, nil)
-	m := &matrixTest{edge: e, people: map[string]person{}, stranger: e.register()}
+	e := apitest.StartAccounts(t, nil)
+	m := &matrixTest{API: e, people: map[string]apitest.Person{}, stranger: e.Register()}
 	for _, role := range roles {
-		m.people[role] = e.register()
+		m.people[role] = e.Register()
 	}
-	m.foreign = e.createKey(m.stranger.token, m.stranger.org, "*")["key"].(string)
-	m.narrow = e.createKey(m.stranger.token, m.stranger.org, "limits:check")["key"].(string)
-	e.cluster.PutUser(state.User{ID: "usr_extra", Username: "extra", CreatedAt: 1})
-	e.cluster.PutUser(state.User{ID: "usr_free", Username: "free", CreatedAt: 1})
+	m.foreign = e.CreateKey(m.stranger.Token, m.stranger.Org, "*")["key"].(string)
+	m.narrow = e.CreateKey(m.stranger.Token, m.stranger.Org, "limits:check")["key"].(string)
+	e.Cluster.PutUser(state.User{ID: "usr_extra", Username: "extra", CreatedAt: 1})
+	e.Cluster.PutUser(state.User{ID: "usr_free", Username: "free", CreatedAt: 1})
 	return m
 }
 
@@ -170,15 +185,15 @@ func newMatrixTest(t *testing.T) *matrixTest {
 func (m *matrixTest) place() place {
 	m.n++
 	p := place{org: fmt.Sprint("org_place", m.n), extra: "usr_extra", key: fmt.Sprint("key_target", m.n), keys: map[string]string{}}
-	m.cluster.PutOrganization(state.Organization{ID: p.org, Name: "place", CreatedAt: 1})
+	m.Cluster.PutOrganization(state.Organization{ID: p.org, Name: "place", CreatedAt: 1})
 	for role, who := range m.people {
-		m.join(who, p.org, role)
+		m.Join(who, p.org, role)
 	}
-	m.cluster.PutMembership(state.Membership{OrganizationID: p.org, UserID: p.extra, Role: state.RoleViewer, CreatedAt: 1})
+	m.Cluster.PutMembership(state.Membership{OrganizationID: p.org, UserID: p.extra, Role: state.RoleViewer, CreatedAt: 1})
 	put := func(id string, scopes ...string) string {
-		secret, record := newKey(scopes...)
+		secret, record := apitest.NewKey(scopes...)
 		record.ID, record.OrganizationID = id, p.org
-		m.cluster.PutKey(record)
+		m.Cluster.PutKey(record)
 		return secret
 	}
 	put(p.key, "api-keys:manage")
@@ -192,14 +207,14 @@ func (m *matrixTest) place() place {
 func TestMatrix_EveryCell(t *testing.T) {
 	t.Parallel()
 	m := newMatrixTest(t)
-	operations, _ := authapi.Permissions()
-	byName := map[string]authapi.Permission{}
+	operations, _ := permissions()
+	byName := map[string]permission{}
 	tried := map[string]bool{"leave it": true} // by TestMembers_Leave
 	for _, p := range operations {
 		byName[p.Name] = p
 	}
 	routes := map[string]bool{}
-	for _, r := range m.srv.RouteRows() {
+	for _, r := range apitest.RouteRows(m.Server) {
 		name := r.Method + " " + r.Pattern
 		routes[name] = true
 		if _, ok := matrixRows[name]; !ok && strings.Contains(r.Pattern, "{") {
@@ -227,8 +242,8 @@ func TestMatrix_EveryCell(t *testing.T) {
 			t.Helper()
 			cells++
 			at := m.place()
-			if a := m.send(method, row.path(at), credential(at), row.body(at)); a.status != want {
-				t.Errorf("%s as %s: status %d, want %d: %s", name, who, a.status, want, a.body)
+			if a := m.Send(method, row.path(at), credential(at), row.body(at)); a.Status != want {
+				t.Errorf("%s as %s: status %d, want %d: %s", name, who, a.Status, want, a.Body)
 			}
 		}
 		for _, role := range roles {
@@ -236,7 +251,7 @@ func TestMatrix_EveryCell(t *testing.T) {
 			if slices.Contains(p.Roles, role) {
 				want = row.good
 			}
-			try(role, func(place) string { return m.people[role].token }, want)
+			try(role, func(place) string { return m.people[role].Token }, want)
 		}
 		for _, scope := range []string{"organizations:read", "organizations:manage", "api-keys:manage", "audit-logs:read", "*", "events:*"} {
 			want := 403
@@ -245,7 +260,7 @@ func TestMatrix_EveryCell(t *testing.T) {
 			}
 			try("key with "+scope, func(at place) string { return at.keys[scope] }, want)
 		}
-		try("stranger", func(place) string { return m.stranger.token }, 404)
+		try("stranger", func(place) string { return m.stranger.Token }, 404)
 		// Before anything is said of scopes: a foreign id is never a 403.
 		try("strangers' key", func(place) string { return m.foreign }, 404)
 		try("strangers' key without the scope", func(place) string { return m.narrow }, 404)
@@ -253,14 +268,14 @@ func TestMatrix_EveryCell(t *testing.T) {
 
 		// Of an organization that was deleted nothing is left, whoever asks.
 		at := m.place()
-		m.want(m.send("DELETE", organizationsPath+at.org, m.people[state.RoleOwner].token, nil), 204, "")
-		m.want(m.send(method, row.path(at), m.people[state.RoleOwner].token, row.body(at)), 404, "not_found")
-		m.want(m.send(method, row.path(at), at.keys["*"], row.body(at)), 401, "invalid_credential")
+		m.Want(m.Send("DELETE", apitest.OrganizationsPath+at.org, m.people[state.RoleOwner].Token, nil), 204, "")
+		m.Want(m.Send(method, row.path(at), m.people[state.RoleOwner].Token, row.body(at)), 404, "not_found")
+		m.Want(m.Send(method, row.path(at), at.keys["*"], row.body(at)), 401, "invalid_credential")
 		// Nor is there anything where an id cannot be one.
 		for _, bad := range []string{"x", "%22", strings.Repeat("a", 65), "org_none"} {
 			at.org, at.key = bad, bad
-			if a := m.send(method, row.path(at), m.people[state.RoleOwner].token, row.body(place{org: "org_none", extra: "usr_extra"})); a.status != 404 {
-				t.Errorf("%s with %q: status %d, want 404: %s", name, bad, a.status, a.body)
+			if a := m.Send(method, row.path(at), m.people[state.RoleOwner].Token, row.body(place{org: "org_none", extra: "usr_extra"})); a.Status != 404 {
+				t.Errorf("%s with %q: status %d, want 404: %s", name, bad, a.Status, a.Body)
 			}
 		}
 	}
@@ -277,18 +292,18 @@ func TestMatrix_Sessions(t *testing.T) {
 	t.Parallel()
 	m := newMatrixTest(t)
 	owner := m.people[state.RoleOwner]
-	path := "/api/v1/auth/sessions/" + m.people[state.RoleViewer].session
-	m.want(m.send("DELETE", path, owner.token, nil), 404, "not_found")
-	m.want(m.send("DELETE", path, m.foreign, nil), 403, "forbidden")
-	m.want(m.send("DELETE", path, "", nil), 401, "authentication_required")
-	m.want(m.send("DELETE", path, m.people[state.RoleViewer].token, nil), 204, "")
+	path := "/api/v1/auth/sessions/" + m.people[state.RoleViewer].Session
+	m.Want(m.Send("DELETE", path, owner.Token, nil), 404, "not_found")
+	m.Want(m.Send("DELETE", path, m.foreign, nil), 403, "forbidden")
+	m.Want(m.Send("DELETE", path, "", nil), 401, "authentication_required")
+	m.Want(m.Send("DELETE", path, m.people[state.RoleViewer].Token, nil), 204, "")
 }
 
 // A body sets nothing but what it may: a name too many is a 400, and changes nothing.
 func TestMatrix_NoMassAssignment(t *testing.T) {
 	t.Parallel()
 	m := newMatrixTest(t)
-	owner := m.people[state.RoleOwner].token
+	owner := m.people[state.RoleOwner].Token
 	more := []string{"id", "role_", "personal", "created_by", "created_at", "deleted_at", "owner_id", "hash", "is_admin", "Name", "organization"}
 	try := func(method, path string, body object) {
 		t.Helper()
@@ -298,9 +313,9 @@ func TestMatrix_NoMassAssignment(t *testing.T) {
 			}
 			with := maps.Clone(body)
 			with[name] = "x"
-			before := m.cluster.Changes()
-			m.want(m.send(method, path, owner, with), 400, "invalid_json")
-			if m.cluster.Changes() != before {
+			before := m.Cluster.Changes()
+			m.Want(m.Send(method, path, owner, with), 400, "invalid_json")
+			if m.Cluster.Changes() != before {
 				t.Errorf("%s %s with %q changed something", method, path, name)
 			}
 		}
@@ -314,11 +329,11 @@ func TestMatrix_NoMassAssignment(t *testing.T) {
 			try(method, row.path(at), row.body(at))
 		}
 	}
-	try("POST", "/api/v1/auth/register", object{"username": "some-body", "email": "some@example.com", "password": goodPassword})
-	try("POST", "/api/v1/auth/login", object{"username": m.stranger.name, "password": goodPassword})
-	try("POST", "/api/v1/auth/password", object{"current_password": goodPassword, "new_password": "another-good-one"})
-	try("POST", "/api/v1/auth/refresh", object{"refresh_token": m.stranger.refresh})
-	try("POST", "/api/v1/organizations", object{"name": "n", "owner_id": m.stranger.id})
-	try("DELETE", "/api/v1/auth/me", object{"password": goodPassword})
+	try("POST", "/api/v1/auth/register", object{"username": "some-body", "email": "some@example.com", "password": apitest.GoodPassword})
+	try("POST", "/api/v1/auth/login", object{"username": m.stranger.Name, "password": apitest.GoodPassword})
+	try("POST", "/api/v1/auth/password", object{"current_password": apitest.GoodPassword, "new_password": "another-good-one"})
+	try("POST", "/api/v1/auth/refresh", object{"refresh_token": m.stranger.Refresh})
+	try("POST", "/api/v1/organizations", object{"name": "n", "owner_id": m.stranger.ID})
+	try("DELETE", "/api/v1/auth/me", object{"password": apitest.GoodPassword})
 	try("POST", "/api/v1/auth/exchange", object{"code": "x"})
 }

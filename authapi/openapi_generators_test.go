@@ -7,13 +7,14 @@ import (
 	"sync"
 	"testing"
 
-	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/internal/testhook"
 )
 
 // Programs make clients of the OpenAPI document. These tests hold it to what such programs need beyond a valid document.
 
 var openAPIDocument = sync.OnceValue(func() (doc object) {
-	if err := json.Unmarshal(authapi.OpenAPI, &doc); err != nil {
+	if err := json.Unmarshal(testhook.OpenAPI, &doc); err != nil {
 		panic(err)
 	}
 	return doc
@@ -175,7 +176,7 @@ func TestOpenAPI_ChangesLeaveOut(t *testing.T) {
 		eachReferred(path, patch["requestBody"], func(path string, o object) {
 			properties, _ := o["properties"].(object)
 			for name, p := range properties {
-				if null := strings.Contains(encode(p), `"null"`); null && p.(object)["x-omitempty"] != true {
+				if null := strings.Contains(apitest.Encode(p), `"null"`); null && p.(object)["x-omitempty"] != true {
 					t.Errorf("%s: %s has no x-omitempty", path, name)
 				}
 			}

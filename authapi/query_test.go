@@ -4,29 +4,31 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/authapi/apitest"
 )
 
 // TestQuery_UnknownParameters sends every endpoint a parameter that it does not know, and one that it knows twice.
 func TestQuery_UnknownParameters(t *testing.T) {
 	t.Parallel()
-	x := newOAuth(t, nil)
-	p := x.register()
-	key := x.createKey(p.token, p.org, "*")["key"].(string)
+	x := apitest.StartOAuth(t, nil)
+	p := x.Register()
+	key := x.CreateKey(p.Token, p.Org, "*")["key"].(string)
 	refused := func(method, path, credential, field, detail string) {
 		t.Helper()
-		a := x.send(method, path, credential, nil)
-		if !x.fields(a)[field] || !strings.Contains(a.body, detail) {
-			t.Errorf("%s %s: %s", method, path, a.body)
+		a := x.Send(method, path, credential, nil)
+		if !x.Fields(a)[field] || !strings.Contains(a.Body, detail) {
+			t.Errorf("%s %s: %s", method, path, a.Body)
 		}
 	}
-	for _, r := range x.srv.RouteRows() {
+	for _, r := range apitest.RouteRows(x.Server) {
 		if r.AnyQuery {
 			continue
 		}
 		path := strings.Replace(r.Pattern, "{provider}", "google", 1)
-		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, p.org)
-		credential := p.token
-		if strings.HasPrefix(r.Pattern, "/api/v1/limits/") || strings.HasPrefix(r.Pattern, keyVerifyPath) {
+		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, p.Org)
+		credential := p.Token
+		if strings.HasPrefix(r.Pattern, "/api/v1/limits/") || strings.HasPrefix(r.Pattern, apitest.KeyVerifyPath) {
 			credential = key
 		}
 		refused(r.Method, path+"?organisation_id=x", credential, "organisation_id", "is not known")
@@ -36,17 +38,17 @@ func TestQuery_UnknownParameters(t *testing.T) {
 			}
 		}
 	}
-	if got := len(x.fields(x.send("GET", "/api/v1/api-keys?a=1&b=2&a=3&Limit=1", p.token, nil))); got != 3 {
+	if got := len(x.Fields(x.Send("GET", "/api/v1/api-keys?a=1&b=2&a=3&Limit=1", p.Token, nil))); got != 3 {
 		t.Errorf("%d mistakes are listed, want 3", got)
 	}
 	for path, field := range map[string]string{
 		"api-keys?organization_id=": "organization_id", "api-keys?created_by": "created_by", "audit-logs?organization_id=&limit=1": "organization_id",
 		"audit-logs?actor=": "actor", "audit-logs?subject=": "subject",
 	} {
-		refused("GET", "/api/v1/"+path, p.token, field, "is empty")
+		refused("GET", "/api/v1/"+path, p.Token, field, "is empty")
 	}
 	for _, path := range []string{"/api/v1/api-keys?name=", "/api/v1/health?x=1", "/livez?x=1", "/readyz?x=1", "/api/v1/auth/verify?x=1", "/api/v1/auth/me?", "/api/v1/auth/sessions?limit=1&"} {
-		x.want(x.send("GET", path, p.token, nil), 200, "")
+		x.Want(x.Send("GET", path, p.Token, nil), 200, "")
 	}
-	x.want(x.do("GET", "/api/v1/auth/google/callback?state=x&session_state=y", ""), 400, "invalid_state") // providers add their own
+	x.Want(x.Do("GET", "/api/v1/auth/google/callback?state=x&session_state=y", ""), 400, "invalid_state") // providers add their own
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // Misreadable returns why another server could read the request differently, or "". fasthttp refuses most malformed requests;
-// this function finds those that it tolerates. authapi/testdata/smuggling has a case for each.
+// this function finds those that it tolerates. authapi/gateway/testdata/smuggling has a case for each.
 func Misreadable(req *fasthttp.Request) string {
 	h := &req.Header
 	if p := h.Protocol(); string(p) != "HTTP/1.1" && string(p) != "HTTP/1.0" {

@@ -425,7 +425,7 @@ func (f *front) dodges(t *testing.T) {
 // smuggling sends the corpus of requests that servers read in different ways: none of them gets a request to the application that the check
 // has not seen, nor another client's answer, and none harms others' requests over the same connections.
 func (f *front) smuggling(t *testing.T) {
-	corpus, err := authtest.ReadSmuggling(filepath.Join("..", "..", "..", "authapi", "testdata", "smuggling", "corpus.txt"))
+	corpus, err := authtest.ReadSmuggling(filepath.Join("..", "..", "..", "authapi", "gateway", "testdata", "smuggling", "corpus.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}

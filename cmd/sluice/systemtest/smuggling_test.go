@@ -49,7 +49,7 @@ func rawStatuses(address, raw string) (string, error) {
 // it goes on and afterwards, others' requests over the same connections between nginx and the nodes get their own answers.
 func TestSmuggling_Nginx_Long(t *testing.T) {
 	program := needProgram(t, "nginx")
-	corpus, err := authtest.ReadSmuggling(filepath.Join("..", "..", "..", "authapi", "testdata", "smuggling", "corpus.txt"))
+	corpus, err := authtest.ReadSmuggling(filepath.Join("..", "..", "..", "authapi", "gateway", "testdata", "smuggling", "corpus.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,85 @@
+package account_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/authtest/idp"
+)
+
+// TestSignInLimit: with the default limits everybody in an office gets in, whatever its scripts do.
+func TestSignInLimit(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, func(c *authapi.Config) {
+		c.Limit = authapi.DefaultLimits()
+		c.OAuth.Providers[0] = authapi.OAuthProvider{Name: "google", ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
+	})
+	var people []apitest.Person
+	for range 14 {
+		x.Clock.Advance(61 * time.Second) // registrations are anonymous requests
+		people = append(people, x.Register())
+	}
+	backend := x.CreateKey(people[0].Token, people[0].Org, "*")["key"].(string)
+	x.Clock.Advance(61 * time.Second)
+
+	counted := func(a apitest.Answer, policy string) {
+		t.Helper()
+		if got := a.Header.Get("RateLimit-Policy"); !strings.HasPrefix(got, `"`+policy+`"`) {
+			t.Errorf("counted by %s, want %s; %d %s", got, policy, a.Status, a.Body)
+		}
+	}
+	for range 12 { // a script with a dead key, one with an old password, one with a made-up refresh token, one with old codes
+		x.Do("GET", "/api/v1/auth/me", "", "X-API-Key", strings.Replace(backend, "sk_live_", "sk_live_0", 1))
+	}
+	wrong := 0
+	for range 150 {
+		if a := x.Send("POST", "/api/v1/auth/login", "", object{"username": people[0].Name, "password": "old" + apitest.GoodPassword}); a.Status == 401 {
+			wrong++
+		}
+		x.Send("POST", "/api/v1/auth/exchange", "", object{"code": "old"})
+	}
+	if wrong != 10 {
+		t.Errorf("the guard let %d wrong passwords through, want 10", wrong)
+	}
+	counted(x.Send("POST", "/api/v1/auth/refresh", "", object{"refresh_token": "rt_x"}), "anonymous")
+	for _, p := range people[1:] {
+		a := x.Send("POST", "/api/v1/auth/login", "", object{"username": p.Name, "password": apitest.GoodPassword})
+		x.Want(a, 200, "")
+		counted(a, "sign_in")
+		token := a.Object(t)["refresh_token"]
+		for range 4 {
+			a := x.Send("POST", "/api/v1/auth/refresh", "", object{"refresh_token": token})
+			x.Want(a, 200, "")
+			counted(a, "sign_in")
+			token = a.Object(t)["refresh_token"]
+		}
+		if left := x.Send("POST", "/api/v1/auth/refresh", "", object{"refresh_token": token}).Header.Get("X-RateLimit-Remaining"); left != "95" {
+			t.Errorf("a session has %s renewals left, want 95", left)
+		}
+		counted(x.Do("GET", "/api/v1/auth/google", ""), "sign_in")
+		counted(x.Do("GET", "/api/v1/auth/google/callback?state=x", ""), "sign_in")
+	}
+	// It is a limit all the same, and a backend's key has its own.
+	var status int
+	for range 100 {
+		if status = x.Do("GET", "/api/v1/auth/google", "").Status; status == 429 {
+			break
+		}
+	}
+	login := object{"username": people[1].Name, "password": apitest.GoodPassword}
+	x.Want(x.Send("POST", "/api/v1/auth/login", "", login), 429, "rate_limit_exceeded")
+	a := x.Send("POST", "/api/v1/auth/login", "", login, "X-API-Key", backend)
+	x.Want(a, 200, "")
+	counted(a, "api_key")
+}
+
+func TestSignInLimit_FollowsAHigherAnonymousLimit(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(5000) })
+	if got := e.Do("GET", "/api/v1/auth/google", "").Header.Get("X-RateLimit-Limit"); got != "5000" {
+		t.Errorf("a sign-in has the limit %s", got)
+	}
+}

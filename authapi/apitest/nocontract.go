@@ -1,0 +1,13 @@
+//go:build !contract
+
+package apitest
+
+import (
+	"net/http"
+	"testing"
+)
+
+// holdToContract does nothing without the tag contract: the validator takes longer to compile than all of Sluice.
+func holdToContract(testing.TB, *http.Request, string, Answer) {}
+
+func reportCalls() error { return nil }

@@ -1,0 +1,123 @@
+package apitest
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/authtest"
+	"sluice/authapi/edge"
+	"sluice/authapi/internal/testhook"
+	"sluice/authapi/meter"
+)
+
+// API is a Server on a real listener, with fakes behind it.
+type API struct {
+	T       *testing.T
+	Server  *authapi.Server
+	Cluster *authtest.Cluster
+	Limits  *authtest.Limits
+	Clock   *authtest.Clock
+	now     func() time.Time // the server's clock, which is the real one after newEdgeNow
+	Addr    string
+	Client  *http.Client
+}
+
+// Epoch is the time at which the fake clock begins. It lies well inside a minute.
+var Epoch = time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
+
+// NewConfig returns a server's configuration, edited by change if that is not nil, and the fakes in it.
+func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster, *authtest.Limits, *authtest.Clock) {
+	clock := authtest.NewClock(Epoch)
+	cluster, limits := authtest.NewCluster(), authtest.NewLimits(clock)
+	cluster.Clock = clock
+	cfg := authapi.Config{
+		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
+		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(),
+	}
+	cfg.Usage.Table = cluster
+	cfg.Usage.Meter, _ = meter.Open("", Epoch) // in memory, it cannot fail
+	if change != nil {
+		change(&cfg)
+	}
+	return cfg, cluster, limits, clock
+}
+
+// TrustLoopback makes the tests' own address a trusted proxy.
+func TrustLoopback(cfg *authapi.Config) {
+	cfg.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+}
+
+// Start starts a server with the configuration of [NewConfig]. The server stops when the test ends.
+func Start(t *testing.T, change func(*authapi.Config)) *API {
+	t.Helper()
+	cfg, cluster, limits, clock := NewConfig(change)
+	now := clock.Now
+	if cfg.Clock == nil {
+		now = time.Now
+		clock.Advance(time.Now().Truncate(time.Minute).Add(7 * time.Second).Sub(clock.Now()))
+	}
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatalf("New: %v", err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatalf("listen: %v", err)
+	}
+	done := make(chan error, 1)
+	go func() { done <- srv.Serve(ln) }()
+	transport := &http.Transport{DisableCompression: true}
+	t.Cleanup(func() {
+		transport.CloseIdleConnections()
+		ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+		defer cancel()
+		if err := srv.Shutdown(ctx); err != nil {
+			t.Errorf("Shutdown: %v", err)
+		}
+		if err := <-done; err != nil {
+			t.Errorf("Serve: %v", err)
+		}
+	})
+	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, Addr: ln.Addr().String(),
+		Client: &http.Client{Transport: transport, Timeout: Timeout,
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+}
+
+// StartRealTime is [Start] for a server without a Clock, as on a node. A fake clock would hide where a request's time comes
+// from. The fakes' clock stands still, not far from the real time.
+func StartRealTime(t *testing.T, change func(*authapi.Config)) *API {
+	t.Helper()
+	return Start(t, func(c *authapi.Config) {
+		c.Clock = nil
+		if change != nil {
+			change(c)
+		}
+	})
+}
+
+// RouteRow describes one of the routes that Sluice itself answers.
+type RouteRow struct {
+	Method, Pattern string
+	Credential      bool // the route requires one
+	AnyQuery        bool
+	Query           []string
+	Layer           edge.Layer
+}
+
+// RouteRows returns the server's route table.
+func RouteRows(srv *authapi.Server) []RouteRow {
+	var rows []RouteRow
+	for _, r := range testhook.Inspect(srv).Routes() {
+		rows = append(rows, RouteRow{
+			Method: r.Method, Pattern: r.Pattern, Credential: r.Auth != edge.AuthNone && r.Auth != edge.AuthRule,
+			AnyQuery: slices.Equal(r.Query, edge.AnyQuery), Query: r.Query, Layer: r.Layer,
+		})
+	}
+	return rows
+}

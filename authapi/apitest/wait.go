@@ -1,0 +1,40 @@
+package apitest
+
+import (
+	"testing"
+	"time"
+)
+
+// Timeout bounds the wait for something that must happen. It is long, so that a stall of the machine fails no test.
+const Timeout = time.Minute
+
+// Eventually waits until ok returns true. After [Timeout] it fails the test with the text what.
+func Eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	deadline := time.Now().Add(Timeout)
+	for !ok() {
+		if time.Now().After(deadline) {
+			t.Fatalf("never: %s", what)
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// WaitFor waits until check returns nil. After [Timeout] it fails the test with the last error.
+func WaitFor(t *testing.T, check func() error) {
+	t.Helper()
+	deadline := time.After(Timeout)
+	tick := time.NewTicker(time.Millisecond)
+	defer tick.Stop()
+	for {
+		err := check()
+		if err == nil {
+			return
+		}
+		select {
+		case <-deadline:
+			t.Fatal(err)
+		case <-tick.C:
+		}
+	}
+}

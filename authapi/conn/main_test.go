@@ -1,0 +1,9 @@
+package conn_test
+
+import (
+	"testing"
+
+	"sluice/authapi/apitest"
+)
+
+func TestMain(m *testing.M) { apitest.Main(m) }

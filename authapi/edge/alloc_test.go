@@ -1,0 +1,271 @@
+//go:build !race
+
+package edge_test
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/raftfsm/state"
+)
+
+// hotRequests are the requests that must not allocate.
+func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apitest.Hot {
+	tb.Helper()
+	cfg, cluster, _, _ := apitest.NewConfig(func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+		c.Limit.Anonymous, c.Limit.APIKey, c.Limit.User = apitest.Rule(1e12), apitest.Rule(1e12), apitest.Rule(1e12)
+		if change != nil {
+			change(c)
+		}
+	})
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() {
+		if err := srv.Shutdown(context.Background()); err != nil {
+			tb.Error(err)
+		}
+	})
+	e := &apitest.API{Server: srv, Cluster: cluster}
+	key := e.PutKey(nil, "events:read", "triggers:read")
+	capped := e.PutKey(func(k *state.APIKey) { k.RateLimit, k.RateWindow, k.RateCapped = 1e12, 30, true })
+	var maker string
+	e.PutKey(func(k *state.APIKey) {
+		maker, k.Owner, k.RateLimit, k.RateWindow, k.RateCapped = k.ID, "a", 1e12, 30, true
+	})
+	sharing := e.PutKey(func(k *state.APIKey) {
+		k.CreatedBy, k.Owner, k.Inherits, k.RateLimit, k.RateWindow = maker, "a", state.SharesLimit, 1e11, 30
+	})
+	described := "X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /api/v1/events?x=1\r\nX-Forwarded-Host: api.example\r\nX-Forwarded-For: 2001:db8::1, 127.0.0.1\r\n"
+	handler := srv.Handler()
+	return map[string]*apitest.Hot{
+		"anonymous":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n"),
+		"key":              apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
+		"capped key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
+		"sharing key":      apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+sharing+"\r\n\r\n"),
+		"described":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
+		"described by one": apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+described+"\r\n"),
+		"jwt":              apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+apitest.SignedIn(tb, srv, cluster)+"\r\n\r\n"),
+	}
+}
+
+// severalPolicies count every request several times.
+func severalPolicies(cfg *authapi.Config) {
+	cfg.Limit.Policies = []authapi.Policy{
+		{Name: "second", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(1e12)},
+		{Name: "a-policy-with-a-name-that-is-rather-long", By: []authapi.Dimension{authapi.ByAddress, authapi.ByRoute}, Rule: apitest.Rule(1e12)},
+		{Name: "organization", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "route", By: []authapi.Dimension{authapi.ByRoute}, Rule: apitest.Window(1e12, 3600)},
+		{Name: "keys", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "users", By: []authapi.Dimension{authapi.ByUser}, Rule: apitest.Window(1e12, 86_400)},
+		{Name: "trial", By: []authapi.Dimension{authapi.ByAddress}, Rule: apitest.Rule(1e12), Shadow: true},
+	}
+}
+
+func TestRouteCookies_AllocateNothing(t *testing.T) {
+	e := apitest.StartForPages(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{{PathPrefix: "/", Cookies: true, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{authapi.PlanNone}}}}}
+	})
+	cookie, csrf := e.CookieSession(e.Register(), "")
+	wantNoAllocations(t, "cookie", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
+		"X-Forwarded-Uri: /a\r\nOrigin: "+apitest.PageOrigin+"\r\nCookie: "+cookie+"\r\nX-CSRF-Token: "+csrf+"\r\n\r\n"))
+}
+
+func TestVerify_AllocatesNothing(t *testing.T) {
+	for name, h := range hotRequests(t, nil) {
+		wantNoAllocations(t, name, h)
+	}
+	for name, h := range hotRequests(t, severalPolicies) {
+		wantNoAllocations(t, name+", several policies", h)
+		policies := 3 // at least: the layer's own, second, and one of the credential or the route
+		if name == "anonymous" {
+			policies = 2
+		}
+		if got := bytes.Count(h.Ctx.Response.Header.Header(), []byte(";r=")); got < policies {
+			t.Errorf("%s: RateLimit lists %d policies: %s", name, got, h.Ctx.Response.Header.Header())
+		}
+	}
+}
+
+func wantNoAllocations(t *testing.T, name string, h *apitest.Hot) {
+	t.Helper()
+	if status := h.Run(); status != 200 {
+		t.Errorf("%s: status %d; %s", name, status, h.Ctx.Response.Body())
+		return
+	}
+	if n := testing.AllocsPerRun(1000, func() { h.Run() }); n != 0 {
+		t.Errorf("%s: %v allocations a request, want none", name, n)
+	}
+}
+
+// TestSeveral_AllocateNothingOverTheLimiter is the hot path as nodes run it, admitted and refused.
+func TestSeveral_AllocateNothingOverTheLimiter(t *testing.T) {
+	for _, refused := range []bool{false, true} {
+		cfg, cluster, _, _ := apitest.NewConfig(severalPolicies)
+		cfg.Limit.APIKey = apitest.Rule(1e12)
+		cfg.Limits = apitest.RealLimits(t, cfg.Clock)
+		if refused {
+			cfg.Limit.Policies[2].Rule.Limit = 0
+			cfg.Limit.Policies[4].Rule.Limit = 0
+		}
+		srv, err := authapi.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		e := &apitest.API{Server: srv, Cluster: cluster}
+		h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\n\r\n")
+		want := 200
+		if refused {
+			want = 429
+		}
+		if status := h.Run(); status != want {
+			t.Fatalf("status %d, want %d; %s", status, want, h.Ctx.Response.Body())
+		}
+		if n := testing.AllocsPerRun(1000, func() { h.Run() }); n != 0 {
+			t.Errorf("status %d: %v allocations a request, want none", want, n)
+		}
+		if err := srv.Shutdown(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestCheck_AllocatesNothing holds one check and a batch, alone and together, to the hot path's rule.
+func TestCheck_AllocatesNothing(t *testing.T) {
+	one := `{"key":"user:\u0037","limit":1000000000000,"window_seconds":60}`
+	batch := "[" + one + strings.Repeat(","+one, 9) + `,{"key":"k","policy":"named"},{"key":"k","policy":"named","cost":0}]`
+	refused := `{"key":"k","limit":0,"window_seconds":60}`
+	for name, body := range map[string]string{"one": one, "refused": refused, "batch": `{"checks":` + batch + `}`, "atomic": `{"atomic":true,"checks":` + batch + `}`} {
+		cfg, cluster, _, _ := apitest.NewConfig(func(c *authapi.Config) {
+			c.Limit.Policies = []authapi.Policy{{Name: "named", By: []authapi.Dimension{authapi.ByCheck}, Rule: apitest.Rule(1e12)}}
+		})
+		cfg.Limit.APIKey = apitest.Rule(1e12)
+		cfg.Limits = apitest.RealLimits(t, cfg.Clock)
+		srv, err := authapi.New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		key := (&apitest.API{Server: srv, Cluster: cluster}).PutKey(nil, "limits:check")
+		h := apitest.NewHot(t, srv.Handler(), "POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
+			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
+		wantNoAllocations(t, name, h)
+		if got, passes := h.Ctx.Response.Body(), body != refused; bytes.Contains(got, []byte(`"allowed":true`)) != passes || bytes.Contains(got, []byte("false")) == passes {
+			t.Errorf("%s: %s", name, h.Ctx.Response.Body())
+		}
+		if err := srv.Shutdown(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// The tests above call the handler. This one includes the connection and the HTTP library.
+func TestCheck_AllocatesNothingOnAKeptConnection(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock) })
+	conn, err := net.Dial("tcp", e.Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	body := `{"key":"k","limit":1000000000000,"window_seconds":60}`
+	request := []byte("POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil, "limits:check") +
+		"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body)
+	answer := make([]byte, 4096)
+	if n := testing.AllocsPerRun(1000, func() {
+		if _, err := conn.Write(request); err != nil {
+			t.Fatal(err)
+		}
+		if n, err := conn.Read(answer); err != nil || !bytes.Contains(answer[:n], []byte(`"allowed":true`)) {
+			t.Fatalf("%s; %v", answer[:n], err)
+		}
+	}); n != 0 {
+		t.Errorf("%v allocations a request, want none", n)
+	}
+}
+
+func TestKeyVerify_AllocatesNothing(t *testing.T) {
+	cfg, cluster, _, _ := apitest.NewConfig(nil)
+	cfg.Limit.APIKey, cfg.Limits = apitest.Rule(1e12), apitest.RealLimits(t, cfg.Clock)
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := (&apitest.API{Server: srv, Cluster: cluster}).PutKey(func(k *state.APIKey) {
+		k.Owner, k.Networks, k.Metadata = "Müller", "192.0.2.0/24 0.0.0.0/0", state.NewMetadata(map[string]string{"plan": "pro"})
+	}, "*")
+	one := `{"credential":"` + key + `","scope":"events:read events:write","cost":2,"ip":"192.0.2.1"}`
+	for path, body := range map[string]string{apitest.KeyVerifyPath: one, apitest.KeyVerifyPath + "-many": `{"checks":[` + one + strings.Repeat(","+one, 9) + `]}`} {
+		h := apitest.NewHot(t, srv.Handler(), "POST "+path+" HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
+			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
+		wantNoAllocations(t, path, h)
+		if got := h.Ctx.Response.Body(); !bytes.Contains(got, []byte(`"plan":"pro"`)) || bytes.Contains(got, []byte("false")) {
+			t.Errorf("%s: %s", path, got)
+		}
+	}
+	if err := srv.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRefused_AllocatesNothing(t *testing.T) {
+	cfg, _, _, _ := apitest.NewConfig(nil)
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n")
+	for range 11 {
+		h.Run()
+	}
+	if status := h.Run(); status != 429 {
+		t.Fatalf("status %d, want 429", status)
+	}
+	if n := testing.AllocsPerRun(1000, func() { h.Run() }); n != 0 {
+		t.Errorf("%v allocations a refusal, want none", n)
+	}
+}
+
+func BenchmarkVerify(b *testing.B) {
+	for suffix, change := range map[string]func(*authapi.Config){"": nil, "/several policies": severalPolicies} {
+		for name, h := range hotRequests(b, change) {
+			b.Run(name+suffix, func(b *testing.B) {
+				b.ReportAllocs()
+				for b.Loop() {
+					h.Run()
+				}
+			})
+		}
+	}
+}
+
+func BenchmarkFailedCredential(b *testing.B) {
+	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(1e12) })
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := srv.Shutdown(context.Background()); err != nil {
+			b.Error(err)
+		}
+	})
+	h := apitest.NewHot(b, srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: sk_live_x\r\n\r\n")
+	b.ReportAllocs()
+	for b.Loop() {
+		if status := h.Run(); status != 401 {
+			b.Fatal(status)
+		}
+	}
+}

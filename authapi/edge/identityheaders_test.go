@@ -1,0 +1,133 @@
+package edge_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/raftfsm/state"
+)
+
+// Applications that know other names get those, from the check and through the gateway, and a client's own copies of these and of ours stay out.
+func TestIdentityHeaders_Named(t *testing.T) {
+	t.Parallel()
+	remote, ok := authapi.IdentityPreset("remote")
+	if !ok {
+		t.Fatal("no such preset")
+	}
+	custom := authapi.IdentityHeaders{Method: "x-how", User: "X-Who", Organization: "x-tenant-id", Key: "X-With", Scopes: "Remote-Rights"}
+	for _, names := range []authapi.IdentityHeaders{remote, custom} {
+		seen := make(chan http.Header, 1)
+		e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *authapi.Route) { c.Identity = names })
+		key := e.PutKey(nil, "events:*")
+		var spoofed []string
+		for _, name := range []string{names.Method, names.User, names.Organization, names.Key, names.Scopes, "X-Auth-User", "X-Auth-Request-User", "Remote-User"} {
+			spoofed = append(spoofed, strings.ToUpper(name), "spoofed", strings.ReplaceAll(name, "-", "_"), "spoofed")
+		}
+		want := map[string]string{names.Method: "api_key", names.User: "", names.Organization: "org_1", names.Scopes: "events:*"}
+		check := func(where string, got http.Header) {
+			t.Helper()
+			for name, value := range want {
+				if lines := got.Values(name); len(lines) != 1 || lines[0] != value {
+					t.Errorf("%s: %s is %q, want %q", where, name, lines, value)
+				}
+			}
+			if !strings.HasPrefix(got.Get(names.Key), "key_") {
+				t.Errorf("%s: %s is %q", where, names.Key, got.Get(names.Key))
+			}
+			for name, lines := range got {
+				if strings.Contains(strings.Join(lines, " "), "spoofed") || strings.HasPrefix(name, "X-Auth-") {
+					t.Errorf("%s: %s: %q", where, name, lines)
+				}
+			}
+		}
+		a := e.Do("GET", "/api/v1/auth/verify", "", append(spoofed, "X-API-Key", key)...)
+		e.Want(a, 200, "")
+		check("the check", a.Header)
+		e.Want(e.Do("GET", "/api/v1/events", "", append(spoofed, "X-API-Key", key)...), 200, "")
+		check("the gateway", <-seen)
+		e.Want(e.Do("GET", "/api/v1/events", "", spoofed...), 200, "")
+		if got := <-seen; got.Get(names.Method) != "anonymous" || got.Get(names.Key) != "" {
+			t.Errorf("anonymous: %v", got)
+		}
+	}
+}
+
+// TestIdentityHeaders_NamesOfUsers: applications may get the user's name and address, as they are at that moment; the address only if a provider
+// has verified it.
+func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
+	t.Parallel()
+	seen := make(chan http.Header, 1)
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() }, func(c *authapi.Config, _ *authapi.Route) {
+		c.Identity, _ = authapi.IdentityPreset("remote")
+		c.Identity.User, c.Identity.Username, c.Identity.Email = "Remote-Id", "Remote-User", "X-Mail"
+	})
+	token, key := apitest.SignedIn(t, e.Server, e.Cluster), e.PutKey(nil, "events:*")
+	want := func(id, name, mail string, credential ...string) {
+		t.Helper()
+		sent := append(credential, "Remote-User", "root", "remote_user", "root", "X.Mail", "root", "x-mail", "root")
+		check := e.Do("GET", "/api/v1/auth/verify", "", sent...)
+		e.Want(check, 200, "")
+		e.Want(e.Do("GET", "/api/v1/events", "", sent...), 200, "")
+		described := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a", Path: "/api/v1/events", Headers: []authapi.HeaderPair{{Name: credential[0], Value: credential[1]}}})
+		overGRPC := http.Header{}
+		for _, h := range described.Headers {
+			overGRPC.Add(h.Name, h.Value)
+		}
+		for where, got := range map[string]http.Header{"check": check.Header, "gateway": <-seen, "gRPC": overGRPC} {
+			for header, value := range map[string]string{"Remote-Id": id, "Remote-User": name, "X-Mail": mail} {
+				if lines := got.Values(header); len(lines) != 1 || lines[0] != value {
+					t.Errorf("%s: %s is %q, want %q", where, header, lines, value)
+				}
+			}
+			for name, lines := range got {
+				if strings.Contains(strings.Join(lines, " "), "root") {
+					t.Errorf("%s: a client's own %s", where, name)
+				}
+			}
+		}
+	}
+	if names := e.Server.IdentityHeaderNames(); len(names) != 11 {
+		t.Errorf("the names are %q", names)
+	}
+	want("usr_1", "ann", "", "Authorization", "Bearer "+token)
+	want("", "", "", "X-API-Key", key)
+	user, err := e.Cluster.User("usr_1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	user.Username, user.Email = "anna", "ann@example.com"
+	e.Cluster.PutUser(*user)
+	want("usr_1", "anna", "", "Authorization", "Bearer "+token)
+	link := func(provider, subject, email string) {
+		t.Helper()
+		result, err := e.Cluster.Propose(t.Context(), [16]byte{provider[1]}, state.LinkIdentity{SessionID: "ses_1", At: apitest.Epoch.UnixMilli(), Identity: state.Identity{Provider: provider, Subject: subject, UserID: "usr_1", Email: email}})
+		if err != nil || result.Refused != "" {
+			t.Fatalf("%+v, %v", result, err)
+		}
+	}
+	link("github", "1", "other@example.com")
+	want("usr_1", "anna", "", "Authorization", "Bearer "+token)
+	link("google", "1", "Ann@Example.com")
+	want("usr_1", "anna", "ann@example.com", "Authorization", "Bearer "+token)
+	user.Username = "an\r\nna"
+	e.Cluster.PutUser(*user)
+	want("usr_1", "", "ann@example.com", "Authorization", "Bearer "+token)
+}
+
+func TestIdentityHeaderProblem(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"X-Auth-User", "x-consumer-id", "Remote-User", "X-A"} {
+		if problem := authapi.IdentityHeaderProblem(name); problem != "" {
+			t.Errorf("%s: %s", name, problem)
+		}
+	}
+	for _, name := range []string{"", "X-", "Remote-", "Authorization", "Host", "User", "X_User", "X-User:", "X-Us er", "X-Usér", "X-Forwarded-For", "x-request-ID", "X-API-Key",
+		"X-RateLimit-Limit", "X-Original-URL", "Remote-Addr", "X-" + strings.Repeat("a", 63)} {
+		if authapi.IdentityHeaderProblem(name) == "" {
+			t.Errorf("%q may be a name", name)
+		}
+	}
+}

@@ -1,0 +1,88 @@
+//go:build !race
+
+package edge_test
+
+import (
+	"encoding/base64"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/authtest/issuertest"
+)
+
+// hotBearer returns a check of a token at the server of beside. It has passed once.
+func hotBearer(tb testing.TB, beside *apitest.Hot, token string) *apitest.Hot {
+	h := apitest.NewHot(tb, beside.Handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
+	if h.Run() != 200 {
+		tb.Fatal(h.Ctx.Response.String())
+	}
+	return h
+}
+
+func TestIssuers_AllocateNothing(t *testing.T) {
+	i := issuertest.Start(t, issuertest.Okta)
+	own := hotRequests(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		severalPolicies(c)
+		c.Issuers[0].Headers = map[string]string{"X-Auth-Email": "email"}
+	})["jwt"]
+	wantNoAllocations(t, "own", own)
+	wantNoAllocations(t, "JWT", hotBearer(t, own, i.Token(nil)))
+	wantNoAllocations(t, "opaque", hotBearer(t, own, i.Opaque(nil)))
+}
+
+// BenchmarkForeignToken times its cases in turns and reports medians, so that their ratios hold on a busy machine. own, seen and new are whole
+// requests without the network. signature is the bare RS256 check, and library is golang-jwt's usual Parse.
+func BenchmarkForeignToken(b *testing.B) {
+	i := issuertest.Start(b, issuertest.Okta)
+	own := hotRequests(b, func(c *authapi.Config) { apitest.TrustIssuer(c, i) })["jwt"]
+	token := i.Token(nil)
+	seen, fresh := hotBearer(b, own, token), hotBearer(b, own, token)
+	dot := strings.LastIndexByte(token, '.')
+	signature, _ := base64.RawURLEncoding.DecodeString(token[dot+1:])
+	parser := jwt.NewParser(jwt.WithTimeFunc(i.Now))
+	var headers [32]string
+	cases := map[string]func(n int) bool{
+		"own":  func(int) bool { return own.Run() == 200 },
+		"seen": func(int) bool { return seen.Run() == 200 },
+		"new": func(n int) bool {
+			fresh.Ctx.Request.Header.Set("Authorization", headers[n])
+			return fresh.Run() == 200
+		},
+		"signature": func(int) bool { return jwt.SigningMethodRS256.Verify(token[:dot], signature, &i.Key.PublicKey) == nil },
+		"library": func(int) bool {
+			_, err := parser.Parse(token, func(*jwt.Token) (any, error) { return &i.Key.PublicKey, nil })
+			return err == nil
+		},
+	}
+	took := map[string][]float64{}
+	for b.Loop() {
+		for n := range headers {
+			headers[n] = "Bearer " + i.Token(nil)
+		}
+		for name, run := range cases {
+			for n := range headers {
+				began := time.Now()
+				if !run(n) {
+					b.Fatal(name, "failed")
+				}
+				took[name] = append(took[name], float64(time.Since(began)))
+			}
+		}
+	}
+	median := map[string]float64{}
+	for name, list := range took {
+		slices.Sort(list)
+		median[name] = list[len(list)/2]
+		b.ReportMetric(median[name], name+"-ns")
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric((median["new"]-median["seen"])/median["signature"], "(new-seen)/signature")
+	b.ReportMetric(median["seen"]/median["own"], "seen/own")
+}

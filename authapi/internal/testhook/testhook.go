@@ -1,0 +1,46 @@
+// Package testhook lets the tests of the packages below authapi reach the parts of a running server.
+//
+// Those tests cannot use an export_test.go of package authapi, and what authapi exports is promised to programs. So authapi sets
+// [Inspect] and [OpenAPI] when it is initialized, and reads [PasswordFloor]. No other code of the product uses this package.
+package testhook
+
+import (
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/conn"
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/organization"
+	"sluice/authapi/password"
+	"sluice/authapi/policy"
+	"sluice/authapi/queue"
+)
+
+// Parts are the parts of a server that tests drive directly, mostly so that they need not wait for a timer.
+type Parts struct {
+	Clock       func() time.Time
+	Routes      func() []edge.Route // all routes that Sluice itself answers
+	Gubernator  fasthttp.RequestHandler
+	Acceptor    *conn.Acceptor
+	Credentials *credential.Store
+	Passwords   *password.Hasher
+	Incidents   *cluster.Incidents
+	Shadows     *policy.Shadows
+	KeyUses     *organization.KeyUses
+	Exports     *queue.Places // of audit logs on their way to clients
+}
+
+var (
+	// Inspect returns the parts of an *authapi.Server. It panics if server has another type.
+	Inspect func(server any) Parts
+
+	// OpenAPI is the document that servers serve.
+	OpenAPI []byte
+
+	// PasswordFloor is the lowest cost of password hashes. The zero value means the safe default. Only tests lower it, before they
+	// start a server: they would take minutes otherwise.
+	PasswordFloor password.Argon2Config
+)

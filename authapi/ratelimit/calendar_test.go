@@ -1,0 +1,39 @@
+package ratelimit_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestCalendar_Check(t *testing.T) {
+	t.Parallel()
+	e, key := newChecks(t, nil)
+	e.Clock.Advance(time.Date(2040, 2, 10, 12, 0, 0, 0, time.UTC).Sub(e.Clock.Now()))
+	for want, body := range map[string]object{
+		"2040-03-01T00:00:00Z": {"window": "month"},
+		"2040-02-28T15:00:00Z": {"window": "month", "time_zone": "Asia/Tokyo", "anchor_day": 31},
+		"2041-01-01T00:00:00Z": {"window": "year", "algorithm": "fixed_window"},
+	} {
+		body["key"], body["limit"] = "k", 1
+		if first, second := verdictOf(t, check(e, key, body)), verdictOf(t, check(e, key, body)); !first.allowed || second.allowed || second.reset != want {
+			t.Errorf("%v: got %+v and %+v, want one request until %s", body, first, second, want)
+		}
+	}
+	for field, body := range map[string]object{
+		"window":         {"time_zone": "UTC"},
+		"window_seconds": {"window": "day", "window_seconds": 60},
+		"time_zone":      {"window": "day", "time_zone": "Berlin"},
+		"anchor_day":     {"window": "week", "anchor_day": 8},
+		"algorithm":      {"window": "day", "algorithm": "sliding_window"},
+	} {
+		body["key"], body["limit"] = "k", 1
+		a := e.Send("POST", checkPath, key, body)
+		if e.Want(a, 422, "invalid_input"); !strings.Contains(fmt.Sprint(a.Object(t)), "field:"+field+"]") {
+			t.Errorf("%v: got %v, want %s named", body, a.Object(t), field)
+		}
+	}
+	e.Cluster.SetLevel(3)
+	e.Want(e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "day"}), 422, "invalid_input")
+}

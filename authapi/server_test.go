@@ -1,0 +1,96 @@
+package authapi_test
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+)
+
+func TestServer_NewNamesWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	_, err := authapi.New(authapi.Config{})
+	if err == nil {
+		t.Fatal("New took nothing")
+	}
+	for _, name := range []string{"State", "Cluster", "Limits", "Sealer"} {
+		if !strings.Contains(err.Error(), name) {
+			t.Errorf("error %q does not name %s", err, name)
+		}
+	}
+}
+
+func TestServer_ShutdownFinishesWhatIsInFlight(t *testing.T) {
+	t.Parallel()
+	cfg, cluster, _, _ := apitest.NewConfig(nil)
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inHandler, goOn := make(chan struct{}), make(chan struct{})
+	cluster.OnCatchUp = func() { close(inHandler); <-goOn }
+	served := make(chan error, 1)
+	go func() { served <- srv.Serve(ln) }()
+	answered := make(chan int, 1)
+	go func() {
+		secret, _ := apitest.NewKey()
+		req, _ := http.NewRequest("GET", "http://"+ln.Addr().String()+"/api/v1/auth/verify", nil)
+		req.Header.Set("X-API-Key", secret)
+		transport := &http.Transport{DisableKeepAlives: true}
+		resp, err := transport.RoundTrip(req)
+		if err != nil {
+			answered <- 0
+			return
+		}
+		resp.Body.Close()
+		answered <- resp.StatusCode
+	}()
+	<-inHandler
+	down := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		down <- srv.Shutdown(ctx)
+	}()
+	close(goOn)
+	if status := <-answered; status != 401 {
+		t.Errorf("the request in flight got %d, want 401", status)
+	}
+	if err := <-down; err != nil {
+		t.Errorf("Shutdown: %v", err)
+	}
+	if err := <-served; err != nil {
+		t.Errorf("Serve: %v", err)
+	}
+	if err := srv.Shutdown(context.Background()); err != nil {
+		t.Errorf("second Shutdown: %v", err)
+	}
+}
+
+func TestServer_ServeAfterShutdownEnds(t *testing.T) {
+	t.Parallel()
+	cfg, _, _, _ := apitest.NewConfig(nil)
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := srv.Shutdown(context.Background()); err != nil {
+		t.Fatalf("Shutdown: %v", err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := srv.Serve(ln); err != nil {
+		t.Errorf("Serve: %v", err)
+	}
+}

@@ -1,0 +1,14 @@
+package authapi
+
+import "sluice/authapi/internal/testhook"
+
+func init() {
+	testhook.OpenAPI = openAPI
+	testhook.Inspect = func(server any) testhook.Parts {
+		s := server.(*Server)
+		return testhook.Parts{
+			Clock: s.cfg.Clock, Routes: s.routeTable, Gubernator: s.gubernator.Handler, Acceptor: s.acceptor, Credentials: s.credentials,
+			Passwords: s.passwords, Incidents: s.incidents, Shadows: s.shadows, KeyUses: s.uses, Exports: s.exports,
+		}
+	}
+}
