@@ -17,37 +17,56 @@ import (
 	"testing"
 )
 
-// promisedCommits are the releases whose exported Go names have to stay usable.
-var promisedCommits = []string{"9294a04", "6fac684"}
-
+// promisedPackages are the packages of the main module whose exported names have to stay usable.
 var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limiter", "sluice/node", "sluice/raftfsm", "sluice/raftfsm/state"}
 
 // TestUpgrade_ExportedNames_Long writes a program that uses every exported name of the release with the type that it had there, and compiles
 // it against this tree. apidiff cannot do this job: it reports each type that is defined behind an alias as changed.
 func TestUpgrade_ExportedNames_Long(t *testing.T) {
-	for _, commit := range promisedCommits {
-		t.Run(commit, func(t *testing.T) { compileAgainst(t, commit) })
+	const client = "deploy/clients/go"
+	for name, release := range map[string]promise{
+		"9294a04": {commit: "9294a04", module: ".", packages: promisedPackages, minUses: 2000},
+		"6fac684": {commit: "6fac684", module: ".", packages: promisedPackages, minUses: 2000},
+		"client":  {commit: "6fac684", module: client, packages: []string{"sluice/" + client}, minUses: 150},
+	} {
+		t.Run(name, func(t *testing.T) { compileAgainst(t, release) })
 	}
 }
 
-func compileAgainst(t *testing.T, commit string) {
+// promise names the packages of one module in one release.
+type promise struct {
+	commit   string
+	module   string // its directory in the repository
+	packages []string
+	minUses  int // fewer uses mean that the release was not read properly
+}
+
+func compileAgainst(t *testing.T, release promise) {
+	var sources string
+	if release.module == "." {
+		sources = sourcesOf(t, release.commit)
+	} else {
+		sources = filepath.Join(filesOf(t, release.commit, release.module), release.module)
+	}
 	program := &exportsProgram{imports: make(map[string]string), aliases: make(map[string]string)}
-	for _, pkg := range loadPackages(t, sourcesOf(t, commit), promisedPackages) {
+	for _, pkg := range loadPackages(t, sources, release.packages) {
 		for _, name := range pkg.Scope().Names() {
 			if object := pkg.Scope().Lookup(name); object.Exported() {
 				program.use(object)
 			}
 		}
 	}
-	if len(program.lines) < 2000 {
+	if len(program.lines) < release.minUses {
 		t.Fatalf("only %d names were found in the release", len(program.lines))
 	}
-	path := filepath.Join(t.TempDir(), "exports.go")
-	if err := os.WriteFile(path, []byte(program.String()), 0o600); err != nil {
+	file := filepath.Join(t.TempDir(), "exports.go")
+	if err := os.WriteFile(file, []byte(program.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", path).CombinedOutput(); err != nil {
-		t.Fatalf("a program that was written against %s does not compile: %v\n%s", commit, err, out)
+	build := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", file)
+	build.Dir = filepath.Join("../../..", release.module)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("a program that was written against %s does not compile: %v\n%s", release.commit, err, out)
 	}
 	t.Logf("%d uses of exported names compile", len(program.lines))
 }
@@ -117,18 +136,23 @@ func (p *exportsProgram) use(object types.Object) {
 	case *types.Var:
 		p.assign(types.NewPointer(object.Type()), "&"+name)
 	case *types.Func:
-		p.assign(object.Type(), name)
+		p.assign(instantiate(object.Type(), name))
 	case *types.TypeName:
 		typ := object.Type()
 		if named, ok := types.Unalias(typ).(*types.Named); ok && named.TypeArgs() == nil && !slices.Contains(promisedPackages, named.Obj().Pkg().Path()) {
 			p.aliases[types.TypeString(named, p.qualify)] = name
 		}
-		if generic, ok := typ.(interface{ TypeParams() *types.TypeParamList }); ok && generic.TypeParams().Len() == 1 {
-			typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.Int]}, false) // without validation it cannot fail
-			name += "[int]"
-		}
-		p.useType(typ, name)
+		p.useType(instantiate(typ, name))
 	}
+}
+
+// instantiate gives a type or function with one type parameter the argument int. It returns any other unchanged.
+func instantiate(typ types.Type, name string) (types.Type, string) {
+	if generic, ok := typ.(interface{ TypeParams() *types.TypeParamList }); ok && generic.TypeParams().Len() == 1 {
+		typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.Int]}, false) // without validation it cannot fail
+		name += "[int]"
+	}
+	return typ, name
 }
 
 func (p *exportsProgram) useType(typ types.Type, name string) {

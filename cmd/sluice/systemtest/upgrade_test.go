@@ -44,8 +44,14 @@ func previousBinary(t *testing.T) string {
 	return path
 }
 
-// sourcesOf returns a directory with the sources of a commit.
+// sourcesOf returns a directory with the sources of the main module at a commit.
 func sourcesOf(t *testing.T, commit string) string {
+	t.Helper()
+	return filesOf(t, commit, "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench", "cluster.example.toml")
+}
+
+// filesOf returns a directory with the named files and folders of a commit.
+func filesOf(t *testing.T, commit string, paths ...string) string {
 	t.Helper()
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err == nil {
@@ -57,8 +63,7 @@ func sourcesOf(t *testing.T, commit string) string {
 		}
 		t.Skipf("no history to build %s from: %v", commit, err)
 	}
-	archive := exec.CommandContext(t.Context(), "git", "archive", commit, "--", "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench",
-		"cluster.example.toml")
+	archive := exec.CommandContext(t.Context(), "git", append([]string{"archive", commit, "--"}, paths...)...)
 	archive.Dir = strings.TrimSpace(string(root))
 	sources, err := archive.Output()
 	if err != nil {
