@@ -12,6 +12,7 @@ linters:
     - depguard
     - errcheck
     - errorlint
+    - exhaustive
     - forbidigo
     - govet
     - ineffassign
@@ -35,7 +36,7 @@ linters:
             - sluice/limiter
             - github.com/cespare/xxhash/v2
         limiter-quiet:
-          files: ["**/limiter/*.go", "!$test"]
+          files: ["**/limiter/**", "!$test"]
           deny:
             - pkg: net
               desc: the limiter opens no sockets
@@ -124,6 +125,11 @@ linters:
               desc: io and os do it
             - pkg: math/rand$
               desc: math/rand/v2, or crypto/rand where it must not be guessed
+    exhaustive:
+      # Every switch on the algorithm names all algorithms, so that none is treated as another by default.
+      default-signifies-exhaustive: false
+      # Switches on these types pick out a few values on purpose.
+      ignore-enum-types: \.(Window|TransferKind|lane)$
     forbidigo:
       analyze-types: true
       forbid:
@@ -161,13 +167,23 @@ linters:
       - linters: [forbidigo]
         # Whatever is not listed here is held to it, so that a new file is.
         path: ^(authapi|bench|cmd|deploy/clients|docs|node)/
+      # Package limiter runs the goroutines and reads the clock for the packages below it. Those get the time as an argument.
       - linters: [forbidigo]
-        path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/logstore/[a-z_]*)\.go$
+        path: ^(limiter/[a-z_]*|limiter/internal/clock/clock|raftfsm/logstore/[a-z_]*)\.go$
+      # The simulator draws its schedules from a seed. It reads no clock either.
+      - linters: [forbidigo]
+        path: ^limiter/internal/sim/
+        text: randomness
       - linters: [forbidigo]
         path: _test\.go
+      # Only the limiter's own code chooses between the algorithms.
+      - linters: [exhaustive]
+        path-except: ^limiter/
+      - linters: [exhaustive]
+        path: (_test\.go|^limiter/internal/sim/)
       # A test that stops on the first thing that is wrong needs no error of what it cleans up, and shows errors as text.
       - linters: [errcheck, bodyclose, errorlint]
-        path: (_test\.go|test/)
+        path: (_test\.go|test/|^limiter/internal/sim/)
       # Closing what was only read, or what is broken already, has nothing to tell. What was written is synced before.
       - linters: [errcheck]
         text: Error return value of `[A-Za-z.]*\.Close` is not checked
