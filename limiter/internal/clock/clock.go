@@ -1,3 +1,8 @@
+// Package clock remembers at which wall-clock times a node may have spent, across restarts and jumps of the clock. [History] is
+// that knowledge, and [HighWaterFile] stores it. [Monotonic] is a clock that also runs while the machine is suspended.
+//
+// The guarantee: a node acts only on a time that its history allows, and the history is on disk before it is used. So after any
+// crash, the node knows every window in which it may have spent.
 package clock
 
 import (

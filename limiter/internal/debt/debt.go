@@ -1,3 +1,11 @@
+// Package debt collects charges that come after the answer, such as the tokens that a language model has produced. Such a
+// charge cannot be refused. What the bucket cannot pay at once is a debt. Start at [Collector.Spend] and
+// [Collector.RefusedForDebt].
+//
+// The guarantees:
+//   - Debts only refuse requests and never grant units, so the ledger's limits hold whatever happens to a debt.
+//   - When Spend returns, the debt outlives the process.
+//   - A debt still counts if the node that owes it is gone, and it ends in time even then.
 package debt
 
 import (

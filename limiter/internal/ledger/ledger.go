@@ -1,3 +1,11 @@
+// Package ledger decides whole requests. It locks the shards, passes each charge to its algorithm (dispatch.go), and runs the
+// gossip between nodes. Start at [Ledger.Take].
+//
+// The guarantees:
+//   - A request is charged to all of its buckets or to none. A request that waits has spent nothing.
+//   - The ledger is deterministic. The time and packets come in as arguments, and packets leave as values. It never waits and
+//     starts no goroutine, so the simulator can run it.
+//   - Shards are locked in rising order. Nothing is sent while a shard is locked.
 package ledger
 
 import (

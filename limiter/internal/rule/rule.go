@@ -1,3 +1,8 @@
+// Package rule has the values that all parts of the limiter share: a [Rule], the [Charge] of a request and its [Verdict], the
+// replicated [State], and the arithmetic of windows ([Span], [Grid]).
+//
+// Every function is pure and uses integers only, so all nodes compute the same bucket names and window numbers. If a rule
+// passes [ValidRule], no sum of its counters overflows an int64.
 package rule
 
 import "sluice/limiter/calendar"

@@ -1,3 +1,14 @@
+// Package table stores a node's buckets: in memory, in 64 locked shards, and for longer windows also in the records file. It
+// holds the data of all algorithms, but makes no decision. Start at [Table], [Table.Obtain] and [Bucket].
+//
+// The guarantees:
+//   - Memory is bounded, and counters that still matter are never evicted. If a shard is full, new buckets share an overflow
+//     bucket, which makes their limit stricter.
+//   - Packing and unpacking a bucket changes no decision.
+//   - The process may die between any two stores to the records file. The records then show at least what the node has spent
+//     and given.
+//
+// Unless a function says otherwise, the caller holds the lock of the shard that it passes, or that the bucket belongs to.
 package table
 
 import (

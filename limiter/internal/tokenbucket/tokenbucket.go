@@ -1,3 +1,15 @@
+// Package tokenbucket decides for token buckets, and lends their tokens between nodes. Start at [Buckets.Try], then read
+// refill.go and borrow.go.
+//
+// The guarantees:
+//   - The nodes' capacities add up to at most the burst, and their refill rates to at most the limit. So in any time t, the
+//     cluster admits at most burst + rate · t. While the roster changes, this requires clocks within the skew bound.
+//   - Tokens are lent as a lease, which ends earlier for the borrower than for the donor. A lost, repeated or late packet
+//     therefore never creates a token.
+//   - After a restart or a change of the roster, a node holds only the tokens that it can prove are unspent.
+//
+// Package ledger calls this package, with the bucket's shard locked. Functions that take no bucket or shard lock it themselves.
+// Package window has the same operations for windows.
 package tokenbucket
 
 import (

@@ -1,3 +1,13 @@
+// Package window decides for fixed and sliding windows, and moves their shares between nodes. Start at [Windows.Try], then read
+// allowance.go and borrow.go.
+//
+// The guarantees:
+//   - No fixed window, and no 16 consecutive subwindows of a sliding one, admit more than the limit in the whole cluster.
+//   - A donor debits itself before it answers. A lost, repeated or late packet therefore never creates a unit.
+//   - On a connected cluster, a client that keeps its limit is not refused.
+//
+// Package ledger calls this package, with the bucket's shard locked. Functions that take no bucket or shard lock it themselves.
+// Package tokenbucket has the same operations for token buckets.
 package window
 
 import (

@@ -1,3 +1,8 @@
+// Package wire encodes and decodes the limiter's packets. The Append functions write them, a [Reader] reads them, and an
+// [Outbox] collects them until the caller has released its locks.
+//
+// The guarantee: a Reader never panics, and it checks the range of every value, so that the callers' arithmetic cannot
+// overflow. The formats are shared with the previous release. Tests hold their bytes.
 package wire
 
 import (
