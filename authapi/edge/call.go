@@ -20,61 +20,67 @@ import (
 // the request, may be kept afterwards.
 type Call struct {
 	// Handlers read these fields and do not change them.
-	HTTP       *fasthttp.RequestCtx
-	Settings   *policy.Set // from the beginning of the request to its end
-	Now        time.Time   // read once per request
-	RequestID  string      // "" in checks, documents, gateway routes and Lean routes
-	ClientIP   string      // canonical text of the client's address; "" if RequestID is ""
-	Client     conn.Client
-	Principal  *credential.Principal
-	Credential *credential.Entry // the cache's entry of the credential; nil for anonymous
+	HTTP      *fasthttp.RequestCtx
+	Settings  *policy.Set // from the beginning of the request to its end
+	Now       time.Time   // read once per request
+	RequestID string      // "" in checks, documents, gateway routes and Lean routes
+	ClientIP  string      // canonical text of the client's address; "" if RequestID is ""
+	Client    conn.Client
+	// attempt has the fields Principal and Credential.
+	attempt
 
 	edge    *Edge
 	routing *routing
-	route   *Route
 	params  [router.MaxParams]string // values of the pattern's {…}, in order
 
-	idBuf [web.RequestIDMax]byte
-	idLen int
-	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
-	// says that it lets requests without a credential pass.
-	target *route.CompiledRoute
-	open   bool
-	// left are the credential headers that the route leaves to its application.
-	left route.CredentialHeaders
-	// need is what a request to a gateway route, or the one that a check describes, has to meet.
-	need     route.Requirement
+	idBuf    [web.RequestIDMax]byte
+	idLen    int
 	asked    *Description     // set only in a check that did not come over HTTP
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
-	// byCookie: the credential came in a cookie, which the browser sends by itself.
-	byCookie bool
-	// fromConsole: the console calls the API, and its cookies count. page: the answer is one of its files.
-	fromConsole, page bool
+	// page: the answer is one of the console's files.
+	page bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
-	// failedKey is the key that was sent, if it is known but was not accepted.
-	failedKey   *web.Concern
 	claimedAddr bool // see policy.Decision.Claimed
 	onBehalf    bool // the request is one that a service describes; route is that of the service's call
 	// proxied: the answer is an upstream's.
 	proxied bool
-	// pages are the route's own CORS rules, if it has any.
-	pages *web.CORS
 	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
 	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
 	asking, waiting bool
-	oauth           oauthClient // only if Route.OAuth is set
-	// closeAfter ends the connection with this response.
-	closeAfter bool
-	raw        [router.MaxParams][]byte
-	sent       []byte // the body, once it has been read
-	unread     error  // why it could not be read
-	scratch    []byte
+	raw             [router.MaxParams][]byte
+	sent            []byte // the body, once it has been read
+	unread          error  // why it could not be read
+	scratch         []byte
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced context.Context
 	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
 	stripe uint8
+}
+
+// attempt is what a call finds out under one version of the settings. If the settings change before the request is admitted,
+// [Call.again] discards all of it. So a field belongs here if a second attempt must not see its value.
+type attempt struct {
+	Principal  *credential.Principal
+	Credential *credential.Entry // the cache's entry of the credential; nil for anonymous
+
+	route *Route
+	// target is the configured route of the request, or of the request that a check describes; nil for none.
+	target *route.CompiledRoute
+	// need is what a request to a gateway route, or the one that a check describes, has to meet.
+	need route.Requirement
+	// pages are the route's own CORS rules, if it has any.
+	pages *web.CORS
+	// failedKey is the key that was sent, if it is known but was not accepted.
+	failedKey *web.Concern
+	oauth     oauthClient // only if Route.OAuth is set
+	// left are the credential headers that the route leaves to its application.
+	left        route.CredentialHeaders
+	open        bool // target lets requests without a credential pass
+	byCookie    bool // the credential came in a cookie, which the browser sends by itself
+	fromConsole bool // the console calls the API, so its cookies count
+	closeAfter  bool // the connection ends with this response
 }
 
 // Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
@@ -110,10 +116,7 @@ func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
 func (c *Call) again() {
 	c.decision.Reset()
 	c.use(c.edge.routing.Load())
-	c.Principal, c.Credential, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
-	c.need = route.Requirement{}
-	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
-	c.oauth, c.fromConsole, c.failedKey = oauthClient{}, false, nil
+	c.attempt = attempt{Principal: credential.Anonymous}
 }
 
 func (c *Call) release() {

@@ -69,7 +69,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	} else if cred.Role != "" {
 		report.Scopes = set.ScopesOfRole(cred.Role)
 	}
-	c := &Call{edge: e, Settings: set, Principal: p, Credential: cred}
+	c := &Call{edge: e, Settings: set, attempt: attempt{Principal: p, Credential: cred}}
 	for _, matched := range set.Routes() {
 		matched.EachRule(func(methods []string, rule *route.Rule) {
 			err := c.meets(rule)

@@ -26,7 +26,7 @@ type Check struct {
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
 func (e *Edge) Detached() *Call {
-	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), Principal: credential.Anonymous}
+	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), attempt: attempt{Principal: credential.Anonymous}}
 }
 
 // described returns the call of the request that q describes. The caller must release it.

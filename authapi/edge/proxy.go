@@ -122,7 +122,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	}
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
-	c := &Call{edge: e, routing: routes, Settings: set, HTTP: &ctx, Now: now, Client: p.from, Principal: credential.Anonymous}
+	c := &Call{edge: e, routing: routes, Settings: set, HTTP: &ctx, Now: now, Client: p.from, attempt: attempt{Principal: credential.Anonymous}}
 	matched, rule := e.gatewayRoute(c)
 	if matched == nil || rule == nil {
 		return false
