@@ -85,7 +85,7 @@ func TestUnmarshal_FlatRecordsAreAsByReflection(t *testing.T) {
 	}
 }
 
-// TestUnmarshal_FlatRecordsTakeTheShortWay: a field that is added to a record and not to its reader costs no correctness, only time.
+// TestUnmarshal_FlatRecordsTakeTheShortWay checks that no field makes its record fall back to reflection.
 func TestUnmarshal_FlatRecordsTakeTheShortWay(t *testing.T) {
 	t.Parallel()
 	for _, record := range flatRecords() {
