@@ -80,10 +80,10 @@ type importLine struct {
 	ExpiresAt      string                      `json:"expires_at"`
 	RateLimit      *organization.RateLimitBody `json:"rate_limit"`
 
-	Metadata        json.RawMessage `json:"metadata"` // in a user's line: of the personal organization
-	Enabled         json.RawMessage `json:"enabled"`
-	DisabledBy      string          `json:"disabled_by"`
-	AllowedNetworks json.RawMessage `json:"allowed_networks"`
+	// Owner above hides KeyFields.Owner, because it can also name a user. In a user's line, Metadata belongs to the personal
+	// organization.
+	organization.KeyFields
+	DisabledBy string `json:"disabled_by"`
 
 	CreatedAt string `json:"created_at"`
 
@@ -317,8 +317,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 // fillKey copies organization.KeyFields from a line to a key, and returns the first mistake or "". Beside organization_id,
 // owner is the key's field and is removed from the line. Otherwise it names a user.
 func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
-	fields := organization.KeyFields{Metadata: l.Metadata, Enabled: l.Enabled, AllowedNetworks: l.AllowedNetworks}
-	if wrong := fields.Fill(key); len(wrong) > 0 {
+	if wrong := l.Fill(key); len(wrong) > 0 {
 		return wrong[0].Field + ": " + wrong[0].Detail
 	}
 	if l.OrganizationID != "" && l.Owner != "" {
@@ -331,7 +330,7 @@ func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
 		key.DisabledBy = state.ByOperator
 	}
 	if organization.NeedLevelFor(key, level) != nil {
-		return "owner, metadata, enabled and allowed_networks cannot be imported until all nodes run this version"
+		return organization.KeyFieldsAbove(level) + " cannot be imported until all nodes run this version"
 	}
 	return ""
 }

@@ -23,8 +23,10 @@ type GeneratedName struct {
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
 func (s *Service) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
+	ofKey := l.KeyFields
+	ofKey.Metadata = nil // a user's line has it too
 	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" ||
-		l.Enabled != nil || l.DisabledBy != "" || l.AllowedNetworks != nil {
+		l.DisabledBy != "" || ofKey.Given() {
 		return line, "has fields of a key"
 	}
 	metadata, detail := organization.ReadMetadata(l.Metadata)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -339,7 +340,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
 		return err
 	}
-	if err := NeedLevel(s.state.Level()); err != nil && req.Given() {
+	if err := req.needLevel(s.state.Level()); err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
@@ -436,11 +437,12 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 			}
 		}
 	}
-	req.read(&cmd, add)
+	values := req.update(&cmd, add)
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, err
 	}
-	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, updatedDetail(&cmd, changed)...)}
+	detail := append([]string{"changed", strings.Join(changed, " ")}, values...)
+	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)}
 	return cmd, nil
 }
 

@@ -2,6 +2,7 @@ package organization
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -28,20 +29,10 @@ const (
 	maxMetadataValue = 500 // characters
 	// maxMetadataJSON is in bytes. A command must have room for the metadata and for the stored answer that repeats it.
 	maxMetadataJSON = 27 << 10
-	// fieldsLevel is the cluster's level from which every node knows these fields.
-	fieldsLevel = 4
 )
 
-// NeedLevel returns a 409 if some node of a cluster at this level may not know KeyFields, organizations' metadata or operators as
-// actors.
-func NeedLevel(level uint64) error {
-	if level < fieldsLevel {
-		return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again ten minutes after all nodes run this version")
-	}
-	return nil
-}
-
-// KeyFields are the fields of a request that say whose a key is and where it works. They tell absent (empty) from null.
+// KeyFields are the fields of a request that say whose a key is and where it works. An absent field is nil, unlike one that is null.
+// Each field has a row in keyFields.
 type KeyFields struct {
 	Owner           json.RawMessage `json:"owner,omitempty"`
 	Metadata        json.RawMessage `json:"metadata,omitempty"`
@@ -49,66 +40,175 @@ type KeyFields struct {
 	AllowedNetworks json.RawMessage `json:"allowed_networks,omitempty"`
 }
 
-// Given reports whether any field is present.
-func (f *KeyFields) Given() bool {
-	return f.Owner != nil || f.Metadata != nil || f.Enabled != nil || f.AllowedNetworks != nil
+// keyField is the row of one of KeyFields. Creation, update and import all read these rows. The rows do not say who may set a
+// value: see [state.KeyBounds] and refuseInherited.
+type keyField struct {
+	name  string // in requests, error messages and audit events
+	level uint64 // the cluster's level from which every node knows the field
+	audit bool   // audit events show the value
+	sent  json.RawMessage
+	value keyValue
 }
 
-// read puts the fields that are present into cmd. It calls note for each of them, with its mistake or "".
-func (f *KeyFields) read(cmd *state.UpdateKey, note func(field, detail string)) {
-	if f.Owner != nil {
-		owner, detail := readOwner(f.Owner)
-		cmd.Owner = &owner
-		note("owner", detail)
+// keyFields returns the rows, bound to a request, a command and a key. An argument that the caller does not need may be nil.
+func keyFields(req *KeyFields, cmd *state.UpdateKey, key *state.APIKey) []keyField {
+	req, cmd, key = cmp.Or(req, new(KeyFields)), cmp.Or(cmd, new(state.UpdateKey)), cmp.Or(key, new(state.APIKey))
+	return []keyField{
+		{"owner", 4, true, req.Owner, newText(readOwner, &cmd.Owner, &key.Owner)},
+		{"metadata", 4, false, req.Metadata, newText(ReadMetadata, &cmd.Metadata, &key.Metadata)}, // may be personal data
+		{"enabled", 4, true, req.Enabled, enabledValue{&cmd.Enabled, &key.DisabledBy}},
+		{"allowed_networks", 4, true, req.AllowedNetworks, newText(readNetworks, &cmd.Networks, &key.Networks)},
 	}
-	if f.Metadata != nil {
-		metadata, detail := ReadMetadata(f.Metadata)
-		cmd.Metadata = &metadata
-		note("metadata", detail)
+}
+
+// keyValue is a field's value in a command and in a key.
+type keyValue interface {
+	// parse puts the value of a request into the command. It returns what is wrong with the value, or "".
+	parse(sent json.RawMessage) (wrong string)
+	// fill copies the parsed value into a new key, unless it is the default. So the key keeps what it has inherited.
+	fill()
+	// commandText returns the parsed value as text.
+	commandText() string
+	// keyText returns the key's value as text, or "" if it is the default.
+	keyText() string
+}
+
+// textValue is a value that is stored as text. Its default is "".
+type textValue[T ~string] struct {
+	read    func(json.RawMessage) (value T, wrong string)
+	command **T
+	key     *T
+}
+
+func newText[T ~string](read func(json.RawMessage) (T, string), command **T, key *T) keyValue {
+	return textValue[T]{read, command, key}
+}
+
+func (v textValue[T]) parse(sent json.RawMessage) string {
+	value, wrong := v.read(sent)
+	*v.command = &value
+	return wrong
+}
+
+func (v textValue[T]) fill()               { *v.key = cmp.Or(**v.command, *v.key) }
+func (v textValue[T]) commandText() string { return string(**v.command) }
+func (v textValue[T]) keyText() string     { return string(*v.key) }
+
+// enabledValue is a boolean in a command. A key stores who has disabled it instead. Its default is true.
+type enabledValue struct {
+	command    **bool
+	disabledBy *string
+}
+
+func (v enabledValue) parse(sent json.RawMessage) string {
+	if json.Unmarshal(sent, v.command) != nil || *v.command == nil {
+		return "must be true or false" + web.QuotesHint(sent, reflect.Bool)
 	}
-	if f.Enabled != nil {
-		detail := ""
-		if json.Unmarshal(f.Enabled, &cmd.Enabled) != nil || cmd.Enabled == nil {
-			detail = "must be true or false" + web.QuotesHint(f.Enabled, reflect.Bool)
-		}
-		note("enabled", detail)
+	return ""
+}
+
+func (v enabledValue) fill() {
+	if !**v.command {
+		*v.disabledBy = state.ByOrganization
 	}
-	if f.AllowedNetworks != nil {
-		networks, detail := readNetworks(f.AllowedNetworks)
-		cmd.Networks = &networks
-		note("allowed_networks", detail)
+}
+
+func (v enabledValue) commandText() string { return strconv.FormatBool(**v.command) }
+
+func (v enabledValue) keyText() string {
+	if *v.disabledBy != "" {
+		return "false"
 	}
+	return ""
+}
+
+// Given reports whether any field is present.
+func (f *KeyFields) Given() bool {
+	return slices.ContainsFunc(keyFields(f, nil, nil), func(row keyField) bool { return row.sent != nil })
 }
 
 // Fill copies the fields into a new key and returns their mistakes. A field that is absent, null or empty leaves the key's value.
 func (f *KeyFields) Fill(key *state.APIKey) (wrong []web.FieldError) {
-	var given state.UpdateKey
-	f.read(&given, func(field, detail string) {
-		if detail != "" {
-			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
+	for _, row := range keyFields(f, nil, key) {
+		if row.sent == nil {
+			continue
 		}
-	})
-	setGiven(&key.Owner, given.Owner)
-	setGiven(&key.Metadata, given.Metadata)
-	setGiven(&key.Networks, given.Networks)
-	if given.Enabled != nil && !*given.Enabled {
-		key.DisabledBy = state.ByOrganization
+		if detail := row.value.parse(row.sent); detail != "" {
+			wrong = append(wrong, web.FieldError{Field: row.name, Detail: detail})
+		} else {
+			row.value.fill()
+		}
 	}
 	return wrong
 }
 
-func setGiven[T ~string](to, given *T) {
-	if given != nil && *given != "" {
-		*to = *given
+// update puts the fields that are present into cmd. It calls note for each of them, with its mistake or "". It returns their
+// details for the event api_key.updated.
+func (f *KeyFields) update(cmd *state.UpdateKey, note func(field, wrong string)) (detail []string) {
+	for _, row := range keyFields(f, cmd, nil) {
+		if row.sent == nil {
+			continue
+		}
+		wrong := row.value.parse(row.sent)
+		note(row.name, wrong)
+		if wrong == "" && row.audit {
+			detail = append(detail, row.name, row.value.commandText())
+		}
 	}
+	return detail
 }
 
-// NeedLevelFor is NeedLevel for a new key. A key that uses none of KeyFields can be made at any level.
-func NeedLevelFor(key *state.APIKey, level uint64) error {
-	if key.Owner == "" && key.Metadata == "" && key.Networks == "" && key.DisabledBy == "" {
-		return nil
+// CreatedDetail returns the details of the event api_key.created.
+func CreatedDetail(k *state.APIKey) []string {
+	detail := []string{"name", k.Name, "scopes", strings.Join(k.Scopes, " ")}
+	for _, row := range keyFields(nil, nil, k) {
+		if text := row.value.keyText(); text != "" && row.audit {
+			detail = append(detail, row.name, text)
+		}
 	}
-	return NeedLevel(level)
+	return detail
+}
+
+// needLevel returns a 409 if some node of a cluster at this level may not know a field that is present.
+func (f *KeyFields) needLevel(level uint64) error {
+	if slices.ContainsFunc(keyFields(f, nil, nil), func(row keyField) bool { return row.sent != nil && row.level > level }) {
+		return errUpgrading()
+	}
+	return nil
+}
+
+// NeedLevelFor returns a 409 if a new key uses a field that some node of a cluster at this level may not know.
+func NeedLevelFor(key *state.APIKey, level uint64) error {
+	if slices.ContainsFunc(keyFields(nil, nil, key), func(row keyField) bool { return row.value.keyText() != "" && row.level > level }) {
+		return errUpgrading()
+	}
+	return nil
+}
+
+// KeyFieldsAbove returns the names of the fields that some node of a cluster at this level may not know, as in "a, b and c".
+func KeyFieldsAbove(level uint64) string {
+	var names []string
+	for _, row := range keyFields(nil, nil, nil) {
+		if row.level > level {
+			names = append(names, row.name)
+		}
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
+}
+
+// NeedLevel returns a 409 if some node of a cluster at this level may not know organizations' metadata or operators as actors.
+func NeedLevel(level uint64) error {
+	if level < 4 {
+		return errUpgrading()
+	}
+	return nil
+}
+
+func errUpgrading() error {
+	return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again ten minutes after all nodes run this version")
 }
 
 func readOwner(raw json.RawMessage) (owner, wrong string) {
@@ -230,36 +330,6 @@ func NewKeyFieldsBody(k *state.APIKey) KeyFieldsBody {
 		Owner: web.TextOrNull(k.Owner), Metadata: k.Metadata, Enabled: k.DisabledBy == "", DisabledBy: web.TextOrNull(k.DisabledBy),
 		AllowedNetworks: strings.Fields(string(k.Networks)),
 	}
-}
-
-// CreatedDetail returns the details of the event api_key.created. Events never hold metadata, which may be personal data.
-func CreatedDetail(k *state.APIKey) []string {
-	detail := []string{"name", k.Name, "scopes", strings.Join(k.Scopes, " ")}
-	if k.Owner != "" {
-		detail = append(detail, "owner", k.Owner)
-	}
-	if k.Networks != "" {
-		detail = append(detail, "allowed_networks", string(k.Networks))
-	}
-	if k.DisabledBy != "" {
-		detail = append(detail, "enabled", "false")
-	}
-	return detail
-}
-
-// updatedDetail returns the details of the event api_key.updated.
-func updatedDetail(cmd *state.UpdateKey, changed []string) []string {
-	detail := []string{"changed", strings.Join(changed, " ")}
-	if cmd.Owner != nil {
-		detail = append(detail, "owner", *cmd.Owner)
-	}
-	if cmd.Networks != nil {
-		detail = append(detail, "allowed_networks", string(*cmd.Networks))
-	}
-	if cmd.Enabled != nil {
-		detail = append(detail, "enabled", strconv.FormatBool(*cmd.Enabled))
-	}
-	return detail
 }
 
 // bounds returns what limits the caller's changes of keys.

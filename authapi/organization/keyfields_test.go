@@ -2,11 +2,63 @@ package organization
 
 import (
 	"encoding/json"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
 	"sluice/raftfsm/state"
 )
+
+// A field without a row would be accepted and ignored.
+func TestKeyFields_EachHasItsRow(t *testing.T) {
+	t.Parallel()
+	var req KeyFields
+	fields := reflect.ValueOf(&req).Elem()
+	var want, got []string
+	for i := range fields.NumField() {
+		name, _, _ := strings.Cut(fields.Type().Field(i).Tag.Get("json"), ",")
+		fields.Field(i).SetBytes([]byte(name))
+		want = append(want, name)
+	}
+	for _, row := range keyFields(&req, nil, nil) {
+		if got = append(got, row.name); string(row.sent) != row.name {
+			t.Errorf("the row %s reads the field %s", row.name, row.sent)
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the rows %v, want %v", got, want)
+	}
+}
+
+// Creation and update refuse the same fields below their level, and tell the audit log the same values.
+func TestKeyFields_LevelAndAudit(t *testing.T) {
+	t.Parallel()
+	for body, want := range map[string][]string{
+		`{"owner":"a"}`:                {"owner", "a"},
+		`{"metadata":{"a":"b"}}`:       nil,
+		`{"enabled":false}`:            {"enabled", "false"},
+		`{"allowed_networks":["::1"]}`: {"allowed_networks", "::1/128"},
+	} {
+		var req KeyFields
+		var key state.APIKey
+		if err := json.Unmarshal([]byte(body), &req); err != nil || req.Fill(&key) != nil {
+			t.Fatalf("%s is refused: %v", body, err)
+		}
+		created, updated := CreatedDetail(&key)[4:], req.update(new(state.UpdateKey), func(_, _ string) {})
+		if !slices.Equal(created, want) || !slices.Equal(updated, want) {
+			t.Errorf("%s: got the details %q and %q, want %q", body, created, updated, want)
+		}
+		for level, refused := range map[uint64]bool{3: true, 4: false} {
+			if create, update := NeedLevelFor(&key, level), req.needLevel(level); (create != nil) != refused || (update != nil) != refused {
+				t.Errorf("%s at level %d: got %v and %v, want refused = %t", body, level, create, update, refused)
+			}
+		}
+	}
+	if got, want := KeyFieldsAbove(3), "owner, metadata, enabled and allowed_networks"; got != want {
+		t.Errorf("above level 3: got %q, want %q", got, want)
+	}
+}
 
 // FuzzKeyFields checks that accepted fields are safe in a header, and that an answer can be sent back unchanged.
 func FuzzKeyFields(f *testing.F) {
