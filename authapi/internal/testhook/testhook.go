@@ -30,7 +30,7 @@ type Parts struct {
 	Incidents   *cluster.Incidents
 	Shadows     *policy.Shadows
 	KeyUses     *organization.KeyUses
-	Exports     *queue.Places // of audit logs on their way to clients
+	Exports     *queue.Semaphore // of audit logs on their way to clients
 }
 
 var (
