@@ -52,8 +52,8 @@ func (p *plan) rows() []row {
 		return cluster(1, "SLUICE_AUTH__CREDENTIAL_CACHE=false", "SLUICE_AUTH__SIGNING_ALGORITHM="+algorithm)
 	}
 	return []row{
-		{Name: "verify, JWT", Least: 0.70, P99: 1.3, scenario: "verify-jwt", reference: startFloor, subject: one},
-		{Name: "verify, key", Least: 0.70, P99: 1.3, scenario: "verify-key", reference: startFloor, subject: one},
+		{Name: "verify, JWT", Least: 0.75, P99: 1.3, scenario: "verify-jwt", reference: startFloor, subject: one},
+		{Name: "verify, key", Least: 0.75, P99: 1.3, scenario: "verify-key", reference: startFloor, subject: one},
 		{Name: "verify, anonymous, 1000 addresses", scenario: "verify-anonymous", reference: startFloor, subject: one},
 		{Name: "verify, HS256 never seen", Least: 0.5, scenario: "verify-jwt", reference: startFloor, subject: unseen("HS256")},
 		{Name: "verify, EdDSA never seen", scenario: "verify-jwt", reference: startFloor, subject: unseen("EdDSA")},
