@@ -1,6 +1,7 @@
 package web
 
 import (
+	"fmt"
 	"net/netip"
 	"testing"
 )
@@ -14,13 +15,31 @@ func FuzzParseAddr_AgreesWithNetip(f *testing.F) {
 	} {
 		f.Add(text)
 	}
-	f.Fuzz(func(t *testing.T, text string) {
-		want, err := netip.ParseAddr(text)
-		if err != nil || want.Zone() != "" {
-			want = netip.Addr{}
+	f.Fuzz(wantSameAddr)
+}
+
+// Random input seldom has the shape of an IPv6 address, so this test tries every arrangement of up to nine pieces.
+func TestParseAddr_AgreesWithNetipOnEveryShape(t *testing.T) {
+	t.Parallel()
+	var extend func(text string, pieces int)
+	extend = func(text string, pieces int) {
+		wantSameAddr(t, text)
+		if pieces == 9 || t.Failed() {
+			return
 		}
-		if got, ok := ParseAddr([]byte(text)); got != want || ok != want.IsValid() {
-			t.Errorf("ParseAddr(%q) = %v, %t, want %v", text, got, ok, want)
+		for _, piece := range []string{fmt.Sprintf("%db:", pieces), ":", "f", "1.2.3.4"} {
+			extend(text+piece, pieces+1)
 		}
-	})
+	}
+	extend("", 0)
+}
+
+func wantSameAddr(t *testing.T, text string) {
+	want, err := netip.ParseAddr(text)
+	if err != nil || want.Zone() != "" {
+		want = netip.Addr{}
+	}
+	if got, ok := ParseAddr([]byte(text)); got != want || ok != want.IsValid() {
+		t.Errorf("ParseAddr(%q) = %v, %t, want %v", text, got, ok, want)
+	}
 }
