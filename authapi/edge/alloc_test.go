@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
@@ -169,9 +171,39 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 }
 
 // The tests above call the handler. This one includes the connection and the HTTP library.
-func TestCheck_AllocatesNothingOnAKeptConnection(t *testing.T) {
+func TestVerify_AllocatesNothingOnAKeptConnection(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock) })
-	conn, err := net.Dial("tcp", e.Addr)
+	for _, method := range []string{"GET", "HEAD"} {
+		request := method + " /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil) + "\r\n\r\n"
+		if n := allocationsAt(t, e.Addr, request, "HTTP/1.1 200"); n != 0 {
+			t.Errorf("%s: %v allocations a request, want none", method, n)
+		}
+	}
+}
+
+// If fasthttp streams bodies, it allocates a reader after each request with a body, to drain what is left. A check adds nothing.
+func TestCheck_AddsNoAllocationOnAKeptConnection(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock) })
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	empty := &fasthttp.Server{StreamRequestBody: true, Handler: func(*fasthttp.RequestCtx) {}}
+	go empty.Serve(ln) // ends when ln is closed
+	body := `{"key":"k","limit":1000000000000,"window_seconds":60}`
+	request := "POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil, "limits:check") +
+		"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body
+	library := allocationsAt(t, ln.Addr().String(), request, "HTTP/1.1 200")
+	if n := allocationsAt(t, e.Addr, request, `"allowed":true`); n > library || n > 1 {
+		t.Errorf("%v allocations a request, want at most 1, and no more than the %v of an empty handler", n, library)
+	}
+}
+
+// allocationsAt repeats a request on one connection, and returns the process's allocations for each. Every answer must contain want.
+func allocationsAt(t *testing.T, addr, request, want string) float64 {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,20 +211,15 @@ func TestCheck_AllocatesNothingOnAKeptConnection(t *testing.T) {
 	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	body := `{"key":"k","limit":1000000000000,"window_seconds":60}`
-	request := []byte("POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil, "limits:check") +
-		"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body)
-	answer := make([]byte, 4096)
-	if n := testing.AllocsPerRun(1000, func() {
-		if _, err := conn.Write(request); err != nil {
+	sent, wanted, answer := []byte(request), []byte(want), make([]byte, 4096)
+	return testing.AllocsPerRun(1000, func() {
+		if _, err := conn.Write(sent); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := conn.Read(answer); err != nil || !bytes.Contains(answer[:n], []byte(`"allowed":true`)) {
+		if n, err := conn.Read(answer); err != nil || !bytes.Contains(answer[:n], wanted) {
 			t.Fatalf("%s; %v", answer[:n], err)
 		}
-	}); n != 0 {
-		t.Errorf("%v allocations a request, want none", n)
-	}
+	})
 }
 
 func TestKeyVerify_AllocatesNothing(t *testing.T) {
