@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/admin"
+	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/consolesession"
 	"sluice/node/datadir"
@@ -91,7 +92,7 @@ func (n *Node) openAdmin() error {
 		c = AdminConfig{}
 	}
 	log := n.log.With("component", "admin")
-	access, err := admin.NewAccess(c, log)
+	access, err := adminhttp.NewAccess(c, n.sessions, log)
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (n *Node) openAdmin() error {
 		n.wg.Go(func() { secret.Watch(n.ctx, n.adminCertificates.Reload) })
 	}
 	if listens && n.opts.admin == nil {
-		if n.opts.admin, err = admin.Listen(c); err != nil {
+		if n.opts.admin, err = adminhttp.Listen(c); err != nil {
 			return err
 		}
 	}
@@ -118,7 +119,7 @@ func (n *Node) openAdmin() error {
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
-		Sessions: n.sessions, History: n.history, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		History: n.history, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 	})
 	sources.Admin = server
 	n.diagnosis.Start(debugSources(n, server))

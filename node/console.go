@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/console"
-	"sluice/node/admin"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 )
 
@@ -14,7 +14,7 @@ import (
 type ConsoleConfig = config.ConsoleConfig
 
 // ConsoleLink is the answer of POST /v1/console/links.
-type ConsoleLink = admin.ConsoleLink
+type ConsoleLink = adminapi.ConsoleLink
 
 // WithEchoUpstream names the URL of an upstream that never serves a page. Its routes do not keep the console off the public
 // listener. It is for `sluice dev`.

@@ -30,7 +30,9 @@
 // gives programs the names that they need from there.
 //
 //   - [sluice/node/metrics]: the figures for Prometheus.
-//   - [admin]: the operators' listener and its API.
+//   - [sluice/node/admin]: the operators' listener, and its calls about the cluster.
+//   - [sluice/node/adminaccounts], [sluice/node/adminconsole]: its calls about accounts, and those of the console.
+//   - [sluice/node/adminhttp]: who may call that listener, and how requests and answers are encoded.
 //   - [backup]: taking, scheduling and restoring backups.
 //   - [settings]: putting the settings of the replicated log into force.
 //   - [rotation]: replacing the key that encrypts stored secrets.
@@ -43,7 +45,8 @@
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
 //   - [config]: the configuration and its checks.
 //   - [issuers]: the settings of other issuers of tokens.
-//   - [privilege]: operators' roles and tokens.
+//   - [privilege]: operators' tokens.
+//   - [adminapi]: the declaration of each call of the operators' listener.
 //   - [sluice/node/netname]: addresses, networks and URLs as operators write them.
 //   - [tomlfile]: reading TOML and the environment, with the place of each problem.
 //   - [datadir]: what a node's directory remembers about it.
@@ -60,21 +63,18 @@ import (
 	"time"
 
 	"sluice/authapi/web"
-	"sluice/node/admin"
+	"sluice/node/adminapi"
 	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/departure"
 	"sluice/node/issuers"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/privilege"
 	"sluice/node/recovery"
-	"sluice/node/rotation"
 	"sluice/node/routes"
 	"sluice/node/secret"
-	"sluice/node/settings"
 	"sluice/node/tomlfile"
 )
 
@@ -217,7 +217,7 @@ type (
 	// AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
 	AdminTokenConfig = privilege.Entry
 	// SettingChange is one setting that differs between two configurations.
-	SettingChange = config.SettingChange
+	SettingChange = adminapi.SettingChange
 	// ConfigError lists every mistake in a configuration, in the order of the file.
 	ConfigError = config.ConfigError
 	// TracingConfig says where traces go, and how many.
@@ -296,16 +296,16 @@ var (
 	ErrNoSpace = consensus.ErrNoSpace
 )
 
-// Types of package [membership].
+// Types of package [adminapi], about the leader and the voters.
 type (
 	// TransferLeader is the body of POST /v1/cluster/transfer-leader.
-	TransferLeader = membership.TransferLeader
+	TransferLeader = adminapi.TransferLeader
 	// TransferredLeader is the answer of POST /v1/cluster/transfer-leader.
-	TransferredLeader = membership.TransferredLeader
+	TransferredLeader = adminapi.TransferredLeader
 	// ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
-	ChangeVote = membership.ChangeVote
+	ChangeVote = adminapi.ChangeVote
 	// ChangedVote is the answer of POST /v1/cluster/promote and /v1/cluster/demote.
-	ChangedVote = membership.ChangedVote
+	ChangedVote = adminapi.ChangedVote
 )
 
 // Errors of package [membership].
@@ -321,12 +321,12 @@ var (
 	ErrTwin = membership.ErrTwin
 )
 
-// Types of package [departure].
+// Types of package [adminapi], about removing a node.
 type (
 	// RemoveNode is the body of POST /v1/cluster/remove.
-	RemoveNode = departure.RemoveNode
+	RemoveNode = adminapi.RemoveNode
 	// RemovedNode is the answer of POST /v1/cluster/remove.
-	RemovedNode = departure.RemovedNode
+	RemovedNode = adminapi.RemovedNode
 )
 
 // Types of package [recovery].
@@ -345,113 +345,113 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	return recovery.Recover(cfg, o)
 }
 
-// Types of package [rotation].
+// Types of package [adminapi], about the key that encrypts stored secrets.
 type (
 	// SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed.
-	SecretsStatus = rotation.SecretsStatus
+	SecretsStatus = adminapi.SecretsStatus
 	// SecretsNode lists the keys that one member holds.
-	SecretsNode = rotation.SecretsNode
+	SecretsNode = adminapi.SecretsNode
 	// SecretsProgress is the leader's progress in re-encrypting all secrets with the current key.
-	SecretsProgress = rotation.SecretsProgress
+	SecretsProgress = adminapi.SecretsProgress
 	// RotatedSecrets is the answer of POST /v1/secrets/rotate.
-	RotatedSecrets = rotation.RotatedSecrets
+	RotatedSecrets = adminapi.RotatedSecrets
 )
 
-// Types of package [settings].
+// Types of package [adminapi], about the settings.
 type (
 	// SettingsVersion is one version of the settings.
-	SettingsVersion = settings.SettingsVersion
+	SettingsVersion = adminapi.SettingsVersion
 	// Settings is the answer of GET /v1/settings and /v1/settings/versions/{version}.
-	Settings = settings.Settings
+	Settings = adminapi.Settings
 	// SettingsPlan says what applying a document would do.
-	SettingsPlan = settings.SettingsPlan
+	SettingsPlan = adminapi.SettingsPlan
 	// SettingsApplied is the answer of PUT /v1/settings and POST /v1/settings/rollback. Version is the newest version. Applied is
 	// false if the same text was the newest version already.
-	SettingsApplied = settings.SettingsApplied
+	SettingsApplied = adminapi.SettingsApplied
 )
 
-// Types of package [backup].
+// Types of packages [backup] and [adminapi].
 type (
 	// RestoreOptions say what a restore may replace.
 	RestoreOptions = backup.RestoreOptions
 	// Restored is the answer of POST /v1/restore.
-	Restored = backup.Restored
+	Restored = adminapi.Restored
 )
 
-// Types of package [admin].
+// Further types of package [adminapi].
 type (
 	// NoteRequest is the body of calls that need nothing but a reason.
-	NoteRequest = admin.NoteRequest
+	NoteRequest = adminapi.NoteRequest
 	// KeyLimitRequest is the body of POST /v1/keys/{key}/limit.
-	KeyLimitRequest = admin.KeyLimitRequest
+	KeyLimitRequest = adminapi.KeyLimitRequest
 	// TokenCheck is the body of POST /v1/tokens/check.
-	TokenCheck = admin.TokenCheck
+	TokenCheck = adminapi.TokenCheck
 	// UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
-	UserStateRequest = admin.UserStateRequest
+	UserStateRequest = adminapi.UserStateRequest
 	// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.
-	PasswordRequest = admin.PasswordRequest
+	PasswordRequest = adminapi.PasswordRequest
 	// UserRequest is the body of POST /v1/users.
-	UserRequest = admin.UserRequest
+	UserRequest = adminapi.UserRequest
 	// PlanRequest is the body of POST /v1/organizations/{organization}/plan.
-	PlanRequest = admin.PlanRequest
+	PlanRequest = adminapi.PlanRequest
 	// ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it.
-	ClusterStatus = admin.ClusterStatus
+	ClusterStatus = adminapi.ClusterStatus
 	// RosterStatus is the newest list of nodes that hold shares.
-	RosterStatus = admin.RosterStatus
+	RosterStatus = adminapi.RosterStatus
 	// LeaveEntry says who has the share of a node that left.
-	LeaveEntry = admin.LeaveEntry
+	LeaveEntry = adminapi.LeaveEntry
 	// NodeStatus is one member.
-	NodeStatus = admin.NodeStatus
+	NodeStatus = adminapi.NodeStatus
 	// KeyringStatus is the answer of GET /v1/cluster/keyring: what the nodes seal and open gossip with.
-	KeyringStatus = admin.KeyringStatus
+	KeyringStatus = adminapi.KeyringStatus
 	// KeyringKey is one key.
-	KeyringKey = admin.KeyringKey
+	KeyringKey = adminapi.KeyringKey
 	// KeyringNode is the keyring in force on one member.
-	KeyringNode = admin.KeyringNode
+	KeyringNode = adminapi.KeyringNode
 	// KeyringInstall is the body of POST /v1/cluster/keyring/install.
-	KeyringInstall = admin.KeyringInstall
+	KeyringInstall = adminapi.KeyringInstall
 	// KeyringChange is the body of POST /v1/cluster/keyring/use and …/remove.
-	KeyringChange = admin.KeyringChange
+	KeyringChange = adminapi.KeyringChange
 	// KeyringChanged is the answer to installing, using or removing Key. Changed is false if there was nothing to do.
-	KeyringChanged = admin.KeyringChanged
+	KeyringChanged = adminapi.KeyringChanged
 	// LimitsQuery names whose limits a call is about.
-	LimitsQuery = admin.LimitsQuery
+	LimitsQuery = adminapi.LimitsQuery
 	// LimitsExplained is the answer of /v1/limits/explain.
-	LimitsExplained = admin.LimitsExplained
+	LimitsExplained = adminapi.LimitsExplained
 	// LimitsSubject identifies the key, user, organization, address or bucket that a call is about.
-	LimitsSubject = admin.LimitsSubject
+	LimitsSubject = adminapi.LimitsSubject
 	// PolicyExplained is one policy's bucket for a subject, all nodes together.
-	PolicyExplained = admin.PolicyExplained
+	PolicyExplained = adminapi.PolicyExplained
 	// Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
-	Units = admin.Units
+	Units = adminapi.Units
 	// RefusalExplained is the last request that was not admitted.
-	RefusalExplained = admin.RefusalExplained
+	RefusalExplained = adminapi.RefusalExplained
 	// NodeExplained is one node's part of a bucket.
-	NodeExplained = admin.NodeExplained
+	NodeExplained = adminapi.NodeExplained
 	// TransferExplained is what one node lent another in the window.
-	TransferExplained = admin.TransferExplained
+	TransferExplained = adminapi.TransferExplained
 	// AskExplained is a request for shares that is on its way.
-	AskExplained = admin.AskExplained
+	AskExplained = adminapi.AskExplained
 	// BeliefExplained is what a node last heard from a peer. The node uses it to choose whom to ask, never to admit a request.
-	BeliefExplained = admin.BeliefExplained
+	BeliefExplained = adminapi.BeliefExplained
 	// LimitsReset is the answer of /v1/limits/reset.
-	LimitsReset = admin.LimitsReset
+	LimitsReset = adminapi.LimitsReset
 	// BucketReset is a bucket whose counters were set back to zero.
-	BucketReset = admin.BucketReset
+	BucketReset = adminapi.BucketReset
 	// RotateSecrets is the body of POST /v1/secrets/rotate.
-	RotateSecrets = admin.RotateSecrets
+	RotateSecrets = adminapi.RotateSecrets
 	// SettingsVersions is the answer of GET /v1/settings/versions: what is kept, the newest first.
-	SettingsVersions = admin.SettingsVersions
+	SettingsVersions = adminapi.SettingsVersions
 	// SettingsCheck is the body of POST /v1/settings/check: a document, or a version that is kept.
-	SettingsCheck = admin.SettingsCheck
+	SettingsCheck = adminapi.SettingsCheck
 	// SettingsPut is the body of PUT /v1/settings.
-	SettingsPut = admin.SettingsPut
+	SettingsPut = adminapi.SettingsPut
 	// SettingsRollback is the body of POST /v1/settings/rollback.
-	SettingsRollback = admin.SettingsRollback
+	SettingsRollback = adminapi.SettingsRollback
 )
 
 // OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token.
-const OperatorHeader = admin.OperatorHeader
+const OperatorHeader = adminapi.OperatorHeader
 
 // The calendar windows, for RuleConfig.Window.
 const (
@@ -462,4 +462,4 @@ const (
 )
 
 // IdleShare is an element of ClusterStatus.IdleShares.
-type IdleShare = settings.IdleShare
+type IdleShare = adminapi.IdleShare

@@ -5,7 +5,7 @@
 package docstest
 
 // Two packages write to commands.md, so they must run one after the other.
-//go:generate go test -p 1 -count 1 ../../cmd/sluice ../../node/metrics ../../node/admin ../../node/config -run AsDocumented -update
+//go:generate go test -p 1 -count 1 ../../cmd/sluice ../../node/metrics ../../node/adminapi ../../node/config -run AsDocumented -update
 
 import (
 	"flag"

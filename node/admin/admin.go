@@ -1,21 +1,8 @@
-// Package admin serves the operators' listener: probes, metrics, the admin API, the console and profiles.
+// Package admin serves the operators' listener: probes, metrics, profiles, and the calls about the cluster, its settings, its
+// limits and its backups. It takes the other routes from packages adminaccounts and adminconsole.
 //
-// Start with the table in routes.go, which lists every call with its required role. One wrapper checks the role, so no handler
-// can forget to. Most handlers only decode the call and pass it on, together with the operator's identity for the audit log. A
-// call that changes something is refused at once if no majority of the voters answers.
-//
-// # Access
-//
-// [Access] decides which role a caller has. Probes and metrics are open, because Prometheus and load balancers must reach them.
-// The API is protected, because it shows clients' addresses and changes the cluster. There are only two roles, read and operate:
-// a caller that can restore a backup can do anything. A named token can also be limited to single calls.
-//
-// By default, local callers need no token, so that commands on the node work without a token file. A browser or a proxy on the
-// same machine must not get that privilege. Therefore a local call must show no sign of either, and a change requires a content
-// type that an HTML form cannot send. The console signs in with a token or a link, and then has a cookie (sessions.go).
-//
-// Refused calls are counted and logged, at most one line per second. They are not audited: with an entry in the replicated log
-// for each, a stranger could fill every node's disk.
+// Start with [New] and with the table in routes.go, which gives each call of package adminapi its handler. Package adminhttp checks
+// the caller's role first. A call that changes something is refused at once if no majority of the voters answers.
 //
 // # Questions about the whole cluster
 //
@@ -39,10 +26,11 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/node/adminconsole"
+	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
-	"sluice/node/consolesession"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
 	"sluice/node/gossip"
@@ -57,7 +45,7 @@ import (
 )
 
 // Access returns the server's access control.
-func (a *Server) Access() *Access { return a.access }
+func (a *Server) Access() *adminhttp.Access { return a.access }
 
 // Serve answers calls on ln until the server is closed. secure is nil for plain HTTP.
 func (a *Server) Serve(ln net.Listener, secure *tls.Config) {
@@ -94,8 +82,7 @@ type Config struct {
 	Settings     *settings.Live
 	Editor       *settings.Editor
 	Backups      *backup.Service
-	Access       *Access
-	Sessions     *consolesession.Store
+	Access       *adminhttp.Access
 	History      *history.Recorder
 	Inquiry      *Inquiry
 	Diagnosis    *diagnosis.Collector
@@ -108,8 +95,8 @@ type Config struct {
 }
 
 // Server is the operators' listener: liveness, readiness with every check, metrics, and the admin API under /v1/.
-// The former have no authentication and tell no secret; for the rest see Access and the table in routes.go. It
-// listens on loopback unless configured otherwise.
+// The probes and the metrics need no authentication and reveal no secret. For the rest see [adminhttp.Access].
+// It listens on loopback unless configured otherwise.
 type Server struct {
 	self         string
 	cfg          config.Config
@@ -126,11 +113,10 @@ type Server struct {
 	settings     *settings.Live
 	editor       *settings.Editor
 	backups      *backup.Service
-	access       *Access
-	history      *history.Recorder
+	access       *adminhttp.Access
 	inquiry      *Inquiry
 	diagnosis    *diagnosis.Collector
-	publicURL    string
+	console      adminconsole.Config
 	api          *authapi.Server
 	clusterID    func() string
 	health       func() []authapi.HealthCheck
@@ -147,18 +133,18 @@ func New(c Config) *Server {
 		self: c.Self, cfg: c.Node, log: c.Log, clock: c.Clock, fsm: c.FSM, network: c.Network, gossip: c.Gossip,
 		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
 		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
-		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, history: c.History, inquiry: c.Inquiry, publicURL: c.PublicURL,
+		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
 		diagnosis: c.Diagnosis,
 	}
-	a.access.sessions = c.Sessions
+	a.console = adminconsole.Config{
+		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,
+	}
 	a.importing = wait.NewSlots(maxImports)
-	mux := http.NewServeMux()
-	a.serveRoutes(mux, a.routes())
 	a.http = &http.Server{
-		Handler:           mux,
+		Handler:           adminhttp.NewMux(a.access, a.log, a.routes()),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       5 * time.Second,
-		WriteTimeout:      30 * time.Second,
+		WriteTimeout:      adminhttp.WriteTimeout,
 		IdleTimeout:       authapi.DefaultIdleTimeout,
 		MaxHeaderBytes:    8 << 10,
 		ErrorLog:          logging.NewLineLogger(a.log.With("component", "admin")),
@@ -166,7 +152,7 @@ func New(c Config) *Server {
 	return a
 }
 
-func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) {
+func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	text, ready := readiness(a)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
@@ -174,6 +160,7 @@ func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	io.WriteString(w, text)
+	return nil
 }
 
 // readiness lists every check, always: an operator asked.

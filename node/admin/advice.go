@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/adminapi"
 	"sluice/node/membership"
 	"sluice/node/peer"
 )
@@ -18,7 +19,7 @@ type observed struct {
 
 // survey is a status with the observations behind it, by node id.
 type survey struct {
-	*ClusterStatus
+	*adminapi.ClusterStatus
 	seen map[string]observed
 }
 
@@ -32,17 +33,17 @@ var remedies = []struct{ check, do string }{
 }
 
 // says reports whether the node lists a problem for this check. All releases write problems as "check: text".
-func (n *NodeStatus) says(check string) bool { return n.mentions(check, "") }
+func says(n *adminapi.NodeStatus, check string) bool { return mentions(n, check, "") }
 
 // mentions reports whether the node's problem for this check contains text.
-func (n *NodeStatus) mentions(check, text string) bool {
+func mentions(n *adminapi.NodeStatus, check, text string) bool {
 	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") && strings.Contains(p, text) })
 }
 
-func (n *NodeStatus) behind() bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
+func behind(n *adminapi.NodeStatus) bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
 
 // title names the node in advice.
-func (n *NodeStatus) title() string {
+func title(n *adminapi.NodeStatus) string {
 	if n.Name == "" {
 		return n.ID
 	}
@@ -50,13 +51,13 @@ func (n *NodeStatus) title() string {
 }
 
 // works reports whether a node takes the leader's entries now, and will go on doing so.
-func (v survey) works(n *NodeStatus) bool {
+func (v survey) works(n *adminapi.NodeStatus) bool {
 	hello := v.seen[n.ID].Reply
-	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !n.behind() && !n.says("fresh") && !n.says("draining")
+	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !behind(n) && !says(n, "fresh") && !says(n, "draining")
 }
 
 // misses reports whether from gets no answer at the peer address of to.
-func (v survey) misses(from, to *NodeStatus) bool {
+func (v survey) misses(from, to *adminapi.NodeStatus) bool {
 	if from.ID == v.AnsweredBy {
 		return !to.Alive
 	}
@@ -67,7 +68,7 @@ func (v survey) misses(from, to *NodeStatus) bool {
 // countSpare sets VotersWorking and MayFail. Of two voters that do not reach each other, only one counts for MayFail: they
 // could not elect a leader together.
 func (v survey) countSpare() {
-	var connected []*NodeStatus
+	var connected []*adminapi.NodeStatus
 	v.VotersWorking = 0
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
@@ -75,7 +76,7 @@ func (v survey) countSpare() {
 			continue
 		}
 		v.VotersWorking++
-		if !slices.ContainsFunc(connected, func(o *NodeStatus) bool { return v.misses(n, o) || v.misses(o, n) }) {
+		if !slices.ContainsFunc(connected, func(o *adminapi.NodeStatus) bool { return v.misses(n, o) || v.misses(o, n) }) {
 			connected = append(connected, n)
 		}
 	}
@@ -83,22 +84,22 @@ func (v survey) countSpare() {
 }
 
 // replaced reports whether another node runs, or has asked to join, at the address of a silent member.
-func (v survey) replaced(n *NodeStatus) bool {
+func (v survey) replaced(n *adminapi.NodeStatus) bool {
 	return errors.Is(v.seen[n.ID].Err, peer.ErrOtherNode) ||
-		slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return slices.Contains(v.seen[o.ID].Links.Replaced, n.ID) })
+		slices.ContainsFunc(v.Nodes, func(o adminapi.NodeStatus) bool { return slices.Contains(v.seen[o.ID].Links.Replaced, n.ID) })
 }
 
 // reachedByOthers reports whether a node has just answered another member.
-func (v survey) reachedByOthers(n *NodeStatus) bool {
-	return slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
+func (v survey) reachedByOthers(n *adminapi.NodeStatus) bool {
+	return slices.ContainsFunc(v.Nodes, func(o adminapi.NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
 }
 
 // lostLeader reports whether n is not in touch with leader for a reason that only the network explains. This also finds the
 // cut links of non-voters and of earlier releases, which report none.
-func (v survey) lostLeader(n, leader *NodeStatus) bool {
+func (v survey) lostLeader(n, leader *adminapi.NodeStatus) bool {
 	hello := v.seen[n.ID].Reply
 	return n.Alive && leader.Alive && v.seen[leader.ID].Reply.LeaderID == leader.ID &&
-		hello.LeaderID == "" && hello.TakesEntries() && !n.says("cluster") && !n.says("draining")
+		hello.LeaderID == "" && hello.TakesEntries() && !says(n, "cluster") && !says(n, "draining")
 }
 
 func (v survey) add(format string, args ...any) {
@@ -117,12 +118,12 @@ func (v survey) advise() {
 			running++
 		}
 	}
-	leads := func(n NodeStatus) bool { return v.seen[n.ID].Reply.LeaderID != "" }
+	leads := func(n adminapi.NodeStatus) bool { return v.seen[n.ID].Reply.LeaderID != "" }
 	switch {
 	case running < majority:
 		v.add("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/runbook.md)", majority, v.Voters)
 	case v.Leader != "" || v.VotersAnswering < majority || slices.ContainsFunc(v.Nodes, leads):
-	case !slices.ContainsFunc(v.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // these prevent leading
+	case !slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return says(&n, "storage") || says(&n, "clock") }): // these prevent leading
 		v.add("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
 	}
 	for i := range v.Nodes {
@@ -137,7 +138,7 @@ func (v survey) advise() {
 			v.adviseLink(&v.Nodes[j], &v.Nodes[i])
 		}
 	}
-	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n NodeStatus) bool { return len(n.Problems) > 0 }) {
+	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
 		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
 	}
 	switch {
@@ -149,39 +150,39 @@ func (v survey) advise() {
 	}
 }
 
-func (v survey) adviseAnswering(n *NodeStatus) {
-	if hello := v.seen[n.ID].Reply; n.behind() && hello.TakesEntries() {
-		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", n.title())
+func (v survey) adviseAnswering(n *adminapi.NodeStatus) {
+	if hello := v.seen[n.ID].Reply; behind(n) && hello.TakesEntries() {
+		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n))
 	}
 	for _, r := range remedies {
-		if n.says(r.check) {
-			v.add("%s: %s", n.title(), r.do)
+		if says(n, r.check) {
+			v.add("%s: %s", title(n), r.do)
 		}
 	}
 	if n.GossipTried != "" {
-		v.add("%s: let all nodes reach %s by UDP and TCP; if that is not its address, set gossip.advertise in its configuration and restart it", n.title(), n.GossipTried)
+		v.add("%s: let all nodes reach %s by UDP and TCP; if that is not its address, set gossip.advertise in its configuration and restart it", title(n), n.GossipTried)
 	}
 }
 
 // adviseSilent handles a member that has not answered. Without a majority, nothing can be removed.
-func (v survey) adviseSilent(n *NodeStatus, majority bool) {
+func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 	switch hint := peer.TrustHint(v.seen[n.ID].Err); {
 	case hint != "":
-		v.add("%s: the connection to %s is not trusted: %s", n.title(), n.PeerAddress, hint)
+		v.add("%s: the connection to %s is not trusted: %s", title(n), n.PeerAddress, hint)
 	case v.reachedByOthers(n): // adviseLink names both ends
 	case v.replaced(n):
 		if majority {
-			v.add("%s: a node with a new data directory has its address, %s; first run `sluice cluster remove %s`, then start that node again", n.title(), n.PeerAddress, n.ID)
+			v.add("%s: a node with a new data directory has its address, %s; first run `sluice cluster remove %s`, then start that node again", title(n), n.PeerAddress, n.ID)
 		}
 	case v.seen[n.ID].heard:
-		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", n.title(), n.PeerAddress)
+		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", title(n), n.PeerAddress)
 	case majority:
-		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s", n.title(), n.ID, v.returned(n))
+		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s", title(n), n.ID, v.returned(n))
 	}
 }
 
 // returned says which shares the removal of a dead node gives back, or returns "".
-func (v survey) returned(n *NodeStatus) string {
+func (v survey) returned(n *adminapi.NodeStatus) string {
 	var limits []string
 	for _, idle := range v.IdleShares {
 		if idle.Returns && !n.InRoster {
@@ -195,15 +196,15 @@ func (v survey) returned(n *NodeStatus) string {
 }
 
 // adviseLink names both ends of a cut link.
-func (v survey) adviseLink(a, b *NodeStatus) {
-	runs := func(n *NodeStatus) bool { return n.Alive || v.reachedByOthers(n) }
+func (v survey) adviseLink(a, b *adminapi.NodeStatus) {
+	runs := func(n *adminapi.NodeStatus) bool { return n.Alive || v.reachedByOthers(n) }
 	if !runs(a) || !runs(b) {
 		return
 	}
 	if v.misses(a, b) || v.misses(b, a) || v.lostLeader(a, b) || v.lostLeader(b, a) {
-		v.add("%s and %s: let them reach each other's peer addresses, %s and %s, by TCP", a.title(), b.title(), a.PeerAddress, b.PeerAddress)
+		v.add("%s and %s: let them reach each other's peer addresses, %s and %s, by TCP", title(a), title(b), a.PeerAddress, b.PeerAddress)
 	}
-	if a.mentions("gossip", b.ID) || b.mentions("gossip", a.ID) {
-		v.add("%s and %s: let them reach each other's gossip addresses, %s and %s, by UDP and TCP", a.title(), b.title(), a.GossipAddress, b.GossipAddress)
+	if mentions(a, "gossip", b.ID) || mentions(b, "gossip", a.ID) {
+		v.add("%s and %s: let them reach each other's gossip addresses, %s and %s, by UDP and TCP", title(a), title(b), a.GossipAddress, b.GossipAddress)
 	}
 }

@@ -6,22 +6,22 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/adminapi"
 	"sluice/node/peer"
-	"sluice/node/settings"
 )
 
 // soundSurvey returns what a sees of voters a, b, … that follow a and have no problem. They report no links, as in an earlier release.
 func soundSurvey(voters int) survey {
-	v := survey{&ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}}
+	v := survey{&adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}}
 	for i := range voters {
 		id := string(rune('a' + i))
-		v.Nodes = append(v.Nodes, NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
+		v.Nodes = append(v.Nodes, adminapi.NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
 		v.observe(id, func(o *observed) { o.Reply.LeaderID = "a" })
 	}
 	return v
 }
 
-func (v survey) node(id string) *NodeStatus { return &v.Nodes[id[0]-'a'] }
+func (v survey) node(id string) *adminapi.NodeStatus { return &v.Nodes[id[0]-'a'] }
 
 func (v survey) observe(id string, change func(*observed)) {
 	o := v.seen[id]
@@ -74,7 +74,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"down with a share of the month", 3, func(v survey) {
 			v.silence("c", dead, false)
 			v.node("c").InRoster = false
-			v.IdleShares = []settings.IdleShare{{Limits: []string{"limits.user"}}, {Limits: []string{"plans.pro"}, Returns: true}}
+			v.IdleShares = []adminapi.IdleShare{{Limits: []string{"limits.user"}}, {Limits: []string{"plans.pro"}, Returns: true}}
 		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},

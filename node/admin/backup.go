@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
-	"mime"
 	"net/http"
 	"time"
 
 	"filippo.io/age"
 
 	"sluice/authapi/web"
+	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/backupfile"
 	"sluice/node/peer"
@@ -22,17 +22,19 @@ const (
 )
 
 // contents extends the write deadline, because it reads the whole state.
-func (a *Server) contents(w http.ResponseWriter, r *http.Request) {
-	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminChangeTimeout)); err != nil {
-		a.answer(w, r, nil, err)
-		return
+func (a *Server) contents(w http.ResponseWriter, r *http.Request) error {
+	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)); err != nil {
+		return err
 	}
 	contents, err := a.backups.Contents(r.Context())
-	a.answer(w, r, contents, err)
+	if err != nil {
+		return err
+	}
+	return adminhttp.Answer(w, contents)
 }
 
 // backup streams a backup. An error after the first byte cuts the answer off, which the file's own checksum shows as well.
-func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
+func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
 	begun := false
 	err := func() error {
 		recipients, stale, err := a.backupOptions(r)
@@ -67,8 +69,8 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler) // the client must not take what it has for all of it
 	default:
 		w.Header().Del("Content-Type")
-		a.answer(w, r, nil, err)
 	}
+	return err
 }
 
 // backupOptions reads a backup's query. Without recipients the node's own key is used, if it has one.
@@ -131,24 +133,24 @@ func (p *patientWriter) Write(data []byte) (int, error) {
 
 // restore takes a backup, unencrypted, and brings it into the cluster. The body's type is one that a browser cannot send across
 // origins without a preflight.
-func (a *Server) restore(w http.ResponseWriter, r *http.Request) {
-	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if err != nil || kind != "application/octet-stream" {
-		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/octet-stream"))
-		return
+func (a *Server) restore(w http.ResponseWriter, r *http.Request) error {
+	if err := adminhttp.RequireType(r, "application/octet-stream"); err != nil {
+		return err
 	}
 	control := http.NewResponseController(w)
 	body := &patientReader{r: http.MaxBytesReader(w, r.Body, maxRestored), control: control}
 	options, err := restoreOptions(r)
 	if err != nil {
-		a.answer(w, r, nil, err)
-		return
+		return err
 	}
-	restored, err := a.backups.Restore(r.Context(), operatorOf(r), options, body, func() error {
+	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, func() error {
 		// Raft may take its time from here on; the answer itself is small.
-		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminChangeTimeout)))
+		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)))
 	})
-	a.answer(w, r, restored, err)
+	if err != nil {
+		return err
+	}
+	return adminhttp.Answer(w, restored)
 }
 
 func restoreOptions(r *http.Request) (o backup.RestoreOptions, err error) {

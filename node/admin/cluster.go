@@ -8,87 +8,21 @@ import (
 	"strings"
 	"time"
 
+	"sluice/node/adminapi"
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/peer"
-	"sluice/node/rotation"
-	"sluice/node/settings"
 )
 
-// ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it. Fields may be added.
-type ClusterStatus struct {
-	Cluster     string       `json:"cluster"`
-	ClusterID   string       `json:"cluster_id"`  // "" before it is formed
-	AnsweredBy  string       `json:"answered_by"` // node id
-	Leader      string       `json:"leader"`      // node id, "" if none is known
-	Term        uint64       `json:"term"`
-	CommitIndex uint64       `json:"commit_index"`
-	Horizon     *time.Time   `json:"horizon"` // windows that begin before it may be opened
-	Roster      RosterStatus `json:"roster"`
-	Nodes       []NodeStatus `json:"nodes"`  // by id
-	Leaves      []LeaveEntry `json:"leaves"` // of nodes whose shares count in windows that may be open
-	Level       uint64       `json:"level"`  // what all members' versions can read (state.Level)
-	// Certificates is true if the nodes use certificates that the operator supplied (peer.tls_cert).
-	Certificates bool `json:"certificates"`
-	// Voters counts all voters, and VotersAnswering those that just answered. VotersWorking counts those that also take the
-	// leader's entries and are not shutting down. Writes go on after MayFail more failures, whichever voters fail.
-	Voters          int      `json:"voters"`
-	VotersAnswering int      `json:"voters_answering"`
-	VotersWorking   int      `json:"voters_working"`
-	MayFail         int      `json:"may_fail"`
-	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
-	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
-	// IdleShares end by themselves, so they are not among Problems.
-	IdleShares []settings.IdleShare `json:"idle_shares"`
-	// Secrets is how secrets at rest are sealed; its problems are among Problems.
-	Secrets *rotation.SecretsStatus `json:"secrets,omitempty"`
+func (a *Server) cluster(r *http.Request) (adminapi.ClusterStatus, error) {
+	return a.clusterStatus(r.Context())
 }
-
-// RosterStatus is the newest list of nodes that hold shares.
-type RosterStatus struct {
-	Index uint64     `json:"index"` // of its log entry, 0 for none
-	From  *time.Time `json:"from"`  // it governs the windows that begin then or later; null: all
-	Nodes []string   `json:"nodes"`
-}
-
-// LeaveEntry says who has the share of a node that left.
-type LeaveEntry struct {
-	Node     string    `json:"node"`
-	Name     string    `json:"name"`
-	Heir     string    `json:"heir"`
-	HeirName string    `json:"heir_name"`
-	LeftAt   time.Time `json:"left_at"`
-}
-
-// NodeStatus is one member.
-type NodeStatus struct {
-	ID            string `json:"id"`
-	Name          string `json:"name"`
-	PeerAddress   string `json:"peer_address"`
-	GossipAddress string `json:"gossip_address"`
-	// GossipTried is the address at which the answering node's gossip fails to reach the member.
-	GossipTried string `json:"gossip_tried,omitempty"`
-	Version     string `json:"version"`
-	Role        string `json:"role"`  // "leader", "voter" or "nonvoter"
-	Alive       bool   `json:"alive"` // it answered just now
-	// AppliedIndex and Lag, in log entries, are null if it did not answer.
-	AppliedIndex *uint64 `json:"applied_index"`
-	Lag          *uint64 `json:"lag"`
-	InRoster     bool    `json:"in_roster"`
-	// SettingsVersion is the version in force on the member: 0 if only its own configuration applies, null if it did not answer.
-	SettingsVersion *uint64 `json:"settings_version"`
-	// Level is the highest level that the member's release supports, null if it did not answer.
-	Level    *uint64  `json:"level"`
-	Problems []string `json:"problems"`
-}
-
-func (a *Server) cluster(r *http.Request) (any, error) { return a.clusterStatus(r.Context()) }
 
 // clusterStatus asks every member and says what it found.
-func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
-	s := ClusterStatus{
+func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, error) {
+	s := adminapi.ClusterStatus{
 		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
-		Nodes: []NodeStatus{}, Leaves: []LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: RosterStatus{Nodes: []string{}},
+		Nodes: []adminapi.NodeStatus{}, Leaves: []adminapi.LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: adminapi.RosterStatus{Nodes: []string{}},
 		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "", IdleShares: a.settings.IdleShares(a.clock()),
 	}
 	limits := a.fsm.Limiter()
@@ -121,7 +55,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 		names[info.ID] = info.Name
 	}
 	for _, l := range limits.Leaves {
-		s.Leaves = append(s.Leaves, LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
+		s.Leaves = append(s.Leaves, adminapi.LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
 	began := time.Now()
 	reports := a.membership.Survey(ctx, members)
@@ -136,7 +70,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	voters, alive := 0, 0
 	for i, m := range members {
-		node := NodeStatus{ID: m.ID, PeerAddress: m.Address, Role: "nonvoter", InRoster: slices.Contains(s.Roster.Nodes, m.ID), Problems: []string{}}
+		node := adminapi.NodeStatus{ID: m.ID, PeerAddress: m.Address, Role: "nonvoter", InRoster: slices.Contains(s.Roster.Nodes, m.ID), Problems: []string{}}
 		if m.Voter {
 			node.Role = "voter"
 			voters++
@@ -189,7 +123,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 		}
 		s.Nodes = append(s.Nodes, node)
 	}
-	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(s.Nodes, func(a, b adminapi.NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	for _, id := range s.Roster.Nodes {
 		if !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id }) {
 			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster but is not a member: its share is unused until the next roster takes effect", id))

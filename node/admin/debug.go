@@ -10,29 +10,27 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
 	"sluice/node/diagnosis"
 )
 
-// debugCalls serve `sluice debug`.
-type debugCalls struct{ server *Server }
-
-func (c debugCalls) archive(w http.ResponseWriter, r *http.Request) {
-	a := c.server
-	if p := checkQuery(r, []string{"cpu"}); p != nil {
-		a.refuse(w, p)
-		return
+// debugArchive serves `sluice debug`.
+func (a *Server) debugArchive(w http.ResponseWriter, r *http.Request) error {
+	if err := adminhttp.CheckQuery(r, adminapi.Debug.Query); err != nil {
+		return err
 	}
 	cpu, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("cpu"), diagnosis.DefaultCPU.String()))
 	if err != nil || cpu < 0 || cpu > diagnosis.MaxCPU {
-		a.answer(w, r, nil, web.Invalid("cpu", fmt.Sprintf("must be a duration from 0s to %v", diagnosis.MaxCPU)))
-		return
+		return web.Invalid("cpu", fmt.Sprintf("must be a duration from 0s to %v", diagnosis.MaxCPU))
 	}
 	// The audit log would need a majority.
-	a.log.Info("debug archive requested", "component", "admin", "operator", operatorOf(r).Name, "caller", r.RemoteAddr)
+	a.log.Info("debug archive requested", "component", "admin", "operator", adminhttp.Operator(r).Name, "caller", r.RemoteAddr)
 	w.Header().Set("Content-Type", "application/zip")
 	if err := a.diagnosis.WriteArchive(r.Context(), w, cpu); err != nil {
 		a.log.Warn("debug archive not sent", "component", "admin", "error", err)
 	}
+	return nil
 }
 
 // Views returns the server's status, readiness and metrics as files of an archive. The server need not listen.

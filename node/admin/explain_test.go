@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/limiter"
+	"sluice/node/adminapi"
 )
 
 // TestExplain_PeerThatSaidNothing tells of a peer that a node asked and never heard of a bucket: as a JSON text, which has no times
@@ -13,7 +14,7 @@ import (
 func TestExplain_PeerThatSaidNothing(t *testing.T) {
 	t.Parallel()
 	rule := limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow}
-	var out NodeExplained
+	var out adminapi.NodeExplained
 	explainNode(&out, &limiter.Explanation{Rule: rule, Peers: []limiter.PeerView{
 		{Peer: "nod_dead", Window: -1 << 40, Owing: true, Silent: true}, {Peer: "nod_heard", Window: 29927759},
 	}})

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"mime"
 	"net/http"
 	"strconv"
 	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminhttp"
 	"sluice/node/membership"
 	"sluice/raftfsm"
 )
@@ -30,7 +30,7 @@ const maxImports = 8
 var _ authapi.Export = (*raftfsm.Moment)(nil)
 
 // export streams users, organizations, members and keys as of one moment.
-func (a *Server) export(w http.ResponseWriter, r *http.Request) {
+func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 	begun := false
 	err := func() error {
 		done, err := a.backups.BeginBackup()
@@ -59,26 +59,22 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	default:
 		w.Header().Del("Content-Type")
-		a.answer(w, r, nil, err)
 	}
+	return err
 }
 
 // importLines imports NDJSON. The query takes dry_run, and first_line for the line numbers in mistakes.
-func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
-	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if err != nil || kind != "application/x-ndjson" {
-		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))
-		return
+func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
+	if err := adminhttp.RequireType(r, "application/x-ndjson"); err != nil {
+		return err
 	}
 	if !a.importing.Take() {
-		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node is already running %d imports", maxImports)))
-		return
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node is already running %d imports", maxImports))
 	}
 	defer a.importing.Release()
 	first, dry, err := importOptions(r)
 	if err != nil {
-		a.answer(w, r, nil, err)
-		return
+		return err
 	}
 	control := http.NewResponseController(w)
 	most := int64(maxImportBody)
@@ -86,7 +82,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 		most = maxDryRunBody
 	}
 	body := &patientReader{r: http.MaxBytesReader(w, r.Body, most), control: control}
-	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), adminhttp.ChangeTimeout)
 	defer cancel()
 	if dry {
 		err = a.replica.UpToDate(ctx)
@@ -102,13 +98,16 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 	if report.Users+report.Keys > 0 && !dry {
 		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),
 			"users", strconv.Itoa(report.Users), "api_keys", strconv.Itoa(report.Keys))
-		event.ActorID, event.IP = operatorOf(r).Name, operatorOf(r).Address
+		event.ActorID, event.IP = adminhttp.Operator(r).Name, adminhttp.Operator(r).Address
 		a.membership.Record(ctx, event)
 	}
 	if deadline := control.SetWriteDeadline(time.Now().Add(backupStall)); err == nil {
 		err = deadline
 	}
-	a.answer(w, r, report, err)
+	if err != nil {
+		return err
+	}
+	return adminhttp.Answer(w, report)
 }
 
 func importOptions(r *http.Request) (first int, dry bool, err error) {

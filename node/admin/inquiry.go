@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/explain"
 	refused "sluice/authapi/refusal"
+	"sluice/node/adminapi"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/settings"
@@ -95,10 +96,10 @@ func learnRules(buckets []authapi.SubjectBucket, answers []explainAnswer) (learn
 }
 
 // summary leaves out what users must not see, such as addresses of nodes and the request ids of a shared bucket.
-func summary(p PolicyExplained) explain.Limit {
+func summary(p adminapi.PolicyExplained) explain.Limit {
 	l := explain.Limit{
 		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
-		Algorithm: p.Algorithm, Burst: p.Burst, Used: p.Used.float(), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
+		Algorithm: p.Algorithm, Burst: p.Burst, Used: inUnits(p.Used), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
 		Complete: p.Complete, Window: p.Calendar,
 	}
 	if p.LastRefusal != nil {
@@ -106,12 +107,12 @@ func summary(p PolicyExplained) explain.Limit {
 	}
 	for _, n := range p.Nodes {
 		l.Nodes = append(l.Nodes, explain.Share{
-			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: (n.Share + n.Received - n.Given - n.Charge).float(), Used: n.Used.float(), Room: n.Room.float(),
+			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: inUnits(n.Share + n.Received - n.Given - n.Charge), Used: inUnits(n.Used), Room: inUnits(n.Room),
 		})
 	}
 	slices.SortStableFunc(l.Nodes, func(x, y explain.Share) int { return cmp.Compare(x.Name, y.Name) })
 	return l
 }
 
-// float returns the amount in units, at least 0.
-func (u Units) float() float64 { return float64(max(u, 0)) / 1000 }
+// inUnits converts thousandths to units. It returns at least 0.
+func inUnits(u adminapi.Units) float64 { return float64(max(u, 0)) / 1000 }

@@ -12,90 +12,42 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
-	"sluice/node/privilege"
 	"sluice/raftfsm/state"
 )
 
-// KeyringStatus is the answer of GET /v1/cluster/keyring: what the nodes seal and open gossip with. Keys are named by their
-// fingerprints; none is ever shown. Fields may be added.
-type KeyringStatus struct {
-	Version uint64        `json:"version"` // 0: the key that nodes derive from the cluster secret, and no other was installed yet
-	Primary string        `json:"primary"` // the one that seals
-	Keys    []KeyringKey  `json:"keys"`
-	Nodes   []KeyringNode `json:"nodes"` // by id
-	// Notes say what an operator should know: nodes that do not answer, or do not use this keyring.
-	Notes []string `json:"notes"`
-}
-
-// KeyringKey is one key.
-type KeyringKey struct {
-	ID          string     `json:"id"`
-	Primary     bool       `json:"primary"`
-	InstalledAt *time.Time `json:"installed_at"` // null for the key that the cluster began with
-	// InstalledOn and UsedBy count the nodes that open packets with it, and those that seal with it.
-	InstalledOn int `json:"installed_on"`
-	UsedBy      int `json:"used_by"`
-}
-
-// KeyringNode is the keyring in force on one member.
-type KeyringNode struct {
-	ID      string   `json:"id"`
-	Alive   bool     `json:"alive"` // it answered just now
-	Version *uint64  `json:"version"`
-	Primary string   `json:"primary"`
-	Keys    []string `json:"keys"`
-	Problem string   `json:"problem,omitempty"`
-}
-
-// KeyringInstall is the body of POST /v1/cluster/keyring/install. Without Key the node makes one.
-type KeyringInstall struct {
-	Key string `json:"key,omitempty"` // as `sluice secret new` prints it, or at least 32 bytes of the operator's own
-}
-
-// KeyringChange is the body of POST /v1/cluster/keyring/use and …/remove.
-type KeyringChange struct {
-	Key string `json:"key"` // its fingerprint
-}
-
-// KeyringChanged is the answer to installing, using or removing Key. Changed is false if there was nothing to do.
-type KeyringChanged struct {
-	Key     string `json:"key"`
-	Changed bool   `json:"changed"`
-	KeyringStatus
-}
-
-// keyringRoutes returns the calls about gossip keys. Install, use and remove are separate calls: a single call would have to wait
-// for the slowest node, and could be interrupted halfway.
-func (a *Server) keyringRoutes() []adminRoute {
-	return []adminRoute{
-		{"GET /v1/cluster/keyring", privilege.Read, a.read(func(r *http.Request) (any, error) {
+// keyringRoutes returns the calls about gossip keys.
+func (a *Server) keyringRoutes() []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.Get(adminapi.GetKeyring, func(r *http.Request) (adminapi.KeyringStatus, error) {
 			a.catchUpToKeyring(r.Context())
 			return a.keyringStatus(a.askKeyrings(r.Context())), nil
-		})},
-		{"POST /v1/cluster/keyring/install", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
+		}),
+		adminhttp.JSON(adminapi.InstallGossipKey, func(r *http.Request, in adminapi.KeyringInstall) (adminapi.KeyringChanged, error) {
 			key, err := gossip.NewKey(in.Key)
 			if err != nil {
-				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
+				return adminapi.KeyringChanged{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
 			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.installed", a.self, a.clock()), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return a.installGossipKey(ring, nodes, key)
 			})
-		})},
-		{"POST /v1/cluster/keyring/use", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		}),
+		adminhttp.JSON(adminapi.UseGossipKey, func(r *http.Request, in adminapi.KeyringChange) (adminapi.KeyringChanged, error) {
 			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
-		})},
-		{"POST /v1/cluster/keyring/remove", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		}),
+		adminhttp.JSON(adminapi.RemoveGossipKey, func(r *http.Request, in adminapi.KeyringChange) (adminapi.KeyringChanged, error) {
 			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})
-		})},
+		}),
 	}
 }
 
@@ -106,15 +58,15 @@ func (a *Server) catchUpToKeyring(ctx context.Context) {
 }
 
 // keyringStatus describes the stored keyring and which nodes use it.
-func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
+func (a *Server) keyringStatus(nodes []memberKeyring) adminapi.KeyringStatus {
 	stored := a.fsm.GossipKeyring()
 	if stored.Version == 0 {
 		id := a.keyring.DerivedID()
 		stored = state.GossipKeyring{Primary: id, Keys: []state.GossipKey{{ID: id}}}
 	}
-	s := KeyringStatus{Version: stored.Version, Primary: stored.Primary, Keys: []KeyringKey{}, Nodes: []KeyringNode{}, Notes: []string{}}
+	s := adminapi.KeyringStatus{Version: stored.Version, Primary: stored.Primary, Keys: []adminapi.KeyringKey{}, Nodes: []adminapi.KeyringNode{}, Notes: []string{}}
 	for _, k := range stored.Keys {
-		key := KeyringKey{ID: k.ID, Primary: k.ID == stored.Primary}
+		key := adminapi.KeyringKey{ID: k.ID, Primary: k.ID == stored.Primary}
 		if k.InstalledAt != 0 {
 			key.InstalledAt = unixMillis(k.InstalledAt)
 		}
@@ -129,7 +81,7 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 		s.Keys = append(s.Keys, key)
 	}
 	for _, m := range nodes {
-		node := KeyringNode{ID: m.id, Keys: []string{}}
+		node := adminapi.KeyringNode{ID: m.id, Keys: []string{}}
 		switch {
 		case errors.Is(m.err, peer.ErrNoSuchCall):
 			node.Problem = "its version does not support keyrings"
@@ -148,16 +100,16 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 		}
 		s.Nodes = append(s.Nodes, node)
 	}
-	slices.SortFunc(s.Nodes, func(a, b KeyringNode) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(s.Nodes, func(a, b adminapi.KeyringNode) int { return strings.Compare(a.ID, b.ID) })
 	return s
 }
 
 // changeKeyring calls decide to edit the stored keyring and proposes the result. It returns once every running node uses the new
 // keyring, or after keyringTimeout. decide gets the keyrings that the members really use, which may lag behind the log. It
 // returns false if there is nothing to do.
-func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
+func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (adminapi.KeyringChanged, error) {
 	ctx := r.Context()
-	out := KeyringChanged{Key: id}
+	out := adminapi.KeyringChanged{Key: id}
 	if id == "" {
 		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as listed by GET /v1/cluster/keyring")
 	}
@@ -180,7 +132,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 		return out, nil
 	}
 	ring.Version++
-	by := operatorOf(r)
+	by := adminhttp.Operator(r)
 	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
 	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
 	result, err := a.replica.Propose(proposing, consensus.NewRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})

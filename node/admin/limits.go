@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,175 +16,14 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
 	"sluice/node/consensus"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
-
-// LimitsQuery names whose limits a call is about. Exactly one of Subject and KeySHA256 is set.
-type LimitsQuery struct {
-	// Subject is the id of a key, user or organization, an address, or a bucket's name in hexadecimal digits.
-	Subject string `json:"subject,omitempty"`
-	// KeySHA256 is the SHA-256 of an API key in hexadecimal digits, for those who have the key and not its id.
-	KeySHA256 string `json:"key_sha256,omitempty"`
-	Policy    string `json:"policy,omitempty"` // "": all
-	Route     string `json:"route,omitempty"`  // only the buckets of this route
-}
-
-// LimitsExplained is the answer of /v1/limits/explain. Fields may be added.
-type LimitsExplained struct {
-	AnsweredBy string            `json:"answered_by"` // node id
-	At         time.Time         `json:"at"`          // by that node's clock
-	Subject    LimitsSubject     `json:"subject"`
-	Policies   []PolicyExplained `json:"policies"`
-}
-
-// LimitsSubject identifies the key, user, organization, address or bucket that a call is about.
-type LimitsSubject struct {
-	Kind           string   `json:"kind"` // "api_key", "user", "organization", "address", "check", "descriptor" or "bucket"
-	ID             string   `json:"id"`
-	OrganizationID string   `json:"organization_id,omitempty"`
-	Note           string   `json:"note,omitempty"`
-	Others         []string `json:"other_policies,omitempty"` // policies whose buckets depend on more than the subject
-}
-
-// PolicyExplained is one policy's bucket for a subject, all nodes together.
-type PolicyExplained struct {
-	Policy        string `json:"policy"` // "" if only the bucket's name is known
-	Route         string `json:"route,omitempty"`
-	Source        string `json:"source,omitempty"` // where the limit comes from, if not from the policy itself
-	Shadow        bool   `json:"shadow,omitempty"` // never enforced
-	Shared        bool   `json:"shared,omitempty"` // it counts others with the subject
-	Bucket        string `json:"bucket"`           // its name in hexadecimal digits
-	Generation    uint64 `json:"generation"`       // log index of its last reset that is remembered, 0 for none
-	Limit         int64  `json:"limit"`
-	WindowSeconds int64  `json:"window_seconds"`
-	Calendar      string `json:"calendar,omitempty"` // a calendar window in words; WindowSeconds is the length of the present one
-	Algorithm     string `json:"algorithm"`
-	Burst         int64  `json:"burst,omitempty"` // of a token bucket
-
-	WindowBegin time.Time `json:"window_begin"`
-	WindowEnd   time.Time `json:"window_end"`
-	Used        Units     `json:"used"`
-	UsedBefore  Units     `json:"used_before"` // in the window before
-	Remaining   int64     `json:"remaining"`
-	Debt        int64     `json:"debt,omitempty"` // units below zero, from charges after the answer
-	// Complete is true if every member answered for the same window. Otherwise the sums lack some members' parts.
-	Complete bool `json:"complete"`
-	// NextPass is when a request of one unit would pass if nothing else is spent. It is null if that is never or unknown.
-	NextPass    *time.Time        `json:"next_pass"`
-	LastRefusal *RefusalExplained `json:"last_refusal"` // the newest that a node remembers
-	Nodes       []NodeExplained   `json:"nodes"`        // by id
-}
-
-// Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
-type Units int64
-
-// MarshalJSON writes 1.5 for 1500.
-func (u Units) MarshalJSON() ([]byte, error) { return []byte(u.String()), nil }
-
-// UnmarshalJSON reads what MarshalJSON writes.
-func (u *Units) UnmarshalJSON(text []byte) error {
-	var f float64
-	if _, err := fmt.Sscan(string(text), &f); err != nil {
-		return fmt.Errorf("units %q: %w", text, err)
-	}
-	*u = Units(math.Round(f * 1000))
-	return nil
-}
-
-func (u Units) String() string {
-	if u < 0 {
-		return "-" + (-u).String()
-	}
-	return strings.TrimRight(strings.TrimRight(fmt.Sprintf("%d.%03d", u/1000, u%1000), "0"), ".")
-}
-
-// RefusalExplained is the last request that was not admitted.
-type RefusalExplained struct {
-	Node   string    `json:"node"`
-	At     time.Time `json:"at"`
-	Cost   int64     `json:"cost"`
-	Reason string    `json:"reason"` // stable, snake case
-	Detail string    `json:"detail"` // for people
-	// RequestID is that of the last request which the node refused for the bucket, "" if it is not known.
-	RequestID string `json:"request_id,omitempty"`
-}
-
-// NodeExplained is one node's part of a bucket. If the node did not answer, Error says why and the rest is zero.
-type NodeExplained struct {
-	Node     string `json:"node"`
-	Name     string `json:"name"`
-	Answered bool   `json:"answered"`
-	Error    string `json:"error,omitempty"`
-	Known    bool   `json:"known"` // it has counters of the bucket
-
-	// The node may spend and give while used + given − received, and what is in view of charge, stay within share.
-	Share      Units `json:"share"`
-	Used       Units `json:"used"`
-	UsedBefore Units `json:"used_before"`
-	Given      Units `json:"given"`
-	Received   Units `json:"received"`
-	Charge     Units `json:"charge"`
-	Room       Units `json:"room"`
-
-	Overflow  bool   `json:"overflow,omitempty"`  // the counters are shared with other buckets: the room for them is used up
-	Lost      bool   `json:"lost,omitempty"`      // no share in this window: what the node did before its last start is not known
-	Undecided string `json:"undecided,omitempty"` // why it can decide nothing now
-
-	Transfers   []TransferExplained `json:"transfers,omitempty"`
-	Ask         *AskExplained       `json:"ask,omitempty"`
-	Beliefs     []BeliefExplained   `json:"beliefs,omitempty"`
-	LastRefusal *RefusalExplained   `json:"last_refusal,omitempty"`
-}
-
-// TransferExplained is what one node lent another in the window.
-type TransferExplained struct {
-	Peer        string `json:"peer"`
-	Direction   string `json:"direction"` // "to" or "from" the peer
-	Units       Units  `json:"units"`
-	Incarnation uint64 `json:"incarnation"` // of the peer's process; what was lent to an earlier one is gone with it
-}
-
-// AskExplained is a request for shares that is on its way.
-type AskExplained struct {
-	Peer      string `json:"peer"`
-	AgeMillis int64  `json:"age_ms"`
-	Waiting   int    `json:"waiting"` // requests that wait for it
-	Units     Units  `json:"units"`   // that these want
-}
-
-// BeliefExplained is what a node last heard from a peer. The node uses it to choose whom to ask, never to admit a request.
-type BeliefExplained struct {
-	Peer        string     `json:"peer"`
-	WindowBegin *time.Time `json:"window_begin"` // null if it has said nothing of the bucket
-	Share       Units      `json:"share"`
-	Used        Units      `json:"used"`
-	Room        Units      `json:"room"`             // share less what was spent and given; a sliding window's past left out
-	Owing       bool       `json:"owing,omitempty"`  // an ask went unanswered: it will be repeated
-	Silent      bool       `json:"silent,omitempty"` // it does not answer, and is not asked for now
-	QuietMillis int64      `json:"quiet_ms,omitempty"`
-}
-
-// LimitsReset is the answer of /v1/limits/reset.
-type LimitsReset struct {
-	Subject LimitsSubject `json:"subject"`
-	Reset   []BucketReset `json:"reset"`
-}
-
-// BucketReset is a bucket whose counters were set back to zero.
-type BucketReset struct {
-	Policy        string `json:"policy"`
-	Route         string `json:"route,omitempty"`
-	Bucket        string `json:"bucket"`
-	Limit         int64  `json:"limit"`
-	WindowSeconds int64  `json:"window_seconds"`
-	Calendar      string `json:"calendar,omitempty"` // a calendar window in words; WindowSeconds is the length of the present one
-	Algorithm     string `json:"algorithm"`
-	Burst         int64  `json:"burst,omitempty"` // of a token bucket
-}
 
 func calendarText(r limiter.Rule) string {
 	if c, ok := r.Calendar(); ok {
@@ -228,22 +66,22 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonLeft:     "the node is leaving the cluster permanently",
 }
 
-func (a *Server) explainGet(r *http.Request) (any, error) {
-	q := r.URL.Query()
+// getLimits is explainLimits with the subject in the URL.
+func (a *Server) getLimits(w http.ResponseWriter, r *http.Request) error {
+	q, err := adminhttp.ParseQuery(r)
+	if err != nil {
+		return err
+	}
 	for name := range q {
 		if name != "subject" && name != "policy" && name != "route" {
-			return nil, web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query may only have subject, policy and route")
+			return web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query may only have subject, policy and route")
 		}
 	}
-	return a.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
-}
-
-func (a *Server) explainPost(ctx context.Context, q LimitsQuery) (any, error) {
-	return a.explainLimits(ctx, q)
-}
-
-func (a *Server) resetLimits(ctx context.Context, q LimitsQuery) (any, error) {
-	return a.resetBuckets(ctx, q)
+	explained, err := a.explainLimits(r, adminapi.LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
+	if err != nil {
+		return err
+	}
+	return adminhttp.Answer(w, explained)
 }
 
 // errSecretSubject keeps secrets out of URLs and logs.
@@ -251,7 +89,7 @@ var errSecretSubject = web.NewAdminProblem(http.StatusUnprocessableEntity, "inva
 	"this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
 
 // subjectOf finds whom a query is about, and all that counts it.
-func (a *Server) subjectOf(q LimitsQuery) (authapi.Subject, error) {
+func (a *Server) subjectOf(q adminapi.LimitsQuery) (authapi.Subject, error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
 		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
@@ -274,7 +112,7 @@ const subjectBucket = "bucket"
 
 // resolve returns the query's subject with the selected buckets, or an error for the caller. If the query names no policy, the
 // function only filters the buckets.
-func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
+func (a *Server) resolve(q adminapi.LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
 	s, err := a.subjectOf(q)
 	switch {
 	case errors.Is(err, authapi.ErrSubject):
@@ -309,13 +147,13 @@ func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (
 }
 
 // explainLimits puts together what all members say of a subject's buckets.
-func (a *Server) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplained, error) {
+func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.LimitsExplained, error) {
 	s, err := a.resolve(q, func(authapi.SubjectBucket) bool { return true })
 	if err != nil {
-		return LimitsExplained{}, err
+		return adminapi.LimitsExplained{}, err
 	}
-	out := LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Policies: []PolicyExplained{}}
-	answers, err := a.inquiry.askBuckets(ctx, &s)
+	out := adminapi.LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Policies: []adminapi.PolicyExplained{}}
+	answers, err := a.inquiry.askBuckets(r.Context(), &s)
 	if err != nil {
 		return out, err
 	}
@@ -327,8 +165,8 @@ func (a *Server) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplai
 }
 
 // limitsSubject is what callers see of a subject.
-func limitsSubject(s authapi.Subject) LimitsSubject {
-	return LimitsSubject{Kind: s.Kind, ID: s.ID, OrganizationID: s.OrganizationID, Note: s.Note, Others: s.Others}
+func limitsSubject(s authapi.Subject) adminapi.LimitsSubject {
+	return adminapi.LimitsSubject{Kind: s.Kind, ID: s.ID, OrganizationID: s.OrganizationID, Note: s.Note, Others: s.Others}
 }
 
 type explainAnswer struct {
@@ -376,15 +214,15 @@ func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainA
 }
 
 // explainBucket puts the members' answers of the i-th bucket together.
-func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, names map[string]string) PolicyExplained {
-	p := PolicyExplained{
+func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, names map[string]string) adminapi.PolicyExplained {
+	p := adminapi.PolicyExplained{
 		Policy: b.Policy, Route: b.Route, Source: b.Source, Shadow: b.Shadow, Shared: b.Shared, Bucket: hex.EncodeToString(b.Bucket[:]),
 		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
-		Calendar: calendarText(b.Rule), Nodes: []NodeExplained{},
+		Calendar: calendarText(b.Rule), Nodes: []adminapi.NodeExplained{},
 	}
 	var parts []limiter.Explanation
 	for _, a := range answers {
-		node := NodeExplained{Node: a.node, Name: names[a.node]}
+		node := adminapi.NodeExplained{Node: a.node, Name: names[a.node]}
 		switch {
 		case a.err != nil:
 			p.Complete, node.Error = false, logging.Clip(peer.RootCause(a.err).Error(), 200)
@@ -405,14 +243,14 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 		}
 		p.Nodes = append(p.Nodes, node)
 	}
-	slices.SortFunc(p.Nodes, func(x, y NodeExplained) int { return cmp.Compare(x.Node, y.Node) })
+	slices.SortFunc(p.Nodes, func(x, y adminapi.NodeExplained) int { return cmp.Compare(x.Node, y.Node) })
 	if len(parts) == 0 {
 		return p
 	}
 	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
 	sum := limiter.Sum(parts, 1)
-	p.Used, p.UsedBefore, p.Remaining = Units(sum.Used), Units(sum.UsedBefore), sum.Remaining
+	p.Used, p.UsedBefore, p.Remaining = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining
 	p.Debt = sum.Debt
 	if sum.NextMillis != 0 {
 		p.NextPass = unixMillis(sum.NextMillis)
@@ -420,23 +258,23 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	return p
 }
 
-func explainNode(out *NodeExplained, e *limiter.Explanation) {
+func explainNode(out *adminapi.NodeExplained, e *limiter.Explanation) {
 	out.Answered, out.Known = true, e.Known
-	out.Share, out.Used, out.UsedBefore = Units(e.Base), Units(e.Used), Units(e.UsedBefore)
-	out.Given, out.Received, out.Charge, out.Room = Units(e.Given), Units(e.Received), Units(e.Charge), Units(e.Room)
+	out.Share, out.Used, out.UsedBefore = adminapi.Units(e.Base), adminapi.Units(e.Used), adminapi.Units(e.UsedBefore)
+	out.Given, out.Received, out.Charge, out.Room = adminapi.Units(e.Given), adminapi.Units(e.Received), adminapi.Units(e.Charge), adminapi.Units(e.Room)
 	out.Overflow, out.Lost = e.Shared, e.Lost
 	if e.Undecided != 0 {
 		out.Undecided = e.Undecided.String()
 	}
 	for _, c := range e.Cells {
-		t := TransferExplained{Peer: c.Peer, Direction: "from", Units: Units(c.Units), Incarnation: c.Incarnation}
+		t := adminapi.TransferExplained{Peer: c.Peer, Direction: "from", Units: adminapi.Units(c.Units), Incarnation: c.Incarnation}
 		if c.Given {
 			t.Direction = "to"
 		}
 		out.Transfers = append(out.Transfers, t)
 	}
 	if a := e.Ask; a != nil {
-		out.Ask = &AskExplained{Peer: a.Peer, AgeMillis: a.AgeMillis, Waiting: a.Waiting, Units: Units(a.Units)}
+		out.Ask = &adminapi.AskExplained{Peer: a.Peer, AgeMillis: a.AgeMillis, Waiting: a.Waiting, Units: adminapi.Units(a.Units)}
 	}
 	for _, k := range e.Peers {
 		var begin *time.Time
@@ -446,42 +284,42 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 				begin = unixMillis(c.Begin(k.Window) * 1000)
 			}
 		}
-		out.Beliefs = append(out.Beliefs, BeliefExplained{
-			Peer: k.Peer, WindowBegin: begin, Share: Units(k.Base), Used: Units(k.Used),
-			Room: Units(max(k.Base-k.Net, 0)), Owing: k.Owing, Silent: k.Silent, QuietMillis: k.QuietMillis,
+		out.Beliefs = append(out.Beliefs, adminapi.BeliefExplained{
+			Peer: k.Peer, WindowBegin: begin, Share: adminapi.Units(k.Base), Used: adminapi.Units(k.Used),
+			Room: adminapi.Units(max(k.Base-k.Net, 0)), Owing: k.Owing, Silent: k.Silent, QuietMillis: k.QuietMillis,
 		})
 	}
 	if r := e.Refusal; r != nil {
-		out.LastRefusal = &RefusalExplained{
+		out.LastRefusal = &adminapi.RefusalExplained{
 			Node: out.Node, At: *unixMillis(r.AtMillis), Cost: r.Cost, Reason: r.Reason.String(), Detail: refusalTexts[r.Reason],
 		}
 	}
 }
 
-// resetBuckets sets a subject's counters back to zero. It resets a bucket shared with others only if the query names its policy.
-func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
+// resetLimits sets a subject's counters back to zero. It resets a bucket shared with others only if the query names its policy.
+func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.LimitsReset, error) {
 	s, err := a.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
 	if err != nil {
-		return LimitsReset{}, err
+		return adminapi.LimitsReset{}, err
 	}
 	if s.Kind == subjectBucket {
 		// The reset needs the bucket's rule, which only a node with its counters knows.
-		if _, err := a.inquiry.askBuckets(ctx, &s); err != nil {
-			return LimitsReset{}, err
+		if _, err := a.inquiry.askBuckets(r.Context(), &s); err != nil {
+			return adminapi.LimitsReset{}, err
 		}
 	}
 	if len(s.Buckets) == 0 {
-		return LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
+		return adminapi.LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
 	}
-	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
-		return LimitsReset{}, resetProblem(err)
+	if err := a.api.ResetLimitsBy(ctx, adminhttp.Operator(r), s); err != nil {
+		return adminapi.LimitsReset{}, resetProblem(err)
 	}
 	a.settings.TellLimiter() // so that the next request on this node sees the reset
-	out := LimitsReset{Subject: limitsSubject(s)}
+	out := adminapi.LimitsReset{Subject: limitsSubject(s)}
 	for _, b := range s.Buckets {
-		out.Reset = append(out.Reset, BucketReset{
+		out.Reset = append(out.Reset, adminapi.BucketReset{
 			Policy: b.Policy, Route: b.Route, Bucket: hex.EncodeToString(b.Bucket[:]),
 			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Seconds(a.clock().Unix()), Calendar: calendarText(b.Rule),
 			Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,

@@ -13,16 +13,9 @@ import (
 	"sluice/node/nodetest"
 )
 
-func withLimits(_ int, cfg *node.Config) {
-	cfg.Admin.Listen = "127.0.0.1:0"
-	cfg.TrustedProxies = []string{"127.0.0.0/8"}
-	cfg.Limits.Anonymous = node.RuleConfig{Limit: 6, Window: cfg.Limits.Anonymous.Window, Algorithm: "fixed_window"}
-	cfg.Limits.Anonymous.Window *= 60 // an hour: its edge is far
-}
-
 func TestLimits_ExplainAndReset(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(withLimits))
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly))
 	const address = "192.0.2.77"
 	spend := func() (passed int) {
 		for i := range 30 {
@@ -103,7 +96,7 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 
 func TestLimits_WrongCalls(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(withLimits))
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly))
 	secret := "sk_live_" + strings.Repeat("A", 38)
 	for _, test := range []struct {
 		path   string

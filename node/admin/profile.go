@@ -2,39 +2,36 @@ package admin
 
 import (
 	"context"
+	"io"
 	"net/http"
-	"net/http/pprof"
+	"net/url"
 	"time"
 
-	"sluice/node/privilege"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
 )
 
 // maxProfileTime bounds what a profile may take, its own seconds included.
 const maxProfileTime = 5 * time.Minute
 
-// profile serves a handler of net/http/pprof with a longer deadline. Profiles reveal memory and the command line, so they require
-// the role operate.
-func (a *Server) profile(serve http.HandlerFunc) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// profile returns the route of a handler of net/http/pprof.
+func profile(call adminapi.Call[url.Values, io.Reader], serve http.HandlerFunc) adminhttp.Route {
+	return adminhttp.Raw(call, withProfileDeadline(func(w http.ResponseWriter, r *http.Request) error {
+		// pprof looks up the server to compare the profile's time with its time-out, which does not hold here.
+		serve(w, r.WithContext(context.WithValue(r.Context(), http.ServerContextKey, nil)))
+		return nil
+	}))
+}
+
+// withProfileDeadline gives a handler maxProfileTime instead of the listener's time-out.
+func withProfileDeadline(next adminhttp.Handler) adminhttp.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
 		if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(maxProfileTime)); err != nil {
-			a.answer(w, r, nil, err)
-			return
+			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), maxProfileTime)
 		defer cancel()
 		w.Header().Set("Cache-Control", "no-store")
-		// pprof looks up the server to compare the profile's time with its time-out, which does not hold here.
-		serve(w, r.WithContext(context.WithValue(ctx, http.ServerContextKey, nil)))
-	})
-}
-
-// profiles are the routes of net/http/pprof, whose index shows the named ones too.
-func (a *Server) profiles() []adminRoute {
-	return []adminRoute{
-		{"GET /debug/pprof/", privilege.Operate, a.profile(pprof.Index)},
-		{"GET /debug/pprof/cmdline", privilege.Operate, a.profile(pprof.Cmdline)},
-		{"GET /debug/pprof/profile", privilege.Operate, a.profile(pprof.Profile)},
-		{"GET /debug/pprof/symbol", privilege.Operate, a.profile(pprof.Symbol)},
-		{"GET /debug/pprof/trace", privilege.Operate, a.profile(pprof.Trace)},
+		return next(w, r.WithContext(ctx))
 	}
 }

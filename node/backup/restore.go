@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/backupfile"
 	"sluice/node/datadir"
 	"sluice/node/logging"
@@ -47,13 +48,6 @@ type RestoreOptions struct {
 	Replace string
 	// RevokeSessions ends all sessions of the backup.
 	RevokeSessions bool
-}
-
-// Restored is the answer of POST /v1/restore.
-type Restored struct {
-	Cluster string             `json:"cluster_id"`
-	From    backupfile.Header  `json:"from"`
-	Holds   backupfile.Summary `json:"contents"` // of the backup
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
@@ -179,7 +173,7 @@ const restoreTimeout = 9 * time.Minute
 
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
 // that. received is called once all of body was read.
-func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
+func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*adminapi.Restored, error) {
 	// Before the transfer, and again after it.
 	if err := sv.mayReplace(options); err != nil {
 		return nil, err
@@ -216,7 +210,7 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.
-		if _, err := sv.membership.TransferLeader(ctx, by, membership.TransferLeader{Node: sv.self}); err != nil {
+		if _, err := sv.membership.TransferLeader(ctx, by, adminapi.TransferLeader{Node: sv.self}); err != nil {
 			return nil, err
 		}
 	}
@@ -234,7 +228,7 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	event.ActorID, event.IP = by.Name, by.Address
 	sv.membership.Record(ctx, event)
-	return &Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}, nil
+	return &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}, nil
 }
 
 // backupProblem says what is wrong with an uploaded backup.

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"sluice/node/adminapi"
 	"sluice/node/logging"
 	"sluice/node/netname"
 	"sluice/node/privilege"
@@ -37,8 +38,8 @@ func firstOf(list []string) string {
 
 func (c AdminConfig) tokenSettings() []privilege.Source {
 	list := []privilege.Source{
-		{Key: "admin.token", FileKey: "admin.token_file", Value: c.Token, File: c.TokenFile, Role: privilege.Operate},
-		{Key: "admin.read_token", FileKey: "admin.read_token_file", Value: c.ReadToken, File: c.ReadTokenFile, Role: privilege.Read},
+		{Key: "admin.token", FileKey: "admin.token_file", Value: c.Token, File: c.TokenFile, Role: adminapi.Operate},
+		{Key: "admin.read_token", FileKey: "admin.read_token_file", Value: c.ReadToken, File: c.ReadTokenFile, Role: adminapi.Read},
 	}
 	for i, t := range c.Tokens {
 		key := fmt.Sprintf("admin.tokens[%d]", i)
@@ -140,7 +141,7 @@ var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
 
 // namedTokens checks admin.tokens, except for what is in the files.
 func (v *validator) namedTokens() {
-	known := map[string]bool{privilege.Read.String(): true, privilege.Operate.String(): true}
+	known := map[string]bool{adminapi.Read.String(): true, adminapi.Operate.String(): true}
 	for _, call := range privilege.Calls() {
 		known[call] = true
 	}

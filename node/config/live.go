@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/adminapi"
 	"sluice/node/routes"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
@@ -296,16 +297,9 @@ func wordsText(list []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// SettingChange is one setting that differs between two configurations.
-type SettingChange struct {
-	Key  string  `json:"key"`  // entries of lists and tables by their names: "plans.gold.limit"
-	From *string `json:"from"` // as in TOML; null: it was not there
-	To   *string `json:"to"`   // null: it is not there any more
-}
-
 // LiveChanges returns the live settings that differ in next: changed and removed ones in c's order, then new ones.
-func (c *Config) LiveChanges(next *Config) []SettingChange {
-	changes := []SettingChange{}
+func (c *Config) LiveChanges(next *Config) []adminapi.SettingChange {
+	changes := []adminapi.SettingChange{}
 	after := map[string]string{}
 	for _, v := range next.liveValues() {
 		after[v.key] = v.value
@@ -316,14 +310,14 @@ func (c *Config) LiveChanges(next *Config) []SettingChange {
 		to, ok := after[v.key]
 		switch {
 		case !ok:
-			changes = append(changes, SettingChange{Key: v.key, From: &v.value})
+			changes = append(changes, adminapi.SettingChange{Key: v.key, From: &v.value})
 		case to != v.value:
-			changes = append(changes, SettingChange{Key: v.key, From: &v.value, To: &to})
+			changes = append(changes, adminapi.SettingChange{Key: v.key, From: &v.value, To: &to})
 		}
 	}
 	for _, v := range next.liveValues() {
 		if !before[v.key] {
-			changes = append(changes, SettingChange{Key: v.key, To: &v.value})
+			changes = append(changes, adminapi.SettingChange{Key: v.key, To: &v.value})
 		}
 	}
 	return changes
@@ -366,17 +360,6 @@ func (c *Config) BucketNotes(next *Config) []string {
 		}
 	}
 	return notes
-}
-
-// Text formats the change as one line.
-func (c SettingChange) Text() string {
-	switch {
-	case c.From == nil:
-		return "+ " + c.Key + " = " + *c.To
-	case c.To == nil:
-		return "- " + c.Key + " = " + *c.From
-	}
-	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
 
 // SettingsName returns the name of a stored version of the settings, for use in problems.

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -19,30 +20,17 @@ import (
 // removeTimeout is how long an operator's call waits for a node to leave cleanly.
 const removeTimeout = 2 * time.Minute
 
-// RemoveNode is the body of POST /v1/cluster/remove.
-type RemoveNode struct {
-	Node  string `json:"node"`  // id or unique name
-	Force bool   `json:"force"` // remove it even if the majority is lost or the hand-over fails
-}
-
-// RemovedNode is the answer to [RemoveNode].
-type RemovedNode struct {
-	Node string `json:"node"`
-	// Heir is the node that took over the share. If it is "", the share is redistributed in later windows.
-	Heir string `json:"heir"`
-}
-
 // RemoveNode asks a node to leave and waits until it has. A node that does not answer is removed without a hand-over. With
 // in.Force, so is a node that fails to leave.
-func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in RemoveNode) (RemovedNode, error) {
+func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
 	if in.Node == "" {
-		return RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return adminapi.RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
 	target, err := d.membership.MemberNamed(in.Node)
 	if err != nil {
-		return RemovedNode{}, err
+		return adminapi.RemovedNode{}, err
 	}
-	answer := RemovedNode{Node: target.ID}
+	answer := adminapi.RemovedNode{Node: target.ID}
 	if d.membership.Answers(ctx, target.ID) {
 		err := d.haveLeave(ctx, by, target.ID, in.Force)
 		if err == nil {
@@ -50,13 +38,13 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in Remo
 			return answer, nil
 		}
 		if !in.Force {
-			return RemovedNode{}, err
+			return adminapi.RemovedNode{}, err
 		}
 		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
 	err = d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.membership.AskedBy(by)})
 	if err != nil {
-		return RemovedNode{}, err
+		return adminapi.RemovedNode{}, err
 	}
 	answer.Heir = d.membership.HeirOf(target.ID)
 	return answer, nil

@@ -55,9 +55,6 @@ func (v Values) MarshalJSON() ([]byte, error) {
 	return append(b, ']'), nil
 }
 
-// Query lists the parameters that Cluster reads.
-var Query = []string{"range", "since", "series", "node"}
-
 // Cluster asks all members and puts their figures together. A mistake in the query is a *web.Problem.
 func (rec *Recorder) Cluster(ctx context.Context, query url.Values) (Report, error) {
 	req, err := rec.requestOf(query)

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
@@ -210,16 +211,6 @@ func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferR
 	return nil
 }
 
-// TransferLeader is the body of POST /v1/cluster/transfer-leader.
-type TransferLeader struct {
-	Node string `json:"node"` // id or name; if empty, the leader chooses
-}
-
-// TransferredLeader is the answer to [TransferLeader].
-type TransferredLeader struct {
-	Leader string `json:"leader"`
-}
-
 // MemberNamed finds a member by id or name.
 func (ms *Membership) MemberNamed(text string) (datadir.Member, error) {
 	infos, err := ms.fsm.Nodes()
@@ -254,12 +245,12 @@ func (ms *Membership) Answers(ctx context.Context, id string) bool {
 }
 
 // TransferLeader moves the leadership and waits until this node sees the new leader.
-func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in TransferLeader) (TransferredLeader, error) {
+func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in adminapi.TransferLeader) (adminapi.TransferredLeader, error) {
 	id := ""
 	if in.Node != "" {
 		target, err := ms.MemberNamed(in.Node)
 		if err != nil {
-			return TransferredLeader{}, err
+			return adminapi.TransferredLeader{}, err
 		}
 		id = target.ID
 	}
@@ -276,16 +267,16 @@ func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, i
 		return ms.network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 	})
 	if err != nil {
-		return TransferredLeader{}, err
+		return adminapi.TransferredLeader{}, err
 	}
 	for {
 		leader := ms.replica.LeaderID()
 		if leader != "" && (id == "" && (leader != old || len(ms.Members()) == 1) || leader == id) {
 			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.AskedBy(by)))
-			return TransferredLeader{Leader: leader}, nil
+			return adminapi.TransferredLeader{Leader: leader}, nil
 		}
 		if !wait.Pause(ctx, RemovePoll) {
-			return TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
+			return adminapi.TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -174,26 +175,14 @@ func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, t
 	return ms.mayRemove(ctx, servers, target, force)
 }
 
-// ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
-type ChangeVote struct {
-	Node  string `json:"node"`  // id or unique name
-	Force bool   `json:"force"` // promote an unstable node, or demote even if too few voters or no majority remain
-}
-
-// ChangedVote is the answer to [ChangeVote].
-type ChangedVote struct {
-	Node  string `json:"node"`
-	Voter bool   `json:"voter"`
-}
-
 // ChangeVote asks the leader to give a member a vote, or to take it away.
-func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in ChangeVote, voter bool) (ChangedVote, error) {
+func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in adminapi.ChangeVote, voter bool) (adminapi.ChangedVote, error) {
 	if in.Node == "" {
-		return ChangedVote{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return adminapi.ChangedVote{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
 	target, err := ms.MemberNamed(in.Node)
 	if err != nil {
-		return ChangedVote{}, err
+		return adminapi.ChangedVote{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*consensus.ProposeTimeout)
 	defer cancel()
@@ -209,7 +198,7 @@ func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in Ch
 		return err
 	})
 	if err != nil {
-		return ChangedVote{}, err
+		return adminapi.ChangedVote{}, err
 	}
-	return ChangedVote{Node: target.ID, Voter: voter}, nil
+	return adminapi.ChangedVote{Node: target.ID, Voter: voter}, nil
 }

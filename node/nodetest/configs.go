@@ -16,6 +16,14 @@ func Generous(_ int, cfg *node.Config) {
 // Admin turns the admin listener on.
 func Admin(_ int, cfg *node.Config) { cfg.Admin.Listen = "127.0.0.1:0" }
 
+// Hourly turns the admin listener on, and gives anonymous clients 6 requests in a window of an hour.
+func Hourly(_ int, cfg *node.Config) {
+	cfg.Admin.Listen = "127.0.0.1:0"
+	cfg.TrustedProxies = []string{"127.0.0.0/8"}
+	cfg.Limits.Anonymous = node.RuleConfig{Limit: 6, Window: cfg.Limits.Anonymous.Window, Algorithm: "fixed_window"}
+	cfg.Limits.Anonymous.Window *= 60 // an hour: its edge is far
+}
+
 // Monthly turns the admin listener on, and gives anonymous clients 10 requests in a window of 31 days.
 func Monthly(i int, cfg *node.Config) {
 	Admin(i, cfg)

@@ -28,6 +28,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -64,42 +65,6 @@ func New(c Config) *Rotation {
 	return &Rotation{
 		log: c.Log, sealer: c.Sealer, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
 	}
-}
-
-// SecretsStatus is the answer of GET /v1/secrets. It names keys by fingerprints, which reveal nothing about them.
-type SecretsStatus struct {
-	Key        string           `json:"key"`        // the key in use on all nodes
-	Configured string           `json:"configured"` // the answering node's first key, which a rotation would use
-	Nodes      []SecretsNode    `json:"nodes"`      // members, by id
-	Progress   *SecretsProgress `json:"progress"`   // null if no leader reports it
-	Unused     []string         `json:"unused"`     // keys that a node still holds and that can be removed
-	Problems   []string         `json:"problems"`
-}
-
-// SecretsNode lists the keys that one member holds.
-type SecretsNode struct {
-	ID    string   `json:"id"`
-	Name  string   `json:"name"`
-	Alive bool     `json:"alive"`
-	Keys  []string `json:"keys"` // the configured key first; empty if the node did not answer
-}
-
-// SecretsProgress is the leader's progress in re-encrypting everything with the key in use.
-type SecretsProgress struct {
-	Leader     string    `json:"leader"`     // node id
-	Key        string    `json:"key"`        // the key that the leader encrypts with
-	Records    int       `json:"records"`    // records that hold a secret
-	Checked    int       `json:"checked"`    // records checked in the current pass
-	Resealed   int       `json:"resealed"`   // re-encrypted by this leader
-	Unopenable int       `json:"unopenable"` // not decrypted by any of the leader's keys
-	Done       bool      `json:"done"`       // nothing needs another key any more
-	CheckedAt  time.Time `json:"checked_at"`
-}
-
-// RotatedSecrets is the result of [Rotation.Rotate].
-type RotatedSecrets struct {
-	Key      string `json:"key"`      // in use from now on
-	Previous string `json:"previous"` // needed until everything is re-encrypted
 }
 
 // Sealing returns this node's keys for its hello. On the leader it includes the progress of re-encryption.
@@ -171,18 +136,18 @@ func (ks *Rotation) Adopt() {
 }
 
 // Status asks all members which keys they hold.
-func (ks *Rotation) Status(ctx context.Context) SecretsStatus {
+func (ks *Rotation) Status(ctx context.Context) adminapi.SecretsStatus {
 	members := ks.membership.Members()
 	return ks.StatusOf(members, ks.membership.AskMembers(ctx, members))
 }
 
 // StatusOf builds the status from the members' hellos, which are in the order of members.
-func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.MemberHello) SecretsStatus {
+func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.MemberHello) adminapi.SecretsStatus {
 	ring := ks.sealer.Ring()
-	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
+	s := adminapi.SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []adminapi.SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := ks.replica.LeaderID()
 	for i, m := range members {
-		node := SecretsNode{ID: m.ID, Keys: []string{}}
+		node := adminapi.SecretsNode{ID: m.ID, Keys: []string{}}
 		if h := hellos[i]; h.Err == nil {
 			node.Name, node.Alive = h.Reply.Name, true
 			said := h.Reply.Sealing
@@ -196,7 +161,7 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 				s.Problems = append(s.Problems, fmt.Sprintf("%s does not hold the key for secrets at rest that is in use, %s", m.ID, s.Key))
 			}
 			if m.ID == leader && said.Known {
-				s.Progress = &SecretsProgress{
+				s.Progress = &adminapi.SecretsProgress{
 					Leader: leader, Key: secret.KeyName(said.InUse), Records: said.Records, Checked: said.Checked, Resealed: said.Resealed,
 					Unopenable: said.Unopenable, Done: said.Done, CheckedAt: time.UnixMilli(said.CheckedAt).UTC(),
 				}
@@ -204,7 +169,7 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 		}
 		s.Nodes = append(s.Nodes, node)
 	}
-	slices.SortFunc(s.Nodes, func(a, b SecretsNode) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(s.Nodes, func(a, b adminapi.SecretsNode) int { return strings.Compare(a.ID, b.ID) })
 	p := s.Progress
 	if p != nil && p.Unopenable > 0 {
 		s.Problems = append(s.Problems, fmt.Sprintf("%d secrets at rest are sealed under a key that the leader does not hold: put it back into secrets.previous_key_file", p.Unopenable))
@@ -222,17 +187,17 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 }
 
 // Rotate makes this node's configured key the key in use, if every member holds it. force ignores members that do not answer.
-func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
+func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool) (adminapi.RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()
 	if err := ks.replica.UpToDate(ctx); err != nil {
-		return RotatedSecrets{}, err
+		return adminapi.RotatedSecrets{}, err
 	}
 	ks.Adopt()
 	ring := ks.sealer.Ring()
 	configured, inUse := ring.Configured(), ring.InUse()
 	if configured.Name() == inUse.Name() {
-		return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
+		return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
 	members := ks.membership.Members()
@@ -240,20 +205,20 @@ func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool)
 		id := members[i].ID
 		switch {
 		case h.Err != nil && !force:
-			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
+			return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 				fmt.Sprintf("%s does not answer, and may not hold the key %s, which it needs to run; use force to rotate anyway", id, configured.Name()))
 		case h.Err != nil:
 		case h.Reply.Sealing == nil:
-			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
+			return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
 		case !slices.ContainsFunc(h.Reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.Fingerprint()) }):
-			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
+			return adminapi.RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
 		}
 	}
 	if err := ks.api().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
-		return RotatedSecrets{}, err
+		return adminapi.RotatedSecrets{}, err
 	}
 	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.Name(), "before", inUse.Name())
-	return RotatedSecrets{Key: configured.Name(), Previous: inUse.Name()}, nil
+	return adminapi.RotatedSecrets{Key: configured.Name(), Previous: inUse.Name()}, nil
 }
 
 // KeyMissing reports whether the cluster uses a key that this node does not hold.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
@@ -62,10 +63,10 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 
 func TestChangesText_IsBounded(t *testing.T) {
 	t.Parallel()
-	long := make([]config.SettingChange, 100)
+	long := make([]adminapi.SettingChange, 100)
 	for i := range long {
 		text := strings.Repeat("x", 50)
-		long[i] = config.SettingChange{Key: fmt.Sprint("key", i), To: &text}
+		long[i] = adminapi.SettingChange{Key: fmt.Sprint("key", i), To: &text}
 	}
 	if text := changesText(long); len(text) > maxChangesText+30 || !strings.HasSuffix(text, " more") {
 		t.Errorf("%d bytes: %q", len(text), text)

@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/consensus"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -62,18 +63,18 @@ func (e *Editor) CatchUp(ctx context.Context) {
 
 // Propose makes text the cluster's settings, if expected is still the newest version. It returns once they are in force on this
 // node. For a rollback, restores is the version that comes back. Otherwise it is nil.
-func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
+func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (adminapi.SettingsApplied, error) {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
-		return SettingsApplied{}, err
+		return adminapi.SettingsApplied{}, err
 	}
 	e.settings.Adopt()
 	plan, err := e.settings.Plan(source, text)
 	if err != nil {
-		return SettingsApplied{}, err
+		return adminapi.SettingsApplied{}, err
 	}
-	out := SettingsApplied{SettingsPlan: plan}
+	out := adminapi.SettingsApplied{SettingsPlan: plan}
 	if plan.Version != expected {
 		return out, errSettingsMoved(plan.Version, expected)
 	}

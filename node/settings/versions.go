@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
@@ -21,41 +22,6 @@ const maxSettingsSource = 255
 
 // maxChangesText bounds what the audit log has of a change, in bytes.
 const maxChangesText = 1000
-
-// SettingsVersion is one version of the settings. Fields may be added.
-type SettingsVersion struct {
-	Version   uint64     `json:"version"`    // 0: none was ever applied, and each node uses its own configuration
-	AppliedAt *time.Time `json:"applied_at"` // null for version 0
-	SHA256    string     `json:"sha256"`     // of the text
-	Bytes     int        `json:"bytes"`
-	// Restores is the version that a rollback brought back, or null if this version is not a rollback. 0 means no settings.
-	Restores *uint64 `json:"restores"`
-	Address  string  `json:"address"` // the operator's address
-}
-
-// Settings is the answer of GET /v1/settings and /v1/settings/versions/{version}.
-type Settings struct {
-	SettingsVersion
-	Text string `json:"text"` // TOML, as it was applied
-	// Running is the version in force on the answering node. If it is not the newest, Problem says why.
-	Running uint64 `json:"running"`
-	Problem string `json:"problem,omitempty"`
-}
-
-// SettingsPlan says what applying a document would do.
-type SettingsPlan struct {
-	Version uint64                 `json:"version"` // the newest now
-	Same    bool                   `json:"same"`    // the document is the newest version's, byte for byte
-	Changes []config.SettingChange `json:"changes"` // on the answering node; others may have other configurations
-	Notes   []string               `json:"notes"`
-}
-
-// SettingsApplied is the answer of PUT /v1/settings and POST /v1/settings/rollback. Version is the newest version. Applied is
-// false if the same text was the newest version already.
-type SettingsApplied struct {
-	SettingsPlan
-	Applied bool `json:"applied"`
-}
 
 // SourceName checks the name that an operator gave a document. An empty name becomes "settings".
 func SourceName(source string) (string, error) {
@@ -69,9 +35,9 @@ func SourceName(source string) (string, error) {
 }
 
 // VersionOf describes stored settings without their text.
-func VersionOf(s state.Settings) SettingsVersion {
+func VersionOf(s state.Settings) adminapi.SettingsVersion {
 	digest := sha256.Sum256([]byte(s.Text))
-	v := SettingsVersion{Version: s.Version, SHA256: hex.EncodeToString(digest[:]), Bytes: len(s.Text), Address: s.Address}
+	v := adminapi.SettingsVersion{Version: s.Version, SHA256: hex.EncodeToString(digest[:]), Bytes: len(s.Text), Address: s.Address}
 	if s.Version > 0 {
 		v.AppliedAt = new(time.UnixMilli(s.AppliedAt).UTC())
 	}
@@ -82,9 +48,9 @@ func VersionOf(s state.Settings) SettingsVersion {
 }
 
 // Status describes a version, and says which version is in force on this node.
-func (lv *Live) Status(s state.Settings) Settings {
+func (lv *Live) Status(s state.Settings) adminapi.Settings {
 	running := lv.now.Load()
-	out := Settings{SettingsVersion: VersionOf(s), Text: s.Text, Running: running.version}
+	out := adminapi.Settings{SettingsVersion: VersionOf(s), Text: s.Text, Running: running.version}
 	if running.problem != nil {
 		out.Problem = running.problem.Error()
 	}
@@ -110,15 +76,15 @@ func (lv *Live) Kept(version uint64) (state.Settings, error) {
 }
 
 // Plan checks a document and says what applying it would change.
-func (lv *Live) Plan(source, text string) (SettingsPlan, error) {
+func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 	base := lv.settingsBase()
 	next, err := base.WithSettings(source, text)
 	if err != nil {
-		return SettingsPlan{}, settingsProblem(err)
+		return adminapi.SettingsPlan{}, settingsProblem(err)
 	}
 	running, newest := lv.now.Load(), lv.Newest()
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
-	plan := SettingsPlan{
+	plan := adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,
 		Changes: running.live.Config.LiveChanges(&next.Config),
 		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
@@ -210,7 +176,7 @@ func errSettingsMoved(newest, expected uint64) error {
 }
 
 // changesText is what the audit log has of a change.
-func changesText(changes []config.SettingChange) string {
+func changesText(changes []adminapi.SettingChange) string {
 	var b strings.Builder
 	for i, c := range changes {
 		text := c.Text()

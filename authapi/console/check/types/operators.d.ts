@@ -1,4 +1,4 @@
-// What the console reads from the calls that the OpenAPI document does not describe. node/admin defines them.
+// What the console reads from the calls that the OpenAPI document does not describe. node/adminapi declares them.
 
 interface Session {
   door: 'users' | 'operators';

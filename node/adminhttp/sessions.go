@@ -1,10 +1,13 @@
-package admin
+package adminhttp
 
 import (
 	"net/http"
 	"strings"
+	"time"
 
 	"sluice/authapi/console"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/consolesession"
 	"sluice/node/privilege"
 )
@@ -42,7 +45,7 @@ func (a *Access) session(r *http.Request) (s consolesession.Session, rights priv
 	for _, cookie := range r.CookiesNamed(a.cookieName(r)) {
 		if s, ok = a.sessions.Session(r.Context(), cookie.Value); ok {
 			rights = a.rights(r, s.Grant)
-			return s, rights, rights.Role != privilege.Open
+			return s, rights, rights.Role != adminapi.Open
 		}
 	}
 	return s, rights, false
@@ -66,7 +69,7 @@ func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privileg
 			found = t
 		}
 	}
-	found.Role = min(found.Role, privilege.Role(g.Role))
+	found.Role = min(found.Role, adminapi.Role(g.Role))
 	return found
 }
 
@@ -74,7 +77,7 @@ func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privileg
 func (a *Access) admit(r *http.Request, token, link string) (g consolesession.Grant, wrong string) {
 	if token != "" {
 		t := a.tokenOf(token)
-		if t.Role == privilege.Open {
+		if t.Role == adminapi.Open {
 			return g, "this is not a token with the role read or operate; without a token, run `sluice console` on a node"
 		}
 		return a.grant(r, t), ""
@@ -83,7 +86,7 @@ func (a *Access) admit(r *http.Request, token, link string) (g consolesession.Gr
 	switch {
 	case !ok:
 		return g, "this link has been used or has expired: `sluice console` makes a new one"
-	case a.rights(r, g).Role != privilege.Open:
+	case a.rights(r, g).Role != adminapi.Open:
 		return g, ""
 	case g.Token == "":
 		return g, "this link was made without a token, so it works only on the node's machine or through a tunnel to it: sign in with a token"
@@ -93,12 +96,53 @@ func (a *Access) admit(r *http.Request, token, link string) (g consolesession.Gr
 
 // wrongOrigin reports whether a page other than the console may have made the call. SameSite does not tell ports or subdomains
 // apart. Browsers name the origin of every change, so a change by cookie must have one.
-func (a *Access) wrongOrigin(r *http.Request, need privilege.Role) bool {
+func (a *Access) wrongOrigin(r *http.Request, need adminapi.Role) bool {
 	origin := r.Header.Get("Origin")
 	foreign := console.Foreign(r.Header.Get("Sec-Fetch-Site"), origin, r.Host)
-	byCookie := need != privilege.Open && a.usesSession(r)
+	byCookie := need != adminapi.Open && a.usesSession(r)
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return byCookie && foreign
 	}
 	return foreign || byCookie && origin == ""
+}
+
+// Session returns the console session of a call, and its role on this node. ok is false if the call has no valid session.
+func (a *Access) Session(r *http.Request) (s consolesession.Session, role adminapi.Role, ok bool) {
+	s, rights, ok := a.session(r)
+	return s, rights.Role, ok
+}
+
+// SignIn begins a session for a token, or for a link if token is "", and sets its cookie.
+func (a *Access) SignIn(w http.ResponseWriter, r *http.Request, token, link string) (consolesession.Session, adminapi.Role, error) {
+	grant, wrong := a.admit(r, token, link)
+	if wrong != "" {
+		a.count(r, refusedToken)
+		return consolesession.Session{}, adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", wrong)
+	}
+	s, cookie := a.sessions.Begin(grant)
+	role := a.rights(r, grant).Role
+	a.setCookie(w, r, cookie, int(consolesession.SessionLife.Seconds()))
+	a.log.Info("operator signed in to the console", "operator", s.Name, "role", role.String(), "caller", r.RemoteAddr)
+	return s, role, nil
+}
+
+// SignOut removes the cookie, and ends the call's session on all nodes.
+func (a *Access) SignOut(w http.ResponseWriter, r *http.Request) {
+	a.setCookie(w, r, "", -1)
+	for _, cookie := range r.CookiesNamed(a.cookieName(r)) {
+		if s, ok := a.sessions.Session(r.Context(), cookie.Value); ok { // even without rights here, it may have some on other nodes
+			a.sessions.End(r.Context(), s)
+		}
+	}
+}
+
+// NewLink returns the code of a link that signs a browser in once, with the caller's role.
+func (a *Access) NewLink(r *http.Request) (code string, expires time.Time, err error) {
+	if a.usesSession(r) { // otherwise a session could renew itself for ever
+		return "", expires, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a session of the console cannot make links: run `sluice console`")
+	}
+	if code, expires, err = a.sessions.NewLink(a.grant(r, a.sentToken(r))); err != nil {
+		return "", expires, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", err.Error())
+	}
+	return code, expires, nil
 }

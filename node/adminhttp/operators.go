@@ -1,4 +1,4 @@
-package admin
+package adminhttp
 
 import (
 	"context"
@@ -7,7 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"sluice/authapi"
+	"sluice/authapi/operator"
+	"sluice/node/adminapi"
 	"sluice/node/logging"
 	"sluice/node/privilege"
 )
@@ -15,22 +16,20 @@ import (
 type operatorKey struct{}
 
 // withOperator notes who makes a call of the admin listener.
-func withOperator(ctx context.Context, o authapi.Operator) context.Context {
+func withOperator(ctx context.Context, o operator.Operator) context.Context {
 	return context.WithValue(ctx, operatorKey{}, o)
 }
 
-func operatorFrom(ctx context.Context) authapi.Operator {
-	o, _ := ctx.Value(operatorKey{}).(authapi.Operator)
+// Operator returns the caller as the audit log names it.
+func Operator(r *http.Request) operator.Operator {
+	o, _ := r.Context().Value(operatorKey{}).(operator.Operator)
 	return o
 }
 
-// operatorOf is the caller as the audit log has it.
-func operatorOf(r *http.Request) authapi.Operator { return operatorFrom(r.Context()) }
-
 // operator says who makes a call that was let in: by the name of the token, the client's certificate, the token's digest, or the user at the other end
 // of the Unix socket. The name is "" for a caller over loopback without a token.
-func (a *Access) operator(r *http.Request) authapi.Operator {
-	o := authapi.Operator{UserAgent: r.UserAgent()}
+func (a *Access) operator(r *http.Request) operator.Operator {
+	o := operator.Operator{UserAgent: r.UserAgent()}
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
 		o.Address = host
 	}
@@ -53,7 +52,7 @@ func operatorName(r *http.Request, token privilege.Token) (name string) {
 		name = token.Name
 	case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
 		name = r.TLS.PeerCertificates[0].Subject.CommonName
-	case token.Role != privilege.Open:
+	case token.Role != adminapi.Open:
 		name = "token-" + hex.EncodeToString(token.Digest[:4])
 	case onSocket(r) && r.RemoteAddr != "@":
 		name = r.RemoteAddr

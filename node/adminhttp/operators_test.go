@@ -1,10 +1,11 @@
-package admin
+package adminhttp
 
 import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/operator"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/privilege"
 	"sluice/node/secret"
@@ -41,12 +44,13 @@ func TestOperators_HaveNames(t *testing.T) {
 		t.Errorf("commands present %q, %v: not the one that is nobody's own", token, err)
 	}
 	a := accessOf(t, cfg)
-	var seen context.Context
-	mux := http.NewServeMux()
-	server := &Server{access: a}
-	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Context() })
-	server.serveRoutes(mux, []adminRoute{
-		{"GET /v1/audit", privilege.Read, handler}, {"POST /v1/users/{user}/password", privilege.Operate, handler}, {"POST /v1/users/{user}/disable", privilege.Operate, handler},
+	var got operator.Operator
+	handler := func(_ http.ResponseWriter, r *http.Request) error {
+		got = Operator(r)
+		return nil
+	}
+	mux := NewMux(a, slog.New(slog.DiscardHandler), []Route{
+		Raw(adminapi.ListAuditEvents, handler), Raw(adminapi.ResetPassword, handler), Raw(adminapi.DisableUser, handler),
 	})
 	certificate := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{CommonName: "grace"}}}}
 	for _, c := range []struct {
@@ -72,12 +76,11 @@ func TestOperators_HaveNames(t *testing.T) {
 		if c.token != "" {
 			r.Header.Set("Authorization", "Bearer "+c.token)
 		} else {
-			r.Header.Set(OperatorHeader, "1")
+			r.Header.Set(adminapi.OperatorHeader, "1")
 		}
-		seen = context.Background()
+		got = operator.Operator{}
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
-		got := operatorFrom(seen)
 		if w.Code != c.status || !strings.HasPrefix(got.Name, c.name) || (c.name == "") != (got.Name == "") || c.status == 200 && got.Address != "127.0.0.1" {
 			t.Errorf("%s: %d %s, by %+v; want %d by %q", c.call, w.Code, w.Body, got, c.status, c.name)
 		}

@@ -1,4 +1,4 @@
-package admin
+package adminhttp
 
 import (
 	"net/http"
@@ -12,7 +12,7 @@ func TestCheckQuery(t *testing.T) {
 		"": true, "organization_id=org_a&cursor=": true,
 		"organization_id=": false, "organization_id=%zz": false, "organization_id=a;b=1": false, "organisation_id=a": false, "cursor=a&cursor=b": false,
 	} {
-		if p := checkQuery(&http.Request{URL: &url.URL{RawQuery: query}}, []string{"organization_id", "cursor"}); (p == nil) != good {
+		if p := CheckQuery(&http.Request{URL: &url.URL{RawQuery: query}}, []string{"organization_id", "cursor"}); (p == nil) != good {
 			t.Errorf("%q: got %v", query, p)
 		}
 	}

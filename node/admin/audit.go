@@ -3,12 +3,24 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"sync"
 
 	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/node/peer"
 	"sluice/node/settings"
 )
+
+// auditLog adds the refused requests that the nodes remember to the first page, if the query names a request.
+func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {
+	query := r.URL.Query()
+	page, err := a.api.AuditLog(query.Get)
+	if id := query.Get("request_id"); err == nil && id != "" && query.Get("cursor") == "" {
+		page.Data = append(a.refused(r.Context(), id), page.Data...)
+	}
+	return page, err
+}
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
 func (a *Server) refused(ctx context.Context, id string) []authapi.AuditEntry {

@@ -1,7 +1,6 @@
-package admin
+package adminhttp
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
@@ -13,9 +12,9 @@ import (
 	"testing"
 
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/peer"
-	"sluice/node/privilege"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -33,7 +32,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 		{"this machine by name", "127.0.0.1:5", "localhost:7102", "", "", 0, 0},
 		{"this machine, IPv6", "[::1]:5", "[::1]:7102", "", "", 0, 0},
 		{"this machine, mapped", "[::ffff:127.0.0.1]:5", "127.0.0.1", "", "", 0, 0},
-		{"an application of this machine that fetches addresses for others", "127.0.0.1:5", "127.0.0.1:7102", OperatorHeader, "", 403, 403},
+		{"an application of this machine that fetches addresses for others", "127.0.0.1:5", "127.0.0.1:7102", adminapi.OperatorHeader, "", 403, 403},
 		{"elsewhere", "10.0.0.9:5", "10.0.0.1:7102", "", "", 403, 401},
 		{"elsewhere with the token", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "Bearer " + token, 401, 0},
 		{"scheme in lower case", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "bearer " + token, 401, 0},
@@ -48,7 +47,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/v1/cluster", nil)
 		r.RemoteAddr, r.Host = test.peer, test.host
-		r.Header.Set(OperatorHeader, "1")
+		r.Header.Set(adminapi.OperatorHeader, "1")
 		if test.header != "" {
 			r.Header.Set(test.header, test.value)
 		}
@@ -57,7 +56,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 			want   int
 		}{{without, test.none}, {with, test.set}} {
 			got := 0
-			if p := c.access.check(r, privilege.Operate); p != nil {
+			if p := c.access.check(r, adminapi.Operate); p != nil {
 				got = p.Status
 				if strings.Contains(p.Detail, token[:10]) {
 					t.Errorf("%s: the token is in the answer", test.name)
@@ -75,10 +74,9 @@ func TestAdminChange_Bodies(t *testing.T) {
 	type input struct {
 		Node string `json:"node"`
 	}
-	a := &Server{log: slog.New(slog.DiscardHandler), access: accessOf(t, config.AdminConfig{LocalRole: "operate"})}
-	mux := http.NewServeMux()
+	call := adminapi.Call[input, any]{Endpoint: adminapi.Endpoint{Pattern: "POST /v1/thing", Role: adminapi.Operate}}
 	calls := make(chan input, 1)
-	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", privilege.Operate, adminChange(a, func(_ context.Context, in input) (any, error) {
+	route := JSON(call, func(_ *http.Request, in input) (any, error) {
 		calls <- in
 		switch in.Node {
 		case "refused":
@@ -91,10 +89,11 @@ func TestAdminChange_Bodies(t *testing.T) {
 			return nil, errors.New("secret inner matter")
 		}
 		return map[string]string{"removed": in.Node}, nil
-	})}))
+	})
+	mux := NewMux(accessOf(t, config.AdminConfig{LocalRole: "operate"}), slog.New(slog.DiscardHandler), []Route{route})
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	long := `{"node":"` + strings.Repeat("x", maxAdminBody) + `"}`
+	long := `{"node":"` + strings.Repeat("x", maxBody) + `"}`
 	for _, test := range []struct {
 		name, method, kind, body string
 		status                   int
@@ -111,7 +110,6 @@ func TestAdminChange_Bodies(t *testing.T) {
 		{"unknown field", "POST", "application/json", `{"nodes":"a"}`, 400, "invalid_json", false},
 		{"two objects", "POST", "application/json", `{"node":"a"}{"node":"b"}`, 400, "invalid_json", false},
 		{"too long", "POST", "application/json", long, 413, "body_too_large", false},
-		{"another method", "GET", "application/json", ``, 404, "not_found", false},
 		{"refused", "POST", "application/json", `{"node":"refused"}`, 409, "conflict", true},
 		{"unavailable", "POST", "application/json", `{"node":"away"}`, 503, "cluster_unavailable", true},
 		{"unknown outcome", "POST", "application/json", `{"node":"unknown"}`, 503, "cluster_unavailable", true},
@@ -124,7 +122,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 		if test.kind != "" {
 			req.Header.Set("Content-Type", test.kind)
 		}
-		req.Header.Set(OperatorHeader, "1")
+		req.Header.Set(adminapi.OperatorHeader, "1")
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Fatal(err)
@@ -167,7 +165,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if got, err := cfg.Admin.BearerToken(); got != token || err != nil {
 		t.Errorf("from the file: %v, %v", got == token, err)
 	}
-	if a := accessOf(t, cfg.Admin); a.tokenOf(token).Role != privilege.Operate || a.tokenOf(token+"\n").Role != privilege.Open || a.tokenOf("").Role != privilege.Open {
+	if a := accessOf(t, cfg.Admin); a.tokenOf(token).Role != adminapi.Operate || a.tokenOf(token+"\n").Role != adminapi.Open || a.tokenOf("").Role != adminapi.Open {
 		t.Error("token of the file")
 	}
 	other := secret.New()
@@ -175,7 +173,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if err != nil || cfg.Admin.TokenFile != "" {
 		t.Errorf("the variable does not replace the file: %v", err)
 	}
-	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != privilege.Open || none.tokenOf(token).Role != privilege.Open {
+	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != adminapi.Open || none.tokenOf(token).Role != adminapi.Open {
 		t.Error("no token opens something")
 	}
 	for _, test := range []struct{ text, variable, want string }{

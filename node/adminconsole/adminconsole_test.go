@@ -1,4 +1,4 @@
-package admin_test
+package adminconsole_test
 
 import (
 	"encoding/json"
@@ -121,7 +121,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
-		if withLimits(i, cfg); i == 2 {
+		if nodetest.Hourly(i, cfg); i == 2 {
 			cfg.Admin.Listen = ""
 		}
 	}))

@@ -1,4 +1,4 @@
-package admin
+package adminhttp
 
 import (
 	"crypto/sha256"
@@ -15,18 +15,15 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/consolesession"
 	"sluice/node/privilege"
 )
 
-// OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token. The commands send it.
-// An application on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
-const OperatorHeader = "Sluice-Operator"
-
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
 type Access struct {
-	local    privilege.Role // of callers on this machine without a token
+	local    adminapi.Role // of callers on this machine without a token
 	tokens   atomic.Pointer[[]privilege.Token]
 	log      *slog.Logger
 	sessions *consolesession.Store // nil: there are no sessions
@@ -55,20 +52,20 @@ var refusalNames = [...]string{"no_token", "wrong_token", "role", "origin"}
 // refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could otherwise fill the disk with them.
 const refusedLogEvery = time.Second
 
-// NewAccess reads the tokens that the configuration names.
-func NewAccess(c config.AdminConfig, log *slog.Logger) (*Access, error) {
-	access := &Access{local: privilege.Open, log: log, nowFunc: time.Now}
+// NewAccess reads the tokens that the configuration names. If sessions is nil, the console's cookies are ignored.
+func NewAccess(c config.AdminConfig, sessions *consolesession.Store, log *slog.Logger) (*Access, error) {
+	access := &Access{local: adminapi.Open, sessions: sessions, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
 	case "operate":
-		access.local = privilege.Operate
+		access.local = adminapi.Operate
 	case "read":
-		access.local = privilege.Read
+		access.local = adminapi.Read
 	}
 	return access, access.Load(c)
 }
 
 // LocalRole returns the role of callers on this machine that have no token.
-func (a *Access) LocalRole() privilege.Role { return a.local }
+func (a *Access) LocalRole() adminapi.Role { return a.local }
 
 // Load replaces the tokens with those of c. On an error the previous tokens stay valid.
 func (a *Access) Load(c config.AdminConfig) error {
@@ -93,13 +90,13 @@ func (a *Access) tokenOf(presented string) (found privilege.Token) {
 
 // check returns nil if the caller has the required role. A caller with a token has that token's role. A wrong token is always
 // refused. Without a token, a local caller has admin.local_role. It must either use the Unix socket, whose file mode admitted it,
-// or send OperatorHeader over loopback. Proxies and browsers (DNS rebinding) do not count as local.
-func (a *Access) check(r *http.Request, need privilege.Role) *web.AdminProblem {
+// or send adminapi.OperatorHeader over loopback. Proxies and browsers (DNS rebinding) do not count as local.
+func (a *Access) check(r *http.Request, need adminapi.Role) *web.AdminProblem {
 	if a.wrongOrigin(r, need) {
 		a.count(r, refusedOrigin)
 		return web.NewAdminProblem(http.StatusForbidden, "csrf_failed", "only the console's own pages may make this call: Origin must name this listener")
 	}
-	if need == privilege.Open {
+	if need == adminapi.Open {
 		return nil
 	}
 	role, p, why := a.caller(r)
@@ -118,31 +115,31 @@ func (a *Access) count(r *http.Request, why refusal) {
 	a.tell(r, refusalNames[why])
 }
 
-func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, refusal) {
+func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refusal) {
 	if text := r.Header.Get("Authorization"); text != "" {
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
 			switch t := a.tokenOf(strings.TrimSpace(token)); {
 			case slices.Contains(t.Calls, r.Pattern):
-				return privilege.Operate, nil, 0
+				return adminapi.Operate, nil, 0
 			case t.Digest != [sha256.Size]byte{}:
 				return t.Role, nil, 0
 			}
 		}
-		return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+		return adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
 	}
 	switch _, rights, ok := a.session(r); {
 	case ok && slices.Contains(rights.Calls, r.Pattern):
-		return privilege.Operate, nil, 0
+		return adminapi.Operate, nil, 0
 	case ok:
 		return rights.Role, nil, 0
 	case a.usesSession(r):
-		return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", "there is no session, or it has ended: sign in"), refusedWithout
+		return adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", "there is no session, or it has ended: sign in"), refusedWithout
 	}
 	local := a.isLocal(r)
-	if local && a.local != privilege.Open {
-		if r.Header.Get(OperatorHeader) != "1" && !onSocket(r) {
-			return privilege.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
+	if local && a.local != adminapi.Open {
+		if r.Header.Get(adminapi.OperatorHeader) != "1" && !onSocket(r) {
+			return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+adminapi.OperatorHeader+": 1"), refusedWithout
 		}
 		return a.local, nil, 0
 	}
@@ -151,9 +148,9 @@ func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, ref
 		whence = "all calls"
 	}
 	if len(*a.tokens.Load()) == 0 {
-		return privilege.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
+		return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
 	}
-	return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+	return adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.

@@ -1,4 +1,4 @@
-package admin_test
+package adminaccounts_test
 
 import (
 	"fmt"

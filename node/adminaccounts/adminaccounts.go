@@ -1,0 +1,94 @@
+// Package adminaccounts serves the operators' calls about users, sessions, organizations, API keys, tokens and their use.
+//
+// [Routes] returns these calls. Each handler passes its request on to [authapi.Server], together with the operator's identity for
+// the audit log. That server checks and performs the call. Nothing here knows about the nodes of the cluster.
+package adminaccounts
+
+import (
+	"log/slog"
+	"net/http"
+	"slices"
+
+	"sluice/authapi"
+	"sluice/authapi/account"
+	"sluice/authapi/edge"
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
+)
+
+// Routes returns the calls about accounts with their handlers.
+func Routes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
+	return slices.Concat(userRoutes(api), organizationRoutes(api), tokenRoutes(api), keyRoutes(api), usageRoutes(api, log))
+}
+
+func userRoutes(api *authapi.Server) []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.Get(adminapi.ListUsers, func(r *http.Request) (operator.Page[operator.User], error) {
+			return api.ListUsers(r.URL.Query().Get)
+		}),
+		adminhttp.JSON(adminapi.CreateUser, func(r *http.Request, in adminapi.UserRequest) (operator.CreatedUser, error) {
+			return api.CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email)
+		}),
+		adminhttp.Get(adminapi.GetUser, func(r *http.Request) (operator.User, error) {
+			return api.FindUser(r.PathValue("user"))
+		}),
+		adminhttp.JSON(adminapi.DisableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
+			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), true, in.Note)
+		}),
+		adminhttp.JSON(adminapi.EnableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
+			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)
+		}),
+		adminhttp.JSON(adminapi.ResetPassword, func(r *http.Request, in adminapi.PasswordRequest) (operator.OneTimePassword, error) {
+			cleanup := account.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys}
+			return api.ResetPassword(r.Context(), adminhttp.Operator(r), r.PathValue("user"), cleanup)
+		}),
+		adminhttp.JSON(adminapi.IssueResetCode, func(r *http.Request, _ struct{}) (operator.ResetCode, error) {
+			return api.IssueResetCode(r.Context(), adminhttp.Operator(r), r.PathValue("user"))
+		}),
+		adminhttp.Get(adminapi.ListSessions, func(r *http.Request) (operator.Page[operator.Session], error) {
+			return api.ListSessions(r.PathValue("user"))
+		}),
+		adminhttp.JSON(adminapi.EndSession, func(r *http.Request, in adminapi.NoteRequest) (struct{}, error) {
+			return struct{}{}, api.EndSession(r.Context(), adminhttp.Operator(r), r.PathValue("session"), in.Note)
+		}),
+	}
+}
+
+func organizationRoutes(api *authapi.Server) []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.Get(adminapi.ListOrganizations, func(r *http.Request) (operator.Page[operator.Organization], error) {
+			return api.ListOrganizations(r.URL.Query().Get)
+		}),
+		adminhttp.Get(adminapi.GetOrganization, func(r *http.Request) (operator.Organization, error) {
+			return api.FindOrganization(r.PathValue("organization"))
+		}),
+		adminhttp.Get(adminapi.ListMembers, func(r *http.Request) (operator.Page[operator.Member], error) {
+			return api.ListMembers(r.PathValue("organization"), r.URL.Query().Get)
+		}),
+		adminhttp.JSON(adminapi.SetPlan, func(r *http.Request, in adminapi.PlanRequest) (operator.PlanChange, error) {
+			if in.Plan == nil {
+				return operator.PlanChange{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
+			}
+			return api.SetPlan(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Plan)
+		}),
+	}
+}
+
+func tokenRoutes(api *authapi.Server) []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.JSON(adminapi.CheckToken, func(_ *http.Request, in adminapi.TokenCheck) (edge.CredentialReport, error) {
+			return api.CheckCredential(in.Credential)
+		}),
+		adminhttp.JSON(adminapi.RevokeToken, func(r *http.Request, in operator.TokenRevocation) (operator.RevokedToken, error) {
+			return api.RevokeToken(r.Context(), adminhttp.Operator(r), in)
+		}),
+		adminhttp.Get(adminapi.ListRevokedTokens, func(r *http.Request) (operator.Page[operator.RevokedToken], error) {
+			return api.ListRevokedTokens(r.URL.Query().Get)
+		}),
+		adminhttp.JSON(adminapi.RotateSigningKey, func(r *http.Request, _ struct{}) (operator.RotatedKey, error) {
+			return api.RotateSigningKey(r.Context(), adminhttp.Operator(r))
+		}),
+	}
+}

@@ -1,0 +1,52 @@
+package adminaccounts
+
+import (
+	"net/http"
+
+	"sluice/authapi"
+	"sluice/authapi/keycheck"
+	"sluice/authapi/operator"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
+)
+
+func keyRoutes(api *authapi.Server) []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.Get(adminapi.ListKeys, func(r *http.Request) (operator.Page[operator.Key], error) {
+			return api.ListKeys(r.URL.Query().Get)
+		}),
+		adminhttp.Get(adminapi.GetKey, func(r *http.Request) (operator.Key, error) {
+			return api.FindKey(r.PathValue("key"))
+		}),
+		adminhttp.JSON(adminapi.CreateKey, func(r *http.Request, in operator.KeyRequest) (operator.Key, error) {
+			return api.CreateKey(r.Context(), adminhttp.Operator(r), in)
+		}),
+		adminhttp.JSON(adminapi.VerifyKey, func(_ *http.Request, in keycheck.Request) (keycheck.Answer, error) {
+			return api.VerifyKey(in)
+		}),
+		adminhttp.JSON(adminapi.EnableKey, func(r *http.Request, in adminapi.NoteRequest) (operator.Key, error) {
+			return api.SetKeyEnabled(r.Context(), adminhttp.Operator(r), r.PathValue("key"), true, in.Note)
+		}),
+		adminhttp.JSON(adminapi.DisableKey, func(r *http.Request, in adminapi.NoteRequest) (operator.Key, error) {
+			return api.SetKeyEnabled(r.Context(), adminhttp.Operator(r), r.PathValue("key"), false, in.Note)
+		}),
+		adminhttp.JSON(adminapi.RotateKey, func(r *http.Request, in adminapi.RotateKeyRequest) (operator.Key, error) {
+			return api.RotateKey(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.GracePeriodSeconds, in.Note)
+		}),
+		adminhttp.JSON(adminapi.RevokeKey, func(r *http.Request, in adminapi.NoteRequest) (operator.Key, error) {
+			return api.RevokeKey(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.Note)
+		}),
+		adminhttp.JSON(adminapi.SetKeyLimit, func(r *http.Request, in adminapi.KeyLimitRequest) (operator.Key, error) {
+			if in.None != (in.RateLimit == organization.RateLimitBody{}) {
+				return operator.Key{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
+					`give either rate_limit with a limit and its window, or "none": true`)
+			}
+			return api.SetKeyLimit(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.RateLimit, in.Note)
+		}),
+		adminhttp.JSON(adminapi.RevokeKeys, func(r *http.Request, in adminapi.NoteRequest) (operator.RevokedKeys, error) {
+			return api.RevokeKeys(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Note)
+		}),
+	}
+}

@@ -1,0 +1,107 @@
+// Package adminapi declares the calls of the operators' listener: the method and path of each call, the role that it requires,
+// and the types of its request and its answer.
+//
+// Each [Call] is declared here and nowhere else. The listener serves it, the configuration lets tokens name it, the commands
+// send it, and docs/commands.md lists it. The compiler checks that its handler uses the declared types.
+// To add a call, declare it in the file of its subject and give it a route in the package that serves that subject.
+//
+// A call requires the role [Operate] if it changes something or reveals secrets: a backup holds all hashes, an export all
+// addresses, and a profile the memory. Answers may gain fields in later releases.
+//
+// The package sends and serves nothing.
+package adminapi
+
+import (
+	"io"
+	"net/url"
+	"strings"
+)
+
+// OperatorHeader with the value 1 marks a call that comes over loopback without a token. The commands send it. An application
+// on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
+const OperatorHeader = "Sluice-Operator"
+
+// Role is a caller's level of access to the admin listener. Each role includes the lower ones.
+type Role int
+
+// The roles, from the lowest to the highest.
+const (
+	Open    Role = iota // anyone who reaches the listener: probes and metrics
+	Read                // read anything that is not secret
+	Operate             // change anything, or read secrets
+)
+
+// String returns the role's name as the configuration has it.
+func (r Role) String() string {
+	switch r {
+	case Open:
+		return "none"
+	case Read:
+		return "read"
+	}
+	return "operate"
+}
+
+// Endpoint is the part of a [Call] that does not depend on its types.
+type Endpoint struct {
+	Pattern string // "METHOD /path", as http.ServeMux takes it, with at most one wildcard
+	Role    Role
+	Query   []string // the parameters that a GET takes; nil if it takes none, or if its handler checks them
+}
+
+// Method returns the HTTP method, or "" if the endpoint takes every method.
+func (e Endpoint) Method() string {
+	return strings.TrimSpace(e.Pattern[:strings.IndexByte(e.Pattern, '/')])
+}
+
+// Path returns the pattern without its method.
+func (e Endpoint) Path() string { return e.Pattern[strings.IndexByte(e.Pattern, '/'):] }
+
+// For returns a copy of the endpoint in which value, escaped, replaces the wildcard. It panics if there is no wildcard.
+func (e Endpoint) For(value string) Endpoint {
+	begin, end := strings.IndexByte(e.Pattern, '{'), strings.IndexByte(e.Pattern, '}')
+	e.Pattern = e.Pattern[:begin] + url.PathEscape(value) + e.Pattern[end+1:]
+	return e
+}
+
+func (e Endpoint) endpoint() Endpoint { return e }
+
+// Call is an endpoint with the types of its request and its answer. Both travel as JSON, with two exceptions: url.Values is
+// the query of a GET, and io.Reader is a body in another format.
+type Call[Request, Answer any] struct{ Endpoint }
+
+// For is [Endpoint.For] for a call.
+func (c Call[Request, Answer]) For(value string) Call[Request, Answer] {
+	return Call[Request, Answer]{c.Endpoint.For(value)}
+}
+
+// declared holds every call. It is complete once the package is initialized.
+var declared []interface{ endpoint() Endpoint }
+
+func declare[Request, Answer any](pattern string, role Role, query ...string) Call[Request, Answer] {
+	call := Call[Request, Answer]{Endpoint{Pattern: pattern, Role: role, Query: query}}
+	declared = append(declared, call)
+	return call
+}
+
+// get declares a GET that takes these query parameters.
+func get[Answer any](path string, role Role, query ...string) Call[url.Values, Answer] {
+	return declare[url.Values, Answer]("GET "+path, role, query...)
+}
+
+func post[Request, Answer any](path string, role Role) Call[Request, Answer] {
+	return declare[Request, Answer]("POST "+path, role)
+}
+
+// Endpoints returns the endpoints of all calls.
+func Endpoints() []Endpoint {
+	list := make([]Endpoint, len(declared))
+	for i, call := range declared {
+		list[i] = call.endpoint()
+	}
+	return list
+}
+
+// Unknown catches the paths below /v1/ that no other call has. It requires a role, so that strangers cannot discover which
+// paths exist.
+var Unknown = declare[io.Reader, struct{}]("/v1/", Read)

@@ -1,0 +1,91 @@
+package adminapi
+
+import "time"
+
+// The calls about the settings that change while the cluster runs.
+var (
+	GetSettings          = get[Settings]("/v1/settings", Read)
+	ListSettingsVersions = get[SettingsVersions]("/v1/settings/versions", Read)
+	GetSettingsVersion   = get[Settings]("/v1/settings/versions/{version}", Read)
+	CheckSettings        = post[SettingsCheck, SettingsPlan]("/v1/settings/check", Read)
+	PutSettings          = declare[SettingsPut, SettingsApplied]("PUT /v1/settings", Operate)
+	RollBackSettings     = post[SettingsRollback, SettingsApplied]("/v1/settings/rollback", Operate)
+)
+
+// SettingsVersion is one version of the settings.
+type SettingsVersion struct {
+	Version   uint64     `json:"version"`    // 0: none was ever applied, and each node uses its own configuration
+	AppliedAt *time.Time `json:"applied_at"` // null for version 0
+	SHA256    string     `json:"sha256"`     // of the text
+	Bytes     int        `json:"bytes"`
+	// Restores is the version that a rollback brought back, or null if this version is not a rollback. 0 means no settings.
+	Restores *uint64 `json:"restores"`
+	Address  string  `json:"address"` // the operator's address
+}
+
+// Settings is the answer of [GetSettings] and /v1/settings/versions/{version}.
+type Settings struct {
+	SettingsVersion
+	Text string `json:"text"` // TOML, as it was applied
+	// Running is the version in force on the answering node. If it is not the newest, Problem says why.
+	Running uint64 `json:"running"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// SettingsVersions is the answer of [ListSettingsVersions]: what is kept, the newest first.
+type SettingsVersions struct {
+	Data []SettingsVersion `json:"data"`
+}
+
+// SettingsCheck is the body of [CheckSettings]: a document, or a version that is kept.
+type SettingsCheck struct {
+	Text    *string `json:"text,omitempty"`
+	Source  string  `json:"source,omitempty"` // the document's name in mistakes; "settings", unless given
+	Version *uint64 `json:"version,omitempty"`
+}
+
+// SettingsPut is the body of [PutSettings].
+type SettingsPut struct {
+	Text            *string `json:"text"`
+	Source          string  `json:"source,omitempty"`
+	ExpectedVersion *uint64 `json:"expected_version"` // the newest that the caller knows of; 0 for none
+}
+
+// SettingsRollback is the body of [RollBackSettings].
+type SettingsRollback struct {
+	Version         *uint64 `json:"version"` // whose text comes back; 0: no settings at all
+	ExpectedVersion *uint64 `json:"expected_version"`
+}
+
+// SettingsPlan says what applying a document would do.
+type SettingsPlan struct {
+	Version uint64          `json:"version"` // the newest now
+	Same    bool            `json:"same"`    // the document is the newest version's, byte for byte
+	Changes []SettingChange `json:"changes"` // on the answering node; others may have other configurations
+	Notes   []string        `json:"notes"`
+}
+
+// SettingsApplied is the answer of [PutSettings] and POST /v1/settings/rollback. Version is the newest version. Applied is
+// false if the same text was the newest version already.
+type SettingsApplied struct {
+	SettingsPlan
+	Applied bool `json:"applied"`
+}
+
+// SettingChange is one setting that differs between two configurations.
+type SettingChange struct {
+	Key  string  `json:"key"`  // entries of lists and tables by their names: "plans.gold.limit"
+	From *string `json:"from"` // as in TOML; null: it was not there
+	To   *string `json:"to"`   // null: it is not there any more
+}
+
+// Text formats the change as one line.
+func (c SettingChange) Text() string {
+	switch {
+	case c.From == nil:
+		return "+ " + c.Key + " = " + *c.To
+	case c.To == nil:
+		return "- " + c.Key + " = " + *c.From
+	}
+	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
+}
