@@ -15,6 +15,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"sluice/cmd/sluice/internal/cli"
 	"sluice/docs/docstest"
 )
 
@@ -119,7 +120,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 
 func commandTree(t *testing.T) *kong.Node {
 	t.Helper()
-	parser, err := kong.New(&commandLine{}, kong.Name("sluice"), benchVariables())
+	parser, err := cli.NewParser()
 	if err != nil {
 		t.Fatal(err)
 	}

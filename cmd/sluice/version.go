@@ -2,40 +2,21 @@ package main
 
 import (
 	"cmp"
-	"fmt"
-	"runtime"
 	"runtime/debug"
 
-	"sluice/node"
+	"sluice/cmd/sluice/internal/shell"
 )
-
-type secretNewCommand struct{}
-
-func (secretNewCommand) Run(env environment) error {
-	_, err := fmt.Fprintln(env.stdout, node.NewSecret())
-	return err
-}
-
-type versionCommand struct{}
-
-func (versionCommand) Run(env environment) error {
-	line := fmt.Sprintf("sluice %s %s %s/%s", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
-	if date := cmp.Or(sourceDate, buildSetting("vcs.time")); date != "" {
-		line += " " + date
-	}
-	_, err := fmt.Fprintln(env.stdout, line)
-	return err
-}
 
 // released is the version that this source is of or leads to.
 const released = "0.1.0-dev"
 
-// version is the release and, where the build knows it, the commit.
-func version() string {
-	if c := commit(); c != "" {
-		return released + "+" + c
+// build describes this program. Its version is the release, with the commit if the build knows it.
+func build() shell.Build {
+	b := shell.Build{Version: released, Commit: commit(), Date: cmp.Or(sourceDate, buildSetting("vcs.time"))}
+	if b.Commit != "" {
+		b.Version += "+" + b.Commit
 	}
-	return released
+	return b
 }
 
 // sourceCommit and sourceDate are set by deploy/release. Other builds have what Go found in the checkout.

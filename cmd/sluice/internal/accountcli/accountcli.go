@@ -1,0 +1,215 @@
+// Package accountcli holds the operators' commands about accounts: user, org, session, token and audit.
+//
+// The commands check only the form of their arguments. The node that they call decides and audits each change.
+package accountcli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"sluice/authapi/account"
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// UserCommand is `sluice user`.
+type UserCommand struct {
+	Create      userCreateCommand   `cmd:"" help:"Create an account, and print its one-time password."`
+	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
+	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
+	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
+	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
+	SetPassword userPasswordCommand `cmd:"" help:"Give a user a one-time password, and print it."`
+	ResetCode   userResetCommand    `cmd:"" help:"Print a code with which a user can set a new password. The old password works until then."`
+}
+
+// userArgument is who a command is about.
+type userArgument struct {
+	User string `arg:"" help:"Id, user name or e-mail address."`
+}
+
+// check refuses a name that would change the meaning of a path.
+func (u userArgument) check() error { return adminclient.CheckName(u.User, "a user") }
+
+type userCreateCommand struct {
+	Username string `arg:"" help:"User name."`
+	Email    string `arg:"" help:"E-mail address."`
+	adminclient.Flags
+}
+
+// Run creates the account.
+func (c *userCreateCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.CreateUser, adminapi.UserRequest{Username: c.Username, Email: c.Email}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.CreatedUser) error {
+		_, err := fmt.Fprintf(w, "%s\n%s (%s, organization %s) signs in with it once, until %s, with new_password beside it\n",
+			made.Password, made.Username, made.UserID, made.OrganizationID, made.ExpiresAt)
+		return err
+	})
+}
+
+type userListCommand struct {
+	Search *string `placeholder:"TEXT" help:"Only users with this text in their id, name or e-mail address."`
+	adminclient.ListFlags
+}
+
+// Run prints the users.
+func (c *userListCommand) Run(ctx context.Context, env shell.Env) error {
+	query, err := searchQuery(c.Search)
+	if err != nil {
+		return err
+	}
+	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListUsers, query, writeUserLine)
+}
+
+type userShowCommand struct {
+	userArgument
+	adminclient.Flags
+}
+
+// Run prints the user.
+func (c *userShowCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.GetUser.For(c.User), nil, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeUser)
+}
+
+func writeUser(w io.Writer, u operator.User) error {
+	if err := writeUserLine(w, &u); err != nil {
+		return err
+	}
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "ORGANIZATION\tROLE\tPERSONAL\tPLAN\tNAME")
+	for _, o := range u.Organizations {
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", o.ID, o.Role, shell.YesNo(o.Personal), shell.OrDash(shell.TextOf(o.Plan)), o.Name)
+	}
+	return table.Flush()
+}
+
+func writeUserLine(w io.Writer, u *operator.User) error {
+	since := func(at *string, word string) string {
+		if at == nil {
+			return ""
+		}
+		return ", " + word + " since " + *at
+	}
+	password := "with a password"
+	if !u.HasPassword {
+		password = "without a password"
+	}
+	_, err := fmt.Fprintf(w, "%s %s <%s>, made %s, %s%s%s\n", u.ID, shell.OrDash(u.Username), u.Email, u.CreatedAt, password,
+		since(u.DisabledAt, "disabled"), since(u.DeletedAt, "deleted"))
+	return err
+}
+
+type userDisableCommand struct {
+	userArgument
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run disables the user.
+func (c *userDisableCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.setState(ctx, &c.Flags, env, adminapi.DisableUser, c.Note, "disabled")
+}
+
+type userEnableCommand struct {
+	userArgument
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run enables the user.
+func (c *userEnableCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.setState(ctx, &c.Flags, env, adminapi.EnableUser, c.Note, "enabled")
+}
+
+// setState sends the call that disables or enables the user, and prints the new state.
+func (u userArgument) setState(ctx context.Context, f *adminclient.Flags, env shell.Env,
+	call adminapi.Call[adminapi.UserStateRequest, operator.User], note, state string) error {
+	if err := u.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(call.For(u.User), adminapi.UserStateRequest{Note: note}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, f, env, req, func(w io.Writer, user operator.User) error {
+		_, err := fmt.Fprintf(w, "%s %s: %s\n", user.ID, user.Username, state)
+		return err
+	})
+}
+
+type userPasswordCommand struct {
+	userArgument
+	UnlinkIdentities bool `help:"Unlink all identities at providers, such as Google, in the same step."`
+	RevokeKeys       bool `help:"Revoke all API keys that the user made, in the same step."`
+	adminclient.Flags
+}
+
+// Run prints a new one-time password.
+func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	in := adminapi.PasswordRequest{UnlinkIdentities: c.UnlinkIdentities, RevokeAPIKeys: c.RevokeKeys}
+	req := adminclient.NewRequest(adminapi.ResetPassword.For(c.User), in, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.OneTimePassword) error {
+		fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
+			made.Password, made.Username, made.ExpiresAt)
+		return writeStanding(w, made.Stays)
+	})
+}
+
+type userResetCommand struct {
+	userArgument
+	adminclient.Flags
+}
+
+// Run prints a new reset code.
+func (c *userResetCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.IssueResetCode.For(c.User), struct{}{}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.ResetCode) error {
+		_, err := fmt.Fprintf(w, "%s\nsend it to %s; %s signs in with it once, until %s, with new_password beside it\n",
+			made.Code, made.Email, made.Username, made.ExpiresAt)
+		return err
+	})
+}
+
+// writeStanding names what still opens an account after its password was replaced.
+func writeStanding(w io.Writer, a account.StandingAccess) error {
+	if len(a.Identities) > 0 {
+		fmt.Fprintln(w, "these identities still sign in to the account; --unlink-identities unlinks them:")
+		for _, i := range a.Identities {
+			fmt.Fprintf(w, "  %s %s <%s>, linked %s\n", i.Provider, i.Subject, shell.TextOf(i.Email), i.CreatedAt)
+		}
+	}
+	if len(a.APIKeys) > 0 {
+		fmt.Fprintln(w, "these API keys that the user made still work; --revoke-keys revokes them:")
+		for _, k := range a.APIKeys {
+			fmt.Fprintf(w, "  %s %s in %s, made %s: %s\n", k.ID, k.Prefix, k.OrganizationID, k.CreatedAt, k.Name)
+		}
+	}
+	if a.More {
+		fmt.Fprintln(w, "there may be more keys")
+	}
+	return nil
+}
+
+// searchQuery returns the query for the flag --search.
+func searchQuery(text *string) (url.Values, error) {
+	switch {
+	case text == nil:
+		return url.Values{}, nil
+	case strings.TrimSpace(*text) == "":
+		return nil, shell.Usagef("--search is empty: leave the flag out to list everything")
+	}
+	return url.Values{"search": {*text}}, nil
+}

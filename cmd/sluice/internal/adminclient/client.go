@@ -1,0 +1,203 @@
+package adminclient
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"sluice/authapi/web"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/tomlfile"
+)
+
+// MaxAnswer bounds what is read of an answer.
+const MaxAnswer = 64 << 20
+
+// Client calls one node's admin API, or the public API.
+type Client struct {
+	Base   string // of URLs, without a slash at its end
+	Name   string // of the listener, for people
+	Public bool   // it calls the public API
+	Token  string // a bearer token, or ""
+	Key    string // an API key, which is sent instead of Token
+
+	http *http.Client
+}
+
+// NewPublic returns a client of the public API, without a credential.
+func NewPublic(env shell.Env, address string) (*Client, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		return nil, shell.Usagef("want the cluster's public URL, as in https://api.example.com")
+	}
+	if u.Scheme == "http" && !Loopback(net.JoinHostPort(u.Hostname(), "0")) {
+		fmt.Fprintln(env.Stderr, "sluice: the URL is not https: credentials cross the network unencrypted")
+	}
+	base := strings.TrimRight(u.String(), "/")
+	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true}, nil
+}
+
+// Target is where a request goes. [adminapi.Call] and [adminapi.Endpoint] implement it.
+type Target interface {
+	Method() string
+	Path() string
+}
+
+// Call sends a declared call and returns its answer. Its errors are those of [Client.Do].
+func Call[In, Out any](ctx context.Context, c *Client, call adminapi.Call[In, Out], in In) (out Out, err error) {
+	if query, ok := any(in).(url.Values); ok {
+		err = c.Do(ctx, call, query, nil, &out)
+	} else {
+		err = c.Do(ctx, call, nil, in, &out)
+	}
+	return out, err
+}
+
+// Upload sends a declared call whose body has the media type kind, and returns its answer.
+func Upload[Out any](ctx context.Context, c *Client, call adminapi.Call[io.Reader, Out], query url.Values, kind string, body io.Reader) (out Out, err error) {
+	answer, err := c.Send(ctx, call, query, kind, body)
+	if err != nil {
+		return out, err
+	}
+	defer answer.Close()
+	err = c.decode(answer, &out)
+	return out, err
+}
+
+// Download sends a declared call whose answer is not JSON. The caller closes the answer.
+func (c *Client) Download(ctx context.Context, call adminapi.Call[url.Values, io.Reader], query url.Values) (io.ReadCloser, error) {
+	return c.Send(ctx, call, query, "", http.NoBody)
+}
+
+// Do sends in as JSON and decodes the answer into out. A nil in sends no body, and a nil out discards the answer.
+//
+// If the node refuses the input, the error is a *shell.UsageError, or a *config.ConfigError if the node names the places of
+// the mistakes. Any other refusal is a *web.AdminProblem.
+func (c *Client) Do(ctx context.Context, to Target, query url.Values, in, out any) (err error) {
+	var body []byte
+	kind := ""
+	if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return fmt.Errorf("encode the call: %w", err)
+		}
+		kind = "application/json"
+	}
+	answer, err := c.Send(ctx, to, query, kind, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	if out == nil {
+		return nil
+	}
+	return c.decode(answer, out)
+}
+
+// decode reads a JSON answer.
+func (c *Client) decode(answer io.Reader, out any) error {
+	text, err := io.ReadAll(io.LimitReader(answer, MaxAnswer+1))
+	if err == nil && len(text) > MaxAnswer {
+		err = errors.New("the answer is too large")
+	}
+	if err != nil {
+		return fmt.Errorf("call %s: %w", c.Name, err)
+	}
+	if err := json.Unmarshal(text, out); err != nil {
+		return fmt.Errorf("call %s: not an answer of a node: %w", c.Name, err)
+	}
+	return nil
+}
+
+// Send sends a body of the media type kind, which is "" for no body. It returns the body of a successful answer, which the caller
+// closes. Its errors are those of [Client.Do].
+func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind string, body io.Reader) (io.ReadCloser, error) {
+	address := c.Base + to.Path()
+	if len(query) > 0 {
+		address += "?" + query.Encode()
+	}
+	req, err := http.NewRequestWithContext(ctx, to.Method(), address, body)
+	if err != nil {
+		return nil, fmt.Errorf("call %s: %w", c.Name, err)
+	}
+	req.Header.Set("Accept", "application/json, application/octet-stream, application/x-ndjson")
+	if kind != "" {
+		req.Header.Set("Content-Type", kind)
+	}
+	switch {
+	case c.Key != "":
+		req.Header.Set("X-API-Key", c.Key)
+	case c.Token != "":
+		req.Header.Set("Authorization", "Bearer "+c.Token)
+	case !c.Public:
+		req.Header.Set(adminapi.OperatorHeader, "1")
+	}
+	resp, err := c.http.Do(req)
+	if err != nil {
+		if ctx.Err() != nil {
+			err = context.Cause(ctx)
+		}
+		var wrapped *url.Error
+		if errors.As(err, &wrapped) {
+			err = wrapped.Err // it names the address once more
+		}
+		var dial *net.OpError
+		if errors.As(err, &dial) && dial.Op == "dial" && !c.Public {
+			return nil, fmt.Errorf("call %s: %w: --config or --admin says whom to call", c.Name, err)
+		}
+		if problem := certificateProblem(err); problem != "" && !c.Public {
+			return nil, fmt.Errorf("call %s: %s", c.Name, problem)
+		}
+		return nil, fmt.Errorf("call %s: %w", c.Name, err)
+	}
+	if resp.StatusCode/100 == 2 {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, MaxAnswer))
+	if err != nil {
+		return nil, fmt.Errorf("call %s: %w", c.Name, err)
+	}
+	problem := new(web.AdminProblem)
+	media, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
+	// The problems of /oauth2 are application/json. So are the errors of other servers, which have no status and code.
+	if json.Unmarshal(text, problem) != nil || media != "application/problem+json" && (media != "application/json" || problem.Status != resp.StatusCode || problem.Code == "") {
+		if bytes.Contains(text, []byte("HTTPS server")) { // as Go's server says it
+			return nil, fmt.Errorf("call %s: the listener speaks TLS: write https:// before its address", c.Name)
+		}
+		expected := "an admin listener"
+		if c.Public {
+			expected = "Sluice's API"
+		}
+		return nil, fmt.Errorf("call %s: answered %s: not %s?", c.Name, resp.Status, expected)
+	}
+	if len(problem.Errors) > 0 {
+		wrong := new(config.ConfigError)
+		for _, e := range problem.Errors {
+			wrong.Mistakes = append(wrong.Mistakes, tomlfile.Problem{Source: e.Source, Line: e.Line, Column: e.Column, Key: e.Field, Message: e.Detail})
+		}
+		return nil, wrong
+	}
+	if problem.Status == http.StatusBadRequest || problem.Status == http.StatusUnprocessableEntity {
+		return nil, shell.Usagef("%s", problem.Error())
+	}
+	return nil, problem
+}
+
+// CheckName refuses a value for a path's wildcard that is empty or consists of dots, because such a path would lead elsewhere.
+// kind is what the value should name, as in "a user".
+func CheckName(name, kind string) error {
+	if strings.Trim(name, ".") == "" {
+		return shell.Usagef("%q is not %s", name, kind)
+	}
+	return nil
+}

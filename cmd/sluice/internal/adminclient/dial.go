@@ -1,0 +1,182 @@
+package adminclient
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/config"
+	"sluice/node/secret"
+)
+
+// adminTarget is a listener to call.
+type adminTarget struct {
+	name    string // for people
+	base    string // of URLs, without a slash at its end
+	network string // "tcp" or "unix"
+	address string // as net.Dial takes it
+	tls     *tls.Config
+}
+
+// target reads host:port, https://host:port or unix:/path, from --admin or a node's configuration.
+func (f *Flags) target(cfg config.Config) (*adminTarget, error) {
+	address, secure := cfg.Admin.Listen, false
+	if f.Admin != "" {
+		address = f.Admin
+	}
+	if rest, ok := strings.CutPrefix(address, "https://"); ok {
+		address, secure = strings.TrimSuffix(rest, "/"), true
+	}
+	t := &adminTarget{name: address, network: "tcp", address: address}
+	server := "localhost"
+	if path, ok := strings.CutPrefix(address, "unix:"); ok {
+		if path == "" || secure {
+			return nil, shell.Usagef("--admin: want unix: and a path, not %q", f.Admin)
+		}
+		t.network, t.address, t.base = "unix", path, "localhost"
+	} else {
+		host, port, err := net.SplitHostPort(address)
+		if err != nil || port == "" || port == "0" {
+			return nil, shell.Usagef("--admin: want host:port, https://host:port or unix:/path, not %q", address)
+		}
+		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+			host = "127.0.0.1" // it listens on every address of this machine
+		}
+		server, t.address = host, net.JoinHostPort(host, port)
+		t.base = t.address
+	}
+	pin := ""
+	if f.Config != "" {
+		pin = cfg.Admin.TLSCert
+	}
+	var err error
+	if secure || pin != "" || f.AdminCA != "" || f.AdminCert != "" || f.AdminKey != "" {
+		if t.tls, err = f.tls(server, pin); err != nil {
+			return nil, err
+		}
+		t.base = "https://" + t.base
+	} else {
+		t.base = "http://" + t.base
+	}
+	if t.network == "tcp" {
+		t.name = t.base
+	}
+	return t, nil
+}
+
+// tls verifies the listener by --admin-ca, or by the certificate that its node's own configuration names, or as any web server.
+func (f *Flags) tls(server, pin string) (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: server}
+	if (f.AdminCert == "") != (f.AdminKey == "") {
+		return nil, shell.Usagef("--admin-cert and --admin-key go together")
+	}
+	if f.AdminCert != "" {
+		pair, err := loadKeyPair(f.AdminCert, f.AdminKey)
+		if err != nil {
+			return nil, shell.Usagef("--admin-cert: %v", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	switch {
+	case f.AdminCA != "":
+		authorities, err := LoadCertificates(f.AdminCA)
+		if err != nil {
+			return nil, shell.Usagef("--admin-ca: %v", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		for _, c := range authorities {
+			config.RootCAs.AddCert(c)
+		}
+	case pin != "":
+		chain, err := LoadCertificates(pin)
+		if err != nil {
+			return nil, shell.Usagef("admin.tls_cert: %v", err)
+		}
+		want := chain[0].Raw
+		// The file says which certificate it must be, whatever names that has and whoever signed it.
+		config.InsecureSkipVerify = true
+		config.VerifyConnection = func(state tls.ConnectionState) error {
+			if len(state.PeerCertificates) == 0 || !bytes.Equal(state.PeerCertificates[0].Raw, want) {
+				return fmt.Errorf("the listener's certificate is not the one in %s", pin)
+			}
+			return nil
+		}
+	}
+	return config, nil
+}
+
+// certificateProblem returns why a listener and a caller do not take each other's certificates, and what to do. It returns "" for other errors.
+func certificateProblem(err error) string {
+	var authority x509.UnknownAuthorityError
+	var host x509.HostnameError
+	var invalid x509.CertificateInvalidError
+	var plain tls.RecordHeaderError
+	var alert tls.AlertError
+	switch {
+	case errors.As(err, &authority):
+		return "its certificate is of no authority that this machine trusts: name the authority's file with --admin-ca"
+	case errors.As(err, &host):
+		names := host.Certificate.DNSNames
+		for _, ip := range host.Certificate.IPAddresses {
+			names = append(names, ip.String())
+		}
+		return fmt.Sprintf("its certificate is for %s, not %s: call it by a name that it has", strings.Join(names, ", "), host.Host)
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return fmt.Sprintf("its certificate is good from %s to %s", invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339))
+	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &plain):
+		return "the listener speaks no TLS: leave https:// out"
+	case errors.As(err, &alert) && strings.Contains(alert.Error(), "certificate"):
+		return "the listener wants another certificate of its callers: name it with --admin-cert and --admin-key"
+	}
+	return ""
+}
+
+// LoadCertificates reads a PEM file that has at least one certificate. Errors name the file.
+func LoadCertificates(path string) ([]*x509.Certificate, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	list, err := secret.ParseCertificates(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return list, nil
+}
+
+// loadKeyPair reads a certificate and its key. Errors name the files.
+func loadKeyPair(certificate, key string) (tls.Certificate, error) {
+	var texts [2][]byte
+	for i, path := range []string{certificate, key} {
+		var err error
+		if texts[i], err = os.ReadFile(path); err != nil {
+			return tls.Certificate{}, err
+		}
+	}
+	pair, err := secret.ParseKeyPair(texts[0], texts[1])
+	if err != nil {
+		return pair, fmt.Errorf("%s and %s: %w", certificate, key, err)
+	}
+	return pair, nil
+}
+
+// transport connects to the target whatever a URL says. A proxy of the environment's must not see the token, and would make
+// the caller a stranger.
+func (t *adminTarget) transport() *http.Transport {
+	return &http.Transport{
+		Proxy:           nil,
+		TLSClientConfig: t.tls,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, t.network, t.address)
+		},
+	}
+}

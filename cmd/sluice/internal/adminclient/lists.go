@@ -1,0 +1,68 @@
+package adminclient
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+const (
+	// MaxListed bounds what one command prints of a list.
+	MaxListed = 100_000
+	// listPage is the most that a node gives at once.
+	listPage = 200
+)
+
+// ListFlags are those of commands that print a list.
+type ListFlags struct {
+	Limit int `default:"100" help:"Maximum number of entries (1 to 100000)."`
+	Flags
+}
+
+// PrintList reads a list page by page and prints each element: as line does, or as JSON, so that a long list can be read as it comes.
+func PrintList[T any](ctx context.Context, f *ListFlags, env shell.Env, list adminapi.Call[url.Values, operator.Page[T]], query url.Values,
+	line func(w io.Writer, v *T) error) error {
+	client, ctx, cancel, err := f.Begin(ctx, env, DefaultTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	stdout := shell.Escaping(env.Stdout)
+	if f.Output == "json" {
+		encoder := json.NewEncoder(stdout)
+		line = func(_ io.Writer, v *T) error { return encoder.Encode(v) }
+	}
+	_, err = EachListed(ctx, client, list, query, f.Limit, func(v *T) error { return line(stdout, v) })
+	return err
+}
+
+// EachListed calls fn with up to limit elements of a list, and reports whether the list goes on.
+func EachListed[T any](ctx context.Context, client *Client, list Target, query url.Values, limit int, fn func(v *T) error) (more bool, err error) {
+	if limit < 1 || limit > MaxListed {
+		return false, shell.Usagef("--limit: want 1 to %d, not %d", MaxListed, limit)
+	}
+	for left := limit; left > 0; {
+		query.Set("limit", fmt.Sprint(min(left, listPage)))
+		var page operator.Page[T]
+		if err := client.Do(ctx, list, query, nil, &page); err != nil {
+			return false, err
+		}
+		for i := range page.Data {
+			if err := fn(&page.Data[i]); err != nil {
+				return false, err
+			}
+		}
+		left -= len(page.Data)
+		if page.NextCursor == nil {
+			return false, nil
+		}
+		query.Set("cursor", *page.NextCursor)
+	}
+	return true, nil
+}

@@ -1,0 +1,199 @@
+package backupcli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// transferTimeout is how long an import or export may take unless --timeout says otherwise.
+const transferTimeout = time.Hour
+
+const (
+	// importChunk is how many bytes of lines go into one call at most, importLines how many lines.
+	importChunk = 8 << 20
+	importLines = operator.ImportPiece
+	// importShown is how many mistakes are printed.
+	importShown = 1000
+)
+
+// ExportCommand is `sluice export`.
+type ExportCommand struct {
+	File string `arg:"" optional:"" default:"-" help:"Output file (default: -, standard output). An existing file is not replaced."`
+	adminclient.Flags
+}
+
+// Run writes users, organizations, members and keys, a line each. The file gets its final name once it is complete.
+func (c *ExportCommand) Run(ctx context.Context, env shell.Env) (err error) {
+	client, ctx, cancel, err := c.Begin(ctx, env, transferTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	if c.File != "-" {
+		if _, err := os.Lstat(c.File); err == nil {
+			return shell.Usagef("%s exists", c.File)
+		}
+	}
+	answer, err := client.Download(ctx, adminapi.Export, nil)
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	p := shell.NewProgress(env, "export", 0, shell.ByteCount)
+	defer p.End()
+	from := io.TeeReader(answer, p)
+	if c.File == "-" {
+		_, err = io.Copy(shell.Escaping(env.Stdout), from)
+		return err
+	}
+	file, err := os.CreateTemp(filepath.Dir(c.File), "."+filepath.Base(c.File)+".*.tmp") // 0600: names and addresses of people
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, from)
+	if err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err == nil {
+		err = os.Rename(file.Name(), c.File)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("export: %w", err), os.Remove(file.Name()))
+	}
+	return syncDir(filepath.Dir(c.File))
+}
+
+// ImportCommand is `sluice import`.
+type ImportCommand struct {
+	File   string `arg:"" help:"File of JSON lines, with users before the keys they own; - for standard input."`
+	DryRun bool   `help:"Change nothing. Report what would be added and which lines are invalid."`
+	adminclient.Flags
+}
+
+// Run sends the lines in pieces, one call after another, so that a key finds an owner from an earlier line. If a call fails,
+// earlier lines stay imported, and importing the same file again continues from there.
+func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
+	client, ctx, cancel, err := c.Begin(ctx, env, transferTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	from, size, err := shell.OpenInput(env, c.File)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	lines := bufio.NewReaderSize(from, 1<<20)
+	head, _ := lines.Peek(operator.ImportHead) // an error of reading comes again with the first line
+	if problem := operator.ImportProblem(head); problem != "" {
+		return shell.Usagef("%s: %s", c.File, problem)
+	}
+	p := shell.NewProgress(env, "import", size, shell.ByteCount)
+	var total operator.ImportReport
+	if c.DryRun { // in one call, because the node remembers nothing of an earlier one
+		total, err = adminclient.Upload(ctx, client, adminapi.Import, url.Values{"dry_run": {"true"}}, "application/x-ndjson", io.TeeReader(lines, p))
+	} else if total, err = sendLines(ctx, client, lines, p); err != nil {
+		err = fmt.Errorf("after %d lines: %w: the same file can be imported again, and goes on where this ended", total.Lines, err)
+	}
+	p.End()
+	if err != nil {
+		return fmt.Errorf("import: %w", err)
+	}
+	if err := c.Print(env, total, func(w io.Writer) error { return writeImport(w, total, c.DryRun, p.Elapsed()) }); err != nil {
+		return err
+	}
+	if total.Failed > 0 {
+		return fmt.Errorf("%d of %d lines were not taken", total.Failed, total.Lines)
+	}
+	return nil
+}
+
+func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Duration) error {
+	for _, e := range r.Errors {
+		fmt.Fprintf(w, "line %d: %s: %s\n", e.Line, e.Code, e.Detail)
+	}
+	if more := r.Failed - len(r.Errors); more > 0 {
+		fmt.Fprintf(w, "and %d more\n", more)
+	}
+	for _, n := range r.Names {
+		fmt.Fprintf(w, "line %d: %s has the user name %s\n", n.Line, n.Email, n.Username)
+	}
+	added := "added"
+	if dryRun {
+		added = "would be added"
+	}
+	_, err := fmt.Fprintf(w, "%d lines: %d users and %d keys %s, %d exist, %d not taken; %.0f lines a second\n",
+		r.Lines, r.Users, r.Keys, added, r.Exist, r.Failed, float64(r.Lines)/max(took.Seconds(), 1e-3))
+	if r.LeftOut > 0 {
+		fmt.Fprintf(w, "%d lines of an export were left out: organizations, members and revoked keys are not imported\n", r.LeftOut)
+	}
+	if r.Unhashed > 0 {
+		fmt.Fprintf(w, "%d keys were left out: an export has no hashes of keys; add \"sha256\" to their lines to import them\n", r.Unhashed)
+	}
+	return err
+}
+
+// sendLines adds up what the calls say.
+func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Reader, p *shell.Progress) (total operator.ImportReport, err error) {
+	total.Errors, total.Names = []operator.ImportError{}, []operator.GeneratedName{}
+	var chunk bytes.Buffer
+	first, count := 1, 0
+	flush := func() error {
+		if count == 0 {
+			return nil
+		}
+		query := url.Values{"first_line": {strconv.Itoa(first)}}
+		report, err := adminclient.Upload(ctx, client, adminapi.Import, query, "application/x-ndjson", bytes.NewReader(chunk.Bytes()))
+		if err != nil {
+			return err
+		}
+		total.Lines += report.Lines
+		total.Users += report.Users
+		total.Keys += report.Keys
+		total.LeftOut += report.LeftOut
+		total.Unhashed += report.Unhashed
+		total.Names = append(total.Names, report.Names...)
+		total.Exist += report.Exist
+		total.Failed += report.Failed
+		total.Errors = append(total.Errors, report.Errors[:min(len(report.Errors), importShown-len(total.Errors))]...)
+		p.Add(int64(chunk.Len()))
+		first, count = first+count, 0
+		chunk.Reset()
+		return nil
+	}
+	for {
+		line, err := lines.ReadSlice('\n')
+		if errors.Is(err, bufio.ErrBufferFull) {
+			return total, shell.Usagef("line %d is too long", first+count)
+		}
+		if err != nil && !errors.Is(err, io.EOF) {
+			return total, err
+		}
+		if chunk.Len()+len(line) > importChunk || count == importLines {
+			if err := flush(); err != nil {
+				return total, err
+			}
+		}
+		if len(line) > 0 {
+			chunk.Write(line)
+			count++
+		}
+		if err != nil {
+			return total, flush()
+		}
+	}
+}

@@ -1,0 +1,128 @@
+// Package benchcli holds the commands of `sluice bench`. They turn flags into the measurements of package bench, and write the reports.
+//
+// A flag that would have no effect is wrong usage. A report's files are checked before the measurement begins.
+package benchcli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"sluice/bench"
+	"sluice/cmd/sluice/internal/shell"
+)
+
+// Command is `sluice bench`.
+type Command struct {
+	Capacity benchCapacityCommand `cmd:"" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
+	Run      benchRunCommand      `cmd:"" help:"Measure the throughput and latency of a running cluster."`
+	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit, or wastes it."`
+	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, as a baseline for measurements."`
+	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail if the second is worse."`
+}
+
+type benchAccuracyCommand struct {
+	benchTargetFlags
+	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with separate keys."`
+	Window       *int64        `placeholder:"${benchWindow}" help:"Window of the limits, in seconds (1 to 3600)."`
+	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket."`
+	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
+	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`
+	Concurrency  int           `default:"${benchConcurrency}" help:"Requests in flight (1 to 4096)."`
+	Duration     time.Duration `default:"${benchDuration}" help:"Duration of a sustained attack (1s to 10m)."`
+	After        time.Duration `default:"${benchAfter}" help:"How long a refused client keeps trying before unused limit counts as wasted (100ms to 1m)."`
+	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
+	ClockSkew    time.Duration `placeholder:"DURATION" default:"-1s" help:"How far the clocks of the nodes and of this program may differ (default: 0s on this machine, otherwise 1s)."`
+	Deadline     time.Duration `default:"1h" help:"Timeout for the whole measurement."`
+	Key          string        `placeholder:"KEY" env:"BENCH_API_KEY" help:"Measure this API key with its current limit, instead of creating keys."`
+	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"Create the keys with this access token, instead of a new account."`
+	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
+	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
+	benchReportFlags
+}
+
+// Variables are what the help takes from the package bench.
+func Variables() kong.Vars {
+	var names []string
+	for _, p := range bench.Patterns() {
+		names = append(names, p.Name)
+	}
+	var scenarios []string
+	for _, s := range bench.Scenarios() {
+		scenarios = append(scenarios, s.Name)
+	}
+	return kong.Vars{
+		"benchTargets":  strings.Join(benchDefaultTargets, ","),
+		"benchPatterns": strings.Join(names, ", "), "benchWindow": strconv.FormatInt(bench.DefaultWindow, 10),
+		"benchConcurrency": strconv.Itoa(bench.DefaultConcurrency), "benchDuration": bench.DefaultDuration.String(),
+		"benchScenarios": strings.Join(scenarios, ", "), "benchStep": bench.DefaultStep.String(), "benchWarmup": bench.DefaultWarmup.String(),
+		"benchConnections": strconv.Itoa(bench.DefaultConnections), "benchUsers": strconv.Itoa(bench.DefaultUsers),
+		"benchKeys": strconv.Itoa(bench.DefaultKeys), "benchZipf": strconv.FormatFloat(bench.DefaultZipfExponent, 'f', -1, 64), "benchPath": bench.DefaultPath,
+		"benchAddresses":       strconv.Itoa(bench.DefaultAddresses),
+		"benchThroughputBound": strconv.FormatFloat(bench.DefaultThroughputBound, 'f', -1, 64),
+		"benchLatencyBound":    strconv.FormatFloat(bench.DefaultLatencyBound, 'f', -1, 64),
+		"benchAfter":           bench.DefaultAfter.String(), "benchTimeout": bench.DefaultTimeout.String(),
+	}
+}
+
+// Run measures and prints the report. After an interruption it prints the partial report.
+func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
+	if c.Deadline < time.Second || c.Deadline > 24*time.Hour {
+		return shell.Usagef("--deadline: want 1s to 24h, not %v", c.Deadline)
+	}
+	if c.Requests < 0 {
+		return shell.Usagef("--requests: want 1 to %d, not %d", bench.MaxRequests, c.Requests)
+	}
+	if c.Key != "" && (c.Limit != nil || c.Window != nil) {
+		return shell.Usagef("--limit and --window: are for new keys; --key has its own limit")
+	}
+	if c.Limit == nil {
+		c.Limit = []int64{3, 10, 100, 1000}
+	}
+	trust, err := c.trust()
+	window := givenTo(&err, "window", c.Window)
+	if err != nil {
+		return err
+	}
+	files, err := c.files()
+	if err != nil {
+		return err
+	}
+	defer files.discard()
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	ctx, cancel := context.WithTimeoutCause(ctx, c.Deadline, fmt.Errorf("not done within %v", c.Deadline))
+	defer cancel()
+	measurement := bench.Accuracy{
+		Targets: c.Target, Trust: trust, Limits: c.Limit, Window: window, Fixed: c.Algorithm == "fixed_window", Tokens: c.Algorithm == "token_bucket", Patterns: c.Patterns,
+		Requests: c.Requests, Concurrency: c.Concurrency, Duration: c.Duration, After: c.After, Timeout: c.Timeout,
+		ClockSkew: c.ClockSkew, Key: c.Key, Token: c.Token, Organization: c.Organization, Seed: c.Seed, Version: env.Build.Version,
+		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Commit: env.Build.Commit,
+		Progress: func(p bench.Progress) {
+			if p.Doing != "" {
+				fmt.Fprintf(env.Stderr, "sluice bench: %s\n", p.Doing)
+			}
+		},
+	}
+	report, err := measurement.Run(ctx)
+	var options *bench.OptionError
+	if errors.As(err, &options) {
+		return shell.Usagef("%s", err.Error())
+	}
+	if report != nil && (len(report.Results) > 0 || c.JSON) {
+		err = errors.Join(err, c.write(env.Stdout, files, report))
+	}
+	if report != nil && report.OverAdmitted {
+		err = errors.Join(err, errors.New("a limit was exceeded"))
+	}
+	return err
+}

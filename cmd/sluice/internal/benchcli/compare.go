@@ -1,0 +1,79 @@
+package benchcli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"sluice/authapi/textfile"
+	"sluice/bench"
+	"sluice/cmd/sluice/internal/shell"
+)
+
+type benchCompareCommand struct {
+	Results         []string `arg:"" placeholder:"FILE" help:"Two JSON reports from bench run or bench/peers, the older one first. With --baseline, only one report."`
+	Baseline        string   `placeholder:"FILE" help:"A stored report to compare with, in place of the first."`
+	ThroughputBound float64  `default:"${benchThroughputBound}" help:"The lowest ratio of rates that passes (above 0, up to 1)."`
+	LatencyBound    float64  `default:"${benchLatencyBound}" help:"The highest ratio of latencies that passes (1 or above)."`
+	JSON            bool     `name:"json" help:"Print the comparison as JSON."`
+}
+
+// maxReport bounds what is read as a report.
+const maxReport = 256 << 20
+
+func readMeasured(path string) (*bench.Measured, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("read a report: %w", err)
+	}
+	defer file.Close()
+	data, err := io.ReadAll(io.LimitReader(file, maxReport))
+	if err != nil {
+		return nil, fmt.Errorf("read a report: %w", err)
+	}
+	if data, err = textfile.Decode(data); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	measured, err := bench.ReadMeasured(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return measured, nil
+}
+
+// Run compares, and fails if something is worse.
+func (c *benchCompareCommand) Run(env shell.Env) error {
+	paths := c.Results
+	if c.Baseline != "" {
+		paths = append([]string{c.Baseline}, paths...)
+	}
+	if len(paths) != 2 {
+		return shell.Usagef("want two reports, or one with --baseline, not %d", len(paths))
+	}
+	first, err := readMeasured(paths[0])
+	if err != nil {
+		return err
+	}
+	second, err := readMeasured(paths[1])
+	if err != nil {
+		return err
+	}
+	comparison, err := bench.CompareMeasured(first, second, bench.Tolerance{Throughput: c.ThroughputBound, Latency: c.LatencyBound})
+	var options *bench.OptionError
+	if errors.As(err, &options) {
+		return shell.Usagef("%s", err.Error())
+	}
+	if err != nil {
+		return err
+	}
+	write := comparison.WriteText
+	if c.JSON {
+		write = comparison.WriteJSON
+	}
+	err = write(env.Stdout)
+	if comparison.Worse {
+		err = errors.Join(err, errors.New("some figures are worse than the bounds allow"))
+	}
+	return err
+}

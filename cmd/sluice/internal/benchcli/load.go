@@ -1,0 +1,252 @@
+package benchcli
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"sluice/bench"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// benchDefaultTargets are the nodes of `sluice dev`.
+var benchDefaultTargets = []string{"http://127.0.0.1:8080", "http://127.0.0.1:8081", "http://127.0.0.1:8082"}
+
+// benchTargetFlags say what is measured, and how its certificate is trusted.
+type benchTargetFlags struct {
+	Target   []string `placeholder:"URL" default:"${benchTargets}" help:"Base URL of a load balancer, or of a node; repeat for each node (default: ${default}, the nodes of sluice dev)."`
+	CA       string   `name:"ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the targets, instead of the system's."`
+	Insecure bool     `help:"Accept any certificate from the targets."`
+}
+
+func (f *benchTargetFlags) trust() (t bench.Trust, err error) {
+	t.Insecure = f.Insecure
+	if f.CA == "" {
+		return t, nil
+	}
+	if f.Insecure {
+		return t, shell.Usagef("--ca and --insecure exclude each other")
+	}
+	authorities, err := adminclient.LoadCertificates(f.CA)
+	if err != nil {
+		return t, shell.Usagef("--ca: %v", err)
+	}
+	t.Roots = x509.NewCertPool()
+	for _, c := range authorities {
+		t.Roots.AddCert(c)
+	}
+	return t, nil
+}
+
+// benchReportFlags say where a report goes.
+type benchReportFlags struct {
+	JSON   bool   `name:"json" help:"Print the report as JSON."`
+	Output string `placeholder:"FILE" help:"Write the report as JSON into a file as well."`
+	HTML   string `name:"html" placeholder:"FILE" help:"Write the report as one HTML page, with plots, into a file as well."`
+}
+
+// benchReport is any report of the package bench.
+type benchReport interface {
+	WriteText(w io.Writer) error
+	WriteJSON(w io.Writer) error
+	WriteHTML(w io.Writer) error
+}
+
+// benchFiles are the report's files, which are there before the measurement begins.
+type benchFiles struct{ output, html *bench.ReportFile }
+
+// files makes sure that the report can be written at the end. The caller discards them.
+func (f *benchReportFlags) files() (*benchFiles, error) {
+	files := new(benchFiles)
+	var err error
+	if files.output, err = bench.NewReportFile(f.Output); err != nil {
+		return nil, fmt.Errorf("--output: %w", err)
+	}
+	if files.html, err = bench.NewReportFile(f.HTML); err != nil {
+		files.discard()
+		return nil, fmt.Errorf("--html: %w", err)
+	}
+	return files, nil
+}
+
+// discard removes what was not written.
+func (f *benchFiles) discard() {
+	f.output.Discard()
+	f.html.Discard()
+}
+
+// write prints the report and writes the files that are wanted.
+func (f *benchReportFlags) write(stdout io.Writer, files *benchFiles, report benchReport) error {
+	printed := report.WriteText
+	if f.JSON {
+		printed = report.WriteJSON
+	}
+	return errors.Join(printed(stdout), files.output.Write(report.WriteJSON), files.html.Write(report.WriteHTML))
+}
+
+// benchLoadFlags are those of all commands that send a load.
+type benchLoadFlags struct {
+	benchTargetFlags
+	Scenario     string        `default:"verify-key" help:"One of ${benchScenarios}, mixed."`
+	Mix          []string      `placeholder:"SCENARIO=WEIGHT" help:"Parts of a mixed load."`
+	Concurrency  int           `default:"${benchConnections}" help:"Maximum requests in flight, on separate connections (1 to 4096). A search for the highest rate adds more as needed."`
+	Users        *int          `placeholder:"${benchUsers}" help:"Number of accounts whose tokens and passwords are used (1 to 1000)."`
+	Keys         *int          `placeholder:"${benchKeys}" help:"Number of API keys, and of keys for the check API (1 to 10000000)."`
+	Addresses    int           `placeholder:"N" help:"Number of client addresses to send in X-Forwarded-For; this machine must be a trusted proxy (default: ${benchAddresses} for requests without a credential, otherwise this machine's address)."`
+	Distribution string        `enum:"uniform,zipf" default:"uniform" help:"Distribution of keys, users and addresses over requests: uniform or zipf."`
+	Zipf         *float64      `placeholder:"${benchZipf}" help:"Exponent of zipf (above 1, up to 10)."`
+	Limit        *int64        `placeholder:"1000000" help:"Limit of each new key, and of checks (1 to 1000000)."`
+	Window       *int64        `placeholder:"1" help:"Window of these limits, in seconds (1 to 3600)."`
+	Path         string        `placeholder:"${benchPath}" help:"Path that the gateway scenario requests."`
+	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
+	Deadline     time.Duration `default:"4h" help:"Timeout for the whole measurement (1s to 24h)."`
+	Key          []string      `placeholder:"KEY" env:"BENCH_API_KEY" help:"API keys to use instead of new ones."`
+	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"An access token to use, and to make keys with, instead of new accounts."`
+	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
+	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
+	ClusterSize  int           `placeholder:"N" help:"Number of nodes in the cluster (default: as reported by --admin)."`
+	benchAdminFlags
+	benchReportFlags
+}
+
+// benchAdminFlags are the nodes' admin listeners.
+type benchAdminFlags struct {
+	Admin     []string `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path; repeat for each node. Used to read the cluster's size and the nodes' CPU time. The token comes from SLUICE_ADMIN__TOKEN."`
+	AdminCA   string   `name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listeners; implies https."`
+	AdminCert string   `placeholder:"FILE" help:"Client certificate (PEM), if the listeners require one."`
+	AdminKey  string   `placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
+}
+
+func (f *benchAdminFlags) operators(env shell.Env) (operators []bench.Operator, err error) {
+	for _, address := range f.Admin {
+		one := adminclient.Flags{Admin: address, AdminCA: f.AdminCA, AdminCert: f.AdminCert, AdminKey: f.AdminKey}
+		client, err := one.Client(env)
+		if err != nil {
+			return nil, err
+		}
+		operators = append(operators, bench.Operator{Name: client.Name, Get: reader(client)})
+	}
+	return operators, nil
+}
+
+// given is what was given, or 0, which means the default to the package bench. An explicit 0 is wrong usage.
+func givenTo[T int | int64 | float64](wrong *error, flag string, v *T) T {
+	if v == nil {
+		return 0
+	}
+	if *v == 0 && *wrong == nil {
+		*wrong = shell.Usagef("--%s: want at least 1, not 0", flag)
+	}
+	return *v
+}
+
+// uses reports whether the load has one of these scenarios.
+func (f *benchLoadFlags) uses(mix []bench.Share, names ...string) bool {
+	return slices.Contains(names, f.Scenario) || slices.ContainsFunc(mix, func(s bench.Share) bool { return slices.Contains(names, s.Scenario) })
+}
+
+// load reads the flags. One that would do nothing is wrong usage.
+func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
+	mix, err := parseMix(f.Mix)
+	if err != nil {
+		return l, err
+	}
+	if f.Deadline < time.Second || f.Deadline > 24*time.Hour {
+		return l, shell.Usagef("--deadline: want 1s to 24h, not %v", f.Deadline)
+	}
+	if f.Concurrency == 0 {
+		return l, shell.Usagef("--concurrency: want at least 1, not 0")
+	}
+	checks, newKeys := f.uses(mix, "limits-check"), f.uses(mix, "verify-key", "gateway") && len(f.Key) == 0
+	for _, idle := range []struct {
+		is   bool
+		text string
+	}{
+		{f.Zipf != nil && f.Distribution != bench.Zipf, "--zipf: needs --distribution zipf"},
+		{len(f.Admin) == 0 && f.AdminCA+f.AdminCert+f.AdminKey != "", "--admin-ca, --admin-cert and --admin-key: need --admin"},
+		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
+		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
+		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
+		{f.Keys != nil && len(f.Key) > 0 && !checks, "--keys: is how many are made, and --key gives some that exist"},
+	} {
+		if idle.is {
+			return l, shell.Usagef("%s", idle.text)
+		}
+	}
+	l = bench.Load{
+		Targets: f.Target, Scenario: f.Scenario, Mix: mix, Concurrency: f.Concurrency, Addresses: f.Addresses, Distribution: f.Distribution, Path: f.Path,
+		Timeout: f.Timeout, APIKeys: f.Key, Token: f.Token, Organization: f.Organization, Seed: f.Seed, Nodes: f.ClusterSize,
+		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Version: env.Build.Version, Commit: env.Build.Commit,
+		Progress: func(p bench.LoadProgress) { showProgress(env.Stderr, p) },
+	}
+	l.Users, l.Keys, l.ZipfExponent = givenTo(&err, "users", f.Users), givenTo(&err, "keys", f.Keys), givenTo(&err, "zipf", f.Zipf)
+	l.Limit, l.Window = givenTo(&err, "limit", f.Limit), givenTo(&err, "window", f.Window)
+	if err != nil {
+		return l, err
+	}
+	if l.Trust, err = f.trust(); err != nil {
+		return l, err
+	}
+	l.Operators, err = f.operators(env)
+	return l, err
+}
+
+// measure runs the load until it ends, a signal comes, or its time is over. A report may come with an error.
+func (f *benchLoadFlags) measure(ctx context.Context, load bench.Load) (*bench.LoadReport, error) {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	ctx, cancel := context.WithTimeoutCause(ctx, f.Deadline, fmt.Errorf("not done within %v", f.Deadline))
+	defer cancel()
+	report, err := load.Run(ctx)
+	var options *bench.OptionError
+	if errors.As(err, &options) {
+		return nil, shell.Usagef("%s", err.Error())
+	}
+	return report, err
+}
+
+// parseMix reads SCENARIO=WEIGHT.
+func parseMix(parts []string) ([]bench.Share, error) {
+	var mix []bench.Share
+	for _, part := range parts {
+		name, text, found := strings.Cut(part, "=")
+		weight, err := strconv.Atoi(text)
+		if !found || err != nil {
+			return nil, shell.Usagef("--mix: want SCENARIO=WEIGHT, not %q", part)
+		}
+		mix = append(mix, bench.Share{Scenario: name, Weight: weight})
+	}
+	return mix, nil
+}
+
+func showProgress(w io.Writer, p bench.LoadProgress) {
+	switch {
+	case p.Doing != "":
+		fmt.Fprintf(w, "sluice bench: %s\n", p.Doing)
+	case p.Second != nil:
+		fmt.Fprintf(w, "sluice bench: %s\n", p.Second.Text())
+	}
+}
+
+// reader returns the function with which package bench reads a path of an admin listener.
+func reader(client *adminclient.Client) func(ctx context.Context, path string) ([]byte, error) {
+	return func(ctx context.Context, path string) ([]byte, error) {
+		answer, err := client.Send(ctx, adminapi.Endpoint{Pattern: http.MethodGet + " " + path}, nil, "", http.NoBody)
+		if err != nil {
+			return nil, err
+		}
+		defer answer.Close()
+		return io.ReadAll(io.LimitReader(answer, adminclient.MaxAnswer))
+	}
+}

@@ -1,0 +1,221 @@
+// Package clustercli holds the commands that show and change a running cluster: cluster, secret, debug and console.
+//
+// A command that shows a status fails if the status has a problem, so that a script need not read the text.
+package clustercli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/backupcli"
+	"sluice/cmd/sluice/internal/nodecli"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// Command is `sluice cluster`.
+type Command struct {
+	Status           clusterStatusCommand      `cmd:"" help:"Show the nodes, the leader and any problems."`
+	Add              clusterAddCommand         `cmd:"" help:"Print what a new node's configuration needs to join."`
+	Remove           clusterRemoveCommand      `cmd:"" help:"Remove a node permanently. A running node first hands over its shares."`
+	Promote          clusterPromoteCommand     `cmd:"" help:"Make a non-voting node a voter."`
+	Demote           clusterDemoteCommand      `cmd:"" help:"Make a node a non-voter. It still validates credentials and enforces limits."`
+	Recover          nodecli.RecoverCommand    `cmd:"" help:"Rebuild the cluster from one stopped node if the majority is permanently lost."`
+	TransferLeader   clusterTransferCommand    `cmd:"" name:"transfer-leader" help:"Hand the leadership to another node."`
+	Contents         backupcli.ContentsCommand `cmd:"" help:"Count the cluster's records, and print a hash to compare with a backup's."`
+	RotateSigningKey clusterRotateCommand      `cmd:"" help:"Create a key that starts signing tokens in 90 seconds. Existing tokens stay valid until they expire."`
+	Keyring          keyringCommand            `cmd:"" help:"Manage the keys that encrypt packets between nodes."`
+}
+
+type clusterStatusCommand struct {
+	adminclient.Flags
+}
+
+// Run prints the status. It fails if something is wrong, so that a script need not read the text.
+func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.GetCluster, nil, 10*time.Second)
+	status, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	if err != nil {
+		return err
+	}
+	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
+		return err
+	}
+	wrong := len(status.Problems)
+	for _, n := range status.Nodes {
+		wrong += len(n.Problems)
+	}
+	if wrong > 0 {
+		return wrongThings(wrong)
+	}
+	return nil
+}
+
+func wrongThings(n int) error {
+	if n == 1 {
+		return errors.New("1 thing is wrong")
+	}
+	return fmt.Errorf("%d things are wrong", n)
+}
+
+// leftLately is for how long people are told of a node that left. Its share counts for longer in long windows.
+const leftLately = time.Hour
+
+func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
+	fmt.Fprintf(w, "cluster %s (%s), term %d, committed up to %d, as seen by %s\n", s.Cluster, shell.OrDash(s.ClusterID), s.Term, s.CommitIndex, s.AnsweredBy)
+	leader := "nobody leads"
+	for _, n := range s.Nodes {
+		if n.ID == s.Leader {
+			leader = cmp.Or(n.Name, n.ID) + " leads"
+		}
+	}
+	fmt.Fprintf(w, "%s; %d of %d voters answer, %d more may fail\n", leader, s.VotersAnswering, s.Voters, s.MayFail)
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "NODE\tNAME\tROLE\tALIVE\tLAG\tSHARES\tSETTINGS\tPEER\tVERSION")
+	for _, n := range s.Nodes {
+		lag, settings := "-", "-"
+		if n.Lag != nil {
+			lag = strconv.FormatUint(*n.Lag, 10)
+		}
+		if n.SettingsVersion != nil {
+			settings = strconv.FormatUint(*n.SettingsVersion, 10)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, shell.OrDash(n.Name), n.Role, shell.YesNo(n.Alive), lag, shell.YesNo(n.InRoster), settings, shell.OrDash(n.PeerAddress), shell.OrDash(n.Version))
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	for _, l := range s.Leaves {
+		if time.Since(l.LeftAt) < leftLately {
+			fmt.Fprintf(w, "%s (%s) has left; %s (%s) has its share in windows that were open\n", shell.OrDash(l.Name), l.Node, shell.OrDash(l.HeirName), l.Heir)
+		}
+	}
+	if s.Secrets != nil {
+		writeSealing(w, s.Secrets)
+	}
+	for _, p := range s.Problems {
+		fmt.Fprintf(w, "! %s\n", p)
+	}
+	for _, n := range s.Nodes {
+		for _, p := range n.Problems {
+			fmt.Fprintf(w, "! %s (%s): %s\n", n.ID, shell.OrDash(n.Name), p)
+		}
+	}
+	for _, idle := range s.IdleShares {
+		fmt.Fprintf(w, "! until %s, nodes that are gone hold %d %% of %s\n", idle.Until.Format(time.RFC3339), idle.Percent, strings.Join(idle.Limits, ", "))
+	}
+	for _, a := range s.Advice {
+		fmt.Fprintf(w, "> %s\n", a)
+	}
+	return nil
+}
+
+type clusterAddCommand struct {
+	NonVoter bool `help:"Add a node that validates credentials and enforces limits, but does not vote."`
+	adminclient.Flags
+}
+
+// joinAdvice is what a new node's configuration needs.
+type joinAdvice struct {
+	Cluster string   `json:"cluster"`
+	Join    []string `json:"join"`
+	Voter   bool     `json:"voter"`
+	// Certificates reports whether the node needs its own certificate.
+	Certificates bool `json:"certificates"`
+}
+
+// Run prints a piece of configuration: a node joins by itself, once it is started with it.
+func (c *clusterAddCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.GetCluster, nil, 10*time.Second)
+	status, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	if err != nil {
+		return err
+	}
+	advice := joinAdvice{Cluster: status.Cluster, Join: []string{}, Voter: !c.NonVoter, Certificates: status.Certificates}
+	for _, n := range status.Nodes {
+		if n.Alive && n.PeerAddress != "" {
+			advice.Join = append(advice.Join, n.PeerAddress)
+		}
+	}
+	if len(advice.Join) == 0 {
+		return errors.New("no node answers that a new one could ask")
+	}
+	return c.Print(env, advice, func(w io.Writer) error {
+		then := "It votes once it has caught up."
+		if c.NonVoter {
+			then = "It serves once it has caught up, without a vote."
+		}
+		fmt.Fprintf(w, "# In the new node's configuration, in place of initial_members, with the same two secrets as everywhere and an\n")
+		fmt.Fprintf(w, "# empty data_dir; then start it. %s\n", then)
+		quoted := make([]string, len(advice.Join))
+		for i, address := range advice.Join {
+			quoted[i] = strconv.Quote(address)
+		}
+		fmt.Fprintf(w, "cluster = %q\njoin = [%s]\n", advice.Cluster, strings.Join(quoted, ", "))
+		if c.NonVoter {
+			fmt.Fprint(w, "membership.voter = false\n")
+		}
+		if advice.Certificates {
+			fmt.Fprintf(w, "\n# The nodes of this cluster have certificates. In the table [peer], with the same authorities as on the other nodes; where the\n")
+			fmt.Fprintf(w, "# authority's key is, make the others: sluice cert new node --cluster %s --node-id ID\n", advice.Cluster)
+			fmt.Fprintf(w, "# (sluice cert id --config FILE prints the new node's ID)\n")
+			fmt.Fprintf(w, "[peer]\ntls_cert = %q\ntls_key = %q\ntls_ca = %q\n", nodecli.PeerCertFile, nodecli.PeerKeyFile, nodecli.CACertFile)
+		}
+		return nil
+	})
+}
+
+type clusterRemoveCommand struct {
+	Node  string `arg:"" help:"The node's id, or its name if that is unique."`
+	Force bool   `help:"Remove the node even if the others lose their majority, or if it does not hand over its shares."`
+	adminclient.Flags
+}
+
+// Run waits until the node is gone.
+func (c *clusterRemoveCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.RemoveMember, adminapi.RemoveNode{Node: c.Node, Force: c.Force}, 3*time.Minute)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, removed adminapi.RemovedNode) error {
+		if removed.Heir == "" {
+			_, err := fmt.Fprintf(w, "%s is removed; its share comes back in windows that begin from now on\n", removed.Node)
+			return err
+		}
+		_, err := fmt.Fprintf(w, "%s has left; %s has its share\n", removed.Node, removed.Heir)
+		return err
+	})
+}
+
+type clusterTransferCommand struct {
+	Node string `arg:"" optional:"" help:"Id or name of the new leader (default: the most up-to-date of the other nodes)."`
+	adminclient.Flags
+}
+
+// Run waits until the new leader is seen.
+func (c *clusterTransferCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.MoveLeader, adminapi.TransferLeader{Node: c.Node}, 30*time.Second)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, moved adminapi.TransferredLeader) error {
+		_, err := fmt.Fprintf(w, "%s leads\n", moved.Leader)
+		return err
+	})
+}
+
+type clusterRotateCommand struct {
+	adminclient.Flags
+}
+
+// Run replaces the signing key.
+func (c *clusterRotateCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.RotateSigningKey, struct{}{}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, key operator.RotatedKey) error {
+		_, err := fmt.Fprintf(w, "%s (%s) signs from %s; tokens of the key before it verify until they end\n", key.ID, key.Algorithm, key.SignsFrom)
+		return err
+	})
+}

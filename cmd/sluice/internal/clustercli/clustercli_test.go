@@ -1,0 +1,138 @@
+package clustercli_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"sluice/cmd/sluice/internal/cli"
+	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+)
+
+func TestClusterStatus_TextAndJSON(t *testing.T) {
+	t.Parallel()
+	lag, settings := uint64(3), uint64(7)
+	status := adminapi.ClusterStatus{Cluster: "c", ClusterID: "clu_1", AnsweredBy: "nod_a", Leader: "nod_a", Nodes: []adminapi.NodeStatus{
+		{ID: "nod_a", Name: "one", Role: "leader", Alive: true, Lag: &lag, SettingsVersion: &settings, InRoster: true, PeerAddress: "10.0.0.1:7100", Version: "1"},
+		{ID: "nod_b", Role: "voter"},
+	}}
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet || r.URL.Path != "/v1/cluster" {
+			t.Errorf("called %s %s", r.Method, r.URL.Path)
+		}
+		if err := json.NewEncoder(w).Encode(status); err != nil {
+			t.Error(err)
+		}
+	})
+	stdout, stderr, code := clitest.Run(t, nil, "cluster", "status", "--admin", address)
+	if code != cli.ExitDone || !strings.Contains(stdout, "nod_a  one   leader  yes    3    yes     7         10.0.0.1:7100  1\n") || !strings.Contains(stdout, "nod_b  -     voter   no     -    no      -         -              -\n") {
+		t.Errorf("code %d, %s\n%s", code, stderr, stdout)
+	}
+	status.Nodes[1].Problems = []string{"does not answer"}
+	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address, "--output", "json")
+	var got adminapi.ClusterStatus
+	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != cli.ExitFailed || len(got.Nodes) != 2 || !strings.Contains(stderr, "1 thing is wrong") {
+		t.Errorf("code %d, %v, %s\n%s", code, err, stderr, stdout)
+	}
+}
+
+// What `cluster add` prints is a configuration, with all that a new node needs beside its addresses and the secrets.
+func TestClusterAdd_IsAConfiguration(t *testing.T) {
+	t.Parallel()
+	status := adminapi.ClusterStatus{Cluster: "c", Certificates: true, Nodes: []adminapi.NodeStatus{{ID: "nod_a", Alive: true, PeerAddress: "10.0.0.1:7100"}}}
+	address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) {
+		if err := json.NewEncoder(w).Encode(status); err != nil {
+			t.Error(err)
+		}
+	})
+	stdout, stderr, code := clitest.Run(t, nil, "cluster", "add", "--non-voter", "--admin", address)
+	path := filepath.Join(t.TempDir(), "node.toml")
+	if err := os.WriteFile(path, []byte(stdout), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := config.LoadUnchecked(path, nil)
+	if err != nil || code != cli.ExitDone || cfg.Membership.Voter || cfg.Cluster != "c" || len(cfg.Join) != 1 ||
+		cfg.Peer.TLSCert == "" || cfg.Peer.TLSKey == "" || cfg.Peer.TLSCA == "" || !strings.Contains(stdout, "sluice cert new node") {
+		t.Errorf("code %d, %s, %v\n%s", code, stderr, err, stdout)
+	}
+}
+
+func TestCluster_RemoveTransferAdd(t *testing.T) {
+	t.Parallel()
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/cluster" {
+			fmt.Fprint(w, `{"cluster":"prod","nodes":[{"alive":true,"peer_address":"10.0.0.1:7100"},{"peer_address":"10.0.0.2:7100"}]}`)
+			return
+		}
+		var in struct {
+			Node  string
+			Force bool
+		}
+		if err := json.NewDecoder(r.Body).Decode(&in); err != nil || r.Method != http.MethodPost || r.Header.Get("Content-Type") != "application/json" {
+			t.Errorf("%s %s: %v", r.Method, r.URL.Path, err)
+		}
+		switch {
+		case r.URL.Path == "/v1/cluster/promote" || r.URL.Path == "/v1/cluster/demote":
+			fmt.Fprintf(w, `{"node":%q,"voter":%t}`, in.Node, r.URL.Path == "/v1/cluster/promote")
+		case r.URL.Path == "/v1/cluster/transfer-leader":
+			fmt.Fprintf(w, `{"leader":"nod_b"}`)
+		case in.Node == "node9":
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprint(w, `{"status":404,"code":"not_found","detail":"no member"}`)
+		case in.Force:
+			fmt.Fprintf(w, `{"node":%q,"heir":""}`, in.Node)
+		default:
+			fmt.Fprintf(w, `{"node":%q,"heir":"nod_b"}`, in.Node)
+		}
+	})
+	for _, test := range []struct {
+		args   []string
+		code   int
+		stdout string
+		stderr string
+	}{
+		{[]string{"remove", "nod_a"}, cli.ExitDone, "nod_a has left; nod_b has its share\n", ""},
+		{[]string{"remove", "nod_a", "--force"}, cli.ExitDone, "nod_a is removed; its share comes back", ""},
+		{[]string{"remove", "nod_a", "--output", "json"}, cli.ExitDone, `"heir": "nod_b"`, ""},
+		{[]string{"remove", "node9"}, cli.ExitFailed, "", "not_found: no member"},
+		{[]string{"remove"}, cli.ExitUsage, "", "expected"},
+		{[]string{"transfer-leader"}, cli.ExitDone, "nod_b leads\n", ""},
+		{[]string{"transfer-leader", "nod_b"}, cli.ExitDone, "nod_b leads\n", ""},
+		{[]string{"promote", "nod_a"}, cli.ExitDone, "nod_a votes\n", ""},
+		{[]string{"demote", "nod_a"}, cli.ExitDone, "nod_a listens, validates and limits, and does not vote\n", ""},
+		{[]string{"demote"}, cli.ExitUsage, "", "expected"},
+		{[]string{"add", "--non-voter"}, cli.ExitDone, "join = [\"10.0.0.1:7100\"]\nmembership.voter = false\n", ""},
+		{[]string{"add"}, cli.ExitDone, "cluster = \"prod\"\njoin = [\"10.0.0.1:7100\"]\n", ""},
+	} {
+		stdout, stderr, code := clitest.Run(t, nil, append(append([]string{"cluster"}, test.args...), "--admin", address)...)
+		if code != test.code || !strings.Contains(stdout, test.stdout) || !strings.Contains(stderr, test.stderr) {
+			t.Errorf("%v: code %d, %s%s; want %d, %s%s", test.args, code, stdout, stderr, test.code, test.stdout, test.stderr)
+		}
+	}
+}
+
+func TestClusterKeys_CallTheAdminAPI(t *testing.T) {
+	t.Parallel()
+	clitest.CheckExchanges(t, []clitest.Exchange{
+		{Args: []string{"cluster", "keyring", "list"}, Call: "GET /v1/cluster/keyring ",
+			Answer: `{"version":1,"primary":"aa","keys":[{"id":"aa","primary":true,"installed_at":null,"installed_on":2,"used_by":1}],"nodes":[{},{},{}],"notes":["nod_1: goes by version 0"]}`, Code: cli.ExitFailed, Stdout: "aa   yes     with the cluster  2 of 3    1 of 3\n! nod_1: goes by version 0\n", Stderr: "1 of 3 nodes do not use this keyring"},
+		{Args: []string{"cluster", "keyring", "install"}, Call: "POST /v1/cluster/keyring/install {}",
+			Answer: `{"key":"bb","changed":true}`, Stdout: "bb is installed"},
+		{Args: []string{"cluster", "keyring", "install", "--key-file", "testdata/none"}, Code: cli.ExitUsage, Stderr: "open testdata/none"},
+		{Args: []string{"cluster", "keyring", "install", "--key-file", "-"}, Code: cli.ExitUsage, Stderr: "there is no standard input"},
+		{Args: []string{"cluster", "keyring", "use", "bb"}, Call: `POST /v1/cluster/keyring/use {"key":"bb"}`,
+			Answer: `{"key":"bb","changed":true,"notes":["nod_1: does not answer"]}`, Stdout: "! nod_1: does not answer\n"},
+		{Args: []string{"cluster", "keyring", "remove", "aa"}, Call: `POST /v1/cluster/keyring/remove {"key":"aa"}`,
+			Answer: `{"status":409,"code":"conflict","detail":"the key is in use"}`, Code: cli.ExitFailed, Stderr: "conflict: the key is in use"},
+		{Args: []string{"cluster", "keyring", "use", "slsec_abc"}, Code: cli.ExitUsage, Stderr: "this looks like a key itself"},
+		{Args: []string{"cluster", "rotate-signing-key"}, Call: `POST /v1/cluster/rotate-signing-key {}`,
+			Answer: `{"id":"kid","algorithm":"HS256","signs_from":"soon"}`, Stdout: "kid (HS256) signs from soon;"},
+	})
+}

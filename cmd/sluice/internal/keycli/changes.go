@@ -1,0 +1,241 @@
+package keycli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+type keyCreateCommand struct {
+	Name         string            `arg:"" help:"Name of the key."`
+	Scope        []string          `required:"" placeholder:"SCOPE" help:"What the key may do; repeat for several."`
+	Organization string            `placeholder:"ID" help:"The key's organization (default: that of your credential; operators must name one)."`
+	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
+	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
+	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
+	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live)."`
+	Expires      *string           `placeholder:"TIME" help:"A time as in RFC 3339, or a lifetime such as 12h or 30d."`
+	Note         string            `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	keyLimitFlags
+	keyFlags
+}
+
+// Run creates the key.
+func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
+	body := map[string]any{
+		"name": c.Name, "scopes": c.Scope, "environment": c.Environment, "owner": c.Owner, "metadata": c.Metadata, "allowed_networks": c.Network,
+	}
+	if c.keyLimitFlags != (keyLimitFlags{Window: "1m"}) {
+		if body["rate_limit"], err = c.rateLimit(); err != nil {
+			return err
+		}
+	}
+	if c.Expires != nil {
+		if body["expires_at"], err = expiry(*c.Expires, time.Now().UTC()); err != nil {
+			return err
+		}
+	}
+	return c.with(ctx, env, adminclient.DefaultTimeout, func(ctx context.Context, client keyClient) (err error) {
+		if !client.Public && c.Organization == "" {
+			return shell.Usagef("operators need --organization; for your own keys, run `sluice login` first")
+		}
+		if body["organization_id"], err = client.organization(ctx, c.Organization); err != nil {
+			return err
+		}
+		var key shownKey
+		if err := client.change(ctx, client.target(publicCreateKey, adminapi.CreateKey), body, c.Note, &key); err != nil {
+			return err
+		}
+		if key.RateLimit != nil && c.Output != "json" {
+			fmt.Fprintf(shell.Escaping(env.Stderr), "%s: %s\n", key.ID, keyLimitText(&key.keyFields))
+		}
+		return c.printSecret(env, &key)
+	})
+}
+
+// expiry reads a time, or a lifetime that begins now.
+func expiry(text string, now time.Time) (string, error) {
+	if _, err := time.Parse(time.RFC3339, text); err == nil {
+		return text, nil
+	}
+	ago, err := shell.Moment("--expires", text, now)
+	if err != nil {
+		return "", shell.Usagef("--expires: want a time as in 2030-01-31T12:00:00Z, or a lifetime as in 12h or 30d, not %q", text)
+	}
+	return now.Add(now.Sub(ago)).Format(time.RFC3339), nil
+}
+
+// printSecret prints a new secret. As text it stands alone on standard output, so that a shell can capture it.
+func (f *keyFlags) printSecret(env shell.Env, key *shownKey) error {
+	return f.Print(env, key, func(w io.Writer) error {
+		previous := ""
+		if key.PreviousUntil != nil {
+			previous = "; the previous one works until " + *key.PreviousUntil
+		}
+		fmt.Fprintf(shell.Escaping(env.Stderr), "%s: this secret is shown only once%s\n", key.ID, previous)
+		_, err := fmt.Fprintln(w, key.Key)
+		return err
+	})
+}
+
+type keyChange struct {
+	namedKey
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+}
+
+type (
+	keyEnableCommand  struct{ keyChange }
+	keyDisableCommand struct{ keyChange }
+)
+
+// Run enables the key.
+func (c *keyEnableCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.setEnabled(ctx, env, true, adminapi.EnableKey.Endpoint)
+}
+
+// Run disables the key.
+func (c *keyDisableCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.setEnabled(ctx, env, false, adminapi.DisableKey.Endpoint)
+}
+
+func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool, operatorsCall adminapi.Endpoint) error {
+	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
+		to, body := publicUpdateKey, map[string]any{"enabled": enabled}
+		if !client.Public {
+			to, body = operatorsCall, map[string]any{}
+		}
+		var key shownKey
+		if err := client.change(ctx, to.For(id), body, c.Note, &key); err != nil {
+			return err
+		}
+		if key.Enabled != enabled {
+			return fmt.Errorf("%s is still %s: enable that key too", key.ID, key.state())
+		}
+		return c.Print(env, &key, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s of %s: %s\n", key.ID, key.OrganizationID, key.state())
+			return err
+		})
+	})
+}
+
+type keyRotateCommand struct {
+	keyChange
+	Grace time.Duration `placeholder:"DURATION" help:"How long the previous secret still works, up to 168h (default: not at all)."`
+}
+
+// Run rotates the key.
+func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
+	if c.Grace%time.Second != 0 {
+		return shell.Usagef("--grace: want whole seconds, not %s", c.Grace)
+	}
+	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
+		var key shownKey
+		body := map[string]any{"grace_period_seconds": int64(c.Grace / time.Second)}
+		to := client.target(publicRotateKey.For(id), adminapi.RotateKey.For(id))
+		if err := client.change(ctx, to, body, c.Note, &key); err != nil {
+			return err
+		}
+		return c.printSecret(env, &key)
+	})
+}
+
+type keyRevokeCommand struct {
+	Key          string `arg:"" optional:"" keys:"" help:"The key, as for 'key show'."`
+	Organization string `placeholder:"ID" help:"Revoke all keys of this organization instead (operators)."`
+	Note         string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	keyFlags
+}
+
+// Run revokes the key, or those of the organization.
+func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
+	if (c.Key == "") == (c.Organization == "") {
+		return shell.Usagef("give a key, or --organization")
+	}
+	if c.Organization != "" {
+		return c.revokeAll(ctx, env)
+	}
+	return (&namedKey{c.Key, c.keyFlags}).withKey(ctx, env, func(ctx context.Context, client keyClient, id string) (err error) {
+		var out any
+		var what string
+		if client.Public {
+			what = id
+			out, err = map[string]string{"id": what}, client.change(ctx, publicRevokeKey.For(id), map[string]any{}, c.Note, nil)
+		} else {
+			var key *shownKey
+			key, err = callKey(ctx, client, adminapi.RevokeKey.For(id), adminapi.NoteRequest{Note: c.Note})
+			out, what = key, key.ID+" of "+key.OrganizationID
+		}
+		if err != nil {
+			return err
+		}
+		return c.Print(env, out, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s: revoked\n", what)
+			return err
+		})
+	})
+}
+
+func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
+	if err := adminclient.CheckName(c.Organization, "an organization"); err != nil {
+		return err
+	}
+	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
+		if client.Public {
+			return shell.Usagef("--organization is for operators: add --config or --admin")
+		}
+		done, err := adminclient.Call(ctx, client.Client, adminapi.RevokeKeys.For(c.Organization), adminapi.NoteRequest{Note: c.Note})
+		if err != nil {
+			return err
+		}
+		return c.Print(env, done, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s: %d keys revoked\n", done.OrganizationID, done.Revoked)
+			return err
+		})
+	})
+}
+
+type keyRestoreCommand struct {
+	Key    string `arg:"" help:"Id of the revoked key (key_…)."`
+	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked, as in RFC 3339, or an age such as 12h or 30d. Keys that were made or rotated since then stay disabled."`
+	keyFlags
+}
+
+// Run enables the keys, page by page. If it fails, it can be run again.
+func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
+	before, err := shell.Moment("--before", c.Before, time.Now().UTC())
+	if err != nil {
+		return err
+	}
+	if !strings.HasPrefix(c.Key, "key_") || secretForm.MatchString(c.Key) {
+		return shell.Usagef("give the id of the revoked key, which `sluice key list --disabled` shows after \"disabled by\"")
+	}
+	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
+		if !client.Public {
+			return shell.Usagef("restore is for the organization: run `sluice login` first; operators enable single keys with `sluice key enable`")
+		}
+		body := map[string]any{"key_id": c.Key, "before": before.UTC().Format(time.RFC3339Nano)}
+		restored := 0
+		for query := (url.Values{"limit": {"200"}}); ; {
+			var page operator.Page[struct{}]
+			if err := client.Do(ctx, publicRestoreKeys, query, body, &page); err != nil {
+				return fmt.Errorf("after %d keys: %w", restored, err)
+			}
+			if restored += len(page.Data); page.NextCursor == nil {
+				break
+			}
+			query.Set("cursor", *page.NextCursor)
+		}
+		return c.Print(env, map[string]int{"restored": restored}, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s: %d keys enabled\n", c.Key, restored)
+			return err
+		})
+	})
+}

@@ -1,0 +1,210 @@
+package keycli
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// keyFlags choose between the public API and the operators' listener.
+type keyFlags struct {
+	URL string `placeholder:"URL" help:"Call this public API, with the key in SLUICE_API_KEY or the saved sign-in (default: SLUICE_URL, then the URL of 'sluice login', then the admin listener)."`
+	adminclient.Flags
+}
+
+// keyClient makes the calls about keys at either listener.
+type keyClient struct{ *adminclient.Client }
+
+// with runs fn with the client that the flags choose, within the command's time.
+func (f *keyFlags) with(ctx context.Context, env shell.Env, timeout time.Duration, fn func(context.Context, keyClient) error) error {
+	ctx, cancel, err := f.Context(ctx, timeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	client, err := f.connect(ctx, env)
+	if err != nil {
+		return err
+	}
+	return fn(ctx, keyClient{client})
+}
+
+func (f *keyFlags) connect(ctx context.Context, env shell.Env) (*adminclient.Client, error) {
+	if cmp.Or(f.Admin, f.Config, f.AdminCA, f.AdminCert) != "" {
+		if f.URL != "" {
+			return nil, shell.Usagef("--url is for the public API; --config and the --admin flags are for the admin listener")
+		}
+		return f.Client(env)
+	}
+	address, key := cmp.Or(f.URL, env.Variable("SLUICE_URL")), strings.TrimSpace(env.Variable("SLUICE_API_KEY"))
+	if key != "" {
+		if address == "" {
+			return nil, shell.Usagef("SLUICE_API_KEY needs --url or SLUICE_URL")
+		}
+		client, err := adminclient.NewPublic(env, address)
+		if err == nil {
+			client.Key = key
+		}
+		return client, err
+	}
+	saved, err := readLogin(env)
+	if err != nil {
+		return nil, err
+	}
+	if address = cmp.Or(address, saved.URL); address == "" {
+		return f.Client(env)
+	}
+	client, err := adminclient.NewPublic(env, address)
+	if err != nil {
+		return nil, err
+	}
+	if client.Base != saved.URL { // a token goes only to the cluster that issued it
+		return nil, shell.Usagef("no credential for %s: run `sluice login`, or set SLUICE_API_KEY", client.Base)
+	}
+	return client, saved.authorize(ctx, env, client)
+}
+
+// manyKeysTimeout is the default of --timeout for commands that go through many keys.
+const manyKeysTimeout = 3 * time.Minute
+
+// target returns the call of the listener that the client talks to.
+func (c keyClient) target(public, operators adminclient.Target) adminclient.Target {
+	if c.Public {
+		return public
+	}
+	return operators
+}
+
+// searchParameter returns the name of the query parameter that finds keys by their names.
+func (c keyClient) searchParameter() string {
+	if c.Public {
+		return "name"
+	}
+	return "search"
+}
+
+// each calls fn with up to limit keys, and reports whether the list goes on.
+func (c keyClient) each(ctx context.Context, query url.Values, limit int, fn func(*shownKey) error) (more bool, err error) {
+	return adminclient.EachListed(ctx, c.Client, c.target(publicListKeys, adminapi.ListKeys), query, limit, fn)
+}
+
+// get returns the key with this id. Operators may pass its SHA-256 instead.
+func (c keyClient) get(ctx context.Context, id string) (*shownKey, error) {
+	key := new(shownKey)
+	return key, c.Do(ctx, c.target(publicGetKey.For(id), adminapi.GetKey.For(id)), nil, nil, key)
+}
+
+// callKey is [adminclient.Call] for an operators' call that answers with a key.
+func callKey[In any](ctx context.Context, c keyClient, call adminapi.Call[In, operator.Key], in In) (*shownKey, error) {
+	key := new(shownKey)
+	return key, c.Do(ctx, call, nil, in, key)
+}
+
+// change sends a body with an optional note for the audit log. A nil out discards the answer.
+func (c keyClient) change(ctx context.Context, to adminclient.Target, body map[string]any, note string, out any) error {
+	if note != "" {
+		if c.Public {
+			return shell.Usagef("--note is for operators: add --config or --admin")
+		}
+		body["note"] = note
+	}
+	if to.Method() == http.MethodDelete {
+		return c.Do(ctx, to, nil, nil, out)
+	}
+	return c.Do(ctx, to, nil, body, out)
+}
+
+// organization returns given, or if that is empty, the organization of the caller's credential. Operators have none.
+func (c keyClient) organization(ctx context.Context, given string) (string, error) {
+	if given != "" || !c.Public {
+		return given, nil
+	}
+	var me struct {
+		Auth struct {
+			OrganizationID string `json:"organization_id"`
+		} `json:"auth"`
+	}
+	err := c.Do(ctx, publicMe, nil, nil, &me)
+	return me.Auth.OrganizationID, err
+}
+
+// keyFields is embedded under this name, because the name Key would hide the field with the secret.
+type keyFields = operator.Key
+
+// shownKey is a key from either listener. Its JSON is the listener's own.
+type shownKey struct {
+	keyFields
+	raw json.RawMessage
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (k *shownKey) UnmarshalJSON(text []byte) error {
+	k.raw, k.Enabled = append(k.raw[:0], text...), true // older nodes do not send "enabled"
+	return json.Unmarshal(text, &k.keyFields)
+}
+
+// MarshalJSON implements json.Marshaler.
+func (k *shownKey) MarshalJSON() ([]byte, error) { return k.raw, nil }
+
+// secretForm matches texts that are taken for a key, never for its name.
+var secretForm = regexp.MustCompile(`^sk_|[0-9A-Za-z]{32}`)
+
+// searchText returns what is sent in a URL to find a name. A long word may be an imported key, so only its beginning is sent.
+func searchText(name string) string {
+	if runes := []rune(name); len(runes) >= 16 && !strings.Contains(name, " ") {
+		return string(runes[:8])
+	}
+	return name
+}
+
+// resolve returns the id of the key that an argument names by its id or its name. Operators may also give the secret or its
+// SHA-256, and the result is then that hash. A secret is hashed here and never sent.
+func (c keyClient) resolve(ctx context.Context, env shell.Env, arg string) (string, error) {
+	name, err := shell.Argument(env, arg)
+	if err != nil {
+		return "", err
+	}
+	secret := arg == "-" || secretForm.MatchString(name)
+	switch hash, err := hex.DecodeString(name); {
+	case strings.HasPrefix(name, "key_") && !secretForm.MatchString(name), !c.Public && err == nil && len(hash) == sha256.Size:
+		return name, nil
+	case c.Public && secret:
+		return "", shell.Usagef("this may be a whole key: give its id, which `sluice key list --prefix` finds by its beginning")
+	case !c.Public:
+		hashed := fmt.Sprintf("%x", sha256.Sum256([]byte(name)))
+		if secret {
+			return hashed, nil
+		}
+		if err := c.Do(ctx, adminapi.GetKey.For(hashed), nil, nil, nil); !answeredWith(err, http.StatusNotFound) { // an imported key can have any form
+			return hashed, err
+		}
+	}
+	id := ""
+	more, err := c.each(ctx, url.Values{c.searchParameter(): {searchText(name)}}, adminclient.MaxListed, func(k *shownKey) error {
+		switch {
+		case k.Name != name || k.RevokedAt != nil:
+		case id != "":
+			return shell.Usagef("several keys have this name, such as %s and %s: give the id", id, k.ID)
+		default:
+			id = k.ID
+		}
+		return nil
+	})
+	if err == nil && (id == "" || more) {
+		err = fmt.Errorf("no single key with this name was found at %s: give the id", c.Name)
+	}
+	return id, err
+}

@@ -1,0 +1,21 @@
+package keycli
+
+import "sluice/node/adminapi"
+
+// The calls of the public API that these commands make. Its OpenAPI document describes them.
+var (
+	publicListKeys    = adminapi.Endpoint{Pattern: "GET /api/v1/api-keys"}
+	publicCreateKey   = adminapi.Endpoint{Pattern: "POST /api/v1/api-keys"}
+	publicGetKey      = adminapi.Endpoint{Pattern: "GET /api/v1/api-keys/{id}"}
+	publicUpdateKey   = adminapi.Endpoint{Pattern: "PATCH /api/v1/api-keys/{id}"}
+	publicRevokeKey   = adminapi.Endpoint{Pattern: "DELETE /api/v1/api-keys/{id}"}
+	publicRotateKey   = adminapi.Endpoint{Pattern: "POST /api/v1/api-keys/{id}/rotate"}
+	publicRestoreKeys = adminapi.Endpoint{Pattern: "POST /api/v1/api-keys/restore"}
+	publicVerifyKey   = adminapi.Endpoint{Pattern: "POST /api/v1/keys/verify"}
+	publicUsage       = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage"}
+	publicTopUsage    = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage/top"}
+	publicMe          = adminapi.Endpoint{Pattern: "GET /api/v1/auth/me"}
+	publicLogin       = adminapi.Endpoint{Pattern: "POST /api/v1/auth/login"}
+	publicRefresh     = adminapi.Endpoint{Pattern: "POST /api/v1/auth/refresh"}
+	publicRevokeToken = adminapi.Endpoint{Pattern: "POST /oauth2/revoke"}
+)

@@ -1,0 +1,267 @@
+// Package limitcli holds the commands about rate limits and the settings that define them: limits and policy.
+//
+// A change of the settings is shown before it is applied. It is refused if the settings have changed in the meantime.
+package limitcli
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"sluice/authapi/credential"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// LimitsCommand is `sluice limits`.
+type LimitsCommand struct {
+	Explain limitsExplainCommand `cmd:"" help:"Show who holds which share of a limit, what each node spent, why the last request was refused, and when the next one passes."`
+	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
+}
+
+// limitsTarget is whom a command is about.
+type limitsTarget struct {
+	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Policy  string `placeholder:"NAME" help:"Only this policy."`
+	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
+}
+
+// query says it to a node. A key's secret stays here.
+func (t *limitsTarget) query(env shell.Env) (adminapi.LimitsQuery, error) {
+	subject, err := shell.Argument(env, t.Subject)
+	if err != nil {
+		return adminapi.LimitsQuery{}, err
+	}
+	if strings.HasPrefix(subject, "sk_") || credential.KeyForm([]byte(subject)) {
+		hash := sha256.Sum256([]byte(subject))
+		return adminapi.LimitsQuery{KeySHA256: hex.EncodeToString(hash[:]), Policy: t.Policy, Route: t.Route}, nil
+	}
+	return adminapi.LimitsQuery{Subject: subject, Policy: t.Policy, Route: t.Route}, nil
+}
+
+type limitsExplainCommand struct {
+	limitsTarget
+	adminclient.Flags
+}
+
+// Run prints the explanation.
+func (c *limitsExplainCommand) Run(ctx context.Context, env shell.Env) error {
+	query, err := c.query(env)
+	if err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.ExplainLimits, query, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, out adminapi.LimitsExplained) error { return writeExplained(w, &out) })
+}
+
+type limitsResetCommand struct {
+	limitsTarget
+	adminclient.Flags
+}
+
+// Run resets the limits and lists them.
+func (c *limitsResetCommand) Run(ctx context.Context, env shell.Env) error {
+	query, err := c.query(env)
+	if err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.ResetLimits, query, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, out adminapi.LimitsReset) error {
+		writeSubject(w, out.Subject)
+		for _, b := range out.Reset {
+			fmt.Fprintf(w, "reset: %s, %s; bucket %s\n", policyName(b.Policy, b.Route), ruleText(b.Limit, b.WindowSeconds, b.Calendar, b.Algorithm, b.Burst), b.Bucket)
+		}
+		return nil
+	})
+}
+
+func writeSubject(w io.Writer, s adminapi.LimitsSubject) {
+	fmt.Fprintf(w, "%s %s", s.Kind, s.ID)
+	if s.OrganizationID != "" && s.OrganizationID != s.ID {
+		fmt.Fprintf(w, " of %s", s.OrganizationID)
+	}
+	fmt.Fprintln(w)
+	if s.Note != "" {
+		fmt.Fprintf(w, "! %s\n", s.Note)
+	}
+}
+
+func policyName(policy, route string) string {
+	if policy == "" {
+		policy = "(unknown policy)"
+	}
+	if route != "" {
+		return policy + " on route " + route
+	}
+	return policy
+}
+
+func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) string {
+	if calendar != "" {
+		return fmt.Sprintf("%d a %s", limit, calendar)
+	}
+	text := fmt.Sprintf("%d in %v, %s", limit, time.Duration(seconds)*time.Second, algorithm)
+	if burst > 0 {
+		text += fmt.Sprintf(" of %d", burst)
+	}
+	return text
+}
+
+func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
+	writeSubject(w, e.Subject)
+	if len(e.Policies) == 0 {
+		fmt.Fprintln(w, "no policy counts it")
+	}
+	for i := range e.Policies {
+		fmt.Fprintln(w)
+		if err := writePolicy(w, &e.Policies[i], e.At); err != nil {
+			return err
+		}
+	}
+	if len(e.Subject.Others) > 0 {
+		fmt.Fprintf(w, "\nalso counted together with something else: %s\n", strings.Join(e.Subject.Others, ", "))
+	}
+	return nil
+}
+
+func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time) error {
+	fmt.Fprintf(w, "policy %s: %s", policyName(p.Policy, p.Route), ruleText(p.Limit, p.WindowSeconds, p.Calendar, p.Algorithm, p.Burst))
+	if p.Source != "" {
+		fmt.Fprintf(w, " (%s)", p.Source)
+	}
+	if p.Shadow {
+		fmt.Fprint(w, "; shadow, never enforced")
+	}
+	if p.Shared {
+		fmt.Fprint(w, "; counts others, too")
+	}
+	fmt.Fprintf(w, "\nbucket %s", p.Bucket)
+	if p.Generation != 0 {
+		fmt.Fprintf(w, ", reset at log entry %d", p.Generation)
+	}
+	fmt.Fprintln(w)
+	if p.WindowEnd.IsZero() {
+		fmt.Fprintln(w, "no node could tell anything")
+	} else {
+		fmt.Fprintf(w, "window %s to %s: %v used, %d left", clockText(p.WindowBegin, p.WindowSeconds), clockText(p.WindowEnd, p.WindowSeconds), p.Used, p.Remaining)
+		if p.Debt > 0 {
+			fmt.Fprintf(w, ", a debt of %d", p.Debt)
+		}
+		if p.UsedBefore != 0 {
+			fmt.Fprintf(w, " (%v used in the window before)", p.UsedBefore)
+		}
+		if !p.Complete {
+			fmt.Fprint(w, ", as far as those know that answered")
+		}
+		fmt.Fprintln(w)
+		if p.Limit == 0 {
+			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
+		} else {
+			fmt.Fprintln(w, nextText(p.NextPass, now))
+		}
+	}
+	label := nodeLabels(p.Nodes)
+	if r := p.LastRefusal; r != nil {
+		fmt.Fprintf(w, "last refused %s ago by %s: %s (%s)", agoText(now.Sub(r.At)), label(r.Node), r.Detail, r.Reason)
+		if r.RequestID != "" {
+			fmt.Fprintf(w, "; request %s", r.RequestID)
+		}
+		fmt.Fprintln(w)
+	}
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "NODE\tNAME\tSHARE\tSPENT\tGIVEN\tRECEIVED\tCHARGE\tROOM")
+	for _, n := range p.Nodes {
+		if !n.Answered {
+			fmt.Fprintf(table, "%s\t%s\t?\t?\t?\t?\t?\t?\n", n.Node, shell.OrDash(n.Name))
+			continue
+		}
+		fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%v\t%v\t%v\t%v\n", n.Node, shell.OrDash(n.Name), n.Share, n.Used, n.Given, n.Received, n.Charge, n.Room)
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	for _, n := range p.Nodes {
+		writeNodeNotes(w, &n, label)
+	}
+	return nil
+}
+
+// nodeLabels calls nodes by their names where these are told apart by them, or else by their ids.
+func nodeLabels(nodes []adminapi.NodeExplained) func(id string) string {
+	count := map[string]int{}
+	names := map[string]string{}
+	for _, n := range nodes {
+		count[n.Name]++
+		names[n.Node] = n.Name
+	}
+	return func(id string) string {
+		if name := names[id]; name != "" && count[name] == 1 {
+			return name
+		}
+		return id
+	}
+}
+
+// writeNodeNotes says what a row of the table cannot.
+func writeNodeNotes(w io.Writer, n *adminapi.NodeExplained, label func(id string) string) {
+	name := label(n.Node)
+	if !n.Answered {
+		fmt.Fprintf(w, "! %s does not answer: %s\n", name, n.Error)
+		return
+	}
+	if n.Undecided != "" {
+		fmt.Fprintf(w, "! %s can decide nothing now: %s\n", name, n.Undecided)
+	}
+	if n.Lost {
+		fmt.Fprintf(w, "! %s holds no share in this window: what it did before its last start is not known\n", name)
+	}
+	if n.Overflow {
+		fmt.Fprintf(w, "! %s counts other buckets together with this one: its room for counters is used up\n", name)
+	}
+	for _, t := range n.Transfers {
+		if t.Direction == "to" {
+			fmt.Fprintf(w, "%s lent %v to %s\n", name, t.Units, label(t.Peer))
+		}
+	}
+	if a := n.Ask; a != nil {
+		fmt.Fprintf(w, "%s asked %s %d ms ago; %d requests wait for %v\n", name, label(a.Peer), a.AgeMillis, a.Waiting, a.Units)
+	}
+	for _, b := range n.Beliefs {
+		if b.Silent {
+			fmt.Fprintf(w, "! %s gets no answers from %s\n", name, label(b.Peer))
+		}
+	}
+}
+
+func nextText(next *time.Time, now time.Time) string {
+	switch {
+	case next == nil:
+		return "no request passes: the limit is below one, or no node can decide"
+	case !next.After(now):
+		return "the next request passes now"
+	case next.Sub(now) >= 24*time.Hour:
+		return "the next request passes at " + next.Format(time.DateTime)
+	}
+	return fmt.Sprintf("the next request passes at %s, in %s", next.Format("15:04:05.000"), agoText(next.Sub(now)))
+}
+
+// clockText leaves the day out where windows are short.
+func clockText(t time.Time, seconds int64) string {
+	if seconds < 12*60*60 {
+		return t.Format("15:04:05")
+	}
+	return t.Format("2006-01-02 15:04:05")
+}
+
+func agoText(d time.Duration) string {
+	if d = max(d, 0); d < time.Second {
+		return d.Round(time.Millisecond).String()
+	}
+	return d.Round(100 * time.Millisecond).String()
+}

@@ -1,0 +1,257 @@
+package limitcli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// PolicyCommand is `sluice policy`.
+type PolicyCommand struct {
+	Show     policyShowCommand     `cmd:"" help:"Print the settings that were applied to the running cluster."`
+	Diff     policyDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
+	Apply    policyApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
+	History  policyHistoryCommand  `cmd:"" help:"List the versions that are kept."`
+	Rollback policyRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
+}
+
+type policyShowCommand struct {
+	Version *uint64 `placeholder:"NUMBER" help:"Show this version instead of the newest."`
+	adminclient.Flags
+}
+
+// Run prints the document alone to standard output, so that it can be changed and applied. Remarks go to standard error.
+func (c *policyShowCommand) Run(ctx context.Context, env shell.Env) error {
+	call := adminapi.GetSettings
+	if c.Version != nil {
+		call = adminapi.GetSettingsVersion.For(strconv.FormatUint(*c.Version, 10))
+	}
+	req := adminclient.NewRequest(call, nil, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, s adminapi.Settings) error {
+		fmt.Fprintln(env.Stderr, versionText(s.SettingsVersion))
+		if s.Problem != "" {
+			fmt.Fprintf(env.Stderr, "! the node uses version %d: %s\n", s.Running, s.Problem)
+		}
+		_, err := io.WriteString(w, s.Text)
+		return err
+	})
+}
+
+// versionText is a version in a line.
+func versionText(v adminapi.SettingsVersion) string {
+	if v.AppliedAt == nil {
+		return "version 0: nothing was applied, and each node uses its own configuration"
+	}
+	text := fmt.Sprintf("version %d, applied %s", v.Version, v.AppliedAt.Format(time.RFC3339))
+	if v.Address != "" {
+		text += " from " + v.Address
+	}
+	if v.Restores != nil {
+		text += fmt.Sprintf(", brought version %d back", *v.Restores)
+	}
+	return text
+}
+
+// policyFile is a document of settings.
+type policyFile struct {
+	File string `arg:"" help:"TOML file with the sections to set, as in a node's configuration; '-' is standard input."`
+}
+
+// maxPolicyFile bounds what is read. It is more than any settings may have, which the node refuses.
+const maxPolicyFile = 1 << 20
+
+// read returns the text and what to call it.
+func (f *policyFile) read(env shell.Env) (text, source string, err error) {
+	data, source, err := shell.ReadText(env, f.File, maxPolicyFile)
+	if err != nil {
+		return "", "", err
+	}
+	if len(source) > 200 {
+		source = "…" + strings.ToValidUTF8(source[len(source)-197:], "")
+	}
+	return string(data), source, nil
+}
+
+type policyDiffCommand struct {
+	policyFile
+	adminclient.Flags
+}
+
+// Run says what would change.
+func (c *policyDiffCommand) Run(ctx context.Context, env shell.Env) error {
+	text, source, err := c.read(env)
+	if err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.CheckSettings, adminapi.SettingsCheck{Text: &text, Source: source}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, plan adminapi.SettingsPlan) error {
+		writePlan(w, &plan)
+		return nil
+	})
+}
+
+// writePlan shows a plan, but for what is the same.
+func writePlan(w io.Writer, p *adminapi.SettingsPlan) {
+	switch {
+	case p.Same:
+		fmt.Fprintf(w, "version %d is the same\n", p.Version)
+	case len(p.Changes) == 0:
+		fmt.Fprintf(w, "nothing changes in effect against version %d\n", p.Version)
+	default:
+		fmt.Fprintf(w, "against version %d:\n", p.Version)
+	}
+	for _, change := range p.Changes {
+		fmt.Fprintln(w, change.Text())
+	}
+	for _, note := range p.Notes {
+		fmt.Fprintf(w, "! %s\n", note)
+	}
+}
+
+// confirmation is how a command that changes something finds out whether it may.
+type confirmation struct {
+	Yes bool `short:"y" help:"Do not ask for confirmation."`
+}
+
+// errNotConfirmed: the operator said no.
+var errNotConfirmed = errors.New("nothing was changed")
+
+// check refuses early if nobody could be asked.
+func (c *confirmation) check(env shell.Env, stdinTaken bool) error {
+	if !c.Yes && (!env.Terminal || stdinTaken) {
+		return shell.Usagef("--yes is needed because standard input is not available as a terminal")
+	}
+	return nil
+}
+
+// ask asks on standard error, so that standard output has the result alone.
+func (c *confirmation) ask(env shell.Env, question string) error {
+	if c.Yes {
+		return nil
+	}
+	fmt.Fprintf(env.Stderr, "%s [y/N] ", question)
+	line, err := bufio.NewReader(io.LimitReader(env.Stdin, 4<<10)).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read the answer: %w", err)
+	}
+	switch strings.ToLower(strings.TrimSpace(line)) {
+	case "y", "yes":
+		return nil
+	}
+	return errNotConfirmed
+}
+
+type policyApplyCommand struct {
+	policyFile
+	confirmation
+	adminclient.Flags
+}
+
+// Run shows what will change, asks, and applies what was shown. If the settings have changed meanwhile, nothing happens.
+func (c *policyApplyCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(env, c.File == "-"); err != nil {
+		return err
+	}
+	text, source, err := c.read(env)
+	if err != nil {
+		return err
+	}
+	return c.change(ctx, env, &c.Flags, adminapi.SettingsCheck{Text: &text, Source: source}, "Apply this",
+		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
+			return adminclient.Call(ctx, client, adminapi.PutSettings, adminapi.SettingsPut{Text: &text, Source: source, ExpectedVersion: &newest})
+		})
+}
+
+type policyRollbackCommand struct {
+	Version uint64 `arg:"" help:"The version to restore. With 0, each node uses its own configuration."`
+	confirmation
+	adminclient.Flags
+}
+
+// Run works like apply, with the text of an earlier version.
+func (c *policyRollbackCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(env, false); err != nil {
+		return err
+	}
+	question := fmt.Sprintf("Bring version %d back", c.Version)
+	return c.change(ctx, env, &c.Flags, adminapi.SettingsCheck{Version: &c.Version}, question,
+		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
+			return adminclient.Call(ctx, client, adminapi.RollBackSettings, adminapi.SettingsRollback{Version: &c.Version, ExpectedVersion: &newest})
+		})
+}
+
+// change checks, shows, asks and does. The time that the operator takes for the answer does not count.
+func (c *confirmation) change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check adminapi.SettingsCheck, question string,
+	do func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error)) error {
+	client, looking, cancel, err := flags.Begin(ctx, env, adminclient.DefaultTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	plan, err := adminclient.Call(looking, client, adminapi.CheckSettings, check)
+	if err != nil {
+		return err
+	}
+	shown := env.Stdout
+	if flags.Output == "json" {
+		shown = env.Stderr
+	}
+	writePlan(shown, &plan)
+	out := adminapi.SettingsApplied{SettingsPlan: plan}
+	if !plan.Same {
+		if err := c.ask(env, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
+			return err
+		}
+		doing, cancel, err := flags.Context(ctx, adminclient.DefaultTimeout)
+		if err != nil {
+			return err
+		}
+		defer cancel()
+		if out, err = do(doing, client, plan.Version); err != nil {
+			return err
+		}
+	}
+	return flags.Print(env, out, func(w io.Writer) error {
+		for _, note := range out.Notes[min(len(plan.Notes), len(out.Notes)):] { // the others were shown
+			fmt.Fprintf(w, "! %s\n", note)
+		}
+		if out.Applied {
+			fmt.Fprintf(w, "version %d is in force\n", out.Version)
+		}
+		return nil
+	})
+}
+
+type policyHistoryCommand struct {
+	adminclient.Flags
+}
+
+// Run lists the versions, the newest first.
+func (c *policyHistoryCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.ListSettingsVersions, nil, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, list adminapi.SettingsVersions) error {
+		table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+		fmt.Fprintln(table, "VERSION\tAPPLIED\tFROM\tBYTES\tRESTORES\tSHA256")
+		for _, v := range list.Data {
+			applied, restores := "-", "-"
+			if v.AppliedAt != nil {
+				applied = v.AppliedAt.Format(time.RFC3339)
+			}
+			if v.Restores != nil {
+				restores = strconv.FormatUint(*v.Restores, 10)
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\t%d\t%s\t%.12s\n", v.Version, applied, shell.OrDash(v.Address), v.Bytes, restores, v.SHA256)
+		}
+		return table.Flush()
+	})
+}

@@ -1,0 +1,60 @@
+package nodecli
+
+import (
+	"fmt"
+
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/config"
+)
+
+// ConfigCommand is `sluice config`.
+type ConfigCommand struct {
+	Check configCheckCommand `cmd:"" help:"Report every mistake with its line."`
+	Show  configShowCommand  `cmd:"" help:"Print the effective values, secrets masked."`
+}
+
+type configCheckCommand struct {
+	Config string `required:"" placeholder:"FILE" help:"The node's configuration."`
+}
+
+func (c *configCheckCommand) Run(env shell.Env) error {
+	cfg, err := loadConfig(c.Config, env)
+	if err != nil {
+		return err
+	}
+	if err := cfg.CheckPlans(); err != nil {
+		return err
+	}
+	if err := cfg.CheckCosts(); err != nil {
+		return err
+	}
+	fmt.Fprintf(env.Stdout, "%s: ok\n", c.Config)
+	for _, note := range cfg.Notes() {
+		fmt.Fprintf(env.Stdout, "note: %s\n", note)
+	}
+	return nil
+}
+
+type configShowCommand struct {
+	Config string `placeholder:"FILE" help:"The node's configuration. Without it, show the defaults and the environment's overrides."`
+}
+
+func (c *configShowCommand) Run(env shell.Env) error {
+	if c.Config == "" {
+		cfg, err := config.DefaultsWith(env.Variables)
+		if err != nil {
+			return err
+		}
+		return cfg.Show(env.Stdout)
+	}
+	cfg, err := loadConfig(c.Config, env)
+	if err != nil {
+		return err
+	}
+	return cfg.Show(env.Stdout)
+}
+
+// loadConfig reads a configuration and checks it.
+func loadConfig(path string, env shell.Env) (config.Config, error) {
+	return shell.Readable(config.Load(path, env.Variables))
+}

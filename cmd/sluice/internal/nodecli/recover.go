@@ -1,0 +1,83 @@
+package nodecli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"time"
+
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/recovery"
+)
+
+// RecoverCommand is `sluice cluster recover`.
+type RecoverCommand struct {
+	Config    string `required:"" placeholder:"FILE" help:"Configuration of the one surviving node. The node must be stopped."`
+	Yes       bool   `help:"Perform the recovery. Without this flag, only show what would happen."`
+	DeadSince string `placeholder:"TIME" help:"The last time that any other node ran: RFC 3339, or an age such as 10m or 3d (default: now)."`
+	Output    string `enum:"text,json" default:"text" help:"Output format: text or json."`
+}
+
+// Run works on the node's directory, not by way of a running node: there is no majority that could decide anything.
+func (c *RecoverCommand) Run(env shell.Env) error {
+	cfg, err := loadConfig(c.Config, env)
+	if err != nil {
+		return err
+	}
+	o := recovery.Options{Apply: c.Yes, Logger: newLogger(cfg.Log, new(slog.LevelVar), env)}
+	if c.DeadSince != "" {
+		if o.DeadSince, err = shell.Moment("--dead-since", c.DeadSince, time.Now()); err != nil {
+			return err
+		}
+	}
+	recovery, err := recovery.Recover(cfg, o)
+	if err != nil {
+		return fmt.Errorf("recover: %w", err)
+	}
+	stdout := shell.Escaping(env.Stdout)
+	if c.Output == "json" {
+		encoder := json.NewEncoder(stdout)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(recovery)
+	}
+	return writeRecovery(stdout, recovery)
+}
+
+func writeRecovery(w io.Writer, r recovery.Recovery) error {
+	fmt.Fprintf(w, "node %s of the cluster %s\n", r.Node, r.Cluster)
+	fmt.Fprintf(w, "its log ends with entry %d of term %d; of several nodes that are left, recover the one with the highest term, and of those the one with the last entry\n", r.LastIndex, r.LastTerm)
+	fmt.Fprintf(w, "the cluster had %d members:\n", len(r.Members))
+	for _, m := range r.Members {
+		fate := "lost: it can never come back in, and its directory has to be emptied"
+		if m.ID == r.Node {
+			fate = "goes on, alone at first"
+		}
+		role := "voter"
+		if !m.Voter {
+			role = "nonvoter"
+		}
+		fmt.Fprintf(w, "  %s  %s  %s  %s\n", m.ID, role, m.Address, fate)
+	}
+	fmt.Fprintf(w, "windows that began before %s may have been spent in by the lost nodes: their shares stand idle until those end\n", r.SharesFrom.Format(time.RFC3339))
+	if len(r.Lost) > 0 && r.NoSharesFrom.Before(r.SharesFrom) {
+		fmt.Fprintf(w, "! windows that began since %s have no share on this node. Their clients get 429 for up to one window: until %s with a minute, %s with a day\n",
+			r.NoSharesFrom.Format(time.RFC3339), r.SharesFrom.Add(time.Minute).Format(time.RFC3339), r.SharesFrom.Add(24*time.Hour).Format(time.RFC3339))
+		if !r.Done {
+			fmt.Fprintln(w, "If you know when the last other node stopped, give it as --dead-since: the wait then counts from that time.")
+		}
+	}
+	lines := []string{
+		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",
+		"Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",
+	}
+	if r.Done {
+		lines = []string{
+			fmt.Sprintf("It is the cluster %s now. What was there before is in %s.", r.Becomes, r.Backup),
+			"Start the node, then let new nodes join it, with empty data directories: sluice cluster add.",
+		}
+	}
+	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
+	return err
+}

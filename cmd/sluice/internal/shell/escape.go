@@ -1,0 +1,50 @@
+package shell
+
+import (
+	"fmt"
+	"io"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Escaping returns a writer for text that users may have chosen, such as names and addresses. A character that a terminal
+// would act on becomes \uXXXX, which JSON reads as that character. Line ends and tabs stay.
+func Escaping(w io.Writer) io.Writer { return &escapingWriter{w: w} }
+
+type escapingWriter struct {
+	w    io.Writer
+	rest []byte // the beginning of a character whose end is still to come
+	out  []byte
+}
+
+// Write implements io.Writer.
+func (e *escapingWriter) Write(p []byte) (int, error) {
+	in := p
+	if len(e.rest) > 0 {
+		in = append(e.rest, p...)
+	}
+	e.out = e.out[:0]
+	for len(in) > 0 && utf8.FullRune(in) {
+		r, size := utf8.DecodeRune(in)
+		if acts(r) {
+			e.out = fmt.Appendf(e.out, `\u%04x`, r)
+		} else {
+			e.out = utf8.AppendRune(e.out, r)
+		}
+		in = in[size:]
+	}
+	e.rest = append([]byte(nil), in...)
+	if _, err := e.w.Write(e.out); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// acts reports whether a terminal does something at a character other than show it: control characters, line ends beyond
+// ASCII, and changes of direction.
+func acts(r rune) bool {
+	if r < 0x7f {
+		return r < ' ' && r != '\n' && r != '\t'
+	}
+	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
+}

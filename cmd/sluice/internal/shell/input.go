@@ -1,0 +1,131 @@
+package shell
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"sluice/authapi/textfile"
+	"sluice/node/config"
+	"sluice/node/tomlfile"
+)
+
+// ReadText reads a text of at most so many bytes from a file, or from standard input for "-". It also returns what to call it.
+func ReadText(env Env, path string, most int64) (text []byte, source string, err error) {
+	in, _, err := OpenInput(env, path)
+	if err != nil {
+		return nil, "", Usagef("%v", err)
+	}
+	defer in.Close()
+	if source = path; path == "-" {
+		source = "standard input"
+	}
+	text, err = io.ReadAll(io.LimitReader(in, most+1))
+	if err != nil {
+		return nil, source, fmt.Errorf("read %s: %w", source, err)
+	}
+	if int64(len(text)) > most {
+		return nil, source, Usagef("%s is larger than %d KiB", source, most>>10)
+	}
+	text, err = textfile.Decode(text)
+	var wrong *textfile.Error
+	if errors.As(err, &wrong) {
+		err = &config.ConfigError{Mistakes: []tomlfile.Problem{{Source: source, Line: wrong.Line, Column: wrong.Column, Message: wrong.Problem}}}
+	}
+	return text, source, err
+}
+
+// Argument returns an argument without white space around it, or for "-" the first line of standard input.
+func Argument(env Env, text string) (string, error) {
+	if text == "-" {
+		if env.Stdin == nil {
+			return "", Usagef("there is no standard input to read")
+		}
+		line, err := bufio.NewReader(io.LimitReader(env.Stdin, 48<<10)).ReadString('\n')
+		if err != nil && !errors.Is(err, io.EOF) {
+			return "", fmt.Errorf("read standard input: %w", err)
+		}
+		decoded, err := textfile.Decode([]byte(line))
+		if err != nil {
+			return "", Usagef("standard input: %v", err)
+		}
+		text = string(decoded)
+	}
+	if text = strings.TrimSpace(text); text == "" {
+		return "", Usagef("an argument is empty, or the first line of standard input")
+	}
+	return text, nil
+}
+
+// Moment reads a time as in RFC 3339, or how long ago it was: "10m", "1h30m", "3d".
+func Moment(flag, text string, now time.Time) (time.Time, error) {
+	if at, err := time.Parse(time.RFC3339, text); err == nil {
+		return at, nil
+	}
+	if days, ok := strings.CutSuffix(text, "d"); ok {
+		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 100_000 {
+			return now.AddDate(0, 0, -n), nil
+		}
+	}
+	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	return time.Time{}, Usagef("%s: want a time as in 2026-01-31T12:00:00Z, or how long ago as in 10m or 3d, not %q", flag, text)
+}
+
+// CheckArguments refuses words that are not UTF-8. The parser would put another character in the place of what it cannot read, in names of
+// files too.
+func CheckArguments(args []string) error {
+	for _, arg := range args {
+		if !utf8.ValidString(arg) {
+			return Usagef("the argument %q is not UTF-8: set the terminal to UTF-8", strings.ToValidUTF8(arg, "?"))
+		}
+	}
+	return nil
+}
+
+// OpenInput opens a file, or standard input for -; size is 0 if it is not known.
+func OpenInput(env Env, path string) (io.ReadCloser, int64, error) {
+	if path == "-" {
+		if env.Stdin == nil {
+			return nil, 0, Usagef("there is no standard input")
+		}
+		return io.NopCloser(env.Stdin), 0, nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, 0, err
+	}
+	var size int64
+	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+		size = info.Size()
+	}
+	return file, size, nil
+}
+
+// OneFile returns the file that either an argument or the flag with this name gives.
+func OneFile(argument, flag, name string) (string, error) {
+	switch {
+	case argument != "" && flag != "":
+		return "", Usagef("a file and --%s both name one", name)
+	case argument == "" && flag == "":
+		return "", Usagef("name a file")
+	}
+	return argument + flag, nil
+}
+
+// Readable passes on the results of loading a configuration. A missing or unreadable file becomes wrong usage, because
+// the command line named it.
+func Readable(cfg config.Config, err error) (config.Config, error) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return cfg, Usagef("%v", err)
+	}
+	return cfg, err
+}

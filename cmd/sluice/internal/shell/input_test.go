@@ -1,0 +1,20 @@
+package shell
+
+import (
+	"testing"
+	"time"
+)
+
+func TestMoment(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
+	for text, want := range map[string]string{
+		"10m": "2026-03-04T04:56:07Z", "1h30m": "2026-03-04T03:36:07Z", "3d": "2026-03-01T05:06:07Z", "2026-01-02T03:04:05Z": "2026-01-02T03:04:05Z",
+		"yesterday": "", "-1h": "", "d": "", "-1d": "", "10": "", "": "",
+	} {
+		at, err := Moment("--since", text, now)
+		if (err == nil) != (want != "") || err == nil && at.Format(time.RFC3339) != want {
+			t.Errorf("%q: %v, %v; want %q", text, at, err, want)
+		}
+	}
+}
