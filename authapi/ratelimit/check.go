@@ -49,14 +49,14 @@ type checkSlot struct {
 	verdict limiter.Verdict
 }
 
-// keptRoom is the largest buffer that a pooled checkBuffers keeps, in bytes.
-const keptRoom = 16 << 10
+// maxKeptBuffer is the largest buffer that a pooled checkBuffers keeps, in bytes.
+const maxKeptBuffer = 16 << 10
 
 var checkBufferPool = sync.Pool{New: func() any { return new(checkBuffers) }}
 
 func (r *checkBuffers) release() {
 	for _, b := range []*[]byte{&r.body, &r.out, &r.subject, &r.reader.Text} {
-		if *b = (*b)[:0]; cap(*b) > keptRoom {
+		if *b = (*b)[:0]; cap(*b) > maxKeptBuffer {
 			*b = nil
 		}
 	}
