@@ -241,22 +241,9 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	if err != nil {
 		return nil, err
 	}
-	c := limiter.Config{
-		NodeID:       n.data.NodeID,
-		Incarnation:  incarnation,
-		BucketKey:    [16]byte(secrets.BucketKey),
-		Dir:          dir,
-		Clock:        n.opts.given,
-		Transport:    n.gossip,
-		Isolation:    limiter.Strict,
-		Pledges:      true,
-		MaxClockSkew: time.Duration(n.cfg.Limits.MaxClockSkew),
-		MaxBuckets:   n.cfg.Limits.MaxBuckets,
-		Logger:       n.log.With("component", "limiter"),
-	}
-	if !n.strict() {
-		c.Isolation = limiter.Available
-	}
+	c := n.cfg.Limits.Limiter()
+	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
+	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
 	l, err := limiter.Open(c)
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)

@@ -37,14 +37,11 @@ func (n *Node) listenGRPC() error {
 	if g.Listen == "" {
 		return nil
 	}
-	c := grpcapi.Config{
-		API: n.api, MaxStreams: g.MaxStreams, MaxConns: g.MaxConns, NoHeaders: !g.ResponseHeaders, Logger: n.log.With("component", "grpc"),
-		Tracer: n.tracer(),
-	}
-	var err error
-	if c.Token, err = g.BearerToken(); err != nil {
+	c, err := g.Load()
+	if err != nil {
 		return err
 	}
+	c.API, c.Logger, c.Tracer = n.api, n.log.With("component", "grpc"), n.tracer()
 	if g.TLSCert != "" {
 		if n.grpcCertificates, err = secret.OpenCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
 			return err

@@ -14,22 +14,15 @@ const tracingStop = 2 * time.Second
 
 // openTracing starts tracing, if it is configured.
 func (n *Node) openTracing() error {
-	c := n.cfg.Tracing
-	if c.Endpoint == "" {
+	if n.cfg.Tracing.Endpoint == "" {
 		return nil
 	}
-	headers, err := c.ReadHeaders()
+	c, err := n.cfg.Tracing.Load()
 	if err != nil {
 		return err
 	}
-	roots, err := c.ReadRoots()
-	if err != nil {
-		return err
-	}
-	n.tracing, err = tracing.Open(tracing.Config{
-		Endpoint: c.Endpoint, Headers: headers, RootCAs: roots, SampleOneIn: c.SampleOneIn, Timeout: time.Duration(c.Timeout), Queue: c.Queue,
-		Cluster: n.cfg.Cluster, Node: n.data.NodeID, Version: n.opts.version, Logger: n.log.With("component", "tracing"),
-	})
+	c.Cluster, c.Node, c.Version, c.Logger = n.cfg.Cluster, n.data.NodeID, n.opts.version, n.log.With("component", "tracing")
+	n.tracing, err = tracing.Open(c)
 	return err
 }
 

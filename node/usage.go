@@ -37,7 +37,6 @@ func (n nodeUsage) open() error {
 
 func (n nodeUsage) connect(s *usage.Settings) {
 	s.Meter, s.Table, s.AskOthers = n.meter, n.fsm.View(), n.askOthers
-	s.Retention, s.MaxBytes = time.Duration(n.cfg.Usage.Retention), n.cfg.Usage.MaxBytes
 }
 
 func (n nodeUsage) register(s *peer.Server) {

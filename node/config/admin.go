@@ -14,6 +14,29 @@ import (
 	"sluice/node/secret"
 )
 
+// AdminConfig is the operators' listener: /metrics, /livez, /readyz, and the admin API.
+type AdminConfig struct {
+	Listen     string `toml:"listen"`      // host:port, or "unix:" and a path; "": off
+	SocketMode string `toml:"socket_mode"` // of a Unix socket's file: "0600" or "0660"
+	TLSCert    string `toml:"tls_cert"`    // PEM, with the chain; "" with TLSKey: plain HTTP
+	TLSKey     string `toml:"tls_key"`     // PEM
+	ClientCA   string `toml:"client_ca"`   // PEM; authorities of the required client certificates; "": not required
+	// LocalRole is what callers on this machine without a token may do: "operate", "read" or "none".
+	LocalRole string `toml:"local_role"`
+	// TokenFile or Token holds the tokens of the role operate, and ReadTokenFile or ReadToken those of the role read. There is
+	// one token per line, and commands present the first. Calls from other machines require a token.
+	TokenFile     string        `toml:"token_file"`
+	Token         secret.Secret `toml:"token"`
+	ReadTokenFile string        `toml:"read_token_file"`
+	ReadToken     secret.Secret `toml:"read_token"`
+	// Tokens are those of single operators and applications.
+	Tokens []privilege.Entry `toml:"tokens"`
+}
+
+func defaultAdmin() AdminConfig {
+	return AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []privilege.Entry{}}
+}
+
 // BearerToken returns the token that commands present: the first of the role operate, otherwise the first of the role read,
 // otherwise "". It reads the token files.
 func (c AdminConfig) BearerToken() (string, error) {

@@ -7,6 +7,12 @@
 // also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
 // these problems before a restart does. [Config.Notes] lists what is valid but risky.
 //
+// # Sections
+//
+// Each section has one file, such as auth.go. The file holds the section's struct, its defaults, its checks, and its translation
+// for the package that uses it. A default that the other package knows too is a constant of that package. The sections of the
+// peer network, gossip and consensus need no translation, because those packages declare them (cluster.go).
+//
 // # Live settings
 //
 // [Config.WithSettings] applies the cluster's live settings on top of a node's configuration (live.go). Live settings use the
@@ -20,17 +26,19 @@
 package config
 
 import (
-	"cmp"
-	"errors"
-	"log/slog"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
 	"strings"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
-	"sluice/node/issuers"
+	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/peer"
-	"sluice/node/privilege"
 	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -90,302 +98,186 @@ type Config struct {
 	origins *tomlfile.Origins // nil if the Config was not loaded
 }
 
-// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set override
-// the preset.
-type IdentityHeadersConfig struct {
-	Preset       string `toml:"preset"` // "x-auth" (default), "x-auth-request" or "remote"
-	Method       string `toml:"method"`
-	User         string `toml:"user"`
-	Organization string `toml:"organization"`
-	Key          string `toml:"key"`
-	Scopes       string `toml:"scopes"`
-	Issuer       string `toml:"issuer"`
-	Owner        string `toml:"owner"`
-	Metadata     string `toml:"metadata"`
-	Environment  string `toml:"environment"`
-	Username     string `toml:"username"` // "": not sent
-	Email        string `toml:"email"`    // "": not sent
+// Default returns the configuration of an empty file. It is not complete: a node also needs its two secrets and either
+// InitialMembers or Join.
+func Default() Config {
+	return Config{
+		Cluster:         "sluice",
+		DataDir:         "/var/lib/sluice",
+		TrustedProxies:  []string{},
+		NAT64Prefixes:   []string{},
+		ForwardedHeader: "x-forwarded-for",
+		RoutesDefault:   "deny",
+		APIHosts:        []string{},
+		InitialMembers:  []string{},
+		Join:            []string{},
+
+		HTTP:            defaultHTTP,
+		CORS:            defaultCORS(),
+		Peer:            peer.DefaultSettings(),
+		Gossip:          gossip.DefaultSettings(),
+		Admin:           defaultAdmin(),
+		GRPC:            defaultGRPC,
+		Console:         defaultConsole,
+		Log:             defaultLog,
+		Raft:            consensus.DefaultRaftSettings(),
+		Tracing:         defaultTracing,
+		Storage:         consensus.DefaultStorageSettings(),
+		Usage:           defaultUsage,
+		Backup:          defaultBackup,
+		Limits:          defaultLimits(),
+		Auth:            defaultAuth(),
+		OAuth:           defaultOAuth(),
+		Plans:           map[string]RuleConfig{},
+		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources()},
+		Routes:          []routes.Entry{},
+		Membership:      defaultMembership,
+		IdentityHeaders: defaultIdentityHeaders,
+	}
 }
 
-// names returns the header names in effect. The preset must be valid.
-func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
-	h, _ := authapi.IdentityPreset(c.Preset)
-	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
-	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
-	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
-	// Files from before these three headers may use their default names for something else.
-	unlessTaken := func(name string) string {
-		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
-			if strings.EqualFold(name, other) {
-				return ""
+// general checks the top-level settings, except for the lists of members.
+func (v *validator) general() {
+	if v.c.Name != "" && !secret.ValidName(v.c.Name) {
+		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Name))
+	}
+	if !secret.ValidName(v.c.Cluster) {
+		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Cluster))
+	}
+	if v.c.DataDir == "" {
+		v.fail("data_dir", "is missing")
+	}
+	if v.c.PublicURL != "" {
+		if problem := netname.URLProblem(v.c.PublicURL, false); problem != "" {
+			v.fail("public_url", "%s", problem)
+		}
+	}
+	for i, text := range v.c.TrustedProxies {
+		key := fmt.Sprintf("trusted_proxies[%d]", i)
+		prefix, err := netname.ParsePrefix(text)
+		switch {
+		case err != nil:
+			v.fail(key, "want an address or a prefix, as in 10.0.0.0/8, not %s", logging.Quote(text))
+		case prefix.Bits() == 0:
+			v.fail(key, "%s trusts everybody, so that each client could choose its own address: name the load balancers", text)
+		}
+	}
+	for i, text := range v.c.NAT64Prefixes {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil || !prefix.Addr().Is6() || prefix.Addr().Is4In6() || !authapi.ValidNAT64Bits(prefix.Bits()) {
+			v.fail(fmt.Sprintf("nat64_prefixes[%d]", i), "want an IPv6 prefix of 32, 40, 48, 56, 64 or 96 bits, as in 2001:db8:64::/96, not %s", logging.Quote(text))
+		}
+	}
+	v.oneOf("routes_default", v.c.RoutesDefault, "deny", "allow")
+	for i, host := range v.c.APIHosts {
+		if !netname.IsHost(host) {
+			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, not %s", logging.Quote(host))
+		}
+	}
+	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")
+}
+
+// maxInitialMembers is as many voters as consensus carries well.
+const maxInitialMembers = 15
+
+func (v *validator) members() {
+	initial, join := v.c.InitialMembers, v.c.Join
+	count := v.c.InitialCount
+	switch {
+	case len(initial) == 0 && len(join) == 0:
+		v.fail("initial_members", "is missing, and so is join: a node either forms the cluster or joins one")
+	}
+	if len(initial) > maxInitialMembers {
+		v.fail("initial_members", "has %d entries and may have %d: let the others join", len(initial), maxInitialMembers)
+	}
+	if count != 0 {
+		v.count("initial_count", int64(count), 1, maxInitialMembers)
+		if len(initial) == 0 {
+			v.fail("initial_count", "says how many nodes initial_members name, and those are missing")
+		}
+	}
+	for _, list := range []struct {
+		key     string
+		members []string
+	}{{"initial_members", initial}, {"join", join}} {
+		for i, member := range list.members {
+			key := fmt.Sprintf("%s[%d]", list.key, i)
+			if problem := netname.EntryProblem(member); problem != "" {
+				v.fail(key, "%s", problem)
+			} else if _, srv := netname.SRVName(member); srv && list.key == "initial_members" && count == 0 {
+				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", logging.Quote(member))
+			} else if first := slices.Index(list.members, member); first < i {
+				v.fail(key, "%s is in the list twice", member)
 			}
 		}
-		return name
 	}
-	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
-	h.Environment = cmp.Or(c.Environment, unlessTaken(h.Environment))
-	return h
-}
-
-// HTTPConfig is the public listener.
-type HTTPConfig struct {
-	Listen        string            `toml:"listen"`
-	ReadTimeout   tomlfile.Duration `toml:"read_timeout"`
-	WriteTimeout  tomlfile.Duration `toml:"write_timeout"`
-	IdleTimeout   tomlfile.Duration `toml:"idle_timeout"`
-	MaxConns      int               `toml:"max_connections"`
-	MaxConnsPerIP int               `toml:"max_connections_per_address"`
-	MaxHeader     int               `toml:"max_header_bytes"` // of a request's first line and headers
-	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
-	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" with TLSKey: plain HTTP
-	TLSKey        string            `toml:"tls_key"`          // PEM
-	DrainDelay    tomlfile.Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
-	DrainTimeout  tomlfile.Duration `toml:"drain_timeout"`    // for requests in flight
-}
-
-// CORSConfig says which web pages may call the API from a browser.
-type CORSConfig struct {
-	Origins []string          `toml:"origins"` // "https://app.example.com", compared whole
-	MaxAge  tomlfile.Duration `toml:"max_age"`
-}
-
-// These sections are declared, with their defaults, by the packages that use them.
-type (
-	// PeerConfig is the section [peer].
-	PeerConfig = peer.Settings
-	// GossipConfig is the section [gossip].
-	GossipConfig = gossip.Settings
-	// RaftConfig is the section [raft].
-	RaftConfig = consensus.RaftSettings
-	// StorageConfig is the section [storage].
-	StorageConfig = consensus.StorageSettings
-)
-
-// AdminConfig is the operators' listener: /metrics, /livez, /readyz, and the admin API.
-type AdminConfig struct {
-	Listen     string `toml:"listen"`      // host:port, or "unix:" and a path; "": off
-	SocketMode string `toml:"socket_mode"` // of a Unix socket's file: "0600" or "0660"
-	TLSCert    string `toml:"tls_cert"`    // PEM, with the chain; "" with TLSKey: plain HTTP
-	TLSKey     string `toml:"tls_key"`     // PEM
-	ClientCA   string `toml:"client_ca"`   // PEM; authorities of the required client certificates; "": not required
-	// LocalRole is what callers on this machine without a token may do: "operate", "read" or "none".
-	LocalRole string `toml:"local_role"`
-	// TokenFile or Token holds the tokens of the role operate, and ReadTokenFile or ReadToken those of the role read. There is
-	// one token per line, and commands present the first. Calls from other machines require a token.
-	TokenFile     string        `toml:"token_file"`
-	Token         secret.Secret `toml:"token"`
-	ReadTokenFile string        `toml:"read_token_file"`
-	ReadToken     secret.Secret `toml:"read_token"`
-	// Tokens are those of single operators and applications.
-	Tokens []privilege.Entry `toml:"tokens"`
-}
-
-// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
-// API. Authorized callers are trusted.
-type GRPCConfig struct {
-	Listen   string `toml:"listen"`    // "": off
-	TLSCert  string `toml:"tls_cert"`  // PEM, with the chain; "" with TLSKey: plain HTTP/2
-	TLSKey   string `toml:"tls_key"`   // PEM
-	ClientCA string `toml:"client_ca"` // PEM; authorities of the required client certificates; "": not required
-	// TokenFile or Token holds the callers' token. If neither is set, no token is required.
-	TokenFile       string        `toml:"token_file"`
-	Token           secret.Secret `toml:"token"`
-	MaxConns        int           `toml:"max_connections"`
-	MaxStreams      int           `toml:"max_streams"`      // calls at once of one connection
-	ResponseHeaders bool          `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
-}
-
-// BearerToken returns the token that callers must present, or "" if none is configured. It reads the token file.
-func (c GRPCConfig) BearerToken() (string, error) {
-	if c.Token == "" && c.TokenFile == "" {
-		return "", nil
+	advertise := v.c.Peer.Advertise
+	if _, port, err := net.SplitHostPort(advertise); err == nil && port != "0" && len(initial) > 0 && len(join) == 0 && count == 0 && !slices.Contains(initial, advertise) {
+		v.fail("initial_members", "does not hold this node: peer.advertise is %s, and the list is the same on every initial member", advertise)
 	}
-	token, err := secret.ReadText("grpc.token", c.Token, c.TokenFile)
-	if err == nil && strings.ContainsAny(token, "\r\n") {
-		return "", errors.New("grpc.token: it has several lines, and no caller can present such a token: keep the token alone")
+}
+
+// API translates a valid configuration for package authapi. in is the same configuration with the live settings applied. The
+// caller adds the parts of the running node.
+func (c *Config) API(in *Config) (authapi.Config, error) {
+	proxies, err := netname.Prefixes(c.TrustedProxies)
+	if err != nil {
+		return authapi.Config{}, err
 	}
-	return token, err
-}
-
-// GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.
-type GubernatorConfig struct {
-	Listen string `toml:"listen"` // "": off
-}
-
-// DescriptorConfig is one [[limits.descriptors]] entry: which policy counts descriptors of Envoy's rate-limit service.
-type DescriptorConfig struct {
-	Domain    string                  `toml:"domain"`
-	Entries   []DescriptorEntryConfig `toml:"entries"`
-	Policy    string                  `toml:"policy"`
-	Unlimited bool                    `toml:"unlimited"` // in place of a policy
-}
-
-// DescriptorEntryConfig is a part of a descriptor. An empty Value matches anything, and a trailing * matches a prefix.
-type DescriptorEntryConfig struct {
-	Key   string `toml:"key"`
-	Value string `toml:"value"`
-}
-
-// SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
-type SecretsConfig struct {
-	ClusterFile string        `toml:"cluster_file"` // the cluster secret: whoever holds it is a peer
-	Cluster     secret.Secret `toml:"cluster"`
-	KeyFile     string        `toml:"key_file"` // the key for secrets at rest; the same on every node
-	Key         secret.Secret `toml:"key"`
-	// PreviousKeyFile or PreviousKey holds further keys for secrets at rest, one per line. They decrypt secrets that are not yet
-	// encrypted with Key.
-	PreviousKeyFile string        `toml:"previous_key_file"`
-	PreviousKey     secret.Secret `toml:"previous_key"`
-}
-
-// LogConfig configures the log on standard error.
-type LogConfig struct {
-	Level  string `toml:"level"`  // debug, info, warn, error
-	Format string `toml:"format"` // json, text
-}
-
-// MembershipConfig says who votes, and when the leader removes a member by itself.
-type MembershipConfig struct {
-	Voter             bool              `toml:"voter"`               // false: a node that joins listens and limits, without a vote
-	MinVoters         int               `toml:"min_voters"`          // only an operator with --force can go below it
-	StabilizationTime tomlfile.Duration `toml:"stabilization_time"`  // for how long a node that joined answers before it votes
-	DeadServerCleanup tomlfile.Duration `toml:"dead_server_cleanup"` // after how long a dead member is removed; 0: never
-}
-
-// BackupConfig sets the schedule and the encryption keys of this node's backups.
-type BackupConfig struct {
-	Dir      string            `toml:"dir"` // "": no scheduled backups
-	Interval tomlfile.Duration `toml:"interval"`
-	Keep     int               `toml:"keep"`     // how many of this node's backups stay in Dir
-	KeyFile  string            `toml:"key_file"` // age keys; "": not encrypted
-}
-
-// RuleConfig is one limit.
-type RuleConfig struct {
-	Limit     int64             `toml:"limit"`
-	Window    tomlfile.Duration `toml:"window"`
-	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"
-	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
-	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
-	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
-}
-
-// PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
-type PolicyConfig struct {
-	Name         string   `toml:"name"`
-	By           []string `toml:"by"`           // "address", "key", "user", "organization", "route"; "check" or "descriptor" alone
-	Layers       []string `toml:"layers"`       // "anonymous", "api_key", "user"; empty: all
-	Routes       []string `toml:"routes"`       // names of [[routes]]; empty: all requests
-	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
-	Environments []string `toml:"environments"` // "live", "test"; empty: both
-	RuleConfig
-	Shadow bool `toml:"shadow"` // evaluated, counted and logged, never enforced
-
-	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
-	CostHeader  string   `toml:"cost_header"`
-	CostFields  []string `toml:"cost_fields"`
-	CostDefault int64    `toml:"cost_default"`
-	Charge      string   `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
-}
-
-// LimitsConfig holds the policies by layer and the ledger's settings.
-type LimitsConfig struct {
-	Anonymous    RuleConfig         `toml:"anonymous"`
-	APIKey       RuleConfig         `toml:"api_key"`
-	User         RuleConfig         `toml:"user"`
-	Documents    RuleConfig         `toml:"documents"`
-	SignIn       RuleConfig         `toml:"sign_in"` // left out: 100 a minute, or Anonymous if that lets more through
-	Policies     []PolicyConfig     `toml:"policies"`
-	Descriptors  []DescriptorConfig `toml:"descriptors"`
-	KeyCeiling   KeyCeilingConfig   `toml:"key_ceiling"`
-	OnIsolation  string             `toml:"on_isolation"` // "strict" (default) or "available"
-	MaxClockSkew tomlfile.Duration  `toml:"max_clock_skew"`
-	Lease        tomlfile.Duration  `toml:"lease"`      // how far ahead of the leader's clock the horizon is set
-	DeadAfter    tomlfile.Duration  `toml:"dead_after"` // a node silent for so long loses its share
-	MaxBuckets   int                `toml:"max_buckets"`
-	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
-}
-
-// AuthConfig configures tokens, sessions and passwords.
-type AuthConfig struct {
-	TokenTTL          tomlfile.Duration `toml:"token_ttl"`
-	RefreshTTL        tomlfile.Duration `toml:"refresh_ttl"`
-	RefreshReuseGrace tomlfile.Duration `toml:"refresh_reuse_grace"`
-	MaxStaleness      tomlfile.Duration `toml:"max_staleness"`
-	OnStale           string            `toml:"on_stale"` // "refuse" (default) or "serve"
-	SigningAlgorithm  string            `toml:"signing_algorithm"`
-	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
-	MaxSessions       int               `toml:"max_sessions"`
-	Registration      string            `toml:"registration"` // "open" (default) or "closed"
-	Invitations       bool              `toml:"invitations"`
-	CookieSessions    bool              `toml:"cookie_sessions"`
-	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
-	KeyPrefix         string            `toml:"key_prefix"`
-	OnLeakedKey       string            `toml:"on_leaked_key"`      // "revoke" or "warn"
-	ForwardedMetadata []string          `toml:"forwarded_metadata"` // names in the metadata of keys
-	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
-	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
-	Introspectors       []string     `toml:"introspectors"`    // ids of organizations
-	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
-	Argon2              Argon2Config `toml:"argon2"`
-	// Issuers are the other issuers whose tokens are accepted.
-	Issuers []issuers.Entry `toml:"issuers"`
-}
-
-// Argon2Config holds the parameters of new password hashes and the size of the hashing queue.
-type Argon2Config struct {
-	MemoryKiB   int `toml:"memory_kib"`
-	Iterations  int `toml:"iterations"`
-	Parallelism int `toml:"parallelism"`
-	Workers     int `toml:"workers"`
-	Queue       int `toml:"queue"`
-}
-
-// OAuthConfig lists the providers.
-type OAuthConfig struct {
-	RedirectURIs []string                       `toml:"redirect_uris"`
-	Google       ProviderConfig                 `toml:"google"`
-	GitHub       ProviderConfig                 `toml:"github"`
-	Providers    map[string]NamedProviderConfig `toml:"providers"`
-}
-
-// ProviderConfig is one OAuth provider; off while ClientID is "". Empty URLs mean the built-in ones.
-type ProviderConfig struct {
-	ClientID         string        `toml:"client_id"`
-	ClientSecret     secret.Secret `toml:"client_secret"`
-	ClientSecretFile string        `toml:"client_secret_file"` // alternative to ClientSecret
-	Issuer           string        `toml:"issuer"`
-	PreviousIssuers  []string      `toml:"previous_issuers"` // other names of the same issuer
-	AuthURL          string        `toml:"auth_url"`
-	TokenURL         string        `toml:"token_url"`
-	UserInfoURL      string        `toml:"userinfo_url"`
-	JWKSURL          string        `toml:"jwks_url"`
-	Scopes           []string      `toml:"scopes"`
-}
-
-// NamedProviderConfig is one [oauth.providers.<name>]: nothing about it is built in.
-type NamedProviderConfig struct {
-	Kind string `toml:"kind"` // "oidc" (default) or "github"
-	ProviderConfig
-	TrustEmail bool `toml:"trust_email"` // its addresses count as verified, whatever it says
-}
-
-// ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
-type ScopesConfig struct {
-	Resources []string `toml:"resources"`
-}
-
-// SlogLevel returns the configured level, or info if it is unknown.
-func (c LogConfig) SlogLevel() slog.Level {
-	var level slog.Level
-	if level.UnmarshalText([]byte(c.Level)) != nil {
-		return slog.LevelInfo
+	nat64, err := netname.Prefixes(c.NAT64Prefixes)
+	if err != nil {
+		return authapi.Config{}, err
 	}
-	return level
+	live, err := in.APILive()
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	oauth, err := c.APIOAuth()
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	oauth.RedirectURIs = live.RedirectURIs
+	api := authapi.Config{
+		PublicURL:          strings.TrimRight(c.PublicURL, "/"),
+		TrustedProxies:     proxies,
+		NAT64:              nat64,
+		Forwarded:          c.ForwardedHeader == "forwarded",
+		RoutesDefaultAllow: c.RoutesDefault == "allow",
+		APIHosts:           slices.Clone(c.APIHosts),
+
+		Identity: c.IdentityHeaders.names(),
+		CORS:     c.CORS.api(),
+		Console:  c.Console.api(),
+		Usage:    c.Usage.api(),
+		Auth:     c.Auth.api(),
+		OAuth:    oauth,
+
+		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources,
+	}
+	c.HTTP.applyTo(&api)
+	return api, nil
 }
 
-// MaxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.
-const MaxVoters = 7
-
-// MaxServers bounds the members of a cluster, with or without a vote.
-const MaxServers = 27
+// APILive translates the settings that can change live for package authapi.
+func (c *Config) APILive() (authapi.LiveConfig, error) {
+	limit, err := c.apiLimits()
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
+	list, err := routes.Load(c.Routes)
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
+	issuers, err := c.apiIssuers()
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
+	resources := slices.Clone(c.Scopes.Resources)
+	if len(resources) == 0 { // package authapi would use its default
+		resources = policy.WithBuiltInResources(nil)
+	}
+	return authapi.LiveConfig{
+		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+		Issuers: issuers,
+	}, nil
+}

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 
+	"sluice/authapi"
 	"sluice/node/logging"
 	"sluice/node/netname"
 )
@@ -11,6 +12,12 @@ import (
 type ConsoleConfig struct {
 	Public bool   `toml:"public"`
 	Host   string `toml:"host"`
+}
+
+var defaultConsole = ConsoleConfig{Public: true}
+
+func (c ConsoleConfig) api() authapi.ConsoleConfig {
+	return authapi.ConsoleConfig{Off: !c.Public, Host: c.Host}
 }
 
 func (v *validator) console() {

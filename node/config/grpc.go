@@ -1,15 +1,72 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"sluice/authapi"
+	"sluice/authapi/grpcapi"
 	"sluice/node/logging"
 	"sluice/node/netname"
 	"sluice/node/secret"
 )
+
+// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
+// API. Authorized callers are trusted.
+type GRPCConfig struct {
+	Listen   string `toml:"listen"`    // "": off
+	TLSCert  string `toml:"tls_cert"`  // PEM, with the chain; "" with TLSKey: plain HTTP/2
+	TLSKey   string `toml:"tls_key"`   // PEM
+	ClientCA string `toml:"client_ca"` // PEM; authorities of the required client certificates; "": not required
+	// TokenFile or Token holds the callers' token. If neither is set, no token is required.
+	TokenFile       string        `toml:"token_file"`
+	Token           secret.Secret `toml:"token"`
+	MaxConns        int           `toml:"max_connections"`
+	MaxStreams      int           `toml:"max_streams"`      // calls at once of one connection
+	ResponseHeaders bool          `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
+}
+
+var defaultGRPC = GRPCConfig{MaxConns: grpcapi.DefaultMaxConns, MaxStreams: grpcapi.DefaultMaxStreams, ResponseHeaders: true}
+
+// BearerToken returns the token that callers must present, or "" if none is configured. It reads the token file.
+func (c GRPCConfig) BearerToken() (string, error) {
+	if c.Token == "" && c.TokenFile == "" {
+		return "", nil
+	}
+	token, err := secret.ReadText("grpc.token", c.Token, c.TokenFile)
+	if err == nil && strings.ContainsAny(token, "\r\n") {
+		return "", errors.New("grpc.token: it has several lines, and no caller can present such a token: keep the token alone")
+	}
+	return token, err
+}
+
+// Load translates the section for package grpcapi. It reads the token file. The caller adds TLS and the parts of the running node.
+func (c GRPCConfig) Load() (grpcapi.Config, error) {
+	token, err := c.BearerToken()
+	return grpcapi.Config{Token: token, MaxStreams: c.MaxStreams, MaxConns: c.MaxConns, NoHeaders: !c.ResponseHeaders}, err
+}
+
+// GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.
+type GubernatorConfig struct {
+	Listen string `toml:"listen"` // "": off
+}
+
+// DescriptorConfig is one [[limits.descriptors]] entry: which policy counts descriptors of Envoy's rate-limit service.
+type DescriptorConfig struct {
+	Domain    string                  `toml:"domain"`
+	Entries   []DescriptorEntryConfig `toml:"entries"`
+	Policy    string                  `toml:"policy"`
+	Unlimited bool                    `toml:"unlimited"` // in place of a policy
+}
+
+// DescriptorEntryConfig is a part of a descriptor. An empty Value matches anything, and a trailing * matches a prefix.
+type DescriptorEntryConfig struct {
+	Key   string `toml:"key"`
+	Value string `toml:"value"`
+}
 
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.
 const maxDescriptorRules = 10_000

@@ -1,11 +1,51 @@
 package config
 
 import (
+	"cmp"
 	"strings"
 
 	"sluice/authapi"
 	"sluice/node/logging"
 )
+
+// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set override
+// the preset.
+type IdentityHeadersConfig struct {
+	Preset       string `toml:"preset"` // "x-auth" (default), "x-auth-request" or "remote"
+	Method       string `toml:"method"`
+	User         string `toml:"user"`
+	Organization string `toml:"organization"`
+	Key          string `toml:"key"`
+	Scopes       string `toml:"scopes"`
+	Issuer       string `toml:"issuer"`
+	Owner        string `toml:"owner"`
+	Metadata     string `toml:"metadata"`
+	Environment  string `toml:"environment"`
+	Username     string `toml:"username"` // "": not sent
+	Email        string `toml:"email"`    // "": not sent
+}
+
+var defaultIdentityHeaders = IdentityHeadersConfig{Preset: "x-auth"}
+
+// names returns the header names in effect. The preset must be valid.
+func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
+	h, _ := authapi.IdentityPreset(c.Preset)
+	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
+	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
+	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
+	// Files from before these three headers may use their default names for something else.
+	unlessTaken := func(name string) string {
+		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
+			if strings.EqualFold(name, other) {
+				return ""
+			}
+		}
+		return name
+	}
+	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
+	h.Environment = cmp.Or(c.Environment, unlessTaken(h.Environment))
+	return h
+}
 
 // identityHeaders checks the names in effect, because a configured name may collide with one from the preset.
 func (v *validator) identityHeaders() {

@@ -242,7 +242,7 @@ func (c *Config) fillSignIn() {
 		return
 	}
 	l := &c.Limits
-	l.SignIn = Default().Limits.SignIn
+	l.SignIn = defaultLimits().SignIn
 	if float64(l.Anonymous.Limit)*l.SignIn.seconds() > float64(l.SignIn.Limit)*l.Anonymous.seconds() {
 		l.SignIn = l.Anonymous
 	}
@@ -251,7 +251,7 @@ func (c *Config) fillSignIn() {
 // RaiseSignIn raises a default or zero Limits.SignIn to Limits.Anonymous, if that is more generous. Load already does this.
 // RaiseSignIn is for configurations that a program builds.
 func (c *Config) RaiseSignIn() {
-	if s := c.Limits.SignIn; s == Default().Limits.SignIn || s == (RuleConfig{}) {
+	if s := c.Limits.SignIn; s == defaultLimits().SignIn || s == (RuleConfig{}) {
 		c.fillSignIn()
 	}
 }

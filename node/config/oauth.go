@@ -18,6 +18,44 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// OAuthConfig lists the providers.
+type OAuthConfig struct {
+	RedirectURIs []string                       `toml:"redirect_uris"`
+	Google       ProviderConfig                 `toml:"google"`
+	GitHub       ProviderConfig                 `toml:"github"`
+	Providers    map[string]NamedProviderConfig `toml:"providers"`
+}
+
+// ProviderConfig is one OAuth provider; off while ClientID is "". Empty URLs mean the built-in ones.
+type ProviderConfig struct {
+	ClientID         string        `toml:"client_id"`
+	ClientSecret     secret.Secret `toml:"client_secret"`
+	ClientSecretFile string        `toml:"client_secret_file"` // alternative to ClientSecret
+	Issuer           string        `toml:"issuer"`
+	PreviousIssuers  []string      `toml:"previous_issuers"` // other names of the same issuer
+	AuthURL          string        `toml:"auth_url"`
+	TokenURL         string        `toml:"token_url"`
+	UserInfoURL      string        `toml:"userinfo_url"`
+	JWKSURL          string        `toml:"jwks_url"`
+	Scopes           []string      `toml:"scopes"`
+}
+
+// NamedProviderConfig is one [oauth.providers.<name>]: nothing about it is built in.
+type NamedProviderConfig struct {
+	Kind string `toml:"kind"` // "oidc" (default) or "github"
+	ProviderConfig
+	TrustEmail bool `toml:"trust_email"` // its addresses count as verified, whatever it says
+}
+
+func defaultOAuth() OAuthConfig {
+	return OAuthConfig{
+		RedirectURIs: []string{},
+		Google:       ProviderConfig{PreviousIssuers: []string{}, Scopes: []string{}},
+		GitHub:       ProviderConfig{PreviousIssuers: []string{}, Scopes: []string{}},
+		Providers:    map[string]NamedProviderConfig{},
+	}
+}
+
 // oauthProvider is one provider of a configuration, with its key.
 type oauthProvider struct {
 	*ProviderConfig

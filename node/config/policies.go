@@ -15,6 +15,24 @@ import (
 	"sluice/node/tomlfile"
 )
 
+// PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
+type PolicyConfig struct {
+	Name         string   `toml:"name"`
+	By           []string `toml:"by"`           // "address", "key", "user", "organization", "route"; "check" or "descriptor" alone
+	Layers       []string `toml:"layers"`       // "anonymous", "api_key", "user"; empty: all
+	Routes       []string `toml:"routes"`       // names of [[routes]]; empty: all requests
+	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
+	Environments []string `toml:"environments"` // "live", "test"; empty: both
+	RuleConfig
+	Shadow bool `toml:"shadow"` // evaluated, counted and logged, never enforced
+
+	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
+	CostHeader  string   `toml:"cost_header"`
+	CostFields  []string `toml:"cost_fields"`
+	CostDefault int64    `toml:"cost_default"`
+	Charge      string   `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
+}
+
 // namedPolicy is a limit of the configuration, with its key.
 type namedPolicy struct {
 	key    string

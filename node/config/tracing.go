@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/node/tracing"
 )
 
 // TracingConfig says where traces go, and how many.
@@ -29,6 +30,21 @@ type TracingConfig struct {
 }
 
 var defaultTracing = TracingConfig{SampleOneIn: 100, Timeout: tomlfile.Duration(5 * time.Second), Queue: 4096}
+
+// Load translates the section for package tracing. It reads the files. The caller adds the node's identity and the logger.
+func (c TracingConfig) Load() (tracing.Config, error) {
+	headers, err := c.ReadHeaders()
+	if err != nil {
+		return tracing.Config{}, err
+	}
+	roots, err := c.ReadRoots()
+	if err != nil {
+		return tracing.Config{}, err
+	}
+	return tracing.Config{
+		Endpoint: c.Endpoint, Headers: headers, RootCAs: roots, SampleOneIn: c.SampleOneIn, Timeout: c.Timeout.D(), Queue: c.Queue,
+	}, nil
+}
 
 // ReadHeaders reads HeadersFile. The error names a line and never what is in it.
 func (c TracingConfig) ReadHeaders() (map[string]string, error) {

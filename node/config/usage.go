@@ -19,3 +19,7 @@ func (v *validator) usage() {
 		v.count("usage.max_bytes", u.MaxBytes, 1<<20, 1<<50)
 	}
 }
+
+func (c UsageConfig) api() usage.Settings {
+	return usage.Settings{Retention: c.Retention.D(), MaxBytes: c.MaxBytes}
+}

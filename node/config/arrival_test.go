@@ -1,0 +1,264 @@
+package config
+
+import (
+	"crypto/x509"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/grpcapi"
+	"sluice/limiter"
+	"sluice/limiter/calendar"
+	"sluice/node/peer"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
+	"sluice/node/tracing"
+)
+
+// oneOfEach has one entry in every list and table, so that each setting has a place. Its windows are calendar windows, because
+// only those take a time zone. The argument is the path of a file with a secret.
+const oneOfEach = `
+limits.anonymous.window = "month"
+limits.api_key.window = "month"
+limits.user.window = "month"
+limits.documents.window = "month"
+limits.sign_in.window = "month"
+limits.policies = [{ window = "month" }]
+limits.descriptors = [{ entries = [{}] }]
+plans.x.window = "month"
+auth.issuers = [{ introspection.client_secret_file = %q }]
+routes = [{ cors.origins = ["https://a.example"], rules = [{}] }]
+oauth.google = { client_id = "a", client_secret = "b" }
+oauth.github = { client_id = "a", client_secret = "b" }
+oauth.providers.x = { client_id = "a", client_secret = "b" }
+`
+
+// readInPlace lists the settings and sections that are not copied: the code that uses them reads them from Config.
+var readInPlace = []string{
+	"name", "cluster", "data_dir", "initial_members", "initial_count", "join",
+	"peer", "gossip", "raft", "storage", "admin", "gubernator", "secrets", "log", "backup", "membership",
+	"http.listen", "http.tls_cert", "http.tls_key", "http.drain_delay", "http.drain_timeout",
+	"grpc.listen", "grpc.tls_cert", "grpc.tls_key", "grpc.client_ca",
+	"limits.lease", "limits.dead_after", "auth.max_staleness",
+}
+
+// renamed maps a field of Config to the field of translation that gets its value. The longest prefix counts. So a setting that
+// keeps its name within its section needs no entry.
+var renamed = map[string]string{
+	"":                               ".API",
+	".HTTP":                          ".API",
+	".GRPC":                          ".GRPC",
+	".Tracing":                       ".Tracing",
+	".IdentityHeaders":               ".API.Identity",
+	".Scopes.Resources":              ".API.ScopeResources",
+	".Limits":                        ".API.Limit",
+	".Limits.MaxClockSkew":           ".Limiter.MaxClockSkew",
+	".Limits.MaxBuckets":             ".Limiter.MaxBuckets",
+	".Limits.Isolation":              ".Limiter.Isolation",
+	".Limits.Policies.0.Limit":       ".API.Limit.Policies.0.Rule.Limit",
+	".Limits.Policies.0.Window":      ".API.Limit.Policies.0.Rule.Window",
+	".Limits.Policies.0.Algorithm":   ".API.Limit.Policies.0.Rule.Algorithm",
+	".Limits.Policies.0.Burst":       ".API.Limit.Policies.0.Rule.Burst",
+	".Limits.Policies.0.CostHeader":  ".API.Limit.Policies.0.Cost.Header",
+	".Limits.Policies.0.CostFields":  ".API.Limit.Policies.0.Cost.Fields",
+	".Limits.Policies.0.CostDefault": ".API.Limit.Policies.0.Cost.Default",
+	".Plans":                         ".API.Limit.Plans",
+	".Auth.Issuers":                  ".API.Issuers",
+	".Auth.Issuers.0.Claims.Headers": ".API.Issuers.0.Headers",
+	".OAuth.Google":                  ".API.OAuth.Providers.0",
+	".OAuth.GitHub":                  ".API.OAuth.Providers.1",
+	".OAuth.Providers.x":             ".API.OAuth.Providers.2",
+	".Routes.0.Path":                 ".API.Routes.0.PathPrefix",
+	".Routes.0.WebSocketIdle":        ".API.Routes.0.WebSocketIdleTimeout",
+}
+
+// translation is everything that a node copies out of its Config for other packages.
+type translation struct {
+	API     authapi.Config
+	GRPC    grpcapi.Config
+	Tracing tracing.Config
+	Limiter limiter.Config
+}
+
+// arrival says that a setting with the text of an environment variable results in a value of a field.
+type arrival struct {
+	text  string
+	field string // within the section of Config; destination applies renamed to it
+	want  any
+}
+
+// TestConfig_EverySettingArrives gives each setting in turn a value that no other has, and looks for it in the configuration of
+// the package that uses it. A new setting fails this test until it is translated, or listed in readInPlace.
+func TestConfig_EverySettingArrives(t *testing.T) {
+	t.Parallel()
+	path, special := write(t, fmt.Sprintf(oneOfEach, write(t, "secret"))), convertedSettings(t)
+	before := translate(t, path)
+	n := 2000 // no default is near it
+	eachSetting(reflect.TypeFor[Config](), "", "", func(key, field string, typ reflect.Type) {
+		if slices.ContainsFunc(readInPlace, func(k string) bool { return key == k || strings.HasPrefix(key, k+".") }) {
+			return
+		}
+		n++
+		a, ok := special[key]
+		if !ok {
+			a = distinct(key, field, typ, n)
+		}
+		variable, to, want := tomlfile.EnvironmentName(key)+"="+a.text, destination(a.field), fmt.Sprint(a.want)
+		if got := translate(t, path, variable)[to]; got != want || before[to] == want {
+			t.Errorf("%s changes %s from %q to %q, want a change to %q", variable, to, before[to], got, want)
+		}
+	})
+}
+
+// distinct returns a value that is made from n, for a setting that is copied as it is or is part of a limit.
+func distinct(key, field string, typ reflect.Type, n int) arrival {
+	text := fmt.Sprintf("text%d", n)
+	parent := field[:strings.LastIndex(field, ".")]
+	month := func(zone string, day int64) int64 {
+		w, _ := calendar.New("month", zone, day)
+		return int64(w)
+	}
+	switch name := key[strings.LastIndex(key, ".")+1:]; {
+	case name == "window":
+		return arrival{fmt.Sprintf("%ds", n), field, n}
+	case name == "algorithm":
+		return arrival{"token_bucket", field, limiter.TokenBucket}
+	case name == "time_zone":
+		return arrival{"Europe/Berlin", parent + ".Window", month("Europe/Berlin", 0)}
+	case name == "anchor_day":
+		return arrival{"5", parent + ".Window", month("", 5)}
+	case typ == reflect.TypeFor[tomlfile.Duration]():
+		return arrival{fmt.Sprintf("%ds", n), field, time.Duration(n) * time.Second}
+	case typ.Kind() == reflect.Bool:
+		return arrival{"true", field, true}
+	case typ.Kind() == reflect.String:
+		return arrival{text, field, text}
+	case typ.Kind() == reflect.Slice:
+		return arrival{text, field, []string{text}}
+	}
+	return arrival{fmt.Sprint(n), field, n}
+}
+
+// convertedSettings returns the settings that arrive in another form, such as a word that becomes a truth value, or a file's content.
+func convertedSettings(t *testing.T) map[string]arrival {
+	authority, err := peer.NewAuthority("blue", time.Hour, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, token := write(t, string(authority.Certificate)), secret.New()
+	tokenFile := write(t, token)
+	remote, _ := authapi.IdentityPreset("remote")
+	return map[string]arrival{
+		"trusted_proxies":         {"10.0.0.0/8", ".TrustedProxies", "[10.0.0.0/8]"},
+		"nat64_prefixes":          {"2001:db8::/96", ".NAT64", "[2001:db8::/96]"},
+		"forwarded_header":        {"forwarded", ".Forwarded", true},
+		"routes_default":          {"allow", ".RoutesDefaultAllow", true},
+		"identity_headers.preset": {"remote", ".IdentityHeaders.User", remote.User},
+		"console.public":          {"false", ".Console.Off", true},
+		"limits.on_isolation":     {"available", ".Limits.Isolation", limiter.Available},
+		"auth.on_stale":           {"serve", ".Auth.ServeStale", true},
+		"auth.registration":       {"closed", ".Auth.RegistrationClosed", true},
+		"auth.on_leaked_key":      {"warn", ".Auth.KeepLeakedKeys", true},
+		"auth.credential_cache":   {"false", ".Auth.NoCredentialCache", true},
+		"auth.argon2.parallelism": {"7", ".Auth.Argon2.Parallelism", 7}, // has eight bits
+		"grpc.token":              {token, ".GRPC.Token", token},
+		"grpc.token_file":         {tokenFile, ".GRPC.Token", token},
+		"grpc.response_headers":   {"false", ".GRPC.NoHeaders", true},
+		"tracing.headers_file":    {write(t, "Name: value"), ".Tracing.Headers.Name", "value"},
+		"tracing.ca":              {ca, ".Tracing.RootCAs", "certificates"},
+
+		"routes.0.upstream_ca_file":            {ca, ".Routes.0.UpstreamCA", "certificates"},
+		"oauth.google.client_secret_file":      {tokenFile, ".OAuth.Google.ClientSecret", token},
+		"oauth.github.client_secret_file":      {tokenFile, ".OAuth.GitHub.ClientSecret", token},
+		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
+
+		"auth.issuers.0.ca_file":                          {ca, ".Auth.Issuers.0.CA", "certificates"},
+		"auth.issuers.0.jwks_token_file":                  {tokenFile, ".Auth.Issuers.0.JWKSTokenFile", tokenFile},
+		"auth.issuers.0.introspection.client_secret_file": {tokenFile, ".Auth.Issuers.0.Introspection.ClientSecret", token},
+	}
+}
+
+// destination returns the field of translation that a field of Config is copied to.
+func destination(field string) string {
+	for prefix := field; ; prefix = prefix[:strings.LastIndex(prefix, ".")] {
+		if to, ok := renamed[prefix]; ok {
+			return to + field[len(prefix):]
+		}
+	}
+}
+
+// eachSetting calls visit with the key and the field of each setting in typ. Lists of tables have the index 0, and maps the key x.
+func eachSetting(typ reflect.Type, key, field string, visit func(key, field string, typ reflect.Type)) {
+	switch {
+	case typ.Kind() == reflect.Struct:
+		for f := range typ.Fields() {
+			if tag, ok := f.Tag.Lookup("toml"); ok {
+				eachSetting(f.Type, tomlfile.Join(key, tag), field+"."+f.Name, visit)
+			} else if f.Anonymous {
+				eachSetting(f.Type, key, field, visit)
+			}
+		}
+	case typ.Kind() == reflect.Map:
+		eachSetting(typ.Elem(), key+".x", field+".x", visit)
+	case typ.Kind() == reflect.Slice && typ.Elem().Kind() == reflect.Struct:
+		eachSetting(typ.Elem(), key+".0", field+".0", visit)
+	default:
+		visit(key, field, typ)
+	}
+}
+
+// translate reads a configuration, translates it as a node does, and returns the value of each field as text.
+func translate(t *testing.T, path string, environ ...string) map[string]string {
+	t.Helper()
+	check := func(err error) {
+		if err != nil {
+			t.Fatalf("%v: %v", environ, err)
+		}
+	}
+	cfg, err := LoadUnchecked(path, environ)
+	check(err)
+	out := translation{Limiter: cfg.Limits.Limiter()}
+	out.API, err = cfg.API(&cfg)
+	check(err)
+	out.GRPC, err = cfg.GRPC.Load()
+	check(err)
+	out.Tracing, err = cfg.Tracing.Load()
+	check(err)
+	values := map[string]string{}
+	flatten(reflect.ValueOf(out), "", values)
+	return values
+}
+
+// flatten adds the values in v, which is the field of this name, to values.
+func flatten(v reflect.Value, field string, values map[string]string) {
+	switch {
+	case v.Kind() == reflect.Pointer && v.IsNil():
+	case v.Type() == reflect.TypeFor[*x509.CertPool]():
+		values[field] = "certificates"
+	case v.Kind() == reflect.Pointer:
+		flatten(v.Elem(), field, values)
+	case v.Kind() == reflect.Struct:
+		for f, value := range v.Fields() {
+			if f.Anonymous {
+				flatten(value, field, values)
+			} else if f.IsExported() {
+				flatten(value, field+"."+f.Name, values)
+			}
+		}
+	case v.Kind() == reflect.Map:
+		for key, value := range v.Seq2() {
+			flatten(value, field+"."+key.String(), values)
+		}
+	case v.Kind() == reflect.Slice:
+		values[field] = fmt.Sprint(v)
+		for i := range v.Len() {
+			flatten(v.Index(i), fmt.Sprintf("%s.%d", field, i), values)
+		}
+	default:
+		values[field] = fmt.Sprint(v)
+	}
+}

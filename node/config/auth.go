@@ -1,0 +1,149 @@
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apiconfig"
+	"sluice/authapi/credential"
+	"sluice/authapi/password"
+	"sluice/node/issuers"
+	"sluice/node/logging"
+	"sluice/node/tomlfile"
+)
+
+// AuthConfig configures tokens, sessions and passwords.
+type AuthConfig struct {
+	TokenTTL          tomlfile.Duration `toml:"token_ttl"`
+	RefreshTTL        tomlfile.Duration `toml:"refresh_ttl"`
+	RefreshReuseGrace tomlfile.Duration `toml:"refresh_reuse_grace"`
+	MaxStaleness      tomlfile.Duration `toml:"max_staleness"`
+	OnStale           string            `toml:"on_stale"` // "refuse" (default) or "serve"
+	SigningAlgorithm  string            `toml:"signing_algorithm"`
+	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
+	MaxSessions       int               `toml:"max_sessions"`
+	Registration      string            `toml:"registration"` // "open" (default) or "closed"
+	Invitations       bool              `toml:"invitations"`
+	CookieSessions    bool              `toml:"cookie_sessions"`
+	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
+	KeyPrefix         string            `toml:"key_prefix"`
+	OnLeakedKey       string            `toml:"on_leaked_key"`      // "revoke" or "warn"
+	ForwardedMetadata []string          `toml:"forwarded_metadata"` // names in the metadata of keys
+	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
+	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
+	Introspectors       []string     `toml:"introspectors"`    // ids of organizations
+	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
+	Argon2              Argon2Config `toml:"argon2"`
+	// Issuers are the other issuers whose tokens are accepted.
+	Issuers []issuers.Entry `toml:"issuers"`
+}
+
+// Argon2Config holds the parameters of new password hashes and the size of the hashing queue.
+type Argon2Config struct {
+	MemoryKiB   int `toml:"memory_kib"`
+	Iterations  int `toml:"iterations"`
+	Parallelism int `toml:"parallelism"`
+	Workers     int `toml:"workers"`
+	Queue       int `toml:"queue"`
+}
+
+func defaultAuth() AuthConfig {
+	return AuthConfig{
+		TokenTTL:            tomlfile.Duration(apiconfig.DefaultTokenTTL),
+		RefreshTTL:          tomlfile.Duration(apiconfig.DefaultRefreshTTL),
+		RefreshReuseGrace:   tomlfile.Duration(apiconfig.DefaultRefreshReuseGrace),
+		MaxStaleness:        tomlfile.Duration(5 * time.Second),
+		OnStale:             "refuse",
+		SigningAlgorithm:    apiconfig.DefaultSigningAlgorithm,
+		SigningRotation:     tomlfile.Duration(apiconfig.DefaultSigningRotation),
+		MaxSessions:         apiconfig.DefaultMaxSessions,
+		Registration:        "open",
+		AuditRetention:      tomlfile.Duration(apiconfig.DefaultAuditRetention),
+		KeyPrefix:           credential.DefaultKeyPrefix,
+		OnLeakedKey:         "revoke",
+		ForwardedMetadata:   []string{},
+		ImportedKeyPrefixes: []string{},
+		Introspectors:       []string{},
+		Issuers:             []issuers.Entry{},
+		CredentialCache:     true,
+		Argon2:              Argon2Config{MemoryKiB: password.MinMemoryKiB, Iterations: password.MinIterations, Parallelism: password.MinParallelism},
+	}
+}
+
+var keyPrefix = regexp.MustCompile(`^[A-Za-z0-9._-]{3,32}$`)
+
+func (v *validator) auth() {
+	a := v.c.Auth
+	v.between("auth.token_ttl", a.TokenTTL, tomlfile.Duration(time.Second), tomlfile.Duration(authapi.MaxTokenTTL))
+	v.between("auth.refresh_ttl", a.RefreshTTL, tomlfile.Duration(time.Second), 3650*day)
+	if a.RefreshTTL <= a.TokenTTL {
+		v.fail("auth.refresh_ttl", "%s is not longer than %s, which is %s: a refresh token would end before the token that it renews",
+			a.RefreshTTL, v.also("auth.token_ttl"), a.TokenTTL)
+	}
+	if a.RefreshReuseGrace < 0 || a.RefreshReuseGrace >= a.RefreshTTL {
+		v.fail("auth.refresh_reuse_grace", "%s is negative or not shorter than %s, which is %s", a.RefreshReuseGrace, v.also("auth.refresh_ttl"), a.RefreshTTL)
+	}
+	v.between("auth.max_staleness", a.MaxStaleness, tomlfile.Duration(500*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.organizations("auth.introspectors", a.Introspectors)
+	if problem := credential.KeyPrefixProblem(a.KeyPrefix); problem != "" && a.KeyPrefix != "" {
+		v.fail("auth.key_prefix", "%s, not %s", problem, logging.Quote(a.KeyPrefix))
+	}
+	v.words("auth.forwarded_metadata", a.ForwardedMetadata, a.ForwardedMetadata) // any name, but only once
+	v.oneOf("auth.on_leaked_key", a.OnLeakedKey, "revoke", "warn")
+	for i, prefix := range a.ImportedKeyPrefixes {
+		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
+		switch {
+		case !keyPrefix.MatchString(prefix):
+			v.fail(key, "want 3 to 32 letters, digits, dots, dashes and underscores, not %s", logging.Quote(prefix))
+		case strings.HasPrefix(prefix, "eyJ") || strings.HasPrefix(prefix, "rt_"):
+			v.fail(key, "%s is how the tokens of Sluice begin; keys with this prefix work without an entry", logging.Quote(prefix))
+		}
+	}
+	v.oneOf("auth.on_stale", a.OnStale, "refuse", "serve")
+	v.oneOf("auth.signing_algorithm", a.SigningAlgorithm, "HS256", "EdDSA", "ES256")
+	if a.SigningRotation != 0 && a.SigningRotation < a.TokenTTL {
+		v.fail("auth.signing_rotation", "%s is shorter than %s, which is %s; \"0s\" turns the rotation off", a.SigningRotation, v.also("auth.token_ttl"), a.TokenTTL)
+	}
+	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
+	v.oneOf("auth.registration", a.Registration, "open", "closed")
+	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
+	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), password.MinMemoryKiB, 4<<20)
+	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), password.MinIterations, 100)
+	v.count("auth.argon2.parallelism", int64(a.Argon2.Parallelism), password.MinParallelism, 64)
+	v.count("auth.argon2.workers", int64(a.Argon2.Workers), 0, 1024)
+	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
+}
+
+// api translates the section, except for its issuers, which can change live.
+func (c AuthConfig) api() authapi.AuthConfig {
+	return authapi.AuthConfig{
+		TokenTTL:            c.TokenTTL.D(),
+		RefreshTTL:          c.RefreshTTL.D(),
+		RefreshReuseGrace:   c.RefreshReuseGrace.D(),
+		ServeStale:          c.OnStale == "serve",
+		SigningAlgorithm:    c.SigningAlgorithm,
+		SigningRotation:     c.SigningRotation.D(),
+		MaxSessions:         c.MaxSessions,
+		RegistrationClosed:  c.Registration == "closed",
+		Invitations:         c.Invitations,
+		CookieSessions:      c.CookieSessions,
+		AuditRetention:      c.AuditRetention.D(),
+		KeyPrefix:           c.KeyPrefix,
+		KeepLeakedKeys:      c.OnLeakedKey == "warn",
+		ForwardedMetadata:   slices.Clone(c.ForwardedMetadata),
+		ImportedKeyPrefixes: slices.Clone(c.ImportedKeyPrefixes),
+		Introspectors:       slices.Clone(c.Introspectors),
+		NoCredentialCache:   !c.CredentialCache,
+		Argon2: authapi.Argon2Config{
+			MemoryKiB:   uint32(c.Argon2.MemoryKiB),
+			Iterations:  uint32(c.Argon2.Iterations),
+			Parallelism: uint8(c.Argon2.Parallelism),
+			Workers:     c.Argon2.Workers,
+			Queue:       c.Argon2.Queue,
+		},
+	}
+}

@@ -1,0 +1,105 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"sluice/node/consensus"
+	"sluice/node/gossip"
+	"sluice/node/peer"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
+)
+
+// These sections are declared, with their defaults, by the packages that use them.
+type (
+	// PeerConfig is the section [peer].
+	PeerConfig = peer.Settings
+	// GossipConfig is the section [gossip].
+	GossipConfig = gossip.Settings
+	// RaftConfig is the section [raft].
+	RaftConfig = consensus.RaftSettings
+	// StorageConfig is the section [storage].
+	StorageConfig = consensus.StorageSettings
+)
+
+func (v *validator) raft() {
+	r := v.c.Raft
+	v.between("raft.heartbeat_timeout", r.HeartbeatTimeout, tomlfile.Duration(50*time.Millisecond), tomlfile.Duration(30*time.Second))
+	v.between("raft.election_timeout", r.ElectionTimeout, tomlfile.Duration(50*time.Millisecond), tomlfile.Duration(30*time.Second))
+	if r.ElectionTimeout < r.HeartbeatTimeout {
+		v.fail("raft.election_timeout", "%s is shorter than %s, which is %s", r.ElectionTimeout, v.also("raft.heartbeat_timeout"), r.HeartbeatTimeout)
+	}
+	v.between("raft.snapshot_interval", r.SnapshotInterval, tomlfile.Duration(time.Second), day)
+	if r.SnapshotThreshold < 16 || r.SnapshotThreshold > 1<<30 {
+		v.fail("raft.snapshot_threshold", "want 16 to %d entries, not %d", 1<<30, r.SnapshotThreshold)
+	}
+	if r.TrailingLogs/2 < r.SnapshotThreshold {
+		v.fail("raft.trailing_logs", "%d is less than twice %s, which is %d: an unreadable snapshot could then not be made up for by the one before",
+			r.TrailingLogs, v.also("raft.snapshot_threshold"), r.SnapshotThreshold)
+	}
+}
+
+func (v *validator) storage() {
+	s := v.c.Storage
+	v.count("storage.low_free_bytes", s.LowFreeBytes, 0, 1<<50)
+	v.count("storage.critical_free_bytes", s.CriticalFreeBytes, 0, 1<<50)
+	v.count("storage.low_free_percent", int64(s.LowFreePercent), 0, 90)
+	v.count("storage.critical_free_percent", int64(s.CriticalFreePercent), 0, 90)
+	// Zero bytes turns a threshold off.
+	if s.CriticalFreeBytes > 0 && s.LowFreeBytes > 0 && s.CriticalFreeBytes > s.LowFreeBytes {
+		v.fail("storage.critical_free_bytes", "%d is more than %s, which is %d: the node would stop before it hands over",
+			s.CriticalFreeBytes, v.also("storage.low_free_bytes"), s.LowFreeBytes)
+	}
+	if s.CriticalFreePercent > 0 && s.LowFreePercent > 0 && s.CriticalFreePercent > s.LowFreePercent {
+		v.fail("storage.critical_free_percent", "%d is more than %s, which is %d: the node would stop before it hands over",
+			s.CriticalFreePercent, v.also("storage.low_free_percent"), s.LowFreePercent)
+	}
+	v.between("storage.append_timeout", s.AppendTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Minute))
+}
+
+// peerFiles checks peer.tls_* except for the node's id, which only its data directory knows.
+func (v *validator) peerFiles() {
+	c := v.c.Peer
+	set := []struct{ key, value string }{{"peer.tls_cert", c.TLSCert}, {"peer.tls_key", c.TLSKey}}
+	switch {
+	case c.TLSCA == "" && (c.TLSCert != "" || c.TLSKey != ""):
+		first := set[slices.IndexFunc(set, func(s struct{ key, value string }) bool { return s.value != "" })]
+		v.fail("peer.tls_ca", "is missing: %s is set, and the other nodes' certificates have to be of some authority", v.also(first.key))
+		return
+	case c.TLSAcceptSecret && c.TLSCert == "":
+		v.fail("peer.tls_accept_secret", "is of nodes with a certificate, and peer.tls_cert is missing: without one the cluster secret's are accepted anyway")
+		return
+	case c.TLSCA == "":
+		return
+	}
+	text, err := os.ReadFile(c.TLSCA)
+	if err == nil {
+		if _, err = secret.ParseAuthorities(text); err != nil {
+			err = fmt.Errorf("%s: %w", c.TLSCA, err)
+		}
+	}
+	if err != nil {
+		v.fail("peer.tls_ca", "%v", err)
+	}
+	for i, s := range set {
+		if other := set[1-i]; s.value == "" && other.value != "" {
+			v.fail(s.key, "is missing: %s is set", v.also(other.key))
+			return
+		}
+	}
+	if c.TLSCert == "" {
+		return
+	}
+	cert, _, err := secret.LoadCertificate(c.TLSCert, c.TLSKey)
+	if err == nil {
+		if err = secret.PeerCertificateProblem(cert, secret.PeerIdentity{Cluster: v.c.Cluster}); err != nil {
+			err = fmt.Errorf("%s: %w", c.TLSCert, err)
+		}
+	}
+	if err != nil {
+		v.fail("peer.tls_cert", "%v", err)
+	}
+}

@@ -1,0 +1,87 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apiconfig"
+	"sluice/node/netname"
+	"sluice/node/tomlfile"
+)
+
+// HTTPConfig is the public listener.
+type HTTPConfig struct {
+	Listen        string            `toml:"listen"`
+	ReadTimeout   tomlfile.Duration `toml:"read_timeout"`
+	WriteTimeout  tomlfile.Duration `toml:"write_timeout"`
+	IdleTimeout   tomlfile.Duration `toml:"idle_timeout"`
+	MaxConns      int               `toml:"max_connections"`
+	MaxConnsPerIP int               `toml:"max_connections_per_address"`
+	MaxHeader     int               `toml:"max_header_bytes"` // of a request's first line and headers
+	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
+	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" with TLSKey: plain HTTP
+	TLSKey        string            `toml:"tls_key"`          // PEM
+	DrainDelay    tomlfile.Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
+	DrainTimeout  tomlfile.Duration `toml:"drain_timeout"`    // for requests in flight
+}
+
+var defaultHTTP = HTTPConfig{
+	Listen:        ":8080",
+	ReadTimeout:   tomlfile.Duration(apiconfig.DefaultReadTimeout),
+	WriteTimeout:  tomlfile.Duration(apiconfig.DefaultWriteTimeout),
+	IdleTimeout:   tomlfile.Duration(apiconfig.DefaultIdleTimeout),
+	MaxConns:      apiconfig.DefaultMaxConns,
+	MaxConnsPerIP: apiconfig.DefaultMaxConnsPerIP,
+	MaxHeader:     apiconfig.DefaultMaxHeader,
+	DrainDelay:    tomlfile.Duration(2 * time.Second),
+	DrainTimeout:  tomlfile.Duration(15 * time.Second),
+}
+
+func (v *validator) http() {
+	h := v.c.HTTP
+	if h.ProxyProtocol && len(v.c.TrustedProxies) == 0 {
+		v.fail("http.proxy_protocol", "is of trusted proxies alone, and %s is empty", v.also("trusted_proxies"))
+	}
+	v.between("http.read_timeout", h.ReadTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.write_timeout", h.WriteTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.idle_timeout", h.IdleTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.drain_delay", h.DrainDelay, 0, tomlfile.Duration(5*time.Minute))
+	v.between("http.drain_timeout", h.DrainTimeout, 0, tomlfile.Duration(5*time.Minute))
+	v.count("http.max_connections", int64(h.MaxConns), 1, 1<<20)
+	v.certificate("http", h.TLSCert, h.TLSKey)
+	v.count("http.max_header_bytes", int64(h.MaxHeader), 4<<10, 1<<20)
+	v.count("http.max_connections_per_address", int64(h.MaxConnsPerIP), 1, 1<<20)
+}
+
+// applyTo sets the fields of the API's configuration that this section determines.
+func (c HTTPConfig) applyTo(api *authapi.Config) {
+	api.ReadTimeout, api.WriteTimeout, api.IdleTimeout = c.ReadTimeout.D(), c.WriteTimeout.D(), c.IdleTimeout.D()
+	api.MaxConns, api.MaxConnsPerIP, api.MaxHeader = c.MaxConns, c.MaxConnsPerIP, c.MaxHeader
+	api.ProxyProtocol = c.ProxyProtocol
+}
+
+// CORSConfig says which web pages may call the API from a browser.
+type CORSConfig struct {
+	Origins []string          `toml:"origins"` // "https://app.example.com", compared whole
+	MaxAge  tomlfile.Duration `toml:"max_age"`
+}
+
+func defaultCORS() CORSConfig {
+	return CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)}
+}
+
+func (v *validator) cors() {
+	for i, origin := range v.c.CORS.Origins {
+		key := fmt.Sprintf("cors.origins[%d]", i)
+		if problem := netname.OriginProblem(origin); problem != "" {
+			v.fail(key, "%s", problem)
+		}
+	}
+	v.between("cors.max_age", v.c.CORS.MaxAge, 0, day)
+}
+
+func (c CORSConfig) api() authapi.CORSConfig {
+	return authapi.CORSConfig{Origins: slices.Clone(c.Origins), MaxAge: c.MaxAge.D()}
+}

@@ -1,0 +1,213 @@
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/policy"
+	"sluice/limiter"
+	"sluice/node/logging"
+	"sluice/node/tomlfile"
+)
+
+// LimitsConfig holds the policies by layer and the ledger's settings.
+type LimitsConfig struct {
+	Anonymous    RuleConfig         `toml:"anonymous"`
+	APIKey       RuleConfig         `toml:"api_key"`
+	User         RuleConfig         `toml:"user"`
+	Documents    RuleConfig         `toml:"documents"`
+	SignIn       RuleConfig         `toml:"sign_in"` // left out: 100 a minute, or Anonymous if that lets more through
+	Policies     []PolicyConfig     `toml:"policies"`
+	Descriptors  []DescriptorConfig `toml:"descriptors"`
+	KeyCeiling   KeyCeilingConfig   `toml:"key_ceiling"`
+	OnIsolation  string             `toml:"on_isolation"` // "strict" (default) or "available"
+	MaxClockSkew tomlfile.Duration  `toml:"max_clock_skew"`
+	Lease        tomlfile.Duration  `toml:"lease"`      // how far ahead of the leader's clock the horizon is set
+	DeadAfter    tomlfile.Duration  `toml:"dead_after"` // a node silent for so long loses its share
+	MaxBuckets   int                `toml:"max_buckets"`
+	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
+}
+
+// RuleConfig is one limit.
+type RuleConfig struct {
+	Limit     int64             `toml:"limit"`
+	Window    tomlfile.Duration `toml:"window"`
+	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"
+	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
+	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
+	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
+}
+
+func defaultLimits() LimitsConfig {
+	perMinute := func(limit int64) RuleConfig {
+		return RuleConfig{Limit: limit, Window: tomlfile.Duration(time.Minute), Algorithm: "sliding_window"}
+	}
+	return LimitsConfig{
+		Anonymous:    perMinute(policy.DefaultAnonymousPerMinute),
+		APIKey:       perMinute(policy.DefaultPerMinute),
+		User:         perMinute(policy.DefaultPerMinute),
+		Documents:    perMinute(policy.DefaultDocumentsPerMinute),
+		SignIn:       perMinute(policy.DefaultPerMinute),
+		Policies:     []PolicyConfig{},
+		Descriptors:  []DescriptorConfig{},
+		KeyCeiling:   KeyCeilingConfig{ExemptEnvironments: []string{}, ExemptOrganizations: []string{}},
+		OnIsolation:  "strict",
+		MaxClockSkew: tomlfile.Duration(limiter.DefaultMaxClockSkew),
+		Lease:        tomlfile.Duration(10 * time.Second),
+		DeadAfter:    tomlfile.Duration(15 * time.Second),
+		MaxBuckets:   1 << 18,
+	}
+}
+
+const (
+	maxLimit  = policy.MaxLimit
+	maxWindow = tomlfile.Duration(time.Duration(policy.MaxWindow) * time.Second)
+)
+
+var planName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
+
+func (v *validator) limits() {
+	l := v.c.Limits
+	for _, p := range v.c.policies() {
+		v.rule(p.key, p.rule)
+	}
+	for name := range v.c.Plans {
+		if !planName.MatchString(name) {
+			v.fail("plans."+name, "want a name of up to 63 lower-case letters, digits, dashes and underscores")
+		}
+		if name == authapi.PlanNone {
+			v.fail("plans."+name, "%s stands for organizations without a plan in limits.policies", logging.Quote(name))
+		}
+	}
+	v.policies()
+	v.words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments, []string{"live", "test"})
+	v.organizations("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
+	v.oneOf("limits.on_isolation", l.OnIsolation, "strict", "available")
+	v.between("limits.max_clock_skew", l.MaxClockSkew, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(time.Minute))
+	v.between("limits.lease", l.Lease, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Minute))
+	if l.Lease < 2*l.MaxClockSkew {
+		v.fail("limits.lease", "%s is less than twice %s, which is %s: clocks that are allowed to differ would make nodes refuse",
+			l.Lease, v.also("limits.max_clock_skew"), l.MaxClockSkew)
+	}
+	failover := v.c.Raft.HeartbeatTimeout + v.c.Raft.ElectionTimeout
+	if l.Lease < failover {
+		v.fail("limits.lease", "%s is shorter than a failover, for which %s and %s allow %s: every failover would make nodes refuse",
+			l.Lease, v.also("raft.heartbeat_timeout"), v.also("raft.election_timeout"), failover)
+	}
+	v.between("limits.dead_after", l.DeadAfter, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Hour))
+	v.count("limits.max_buckets", int64(l.MaxBuckets), 1024, 1<<26)
+}
+
+func (v *validator) rule(key string, r RuleConfig) {
+	v.count(key+".limit", r.Limit, 0, maxLimit)
+	switch {
+	case r.Window.IsPeriod() || r.TimeZone != "" || r.AnchorDay != 0:
+		v.calendar(key, r)
+	case r.Window < tomlfile.Duration(time.Second) || r.Window > maxWindow:
+		v.fail(key+".window", "want 1s to %s, not %s", maxWindow, r.Window)
+	case r.Window%tomlfile.Duration(time.Second) != 0:
+		v.fail(key+".window", "want whole seconds, not %s", r.Window)
+	}
+	v.oneOf(key+".algorithm", r.Algorithm, "sliding_window", "fixed_window", "token_bucket")
+	switch {
+	case r.Algorithm == "token_bucket":
+		v.count(key+".burst", r.Burst, 1, maxLimit)
+	case r.Burst != 0:
+		v.fail(key+".burst", "is for token buckets, and %s is %s", v.also(key+".algorithm"), logging.Quote(r.Algorithm))
+	}
+}
+
+// Limiter translates the section for package limiter. The caller adds the parts of the running node.
+func (c LimitsConfig) Limiter() limiter.Config {
+	out := limiter.Config{Isolation: limiter.Strict, MaxClockSkew: c.MaxClockSkew.D(), MaxBuckets: c.MaxBuckets}
+	if c.OnIsolation == "available" {
+		out.Isolation = limiter.Available
+	}
+	return out
+}
+
+// apiLimits maps the policies.
+func (c *Config) apiLimits() (authapi.LimitConfig, error) {
+	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
+	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
+	var err error
+	for _, r := range []struct {
+		key  string
+		from RuleConfig
+		to   *limiter.Rule
+	}{
+		{"limits.anonymous", c.Limits.Anonymous, &limit.Anonymous},
+		{"limits.api_key", c.Limits.APIKey, &limit.APIKey},
+		{"limits.user", c.Limits.User, &limit.User},
+		{"limits.documents", c.Limits.Documents, &limit.Documents},
+		{"limits.sign_in", c.Limits.SignIn, &limit.SignIn},
+	} {
+		if *r.to, err = r.from.rule(); err != nil {
+			return limit, fmt.Errorf("%s: %w", r.key, err)
+		}
+	}
+	for name, plan := range c.Plans {
+		if limit.Plans[name], err = plan.rule(); err != nil {
+			return limit, fmt.Errorf("plans.%s: %w", name, err)
+		}
+	}
+	for i, p := range c.Limits.Policies {
+		policy := authapi.Policy{
+			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
+			Environments: append([]string(nil), p.Environments...),
+			Charge:       p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault},
+		}
+		for _, by := range p.By {
+			policy.By = append(policy.By, authapi.Dimension(by))
+		}
+		if policy.Rule, err = p.rule(); err != nil {
+			return limit, fmt.Errorf("limits.policies[%d]: %w", i, err)
+		}
+		limit.Policies = append(limit.Policies, policy)
+	}
+	for _, d := range c.Limits.Descriptors {
+		rule := authapi.DescriptorRule{Domain: d.Domain, Policy: d.Policy, Unlimited: d.Unlimited}
+		for _, e := range d.Entries {
+			rule.Entries = append(rule.Entries, authapi.DescriptorEntry(e))
+		}
+		limit.Descriptors = append(limit.Descriptors, rule)
+	}
+	return limit, nil
+}
+
+// rule maps a limit.
+func (r RuleConfig) rule() (limiter.Rule, error) {
+	rule := limiter.Rule{Limit: r.Limit, Window: int64(time.Duration(r.Window) / time.Second), Burst: r.Burst}
+	if r.Window.IsPeriod() {
+		w, err := r.calendar()
+		if err != nil {
+			return rule, err
+		}
+		rule.Window = int64(w)
+	}
+	switch r.Algorithm {
+	case "fixed_window":
+		rule.Algorithm = limiter.FixedWindow
+	case "sliding_window":
+		rule.Algorithm = limiter.SlidingWindow
+	case "token_bucket":
+		rule.Algorithm = limiter.TokenBucket
+	default:
+		return rule, fmt.Errorf("algorithm %q is none of fixed_window, sliding_window, token_bucket", r.Algorithm)
+	}
+	return rule, nil
+}
+
+// Rules returns the enforced limits of a valid configuration by their keys.
+func (c *Config) Rules() map[string]limiter.Rule {
+	rules := map[string]limiter.Rule{}
+	for _, p := range c.policies() {
+		if rule, err := p.rule.rule(); err == nil && !p.shadow {
+			rules[p.title] = rule
+		}
+	}
+	return rules
+}
