@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log/slog"
 	mathrand "math/rand/v2"
 	"net"
 	"slices"
@@ -165,34 +166,44 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 	}
 }
 
-func TestGossip_RestartedNodeIsSeenAtOnce(t *testing.T) {
+// A restarted node contacts every member itself, and does not leave the news to the rounds of gossip. It is configured with only one of them,
+// and memberlist's own first exchange with a random member comes after 30 s.
+func TestGossip_RestartedNodeTellsEveryMember(t *testing.T) {
 	t.Parallel()
 	a := gossiper(t, "clu_1", 1, func() []peer.Addr { return nil })
 	members := func() []peer.Addr { return []peer.Addr{{ID: a.self, Gossip: a.address}} }
 	b, c := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
 	seen := func() bool { return a.IsAlive(c.self) && b.IsAlive(c.self) }
 	eventually(t, "the node is seen", seen)
-	var took []time.Duration
-	for range 5 { // a busy machine may spoil a try
-		_ = c.Leave() // the wait below shows whether the news arrived
-		c.Close()
-		eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.self) && !b.IsAlive(c.self) })
-		again, err := Listen(Config{Self: c.self, Settings: Settings{Listen: c.address}, Clocks: clustertime.NewPeers(time.Now), Log: discard()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c = again
-		t.Cleanup(func() { again.Close() })
-		if err := c.start("clu_1", [][]byte{testGossipKey(1)}, members, secret.ValidNodeID); err != nil {
-			t.Fatal(err)
-		}
-		began := time.Now()
-		eventually(t, "the node is back", seen)
-		if took = append(took, time.Since(began)); time.Since(began) < gossipEvery/2 {
-			return
-		}
+	_ = c.Leave() // the wait below shows whether the news arrived
+	c.Close()
+	eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.self) && !b.IsAlive(c.self) })
+
+	contacted := &lineWatcher{text: []byte("Initiating push/pull sync with: " + b.self)}
+	handler := slog.NewTextHandler(contacted, &slog.HandlerOptions{Level: slog.LevelDebug})
+	again, err := Listen(Config{Self: c.self, Settings: Settings{Listen: c.address}, Clocks: clustertime.NewPeers(time.Now), Log: slog.New(handler)})
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Errorf("seen after %v, want it before the first round of gossip", took)
+	t.Cleanup(func() { again.Close() })
+	if err := again.start("clu_1", [][]byte{testGossipKey(1)}, members, secret.ValidNodeID); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the node has contacted the other member", contacted.found.Load)
+	eventually(t, "the node is back", seen)
+}
+
+// lineWatcher notes whether a line of a log has contained text.
+type lineWatcher struct {
+	text  []byte
+	found atomic.Bool
+}
+
+func (w *lineWatcher) Write(line []byte) (int, error) {
+	if bytes.Contains(line, w.text) {
+		w.found.Store(true)
+	}
+	return len(line), nil
 }
 
 // A listener that was never started has to close, whatever came in meanwhile.
