@@ -3,7 +3,6 @@ package systemtest
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -88,45 +86,14 @@ func TestManual_Commands_Long(t *testing.T) {
 			continue
 		}
 		t.Run(filepath.Base(page.name), func(t *testing.T) {
-			// A node that waits a second for its leader answers 503, as promised. So a failed run is repeated if the machine stood still.
-			for attempt := 1; ; attempt++ {
-				c := startCluster(t, options{})
-				var err error
-				stall := longestStall(func() { err = followPage(t, c, page) })
-				if err == nil {
-					return
-				}
-				if stall < 500*time.Millisecond || attempt == 3 {
-					t.Fatal(err)
-				}
-				t.Logf("starting again, because the machine stood still for %v: %v", stall, err)
-				c.stop()
-			}
+			t.Parallel()
+			followPage(t, startCluster(t, options{}), page)
 		})
 	}
 }
 
-// longestStall runs work, and returns the longest time for which this process did not run meanwhile.
-func longestStall(work func()) time.Duration {
-	var done atomic.Bool
-	defer done.Store(true) // work may end the test
-	result, last := make(chan time.Duration, 1), time.Now()
-	go func() {
-		var longest time.Duration
-		for tick := time.Tick(20 * time.Millisecond); !done.Load(); {
-			<-tick
-			now := time.Now()
-			longest, last = max(longest, now.Sub(last)), now
-		}
-		result <- longest
-	}()
-	work()
-	done.Store(true)
-	return <-result
-}
-
-// followPage runs the page's commands, and returns the first difference from what the page shows.
-func followPage(t *testing.T, c *cluster, page manualPage) error {
+// followPage runs the page's commands, and fails at the first difference from what the page shows.
+func followPage(t *testing.T, c *cluster, page manualPage) {
 	t.Helper()
 	home := t.TempDir()
 	fileName := regexp.MustCompile(`^# ([\w-]+\.toml)\n`)
@@ -159,10 +126,9 @@ func followPage(t *testing.T, c *cluster, page manualPage) error {
 		output, code := results[2*i], results[2*i+1]
 		t.Logf("$ %s%s", s.command, output)
 		if s.output = c.localize(s.output); !s.agrees(code, output) {
-			return fmt.Errorf("%s: the command above ended with %s, and the page shows:\n%s", s.place, code, s.output)
+			t.Fatalf("%s: the command above ended with %s, and the page shows:\n%s", s.place, code, s.output)
 		}
 	}
-	return nil
 }
 
 // localize replaces the manual's ports and paths with the cluster's. The default admin listener and node.toml are the first node's.

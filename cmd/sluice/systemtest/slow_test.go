@@ -16,8 +16,8 @@ func TestSlowClients_Long(t *testing.T) {
 	const (
 		connections = 2000
 		readTimeout = 2 * time.Second
-		// p99 of the good client, in the better of some windows: what the attack does to it lasts, and what else this machine does passes.
-		bound, windows, window = 50 * time.Millisecond, 4, readTimeout + readTimeout/2
+		// bound is for the p99 of the good client. A request that had to wait for a slow connection would take up to readTimeout.
+		bound = readTimeout / 8
 	)
 	c := startCluster(t, options{variables: []string{"SLUICE_HTTP__READ_TIMEOUT=" + readTimeout.String(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_TRUSTED_PROXIES="}})
 	ask := func() time.Duration {
@@ -28,16 +28,6 @@ func TestSlowClients_Long(t *testing.T) {
 		}
 		return time.Since(at)
 	}
-	measure := func(d time.Duration) (n int, p50, p99 time.Duration) {
-		var took []time.Duration
-		for begun := time.Now(); time.Since(begun) < d; {
-			took = append(took, ask())
-		}
-		slices.Sort(took)
-		return len(took), took[len(took)/2], took[len(took)*99/100]
-	}
-	_, p50, p99 := measure(time.Second / 2)
-	t.Logf("without attack: p50 %v, p99 %v", p50, p99)
 	attack := authtest.StartSlowAttack(strings.TrimPrefix(c.urls[0], "http://"), connections)
 	t.Cleanup(attack.Stop)
 	eventually(t, 2*readyWithin, "most slow connections are open", func() error {
@@ -46,21 +36,21 @@ func TestSlowClients_Long(t *testing.T) {
 		}
 		return nil
 	})
-	best := time.Duration(1 << 62)
-	for range windows {
-		n, p50, p99 := measure(window)
-		t.Logf("%d slow connections: %d good requests, p50 %v, p99 %v", attack.Open(), n, p50, p99)
-		if best = min(best, p99); best < bound && attack.Cut()+attack.Answered() >= connections {
-			break
-		}
+	ended := func() int64 { return attack.Cut() + attack.Answered() }
+	var took []time.Duration
+	for begun := time.Now(); time.Since(begun) < 2*readTimeout || ended() < connections && time.Since(begun) < 15*readTimeout; {
+		took = append(took, ask())
 	}
+	slices.Sort(took)
+	p99 := took[len(took)*99/100]
+	t.Logf("%d slow connections: %d good requests, p50 %v, p99 %v", attack.Open(), len(took), took[len(took)/2], p99)
 	attack.Stop()
 	t.Logf("%d bytes dripped, %d connections cut off, %d answered and closed, the longest after %v", attack.Sent(), attack.Cut(), attack.Answered(), attack.Longest().Round(time.Millisecond))
-	if best >= bound {
-		t.Errorf("p99 of a good client is %v at best, want less than %v", best, bound)
+	if p99 >= bound {
+		t.Errorf("p99 of a good client is %v, want less than %v", p99, bound)
 	}
-	if ended := attack.Cut() + attack.Answered(); ended < connections {
-		t.Errorf("%d slow connections were ended, want each of %d at least once", ended, connections)
+	if n := ended(); n < connections {
+		t.Errorf("%d slow connections were ended, want each of %d at least once", n, connections)
 	}
 	if longest := attack.Longest(); longest > 5*readTimeout {
 		t.Errorf("a slow client was let go after %v, and the read timeout is %v", longest, readTimeout)
