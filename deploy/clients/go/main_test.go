@@ -56,20 +56,17 @@ func startCluster(size string) cluster {
 		Organization struct{ ID string }
 	}
 	post := func(path, body string) {
-		once := rand.Text()
-		eventually(func() error {
-			req := must(http.NewRequest("POST", c.nodes[0]+"/api/v1"+path, strings.NewReader(body)))
-			req.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {once}}
-			if answer.Token != "" {
-				req.Header.Set("Authorization", "Bearer "+answer.Token)
-			}
-			resp := must(http.DefaultClient.Do(req))
-			defer resp.Body.Close()
-			if resp.StatusCode != http.StatusCreated {
-				return errors.New(string(must(io.ReadAll(resp.Body))))
-			}
-			return json.NewDecoder(resp.Body).Decode(&answer)
-		})
+		req := must(http.NewRequest("POST", c.nodes[0]+"/api/v1"+path, strings.NewReader(body)))
+		req.Header.Set("Content-Type", "application/json")
+		if answer.Token != "" {
+			req.Header.Set("Authorization", "Bearer "+answer.Token)
+		}
+		resp := must(http.DefaultClient.Do(req))
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusCreated {
+			must(0, errors.New(string(must(io.ReadAll(resp.Body)))))
+		}
+		must(0, json.NewDecoder(resp.Body).Decode(&answer))
 	}
 	post("/auth/register", `{"username":"ada","email":"ada@example.com","password":"seven lamps by the tide"}`)
 	post("/api-keys", `{"name":"service","scopes":["*"],"organization_id":"`+answer.Organization.ID+`"}`)

@@ -30,12 +30,10 @@ export async function startCluster(size: number) {
   const [line] = await Promise.race([once(createInterface(child.stdout), "line"), ended]);
   assert(typeof line === "string", "the cluster did not start");
   const [dir, ...nodes] = line.split(" ");
-  function post(path: string, body: object, credential = {}): Promise<any> {
-    const headers = { "Content-Type": "application/json", "Idempotency-Key": randomUUID(), ...credential };
-    return eventually(async () => {
-      const response = await fetch(`${nodes[0]}/api/v1${path}`, { method: "POST", headers, body: JSON.stringify(body) });
-      return response.ok ? response.json() : assert.fail(await response.text());
-    });
+  async function post(path: string, body: object, credential = {}): Promise<any> {
+    const headers = { "Content-Type": "application/json", ...credential };
+    const response = await fetch(`${nodes[0]}/api/v1${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+    return response.ok ? response.json() : assert.fail(await response.text());
   }
   const { token, organization } = await post("/auth/register", { username: "ada", email: "ada@example.com", password: "seven lamps by the tide" });
   const { key } = await post("/api-keys", { name: "service", scopes: ["*"], organization_id: organization.id }, { Authorization: `Bearer ${token}` });
