@@ -37,18 +37,18 @@ function newProvider(issuer, published) {
       accountId: sub,
       claims: () => ({ sub, email: `${sub}-${ctx.oidc.client.clientId}@example.com`.toLowerCase(), email_verified: true }),
     }),
-    issueRefreshToken: (ctx, client) => client.grantTypeAllowed('refresh_token'),
+    issueRefreshToken: (_ctx, client) => client.grantTypeAllowed('refresh_token'),
     features: {
       devInteractions: { enabled: false },
       clientCredentials: { enabled: true },
       encryption: { enabled: true },
-      introspection: { enabled: true, allowedPolicy: (ctx, client) => client.clientId === 'sluice' },
+      introspection: { enabled: true, allowedPolicy: (_ctx, client) => client.clientId === 'sluice' },
       revocation: { enabled: true },
       resourceIndicators: {
         enabled: true,
         useGrantedResource: () => true,
         // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque".
-        getResourceServerInfo(ctx, resource) {
+        getResourceServerInfo(_ctx, resource) {
           const [, audience, alg] = resource.split(':');
           const format = alg === 'opaque' ? { accessTokenFormat: 'opaque' } : { accessTokenFormat: 'jwt', jwt: { sign: { alg, kid: `${published[0]}-${alg}` } } };
           return { audience, scope: 'events:read', ...format };
@@ -56,7 +56,7 @@ function newProvider(issuer, published) {
       },
     },
   });
-  provider.on('server_error', (ctx, error) => console.error(error));
+  provider.on('server_error', (_ctx, error) => console.error(error));
   return provider;
 }
 
