@@ -3,6 +3,7 @@
 package sluicetest
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -27,8 +28,23 @@ func Build(path string) error {
 	return nil
 }
 
+// Compile runs a go command in dir while other tests run their clusters, and returns its standard output. It runs at the lowest
+// priority, because nodes hash passwords at a low one. The packages that match pattern are compiled without inlining, which
+// takes little more than half the time.
+func Compile(ctx context.Context, dir, pattern, command string, args ...string) ([]byte, error) {
+	args = append([]string{"-n", "19", "go", command, "-gcflags=" + pattern + "=-l -dwarf=false"}, args...)
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "nice", args...)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s: %w\n%s", command, err, stderr.String())
+	}
+	return out, nil
+}
+
 // Begin parses the flags. A run that names no tests leaves out those whose names end with _Long: `go test ./...` has to be quick, and
-// `.ci/run long` runs all of them. Then it makes sure that every process which is started from here on ends with this one.
+// `.ci/run` runs all of them. Then it makes sure that every process which is started from here on ends with this one.
 func Begin() error {
 	flag.Parse()
 	if !Named() {

@@ -34,6 +34,7 @@ func (w *walk) keyTokens(at *place) {
 
 // TestContract_Closed_Long walks a cluster in which only operators create accounts, and members are invited.
 func TestContract_Closed_Long(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed", "SLUICE_AUTH__INVITATIONS=true"}})
 	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
 	const password = "seven lamps by the tide"

@@ -290,6 +290,7 @@ func (r organizationRow) call(p *place) call {
 // TestContract_Long calls every operation of the document: the good path, each answer that the document knows, and each role,
 // with every request at another node than the one before.
 func TestContract_Long(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{variables: []string{
 		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000",
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",

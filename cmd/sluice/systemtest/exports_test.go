@@ -23,6 +23,7 @@ var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limite
 // TestUpgrade_ExportedNames_Long writes a program that uses every exported name of the release with the type that it had there, and compiles
 // it against this tree. apidiff cannot do this job: it reports each type that is defined behind an alias as changed.
 func TestUpgrade_ExportedNames_Long(t *testing.T) {
+	t.Parallel()
 	const client = "deploy/clients/go"
 	for name, release := range map[string]promise{
 		"9294a04": {commit: "9294a04", module: ".", packages: promisedPackages, minUses: 2000},
@@ -74,13 +75,7 @@ func compileAgainst(t *testing.T, release promise) {
 // loadPackages compiles packages of the module in dir, and returns their types.
 func loadPackages(t *testing.T, dir string, paths []string) (packages []*types.Package) {
 	t.Helper()
-	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
-	var stderr strings.Builder
-	list.Dir, list.Stderr = dir, &stderr
-	out, err := list.Output()
-	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, stderr.String())
-	}
+	out := compileRelease(t, dir, "list", append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
 	files := make(map[string]string)
 	for line := range strings.Lines(string(out)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")

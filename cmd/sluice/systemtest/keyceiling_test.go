@@ -10,6 +10,7 @@ import (
 
 // TestKeyCeiling_Long raises a key above its ceiling from the command line, and takes that back.
 func TestKeyCeiling_Long(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__API_KEY__LIMIT=1000"}})
 	a := register(t, c.urls[0])
 	made := must(t, c.urls[0], request{method: "POST", path: "/api/v1/api-keys", token: a.token, address: a.address, body: map[string]any{

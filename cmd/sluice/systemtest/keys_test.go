@@ -14,6 +14,7 @@ import (
 
 // TestKeys_Nginx_Long sells access on three nodes. One nginx balances the API, and another guards the application.
 func TestKeys_Nginx_Long(t *testing.T) {
+	t.Parallel()
 	nginx := nginxCommand(needProgram(t, "nginx"))
 	c := startCluster(t, options{variables: append(slices.Clone(protectedRoutes),
 		"SLUICE_AUTH__KEY_PREFIX=acme", `SLUICE_AUTH__FORWARDED_METADATA=["plan"]`, "SLUICE_AUTH__TOKEN_TTL=1m",

@@ -63,6 +63,7 @@ func startSite(t *testing.T, p *protected, site string) string {
 
 // TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
 func TestManual_NginxSite_Long(t *testing.T) {
+	t.Parallel()
 	needProgram(t, "nginx")
 	site, settings := manualSite(t)
 	variables := []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}

@@ -20,6 +20,7 @@ secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
 
 // TestManual_Settings_Long gives each block of toml to `sluice config check`.
 func TestManual_Settings_Long(t *testing.T) {
+	t.Parallel()
 	for _, page := range readManual(t) {
 		for _, f := range page.blocks("toml") {
 			if out, err := checkExample(t, f.text); err != nil {

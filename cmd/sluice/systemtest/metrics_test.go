@@ -17,6 +17,7 @@ var alerts = filepath.Join("..", "..", "..", "deploy", "prometheus", "alerts.yml
 
 // TestAlerts_Promtool_Long has Prometheus' own tool check the rules, and what they do with some histories.
 func TestAlerts_Promtool_Long(t *testing.T) {
+	t.Parallel()
 	promtool := needProgram(t, "promtool")
 	for _, args := range [][]string{
 		{"check", "rules", filepath.Base(alerts)}, {"test", "rules", "alerts_test.yml"},

@@ -131,6 +131,7 @@ func TestDrain(t *testing.T) {
 
 // TestFormation_WaitsForAll_Long starts two of three initial members, and the third when the others have waited for it.
 func TestFormation_WaitsForAll_Long(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, options{})
 	c.stop()
 	for node := 1; node <= 3; node++ { // as before the first start

@@ -14,6 +14,7 @@ import (
 // TestProxyProtocol_HAProxy_Long lets HAProxy name clients in PROXY headers, of both versions. It connects from an address that the nodes
 // trust; the test itself asks from another, without such a header.
 func TestProxyProtocol_HAProxy_Long(t *testing.T) {
+	t.Parallel()
 	program := needProgram(t, "haproxy")
 	const from = "127.0.0.9"
 	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + from, "SLUICE_LIMITS__ANONYMOUS__LIMIT=5", "SLUICE_LIMITS__ANONYMOUS__WINDOW=24h"}})

@@ -67,6 +67,7 @@ func TestRegister_OneOfTwo_Long(t *testing.T) {
 // TestRefresh_OneSuccessor_Long spends one refresh token on all nodes at the same moment: an honest race gets one successor.
 // Without a grace one wins, and the session ends.
 func TestRefresh_OneSuccessor_Long(t *testing.T) {
+	t.Parallel()
 	c := sharedCluster(t)
 	strict := startCluster(t, options{variables: []string{"SLUICE_AUTH__REFRESH_REUSE_GRACE=0s"}})
 	refresh := func(token string) request {

@@ -39,6 +39,7 @@ func startShop(t *testing.T, c *cluster) string {
 
 // TestShop_BehindNginx_Long runs the example in docs/keys.md as it stands there, and then is the shop's customers.
 func TestShop_BehindNginx_Long(t *testing.T) {
+	t.Parallel()
 	nginx := needProgram(t, "nginx")
 	read := func(path ...string) string {
 		text, err := os.ReadFile(filepath.Join(path...))

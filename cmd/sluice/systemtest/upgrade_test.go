@@ -36,12 +36,23 @@ func previousBinary(t *testing.T) string {
 	commit := previousCommit(t)
 	dir := sourcesOf(t, commit)
 	path := filepath.Join(dir, "sluice-before")
-	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", path, "./cmd/sluice")
-	build.Dir = dir
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", commit, err, out)
-	}
+	compileRelease(t, dir, "build", "-buildvcs=false", "-o", path, "./cmd/sluice")
 	return path
+}
+
+// compiling lets one test compile a release at a time, so that the next test finds the packages in Go's cache.
+var compiling sync.Mutex
+
+// compileRelease runs a go command in the sources of a release, and returns its output.
+func compileRelease(t *testing.T, dir, command string, args ...string) []byte {
+	t.Helper()
+	compiling.Lock()
+	defer compiling.Unlock()
+	out, err := sluicetest.Compile(t.Context(), dir, "sluice/...", command, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
 }
 
 // sourcesOf returns a directory with the sources of the main module at a commit.
@@ -248,8 +259,8 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
 // the first one back in between.
 func TestUpgrade_Rolling_Long(t *testing.T) {
-	before := previousBinary(t) // before other tests run: beside the compiler their nodes hash no passwords
 	t.Parallel()
+	before := previousBinary(t)
 	dir := t.TempDir()
 	c := startCluster(t, options{binary: before, dir: dir, variables: append([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}, wide...)})
 	a := register(t, c.urls[0])

@@ -41,6 +41,7 @@ func openSocket(t *testing.T, url, key, address string) net.Conn {
 
 // TestWebSocket_BehindProxies_Long opens a WebSocket through each shipped configuration of a proxy in front of the gateway.
 func TestWebSocket_BehindProxies_Long(t *testing.T) {
+	t.Parallel()
 	nginx, haproxy := needProgram(t, "nginx"), needProgram(t, "haproxy")
 	c := startCluster(t, options{variables: gatewayRoutes(startBackend(t))})
 	a := register(t, c.urls[0])

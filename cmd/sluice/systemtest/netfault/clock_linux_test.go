@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/cmd/sluice/sluicetest"
 )
 
 // A node's clock is moved without touching the machine's: the program is built with a time.Now that adds an offset from a
@@ -58,8 +60,9 @@ func testClockShift(sec int64, nsec int32) (int64, int32) {
 }
 `
 
-// buildShifted builds the program with that clock. The overlay is made from the toolchain's own time.go.
-func buildShifted(t *testing.T) string {
+// buildShifted begins to build the program with that clock, and returns a function that waits for it. The overlay is made from the
+// toolchain's own time.go, so nearly every package is compiled again.
+func buildShifted(t *testing.T) (wait func() string) {
 	t.Helper()
 	dir := t.TempDir()
 	out, err := exec.Command("go", "env", "GOROOT").Output()
@@ -88,13 +91,17 @@ func buildShifted(t *testing.T) string {
 	write(t, filepath.Join(dir, "clock.go"), []byte(clockSource))
 	write(t, filepath.Join(dir, "overlay.json"), list)
 	program := filepath.Join(dir, "sluice")
-	begun := time.Now()
-	build := exec.Command("go", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, "sluice/cmd/sluice")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build with a movable clock: %v\n%s", err, out)
+	built := make(chan error, 1)
+	go func() {
+		_, err := sluicetest.Compile(t.Context(), "", "all", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, "sluice/cmd/sluice")
+		built <- err
+	}()
+	return func() string {
+		if err := <-built; err != nil {
+			t.Fatalf("build with a movable clock: %v", err)
+		}
+		return program
 	}
-	t.Logf("built with a movable clock in %v", time.Since(begun).Round(time.Millisecond))
-	return program
 }
 
 // clocks remembers the steps of the nodes' clocks.
@@ -139,7 +146,9 @@ func (k *clocks) move(t *testing.T, c *cluster, node int, offset time.Duration) 
 // then hands over) and of a follower, and over a kill. Another node's clock is behind all the while.
 func TestMovedClock_Long(t *testing.T) {
 	needCluster(t)
-	c := startCluster(t, buildShifted(t), "strict", true)
+	program := buildShifted(t)
+	t.Parallel() // no other test is parallel, so this one goes on alone after them; meanwhile the program is built
+	c := startCluster(t, program(), "strict", true)
 	a := register(t, 1)
 	const (
 		allowed = 800 * time.Millisecond  // max_clock_skew is 1 s
