@@ -12,11 +12,11 @@ import { promisify } from 'node:util';
 
 export const patience = 90_000;
 
-/** Repeats an attempt until it returns something true. */
-export async function until(what, attempt) {
+/** Waits until a condition returns something true, and returns that. */
+export async function until(what, condition) {
   for (const deadline = Date.now() + patience; ; await pause(100)) {
     let cause;
-    const result = await Promise.resolve().then(attempt).catch((error) => void (cause = error));
+    const result = await Promise.resolve().then(condition).catch((error) => void (cause = error));
     if (result) return result;
     if (Date.now() > deadline) throw new Error(`waited in vain for ${what}`, { cause });
   }
@@ -24,7 +24,7 @@ export async function until(what, attempt) {
 
 const ended = (child) => child.exitCode !== null || child.signalCode !== null;
 
-export async function startCluster(size, attempts = 5) {
+export async function startCluster(size) {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-console-'));
   const readToken = randomBytes(32).toString('base64');
   const env = {
@@ -53,7 +53,8 @@ export async function startCluster(size, attempts = 5) {
   await until('the cluster', () => ended(dev) || /^ready .*\n/m.test(said));
   if (ended(dev)) {
     await stop();
-    if (attempts > 1) return startCluster(size, attempts - 1);
+    // `sluice dev` checks its ports before it starts anything. If a random one is taken, the search goes on.
+    if (!process.env.PORT && said.includes('choose another --port')) return startCluster(size);
     throw new Error(said);
   }
   const file = (n, kind) => join(dir, `node${n}.${kind}`);

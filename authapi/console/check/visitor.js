@@ -5,15 +5,54 @@ import { execSync } from 'node:child_process';
 import { join } from 'node:path';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
-import { patience, until } from './cluster.js';
+import { patience } from './cluster.js';
 
 const wide = { width: 1280, height: 800 };
 const narrow = { width: 360, height: 740 };
+
+const assertNone = (what, found) => assert.deepEqual(found, [], `${what}: ${found.join('\n')}`);
 
 export const launch = () => chromium.launch({
   executablePath: process.env.CHROMIUM ?? execSync('command -v chromium', { encoding: 'utf8' }).trim(),
   args: ['--disable-gpu', '--disable-quic', '--no-proxy-server'],
 });
+
+/**
+ * Runs in each page before its own scripts. A live page could change in the middle of a check, so `stillness.begin()` holds back
+ * the timers of a second or more, and waits for the calls that are under way. `stillness.end()` lets those timers fire.
+ */
+function addStillness() {
+  const { fetch, setTimeout, setInterval } = window;
+  let held = null;
+  let calls = 0;
+  const holding = (start) => (run, delay, ...args) => start(delay >= 1000 ? () => (held ? held.add(run) : run(...args)) : run, delay, ...args);
+  const frame = () => new Promise(requestAnimationFrame);
+  Object.assign(window, {
+    setTimeout: holding(setTimeout),
+    setInterval: holding(setInterval),
+    async fetch(...args) {
+      calls++;
+      try {
+        const answer = await fetch(...args);
+        await answer.clone().arrayBuffer();
+        return answer;
+      } finally {
+        calls--;
+      }
+    },
+    stillness: {
+      async begin() {
+        held = new Set();
+        // An answer may lead to another call after it is drawn.
+        for (let idle = 0; idle < 3; idle = calls ? 0 : idle + 1) await frame();
+      },
+      end() {
+        for (const run of held) run();
+        held = null;
+      },
+    },
+  });
+}
 
 export class Visitor {
   /** The address and body of every request. */
@@ -23,6 +62,7 @@ export class Visitor {
   static async open(browser, url) {
     const visitor = new Visitor();
     const context = await browser.newContext({ viewport: wide, locale: 'en-GB', timezoneId: 'Asia/Kolkata', ignoreHTTPSErrors: true });
+    await context.addInitScript(addStillness);
     const page = (visitor.page = await context.newPage());
     page.setDefaultTimeout(patience);
     page.on('pageerror', (error) => visitor.faults.push(error.stack));
@@ -88,14 +128,12 @@ export class Visitor {
     await this.fill(values);
   }
 
-  /** Sends a form. After a 409 or a 503 it sends it again, as a person would: on a stalled machine a node can be silent at any time. */
+  /** Sends a form, and waits until the page has taken the answer. */
   async send(name) {
     const changes = (answer) => answer.request().method() !== 'GET' && !/\/(why|refresh)$/.test(answer.url());
-    await until(`an answer to "${name}"`, async () => {
-      const [answer] = await Promise.all([this.page.waitForResponse(changes), this.press(name)]);
-      await this.page.locator('[aria-disabled=true]').waitFor({ state: 'detached' });
-      return ![409, 503].includes(answer.status());
-    });
+    const [answer] = await Promise.all([this.page.waitForResponse(changes), this.press(name)]);
+    await this.page.locator('[aria-disabled=true]').waitFor({ state: 'detached' });
+    assert(![409, 503].includes(answer.status()), `"${name}" was answered with ${answer.status()}`);
   }
 
   async change(name, values = {}, action = name.split(':')[0]) {
@@ -116,26 +154,21 @@ export class Visitor {
     const { page } = this;
     await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('[aria-busy]'));
     if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
+    await page.evaluate(() => stillness.begin());
     for (const [look, size, colorScheme] of [['narrow-dark', narrow, 'dark'], ['wide', wide, 'light']]) {
       await page.setViewportSize(size);
       await page.emulateMedia({ colorScheme });
       await this.drawn();
       if (process.env.SHOTS) await page.screenshot({ path: join(process.env.SHOTS, `${name}-${look}.png`), fullPage: true, caret: 'initial' });
-      await this.lasting(`${name}, ${look}`, () => page.evaluate(async () => [
+      assertNone(`${name}, ${look}`, await page.evaluate(async () => [
         ...(await axe.run({ preload: false, resultTypes: ['violations'] })).violations.map((v) => `${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`),
         ...[...document.querySelectorAll('html, dialog, .card')].filter((e) => e.scrollWidth > e.clientWidth).map((e) => `too wide: ${e.innerText.slice(0, 60)}`),
         ...[...document.querySelectorAll('marquee')].map(() => 'a name has become markup'),
       ]));
     }
-    await this.lasting(`${name}, out of the keyboard's reach`, () => this.unreachable());
+    assertNone(`${name}, out of the keyboard's reach`, await this.unreachable());
+    await page.evaluate(() => stillness.end());
     assert.deepEqual(this.faults, [], name);
-  }
-
-  /** A live page may change in the middle of a check, so only what is found three times counts. */
-  async lasting(what, find) {
-    let found = await find();
-    for (let again = 0; found.length && again < 2; again++) found = await find();
-    assert.deepEqual(found, [], `${what}: ${found.join('\n')}`);
   }
 
   async unreachable() {

@@ -96,7 +96,7 @@ const steps = {
     await ada.inspect('key-new');
     await ada.send('Create key');
     const curl = await ada.copy('Try it');
-    await until('the curl line', async () => (await cluster.shell(curl)).startsWith('HTTP/1.1 200'));
+    assert.match(await cluster.shell(curl), /^HTTP\/1.1 200/);
     await ada.inspect('key-secret');
     key = await takeSecret(ada);
     await ada.row('Keys', markup, '12 per hour').waitFor();
@@ -256,7 +256,7 @@ const steps = {
     await operator.page.getByRole('main').getByRole('link', { name: 'Keys' }).press('Enter');
     await operator.begin('New key', { Name: markup, Owner: 'cus 2', 'Own limit': '7', Per: 'calendar month' });
     const command = await operator.copy('The same in a shell');
-    await until('the command', () => cluster.shell(command));
+    await cluster.shell(command);
     await operator.send('Create key');
     await takeSecret(operator);
     const rows = operator.page.locator('tbody tr', { hasText: markup }).filter({ hasText: /cus 2.*7 per calendar month/ });
