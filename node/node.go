@@ -39,11 +39,11 @@
 //   - [recovery]: a new cluster from one node, after the majority was lost.
 //   - [departure]: leaving for good, and handing the shares to an heir.
 //   - [membership]: forming, joining, voting, removal, and the leader's work.
+//   - [config]: the configuration and its checks.
 //   - [consensus]: Raft, writes, freshness, and disks that fill up or stall.
 //   - [sluice/node/gossip]: memberlist with its keys, and the limiter's packets.
 //   - [peer]: how nodes find, trust and call each other.
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
-//   - [config]: the configuration and its checks.
 //   - [issuers]: the settings of other issuers of tokens.
 //   - [privilege]: operators' tokens.
 //   - [adminapi]: the declaration of each call of the operators' listener.
