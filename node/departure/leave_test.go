@@ -191,3 +191,25 @@ func markOf(t *testing.T, m *nodetest.Member) string {
 	}
 	return text
 }
+
+// A node that stalls for a moment is not taken for dead. It counts for the majority, and it hands its shares over when it is removed.
+func TestRemove_NodeThatStalls_Long(t *testing.T) {
+	t.Parallel()
+	const stall = 1500 * time.Millisecond
+	clocks, option := nodetest.Clocks(3)
+	c := nodetest.Start(t, 3, option, nodetest.WithConfig(nodetest.Admin))
+	leader, followers := c.Members[c.Leader()], c.Followers()
+	for _, i := range followers {
+		clocks[i].Stall(stall)
+	}
+	if err := nodetest.AdminPost(leader, "/v1/cluster/rotate-signing-key", struct{}{}, new(struct{})); err != nil {
+		t.Errorf("a change while both followers stall: %v", err)
+	}
+
+	id := c.Members[followers[0]].Node.ID()
+	clocks[followers[0]].Stall(stall)
+	var removed node.RemovedNode
+	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: id}, &removed); err != nil || removed.Heir == "" {
+		t.Errorf("removing a node that stalls: got %+v, %v; want an heir", removed, err)
+	}
+}

@@ -31,7 +31,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 		return adminapi.RemovedNode{}, err
 	}
 	answer := adminapi.RemovedNode{Node: target.ID}
-	if d.membership.Answers(ctx, target.ID) {
+	if d.membership.AskPatiently(ctx, target).Err == nil {
 		err := d.haveLeave(ctx, by, target.ID, in.Force)
 		if err == nil {
 			answer.Heir = d.membership.HeirOf(target.ID)

@@ -10,7 +10,8 @@ import (
 )
 
 // NeedMajority returns a problem if too few voters answer and take entries to commit a change. It returns as soon as it has
-// found a majority, and after peer.StatusTimeout at the latest. A missing leader does not count, because an election is short.
+// found a majority, and after three times peer.StatusTimeout at the latest. A missing leader does not count, because an election
+// is short.
 func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 	var voters []datadir.Member
 	for _, m := range ms.Members() {
@@ -22,7 +23,7 @@ func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 	defer cancel()
 	answers := make(chan MemberHello, len(voters))
 	for _, m := range voters {
-		go func() { answers <- ms.AskMembers(ctx, []datadir.Member{m})[0] }()
+		go func() { answers <- ms.AskPatiently(ctx, m) }()
 	}
 	alive, taking, majority := 0, 0, len(voters)/2+1
 	for range voters {

@@ -210,6 +210,17 @@ func (ms *Membership) AskMembers(ctx context.Context, members []datadir.Member) 
 	return out
 }
 
+// AskPatiently sends a hello to one member, and tries up to three times. Use it if it does harm to mistake a member that stalls for
+// one that is down. One longer call would not do, because a connection is closed if it does not answer a ping within a second.
+func (ms *Membership) AskPatiently(ctx context.Context, m datadir.Member) (h MemberHello) {
+	for range 3 {
+		if h = ms.AskMembers(ctx, []datadir.Member{m})[0]; h.Err == nil {
+			break
+		}
+	}
+	return h
+}
+
 // NodeNames returns the names of all known nodes by id.
 func (ms *Membership) NodeNames() map[string]string {
 	names := map[string]string{ms.self: ms.cfg.Name}
