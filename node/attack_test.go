@@ -34,7 +34,7 @@ type callers struct {
 
 func startForCallers(t testing.TB, n int) *callers {
 	t.Helper()
-	c := &callers{t: t, client: http.Client{Transport: &http.Transport{}, Timeout: 20 * time.Second}}
+	c := &callers{t: t, client: http.Client{Transport: &http.Transport{}, Timeout: nodetest.Timeout}}
 	t.Cleanup(c.client.CloseIdleConnections)
 	c.Cluster = nodetest.Start(t, n, nodetest.WithConfig(func(_ int, cfg *node.Config) {
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
@@ -319,8 +319,17 @@ func TestRevokeAndIntrospect_OverNodes(t *testing.T) {
 		if !active((at+1)%3, secret) || active((at+1)%3, user) {
 			t.Errorf("round %d: a key of the organization is not active, or a stranger's token is", round)
 		}
-		c.want(c.call((at+2)%3, "POST", "/oauth2/revoke", url.Values{"token": {secret}}), 200)
-		c.want(c.call((at+2)%3, "POST", "/oauth2/revoke", url.Values{"token": {[]string{user, again}[round%2]}}), 200)
+		waitedOut := false // the wait for the other nodes ends after 150 ms, and a slower answer promises nothing
+		for _, revoked := range []string{secret, []string{user, again}[round%2]} {
+			began := time.Now()
+			c.want(c.call((at+2)%3, "POST", "/oauth2/revoke", url.Values{"token": {revoked}}), 200)
+			waitedOut = waitedOut || time.Since(began) >= 150*time.Millisecond
+		}
+		if waitedOut {
+			for _, m := range c.Members {
+				nodetest.WaitCaughtUp(t, m.Node, c.Members[(at+2)%3].Node)
+			}
+		}
 		for i := range c.Members {
 			if active(i, secret) {
 				late++
@@ -335,8 +344,7 @@ func TestRevokeAndIntrospect_OverNodes(t *testing.T) {
 			}
 		}
 	}
-	// As with every revocation, the wait for the other nodes is bounded.
-	if late > 5 {
+	if late > 0 {
 		t.Errorf("%d looks after a revocation found the token alive", late)
 	}
 	r := c.want(c.call(2, "GET", "/api/v1/audit-logs?event=token.revoked&format=ndjson&organization_id="+org, nil, "Authorization", "Bearer "+token), 200)

@@ -110,7 +110,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 		if change != nil {
 			change(config)
 		}
-		conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", address, config)
+		conn, err := tls.DialWithDialer(&net.Dialer{Timeout: nodetest.Timeout}, "tcp", address, config)
 		if err != nil {
 			return tls.ConnectionState{}, err
 		}
@@ -129,7 +129,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 		t.Fatalf("serial %d, want 100", got)
 	}
 
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: a.trust(), ForceAttemptHTTP2: true}}
+	client := &http.Client{Timeout: nodetest.Timeout, Transport: &http.Transport{TLSClientConfig: a.trust(), ForceAttemptHTTP2: true}}
 	defer client.CloseIdleConnections()
 	resp, err := client.Get("https://" + address + "/readyz")
 	if err != nil {

@@ -294,7 +294,7 @@ func TestGRPC_Drains(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		withGRPC(i, cfg)
-		cfg.HTTP.DrainDelay = node.Duration(time.Second)
+		cfg.HTTP.DrainDelay = node.Duration(nodetest.Stall)
 	}))
 	conn := dialAll(t, c)[0]
 	ctx := within(t)

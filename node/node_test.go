@@ -55,8 +55,8 @@ func TestCluster_LeaderStops(t *testing.T) {
 	stopped := time.Now()
 	rest := c.Members[(leader+1)%3].Node
 	nodetest.MustRegister(t, rest, "after")
-	if took := time.Since(stopped); took > 5*time.Second {
-		t.Errorf("the first write after the leader's end took %s, want 5s at most", took)
+	if took := time.Since(stopped); took > nodetest.Failover {
+		t.Errorf("the first write after the leader's end took %s, want %s at most", took, nodetest.Failover)
 	} else {
 		t.Logf("the first write after the leader's end took %s", took)
 	}

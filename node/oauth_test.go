@@ -48,7 +48,7 @@ type httpAnswer struct {
 }
 
 var oauthClient = &http.Client{
-	Timeout: 30 * time.Second, Transport: &http.Transport{DisableKeepAlives: true},
+	Timeout: nodetest.Timeout, Transport: &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 

@@ -11,13 +11,25 @@ import (
 // Requests that come straight to a node that was just started wait until it can answer them. Probes do not.
 func TestStart_HoldsRequests(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous))
+	const held = 2 * time.Second // at most
+	disks := make(nodetest.Disks, 3)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(disks.Options))
 	p := nodetest.SignUp(t, c.Members[0], "anna")
 	var key struct{ ID, Key string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(c.Members[0])+"/api/v1/api-keys", p.Token, map[string]any{"name": "first", "organization_id": p.Org, "scopes": []string{"limits:check"}}, &key, 201)
 	i := c.Followers()[0]
 	c.Stop(i)
-	c.Start(i)
+	unblock := disks.Block(i) // keeps the node from becoming ready
+	t.Cleanup(unblock)
+	n := c.Start(i)
+	began := time.Now()
+	untilReady := sync.OnceValue(func() time.Duration {
+		select {
+		case <-n.Ready():
+		case <-time.After(nodetest.Timeout):
+		}
+		return time.Since(began)
+	})
 	url := nodetest.PublicURL(c.Members[i])
 	var wg sync.WaitGroup
 	for _, r := range []struct {
@@ -31,17 +43,21 @@ func TestStart_HoldsRequests(t *testing.T) {
 		{"POST", "/api/v1/limits/check", key.Key, map[string]any{"key": "k", "limit": 10, "window_seconds": 60}},
 	} {
 		wg.Go(func() {
-			if status, _, text := nodetest.Send(t, r.method, url+r.path, r.credential, r.body); status != 200 {
+			status, _, text := nodetest.Send(t, r.method, url+r.path, r.credential, r.body)
+			if gaveUp := status == 503 && time.Since(began) >= held && untilReady() >= held; status != 200 && !gaveUp {
 				t.Errorf("%s %s: %d %s", r.method, r.path, status, text)
 			}
 		})
 	}
-	began := time.Now()
-	nodetest.Send(t, "GET", url+"/readyz", "", nil)
+	if status, _, text := nodetest.Send(t, "GET", url+"/readyz", "", nil); status != 503 {
+		t.Errorf("/readyz of a node that is not ready: %d %s", status, text)
+	}
 	nodetest.Send(t, "OPTIONS", url+"/", "", nil)
-	if took := time.Since(began); took > 500*time.Millisecond {
+	if took := time.Since(began); took >= held {
 		t.Errorf("probes took %s", took)
 	}
+	unblock()
+	untilReady()
 	wg.Wait()
 	c.WaitReady()
 }

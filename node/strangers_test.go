@@ -86,13 +86,13 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 				random := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8), byte(n), byte(worker)})
 				chunk := make([]byte, 64<<10)
 				for i := worker; left.Load() > 0; i++ {
-					conn, err := net.DialTimeout("tcp", address, 20*time.Second)
+					conn, err := net.DialTimeout("tcp", address, nodetest.Timeout)
 					if err != nil {
 						t.Errorf("dial %s: %v", address, err)
 						return
 					}
 					connections.Add(1)
-					conn.SetDeadline(time.Now().Add(20 * time.Second))
+					conn.SetDeadline(time.Now().Add(nodetest.Timeout))
 					_, err = conn.Write(beginnings[i%len(beginnings)])
 					for sent := 0; err == nil && sent < 1<<20 && left.Load() > 0; {
 						random.Read(chunk)

@@ -40,9 +40,10 @@ func TestTracing_OverNodes(t *testing.T) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Tracing.Endpoint, cfg.Tracing.HeadersFile, cfg.Tracing.SampleOneIn = collector.URL, headers, 0
+		const long = node.Duration(nodetest.Timeout)
 		cfg.Routes = []node.RouteConfig{{
-			Name: "orders", Path: "/orders", Upstream: upstream.URL, ConnectTimeout: node.Duration(time.Second), Timeout: node.Duration(time.Second),
-			IdleTimeout: node.Duration(time.Second), EjectTime: node.Duration(time.Second), WebSocketIdle: node.Duration(time.Second),
+			Name: "orders", Path: "/orders", Upstream: upstream.URL, ConnectTimeout: long, Timeout: long,
+			IdleTimeout: long, EjectTime: node.Duration(time.Second), WebSocketIdle: node.Duration(time.Second),
 			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
 	}))

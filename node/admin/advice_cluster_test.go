@@ -26,7 +26,6 @@ func advised(t *testing.T, m *nodetest.Member, mayFail int, parts ...string) (li
 				return nil
 			}
 		}
-		time.Sleep(50 * time.Millisecond) // a status costs many calls
 		return fmt.Errorf("%+v, %v", s, err)
 	})
 	return line
@@ -40,7 +39,6 @@ func cured(t *testing.T, c *nodetest.Cluster) {
 			s, err := nodetest.ClusterStatus(m)
 			wrong := slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return len(n.Problems) > 0 })
 			if err != nil || wrong || len(s.Problems)+len(s.Advice) > 0 || s.VotersWorking != 3 || s.MayFail != 1 {
-				time.Sleep(50 * time.Millisecond)
 				return fmt.Errorf("%+v, %v", s, err)
 			}
 			return nil

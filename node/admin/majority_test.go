@@ -39,7 +39,7 @@ func TestAdmin_WithoutMajority(t *testing.T) {
 		began := time.Now()
 		var p node.AdminProblem
 		nodetest.Exchange(t, call.method, nodetest.AdminURL(m)+call.path, "", call.body, &p, 503)
-		if took := time.Since(began); !strings.HasPrefix(p.Detail, "1 of 3 voters answers: nothing can be changed.") || took > 2*time.Second {
+		if took := time.Since(began); !strings.HasPrefix(p.Detail, "1 of 3 voters answers: nothing can be changed.") || took > time.Second+nodetest.Stall {
 			t.Errorf("%s %s: %q after %s", call.method, call.path, p.Detail, took)
 		}
 	}

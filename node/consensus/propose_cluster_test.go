@@ -42,7 +42,7 @@ func TestCluster_ExactlyOnceWhileLeadersStop(t *testing.T) {
 				n := nodes[(w+i)%len(nodes)]
 				nodesMu.RUnlock()
 				name := fmt.Sprintf("w%dn%d", w, i)
-				ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), nodetest.Failover)
 				result, err := n.Cluster().Propose(ctx, nodetest.RequestID(), nodetest.Register(name))
 				cancel()
 				mu.Lock()
@@ -128,7 +128,9 @@ func TestPropose_SameRequestHappensOnce(t *testing.T) {
 
 func TestPropose_WithoutMajority_Long(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
+		cfg.Auth.MaxStaleness = node.DefaultConfig().Auth.MaxStaleness
+	}))
 	followers := c.Followers()
 	for _, i := range followers {
 		c.Stop(i)

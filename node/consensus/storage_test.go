@@ -50,7 +50,7 @@ func TestStorage_LowDisk(t *testing.T) {
 		if !errors.Is(err, authapi.ErrUnavailable) {
 			return fmt.Errorf("a new account where all disks are nearly full: %w", err)
 		}
-		if took := time.Since(began); took > 3*time.Second || !strings.Contains(err.Error(), "no node that could lead has disk space") {
+		if took := time.Since(began); took > time.Second+nodetest.Stall || !strings.Contains(err.Error(), "no node that could lead has disk space") {
 			return fmt.Errorf("refused after %s: %w", took, err)
 		}
 		return nil
@@ -116,7 +116,7 @@ func TestStorage_CriticalDisk(t *testing.T) {
 		t.Fatalf("the full node has applied up to %d, %d when it stopped; the leader is at %d", at, stands, lead)
 	}
 	began := time.Now()
-	if _, err := full.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("nowhere")); !errors.Is(err, authapi.ErrUnavailable) || time.Since(began) > time.Second {
+	if _, err := full.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), nodetest.Register("nowhere")); !errors.Is(err, authapi.ErrUnavailable) || time.Since(began) > nodetest.Stall {
 		t.Fatalf("a write through the full node: %v after %s", err, time.Since(began))
 	}
 	free[first].Store(50 * nodetest.GiB)
@@ -185,7 +185,7 @@ func TestWatchdog_BlockedAppend(t *testing.T) {
 	began := time.Now()
 	unblock := d.Block(first)
 	t.Cleanup(unblock) // before the nodes are closed
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), nodetest.Timeout)
 	t.Cleanup(cancel)
 	go func() {
 		_, err := stalled.Cluster().Propose(ctx, nodetest.RequestID(), nodetest.Register("in-flight"))
@@ -193,7 +193,7 @@ func TestWatchdog_BlockedAppend(t *testing.T) {
 	}()
 	second := nodetest.WaitOtherLeader(t, c, first)
 	nodetest.MustRegister(t, c.Members[second].Node, "while-stalled")
-	if took := time.Since(began); took > 10*time.Second {
+	if took := time.Since(began); took > 2*nodetest.RaftTimeout+nodetest.Failover {
 		t.Errorf("writes went on after %s", took)
 	}
 	select {

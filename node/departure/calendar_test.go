@@ -19,7 +19,7 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(4 * time.Second)
+		cfg.Limits.Lease = node.Duration(max(4*time.Second, nodetest.ShortLease))
 		farAway := int64((time.Now().Day()+14)%28 + 1)
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 300, Window: node.WindowMonth, AnchorDay: farAway, Algorithm: "fixed_window"}
 	}))
@@ -66,7 +66,7 @@ func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)
-		cfg.Limits.Lease = node.Duration(4 * time.Second)
+		cfg.Limits.Lease = node.Duration(max(4*time.Second, nodetest.ShortLease))
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1, Window: node.Duration(24 * time.Hour), Algorithm: "token_bucket", Burst: 1}
 	}))
 	clients := 0

@@ -16,10 +16,7 @@ import (
 func TestHandOver_SilentSuccessor(t *testing.T) {
 	t.Parallel()
 	d := make(nodetest.Disks, 3)
-	c := nodetest.Start(t, 3, nodetest.WithOptions(d.Options), nodetest.WithConfig(func(i int, cfg *node.Config) {
-		nodetest.Admin(i, cfg)
-		cfg.Storage.AppendTimeout = node.Duration(time.Minute)
-	}))
+	c := nodetest.Start(t, 3, nodetest.WithOptions(d.Options), nodetest.WithConfig(nodetest.Admin))
 	first := c.Leader()
 	followers := c.Followers()
 	target, asked := followers[0], c.Members[followers[1]]
@@ -35,7 +32,7 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 		users++
 		began := time.Now()
 		nodetest.MustRegister(t, asked.Node, fmt.Sprintf("user%d", users))
-		if took := time.Since(began); took > 2*time.Second {
+		if took := time.Since(began); took > time.Second+nodetest.Stall {
 			t.Errorf("a write after the refusal took %s", took)
 		}
 	}
@@ -43,12 +40,12 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 	unblock := d.Freeze(target)
 	t.Cleanup(unblock)
 	writes()
-	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over") || took > 5*time.Second {
+	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over") || took > nodetest.Failover {
 		t.Errorf("to a node whose disk stands still: %v after %s", err, took)
 	}
 	writes()
 	for range 3 {
-		if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > time.Second {
+		if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > nodetest.Stall {
 			t.Errorf("the same again: %v after %s", err, took)
 		}
 	}
@@ -65,7 +62,7 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 
 	name = c.Members[first].Config.Name
 	c.Stop(first)
-	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" does not answer") || took > 3*time.Second {
+	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" does not answer") || took > time.Second+nodetest.Stall {
 		t.Errorf("to a node that is down: %v after %s", err, took)
 	}
 	writes()

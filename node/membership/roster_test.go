@@ -40,12 +40,13 @@ func TestRoster_SilentNodeLosesItsShareAndGetsItBack_Long(t *testing.T) {
 // shared out without the dead node.
 func TestRoster_DeadAfter(t *testing.T) {
 	t.Parallel()
-	const deadAfter = 15 * time.Second
+	const lease = nodetest.ShortLease + time.Second
+	const deadAfter = lease + 12*time.Second // gossip needs some of these seconds to declare a node dead
 	for _, leads := range []bool{false, true} {
 		t.Run(map[bool]string{false: "follower", true: "leader"}[leads], func(t *testing.T) {
 			t.Parallel()
 			c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
-				cfg.Limits.DeadAfter, cfg.Limits.Lease = node.Duration(deadAfter), node.Duration(3*time.Second)
+				cfg.Limits.DeadAfter, cfg.Limits.Lease = node.Duration(deadAfter), node.Duration(lease)
 			}))
 			gone := c.Leader()
 			if !leads {

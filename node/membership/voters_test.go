@@ -95,7 +95,7 @@ func TestCleanup_RemovesTheDead_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.New(t, 4, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
-		cfg.Limits.Lease, cfg.Limits.DeadAfter = node.Duration(2*time.Second), node.Duration(2*time.Second)
+		cfg.Limits.Lease, cfg.Limits.DeadAfter = node.Duration(nodetest.ShortLease), node.Duration(2*time.Second)
 		cfg.Membership.DeadServerCleanup = node.Duration(2 * time.Second)
 	}))
 	for i := range c.Members {

@@ -147,6 +147,7 @@ func TestDegraded_Shows_Long(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Limits.OnIsolation, cfg.Auth.OnStale = "available", "serve"
+		cfg.Auth.MaxStaleness = node.DefaultConfig().Auth.MaxStaleness
 	}))
 	n := c.Members[0].Node
 	if text := nodetest.AdminText(t, n, "/readyz"); strings.Contains(text, "[!]") || !strings.Contains(text, "[+] gossip: ok") {

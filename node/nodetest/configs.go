@@ -43,12 +43,8 @@ func WithSecretsKey(key node.Secret) Option {
 	return WithConfig(func(i int, cfg *node.Config) {
 		Generous(i, cfg)
 		cfg.Secrets.Key = key
-		// In a restore all nodes open a second database at once. Under the race detector that stops the process for most of a second.
-		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(2*time.Second), node.Duration(2*time.Second)
 	})
 }
 
-const appendTimeout = 300 * time.Millisecond
-
-// ShortAppends makes a node notice soon that its disk is blocked.
-func ShortAppends(_ int, cfg *node.Config) { cfg.Storage.AppendTimeout = node.Duration(appendTimeout) }
+// ShortAppends makes a node notice after RaftTimeout that its disk is blocked.
+func ShortAppends(_ int, cfg *node.Config) { cfg.Storage.AppendTimeout = node.Duration(RaftTimeout) }

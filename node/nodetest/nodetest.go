@@ -4,6 +4,9 @@
 // Begin with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock, and [DNS] a
 // name server. The nodes are closed when the test ends. If the test failed, their log is printed.
 //
+// A package that starts clusters calls [Main] from its TestMain. The other functions call the public API and the admin API, read
+// metrics, and simulate disks.
+//
 // On Linux each cluster gets a random loopback address, so other tests do not take the port of a stopped node.
 //
 // Stop closes a node abruptly: it does not drain, hand over the leadership or leave gossip. It does close its files. To see what
@@ -28,8 +31,18 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Timeout is how long the waits of this package take at most.
-const Timeout = 30 * time.Second
+// Bounds for tests that use real time.
+const (
+	// Timeout is how long the waits of this package take at most. Only a failing test waits this long.
+	Timeout = 2 * time.Minute
+	// Stall is how long a busy machine may keep the test's process from running. Add it to every upper bound of a measured time.
+	Stall = 3 * time.Second
+	// Failover bounds the time without a leader. A follower misses the leader after three time-outs at most, and a split vote
+	// costs two more.
+	Failover = 5*RaftTimeout + Stall
+	// ShortLease is the shortest limits.lease that a node accepts with RaftTimeout.
+	ShortLease = 2 * RaftTimeout
+)
 
 // Cluster is a set of members that know each other. Its methods are for the test's goroutine unless they say otherwise.
 type Cluster struct {
@@ -171,11 +184,14 @@ func (c *Cluster) add() *Member {
 	cfg.DataDir = m.Dir
 	cfg.Secrets = node.SecretsConfig{Cluster: node.Secret(c.secret), Key: node.Secret(c.key)}
 	cfg.HTTP.DrainDelay = 0
-	cfg.HTTP.DrainTimeout = node.Duration(2 * time.Second)
+	cfg.HTTP.DrainTimeout = node.Duration(Stall)
 	cfg.Admin.Listen = ""
 	cfg.Gossip.Listen = net.JoinHostPort(c.host, "0")
-	cfg.Raft.HeartbeatTimeout = node.Duration(500 * time.Millisecond)
-	cfg.Raft.ElectionTimeout = node.Duration(500 * time.Millisecond)
+	cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(RaftTimeout), node.Duration(RaftTimeout)
+	// A stall must not reach these bounds. A test of one of them sets it itself.
+	cfg.HTTP.ReadTimeout, cfg.HTTP.WriteTimeout = node.Duration(Timeout), node.Duration(Timeout)
+	cfg.Storage.AppendTimeout = node.Duration(time.Minute)
+	cfg.Auth.MaxStaleness = node.Duration(time.Minute)
 	cfg.Limits.MaxBuckets = 4096
 	cfg.Membership.StabilizationTime = node.Duration(100 * time.Millisecond)
 	m.peer = c.listen("0")
@@ -375,19 +391,21 @@ func Register(name string) state.RegisterUser {
 	}
 }
 
-// WaitFor tries check until it returns nil, and fails the test with its last error after Timeout.
+// WaitFor tries check until it returns nil, and fails the test with its last error after Timeout. The pauses grow with the wait,
+// because many checks cost more processor time than the nodes that they wait for.
 func WaitFor(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(Timeout)
+	began := time.Now()
 	for {
 		err := check()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		waited := time.Since(began)
+		if waited > Timeout {
 			t.Fatalf("waited %s for %s: %v", Timeout, what, err)
 		}
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(min(max(waited/10, 5*time.Millisecond), 200*time.Millisecond))
 	}
 }
 

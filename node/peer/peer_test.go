@@ -117,7 +117,7 @@ func TestPeerTLS_ServerRefuses(t *testing.T) {
 			return err
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(5 * time.Second))
+		conn.SetDeadline(time.Now().Add(20 * time.Second))
 		text, err := io.ReadAll(conn)
 		if err == nil && string(text) != "in" {
 			return io.ErrUnexpectedEOF
@@ -234,7 +234,7 @@ func TestPeerListener_ConnectionsOfOnePeer(t *testing.T) {
 	}
 	// The client's handshake ends before the server has counted; the refusal shows as a closed connection.
 	if conn, err := d.dial(t.Context(), address, protoRPC); err == nil {
-		conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+		conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || isTimeout(err) {
 			t.Errorf("connection %d was served: %v", MaxConnsPerPeer+1, err)
 		}

@@ -53,25 +53,6 @@ func put(t *testing.T, m *nodetest.Member, expected uint64, text string) node.Se
 	return out
 }
 
-// settle applies settings through a member, again where a busy cluster is between two leaders.
-func settle(t *testing.T, m *nodetest.Member, text string) {
-	t.Helper()
-	nodetest.WaitFor(t, "the settings to be applied", func() error {
-		var now node.Settings
-		if p := nodetest.AdminCall(t, m, "/v1/settings", nil, &now); p.Code != "" {
-			return &p
-		}
-		if now.Text == text && now.Running == now.Version {
-			return nil
-		}
-		var out node.SettingsApplied
-		if p := settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &text, ExpectedVersion: &now.Version}, &out); p.Code != "" {
-			return &p
-		}
-		return nil
-	})
-}
-
 // shownLimit is the limit of anonymous clients that a member goes by.
 func shownLimit(t *testing.T, m *nodetest.Member) string {
 	t.Helper()
@@ -308,16 +289,16 @@ func TestSettings_OldLimitEndsWithTheHorizon_Long(t *testing.T) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1000, Window: node.Duration(time.Second), Algorithm: "fixed_window"}
-		cfg.Limits.Lease = node.Duration(2 * time.Second)
+		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
 	}))
 	down := c.Followers()[0]
 	if got := nodetest.Verify(t, c.Members[down], "192.0.2.1"); got != http.StatusOK {
 		t.Fatalf("before: %d", got)
 	}
 	c.Stop(down)
-	settle(t, c.Members[c.Leader()], "[limits.anonymous]\nlimit = 0\nwindow = \"1s\"\nalgorithm = \"fixed_window\"\n")
+	put(t, c.Members[c.Leader()], 0, "[limits.anonymous]\nlimit = 0\nwindow = \"1s\"\nalgorithm = \"fixed_window\"\n")
 	// The horizon that the node knows passes, and the window that began before it.
-	timer := time.NewTimer(3500 * time.Millisecond)
+	timer := time.NewTimer(nodetest.ShortLease + 1500*time.Millisecond)
 	defer timer.Stop()
 	<-timer.C
 	n := c.Start(down)
@@ -376,10 +357,10 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 	}))
-	put(t, c.Members[0], 0, text(high))
+	version := put(t, c.Members[0], 0, text(high)).Version
 
 	const workers = 3 // of each path, each up to 250 requests a second
-	asker := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 2 * workers}, Timeout: 10 * time.Second}
+	asker := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 2 * workers}, Timeout: nodetest.Timeout}
 	defer asker.CloseIdleConnections()
 	stop := make(chan struct{})
 	var group sync.WaitGroup
@@ -438,12 +419,12 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 	}
 	for i := range 2 {
 		wait(2200 * time.Millisecond)
-		settle(t, c.Members[i], text(low))
+		version = put(t, c.Members[i], version, text(low)).Version
 		nodetest.WaitFor(t, "all nodes to go by it", func() error { return allRun(c) })
 		from := time.Now()
 		wait(3200 * time.Millisecond)
 		lows = append(lows, span{from, time.Now()})
-		settle(t, c.Members[i+1], text(high))
+		version = put(t, c.Members[i+1], version, text(high)).Version
 	}
 	wait(1200 * time.Millisecond)
 	close(stop)
