@@ -1,4 +1,4 @@
-package config
+package routes_test
 
 import (
 	"crypto/x509"
@@ -8,16 +8,53 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 	"unicode"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/node/routes"
+	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
+
+// minimal is the shortest valid configuration, except for the secrets.
+const minimal = `initial_members = ["127.0.0.1:7100"]
+peer.listen = "127.0.0.1:7100"
+`
+
+func write(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "node.toml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func load(path string) (config.Config, error) {
+	return config.Load(path, []string{"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New()})
+}
+
+// checkPath returns a route with this path, and what the Checker finds wrong with the path.
+func checkPath(path string, kept bool) (list []routes.Entry, problems string) {
+	list = []routes.Entry{{Path: path, Rules: []routes.Rule{{Methods: []string{"*"}, Cost: 1}}}}
+	checker := routes.Checker{
+		Routes: list, Kept: kept,
+		Fail: func(key, format string, args ...any) {
+			if key == "routes[0].path" {
+				problems += fmt.Sprintf(format, args...)
+			}
+		},
+		Between: func(string, tomlfile.Duration, tomlfile.Duration, tomlfile.Duration) {},
+		Count:   func(string, int64, int64, int64) {},
+		Words:   func(string, []string, []string) {},
+	}
+	checker.Check()
+	return list, problems
+}
 
 // TestRoutes_Gateway reads a route with every setting and one with none, as the API gets them.
 func TestRoutes_Gateway(t *testing.T) {
@@ -57,22 +94,22 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if err := os.WriteFile(filepath.Join(filepath.Dir(path), "ca.pem"), certificate, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := Load(path, secretVariables())
+	cfg, err := load(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	routes, err := routes.Load(cfg.Routes)
+	got, err := routes.Load(cfg.Routes)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := routes[0].UpstreamCA
-	if pool == nil || routes[1].UpstreamCA != nil {
-		t.Fatalf("authorities %v and %v", pool, routes[1].UpstreamCA)
+	pool := got[0].UpstreamCA
+	if pool == nil || got[1].UpstreamCA != nil {
+		t.Fatalf("authorities %v and %v", pool, got[1].UpstreamCA)
 	}
 	if _, err := up.Certificate().Verify(x509.VerifyOptions{Roots: pool, DNSName: "example.com"}); err != nil {
 		t.Errorf("the authority does not vouch: %v", err)
 	}
-	routes[0].UpstreamCA = nil
+	got[0].UpstreamCA = nil
 	want := []authapi.Route{{
 		Name: "all", PathPrefix: "/all", Upstreams: []string{"https://a:1/v1", "https://b"}, StripPrefix: true,
 		Credentials: []string{"x-api-key"}, PreserveHost: true,
@@ -89,13 +126,13 @@ rules = [{ methods = ["*"], anonymous = true }]
 		Retries: 2, MaxFails: 3, EjectTime: 10 * time.Second, WebSocketIdleTimeout: 5 * time.Minute, MaxWebSockets: 1000,
 		Rules: []authapi.RouteRule{{Methods: []string{"*"}, Scopes: []string{}, Anonymous: true, Cost: 1}},
 	}}
-	if !reflect.DeepEqual(routes, want) {
-		t.Errorf("got\n%+v\nwant\n%+v", routes, want)
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got\n%+v\nwant\n%+v", got, want)
 	}
 	if err := os.WriteFile(filepath.Join(filepath.Dir(path), "ca.pem"), []byte("nothing"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load(path, secretVariables()); err == nil {
+	if _, err := load(path); err == nil {
 		t.Error("a file without a certificate was taken")
 	}
 }
@@ -143,16 +180,7 @@ func TestRoutes_Paths(t *testing.T) {
 		"/(users|orders)/[0-9]+": `write "/"`,
 		".*":                     `write "/"`,
 	} {
-		c := Default()
-		c.Routes = []routes.Entry{{Path: path, Rules: []routes.Rule{{Methods: []string{"*"}, Cost: 1}}}}
-		v := validator{c: &c}
-		v.routes()
-		var got string
-		for _, m := range v.problems {
-			if m.Key == "routes[0].path" {
-				got += m.Message
-			}
-		}
+		_, got := checkPath(path, false)
 		if want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%q: %q, want %q", path, got, want)
 		}
@@ -167,16 +195,13 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 	try := func(text string) {
 		t.Helper()
 		for _, path := range []string{"/" + text, "/a" + text, "/a" + text + "b", "/a/" + text + "/b", text} {
-			c := Default()
-			c.Routes = []routes.Entry{{Path: path, Rules: []routes.Rule{{Methods: []string{"*"}, Cost: 1}}}}
 			for _, kept := range []bool{false, true} {
-				v := validator{c: &c, kept: kept}
-				v.routes()
-				if slices.ContainsFunc(v.problems, func(m tomlfile.Problem) bool { return m.Key == "routes[0].path" }) {
+				list, problems := checkPath(path, kept)
+				if problems != "" {
 					continue
 				}
 				passed++
-				if err := authapi.CheckPolicies(limits, routes.API(c.Routes)); err != nil {
+				if err := authapi.CheckPolicies(limits, routes.API(list)); err != nil {
 					t.Errorf("the check takes %q, and the API does not: %v", path, err)
 				}
 			}
@@ -219,7 +244,7 @@ func TestRoutes_Notes(t *testing.T) {
 		{"case alone", "[[routes]]\npath = \"/shop\"\n" + rules + "[[routes]]\npath = \"/Shop\"\n" + rules, []string{"set case_sensitive"}},
 		{"case that counts", "[[routes]]\npath = \"/shop\"\n" + rules + "[[routes]]\npath = \"/Shop\"\ncase_sensitive = true\n" + rules, nil},
 	} {
-		cfg, err := Load(write(t, strings.Replace(test.text, "[[", minimal+"[[", 1)), secretVariables())
+		cfg, err := load(write(t, strings.Replace(test.text, "[[", minimal+"[[", 1)))
 		if err != nil {
 			t.Errorf("%s: %v", test.name, err)
 			continue
