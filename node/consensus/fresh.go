@@ -20,9 +20,9 @@ const (
 	// than a second.
 	probePause    = 750 * time.Millisecond
 	maxProbeDelay = 300 * time.Millisecond
-	// probeTimeout bounds one probe, askTimeout one question to a leader that may be gone.
+	// probeTimeout bounds one probe. A question to the leader has no shorter time-out, or a slow leader could never answer one.
+	// It ends early if the leader changes: see Raft.under.
 	probeTimeout = 3 * time.Second
-	askTimeout   = 1200 * time.Millisecond
 )
 
 // Freshness tracks how old this node's state may be. The state is fresh as of t0 if the leader, asked at t0 or later, committed
@@ -143,7 +143,7 @@ func (f *Freshness) probe(ctx context.Context, maxDelay time.Duration) error {
 	pause := retryFirst
 	for {
 		t0 := time.Now()
-		index, err := f.ask(ctx, maxDelay)
+		index, err := f.confirm(ctx, maxDelay)
 		if err == nil {
 			if err = f.wait(ctx, index); err == nil {
 				f.lastErr.Store(nil)
@@ -161,12 +161,6 @@ func (f *Freshness) probe(ctx context.Context, maxDelay time.Duration) error {
 			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)
 		}
 	}
-}
-
-func (f *Freshness) ask(ctx context.Context, maxDelay time.Duration) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout+maxDelay)
-	defer cancel()
-	return f.confirm(ctx, maxDelay)
 }
 
 // Run probes about once a second until ctx ends.

@@ -79,6 +79,24 @@ func TestFreshness_ProbeTriesAgainAndGivesUp(t *testing.T) {
 	})
 }
 
+func TestFreshness_WaitsForASlowLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFreshness(func(ctx context.Context, _ time.Duration) (uint64, error) {
+			select {
+			case <-time.After(2 * time.Second):
+				return 1, nil
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		}, func(context.Context, uint64) error { return nil }, 5*time.Second)
+		defer f.Close()
+		if err := f.CatchUp(t.Context()); err != nil || !f.Fresh() {
+			t.Errorf("with a leader that needs two seconds for an entry: %v, fresh: %t", err, f.Fresh())
+		}
+	})
+}
+
 // A probe is as of its beginning, not of its end, and does not count before the entry was applied here.
 func TestFreshness_AsOfTheAsking(t *testing.T) {
 	t.Parallel()
