@@ -79,6 +79,11 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 
 	stop := make(chan struct{})
 	var writers sync.WaitGroup
+	stopLoad := sync.OnceFunc(func() {
+		close(stop)
+		writers.Wait()
+	})
+	defer stopLoad()
 	written := make([]atomic.Int64, len(c.Members))
 	for i, m := range c.Members {
 		writers.Go(func() {
@@ -158,8 +163,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 			n.Close()
 		}
 	}
-	close(stop)
-	writers.Wait()
+	stopLoad()
 	nodetest.WaitFor(t, "all writes everywhere", func() error {
 		for i, m := range c.Members[:3] {
 			for w := range written {

@@ -59,6 +59,11 @@ func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
 	}
 	done := make(chan struct{})
 	var load sync.WaitGroup
+	stopLoad := sync.OnceFunc(func() {
+		close(done)
+		load.Wait()
+	})
+	defer stopLoad()
 	load.Go(func() {
 		ticker := time.NewTicker(4 * time.Millisecond)
 		defer ticker.Stop()
@@ -92,8 +97,7 @@ func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
 		}
 		old = installed.Key
 	}
-	close(done)
-	load.Wait()
+	stopLoad()
 	for tries := 0; admitted.Load() < limit && tries < 4*limit; tries++ {
 		ask(tries)
 	}

@@ -25,6 +25,11 @@ func TestCluster_ExactlyOnceWhileLeadersStop(t *testing.T) {
 	var done []string
 	unknown, unavailable := 0, 0
 	var wg sync.WaitGroup
+	stopLoad := sync.OnceFunc(func() {
+		close(stop)
+		wg.Wait()
+	})
+	defer stopLoad()
 	nodes := make([]*node.Node, len(c.Members))
 	var nodesMu sync.RWMutex
 	for i, m := range c.Members {
@@ -84,8 +89,7 @@ func TestCluster_ExactlyOnceWhileLeadersStop(t *testing.T) {
 		}
 		return nil
 	})
-	close(stop)
-	wg.Wait()
+	stopLoad()
 	t.Logf("%d done, %d unknown, %d unavailable", len(done), unknown, unavailable)
 	c.WaitReady()
 	for _, m := range c.Members {

@@ -107,6 +107,11 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 
 	stop := make(chan struct{})
 	var load sync.WaitGroup
+	stopLoad := sync.OnceFunc(func() {
+		close(stop)
+		load.Wait()
+	})
+	defer stopLoad()
 	var made, failed atomic.Int64
 	for i, m := range c.Members {
 		load.Go(func() {
@@ -151,8 +156,7 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 		}
 		return nil
 	})
-	close(stop)
-	load.Wait()
+	stopLoad()
 	t.Log("looked at everything")
 	if made.Load() == 0 {
 		t.Errorf("no request was made meanwhile; %d were refused", failed.Load())

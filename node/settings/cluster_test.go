@@ -364,6 +364,11 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 	defer asker.CloseIdleConnections()
 	stop := make(chan struct{})
 	var group sync.WaitGroup
+	stopLoad := sync.OnceFunc(func() {
+		close(stop)
+		group.Wait()
+	})
+	defer stopLoad()
 	passed := map[string]*admissions{}
 	for _, path := range []string{"/api/v1/auth/verify", "/.well-known/jwks.json"} {
 		a := &admissions{byEnd: map[int64]int{}}
@@ -427,8 +432,7 @@ func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
 		version = put(t, c.Members[i+1], version, text(high)).Version
 	}
 	wait(1200 * time.Millisecond)
-	close(stop)
-	group.Wait()
+	stopLoad()
 	// Nor does what nodes say of themselves look as if more had passed.
 	for i, m := range c.Members {
 		if text := nodetest.AdminText(t, m.Node, "/metrics"); !strings.Contains(text, "\nsluice_limit_overadmitted_total 0\n") {
