@@ -4,7 +4,7 @@ package clock
 
 import "os"
 
-// ReadBootID returns a text that changes with each boot of the machine.
+// ReadBootID returns a string that changes with each boot of the machine.
 func ReadBootID() (string, error) {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return string(b), err

@@ -10,26 +10,35 @@ import (
 	"time"
 )
 
-// Monotonic is a monotonic clock that also counts the time in which the machine is suspended: a lease that ran out
-// meanwhile must not be used on. Go's monotonic clock stands still then, and the system's other one costs a
-// system call. But a suspension moves the wall clock against Go's, as a step does: only then is the system asked again.
+// Monotonic is a monotonic clock that also counts the time during which the machine is suspended. The limiter needs this because
+// a lease that expired during a suspension must not be used afterwards.
+//
+// Go's monotonic clock stops during a suspension. The system's boot clock keeps running, but each reading costs a system call. A
+// suspension shifts the wall clock against Go's monotonic clock, just as a jump of the wall clock does. So Monotonic reads the
+// boot clock only after it has seen such a shift.
 type Monotonic struct {
-	boot    func() int64 // nanoseconds since the machine started, suspension counted; 0 if the system cannot tell
-	mono    func() int64 // nanoseconds by Go's monotonic clock since the start
+	// boot returns the nanoseconds since the machine booted, including suspensions. It returns 0 if the system has no such clock.
+	boot func() int64
+	// mono returns the nanoseconds since NewMonotonic was called, by Go's monotonic clock.
+	mono func() int64
+	// started is the time at which NewMonotonic was called.
 	started time.Time
-	offset  int64 // boot less mono at the start
-	state   atomic.Pointer[clockState]
+	// offset is boot() minus mono() when NewMonotonic was called.
+	offset int64
+	state  atomic.Pointer[clockState]
 }
 
-// clockState is what was found when the clocks were last compared.
+// clockState is the result of the last comparison of the clocks.
 type clockState struct {
-	ahead int64 // the wall clock less Go's monotonic clock
-	slept int64 // by how much Go's clock fell behind since the start
+	ahead int64 // the wall clock minus Go's monotonic clock, in nanoseconds
+	slept int64 // the total time for which the machine was suspended since NewMonotonic, in nanoseconds
 }
 
-// clockShift is by how much the wall clock may move against Go's before the system is asked: a thousandth of a lease.
+// clockShift is how many nanoseconds the wall clock may shift against Go's monotonic clock before Monotonic reads the boot clock
+// again. It is a thousandth of a lease's duration.
 const clockShift = int64(1e6)
 
+// NewMonotonic returns a clock that starts at 0 now.
 func NewMonotonic() *Monotonic {
 	c := &Monotonic{boot: SinceBoot, started: time.Now()}
 	c.mono = func() int64 { return int64(time.Since(c.started)) }
@@ -38,17 +47,19 @@ func NewMonotonic() *Monotonic {
 }
 
 func (c *Monotonic) start(wall int64) {
-	mono := c.mono() // before boot: time that passes between the two does not count as sleep
+	// Go's clock is read before the boot clock, so that a delay between the two readings does not count as a suspension.
+	mono := c.mono()
 	c.offset = c.boot() - mono
 	c.state.Store(&clockState{ahead: wall})
 }
 
-// Split gives both parts of a reading of time.Now.
+// Split converts a result of time.Now into the arguments of At. wall is in Unix nanoseconds. mono is the nanoseconds since
+// NewMonotonic by Go's monotonic clock.
 func (c *Monotonic) Split(now time.Time) (wall, mono int64) {
 	return now.UnixNano(), int64(now.Sub(c.started))
 }
 
-// At gives the nanoseconds since the start for a reading of both clocks.
+// At returns the nanoseconds since NewMonotonic, including suspensions. wall and mono are the results of Split.
 func (c *Monotonic) At(wall, mono int64) int64 {
 	s := c.state.Load()
 	if d := wall - mono - s.ahead; d > clockShift || d < -clockShift {
@@ -57,9 +68,10 @@ func (c *Monotonic) At(wall, mono int64) int64 {
 	return mono + s.slept
 }
 
+// compare reads the boot clock to find out whether the machine was suspended. It stores and returns the state that follows s.
 func (c *Monotonic) compare(wall, mono int64, s *clockState) *clockState {
 	next := &clockState{ahead: wall - mono, slept: s.slept}
-	// The two are not read at the same moment: what is less than that counts as nothing.
+	// The two clocks cannot be read at the same moment, so a difference of up to clockShift is ignored.
 	if b := c.boot(); b != 0 {
 		if slept := b - c.mono() - c.offset; slept > s.slept+clockShift {
 			next.slept = slept

@@ -8,7 +8,7 @@ import (
 // clockBoottime is CLOCK_BOOTTIME of clock_gettime(2).
 const clockBoottime = 7
 
-// SinceBoot reads CLOCK_BOOTTIME, which counts suspension; 0 if that fails.
+// SinceBoot returns the nanoseconds since the machine booted, including suspensions. It returns 0 if the system call fails.
 func SinceBoot() int64 {
 	var ts syscall.Timespec
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {

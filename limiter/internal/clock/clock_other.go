@@ -2,5 +2,5 @@
 
 package clock
 
-// SinceBoot is not known here: the monotonic clock is taken as it is.
+// SinceBoot returns 0, because the time since boot is only read on Linux. [Monotonic] then equals Go's monotonic clock.
 func SinceBoot() int64 { return 0 }

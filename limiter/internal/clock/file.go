@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 )
 
-// ReplaceFile writes a file as a whole and durably.
+// ReplaceFile atomically replaces the content of the file name in dir with b. If it returns nil, the content is on disk.
 func ReplaceFile(dir, name string, b []byte) error {
 	path := filepath.Join(dir, name)
 	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -23,7 +23,7 @@ func ReplaceFile(dir, name string, b []byte) error {
 	return SyncDir(dir)
 }
 
-// SyncDir makes the names in dir durable.
+// SyncDir flushes the directory dir to disk, so that files that were created or renamed in it survive a power cut.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -32,6 +32,7 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
+// RemoveFile removes the file at path. A missing file is not an error.
 func RemoveFile(path string) error {
 	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
 		return err

@@ -11,33 +11,48 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// markFile holds the incarnation and in which times the node may have acted: two copies, written in turn, so that a torn write
-// leaves the other. Each is made of words of 64 bits, little endian:
+// HighWaterFile is the file that stores the node's incarnation and its clock history: the times at which it may have acted.
 //
-//	magic · generation · incarnation · mark (Unix milliseconds; nothing was ever done beyond it) · hash of these ·
-//	number of stretches · for each: from · to · least · ended · boot · and a hash of all words before it
+// The file holds two copies, which are written in turn, so a torn write leaves the other copy intact. A copy consists of these
+// 64-bit little-endian words:
 //
-// A copy without stretches that belong to it, as earlier versions wrote, says that the node may have acted at any time up to the
-// mark. A node that leaves permanently has another magic.
+//	magic · generation · incarnation · high-water mark · hash of these four words ·
+//	number of epochs · for each epoch: From, To, MinWindow, Ended, Boot · hash of all preceding words
+//
+// The high-water mark is in Unix milliseconds. The node has never acted at a later time. Earlier versions wrote no epochs. If a
+// copy has no valid epochs, the node may have acted at any time up to the high-water mark.
 type HighWaterFile struct {
-	f          *os.File
+	f *os.File
+	// generation counts the writes. The copy with the higher generation is the newer one.
 	generation uint64
-	Inc        uint64
-	Past       []Epoch
-	Leaving    bool
+	// Inc is the incarnation that was last read or written. It is 0 in a new file.
+	Inc uint64
+	// Past holds the clock epochs that the file contained when it was opened.
+	Past []Epoch
+	// Leaving is true if the node is leaving the cluster permanently. The file stores this as a different magic number.
+	Leaving bool
 }
 
 const (
+	// HighWaterName is the name of the high-water file in the limiter's directory.
+	HighWaterName = "limits.mark"
+
+	// HighWaterMagic is the first word of each copy in the file.
 	HighWaterMagic = 0x314b52414d4c5553
-	leaveMagic     = 0x31455641454c5553
+	// leaveMagic replaces HighWaterMagic if the node is leaving permanently.
+	leaveMagic = 0x31455641454c5553
+	// highWaterWords is the number of words at the start of a copy, up to and including the first hash.
 	highWaterWords = 5
-	copyStride     = 4096
-	// epochWords are those of one stretch, maxCopyLen the bytes of a copy with as many as there can be.
+	// copyStride is the byte offset of the second copy.
+	copyStride = 4096
+	// epochWords is the number of words that one epoch takes.
 	epochWords = 5
+	// maxCopyLen is the length in bytes of a copy with MaxEpochs epochs.
 	maxCopyLen = 8 * (highWaterWords + 1 + epochWords*MaxEpochs + 1)
 )
 
-// OpenHighWater opens or makes the file in dir. fresh is true if the file did not exist.
+// OpenHighWater opens or creates the high-water file in dir, and locks it. fresh is true if the file was missing or empty. The
+// error is [rule.ErrInUse] if the file cannot be locked, and [rule.ErrDamaged] if neither copy is valid.
 func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	path := filepath.Join(dir, HighWaterName)
 	f, err := os.OpenFile(path, os.O_RDWR, 0o600)
@@ -57,7 +72,7 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	case err != nil:
 		return nil, false, errors.Join(fmt.Errorf("read mark: %w", err), f.Close())
 	case empty:
-		// Made by a start that died before its first write, so before it acted in anything.
+		// The process that created the file died before its first write, so it cannot have acted.
 		fresh = true
 	case !found:
 		return nil, false, errors.Join(rule.ErrDamaged, f.Close())
@@ -65,6 +80,7 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	return m, fresh, nil
 }
 
+// read loads the newest valid copy into m. found is true if there is a valid copy. empty is true if the file has no content.
 func (m *HighWaterFile) read() (found, empty bool, err error) {
 	st, err := m.f.Stat()
 	if err != nil {
@@ -74,7 +90,7 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 		return false, true, nil
 	}
 	for i := range int64(2) {
-		var b [maxCopyLen]byte // what the file does not have reads as zeros
+		var b [maxCopyLen]byte // Bytes beyond the end of the file stay zero.
 		if n, err := m.f.ReadAt(b[:], i*copyStride); err != nil && err != io.EOF {
 			return false, false, err
 		} else if n < 8*highWaterWords {
@@ -89,21 +105,23 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 		}
 		found = true
 		m.generation, m.Inc, m.Past = w[1], w[2], readEpochs(w[:])
-		m.Leaving = m.Leaving || w[0] == leaveMagic // of either copy: it never goes back
+		// A leave is never undone, so the older copy counts too.
+		m.Leaving = m.Leaving || w[0] == leaveMagic
 	}
 	return found, false, nil
 }
 
-// readEpochs are those of one copy.
+// readEpochs returns the epochs in w, which holds the words of one copy. If the copy has no valid epochs, readEpochs returns a
+// single epoch that covers all time up to the high-water mark.
 func readEpochs(w []uint64) (list []Epoch) {
 	count := w[highWaterWords]
 	end := highWaterWords + 1 + epochWords*int(min(count, MaxEpochs))
 	if count == 0 || count > MaxEpochs || w[end] != HashWords(w[:end]...) {
-		mark := int64(w[3])
-		if mark == 0 {
-			return nil // the first start died before it acted in anything
+		highWater := int64(w[3])
+		if highWater == 0 {
+			return nil // The first process died before it acted.
 		}
-		return []Epoch{{From: LongAgo, To: mark, Ended: mark}}
+		return []Epoch{{From: LongAgo, To: highWater, Ended: highWater}}
 	}
 	for s := w[highWaterWords+1 : end]; len(s) > 0; s = s[epochWords:] {
 		list = append(list, Epoch{From: int64(s[0]), To: int64(s[1]), MinWindow: int64(s[2]), Ended: int64(s[3]), Boot: s[4]})
@@ -111,16 +129,16 @@ func readEpochs(w []uint64) (list []Epoch) {
 	return list
 }
 
-// Write makes inc and h durable: when it returns nil they survive a power cut.
-func (m *HighWaterFile) Write(inc uint64, h *History) error {
+// Write stores the incarnation inc and the history in the file. If Write returns nil, both survive a power cut.
+func (m *HighWaterFile) Write(inc uint64, history *History) error {
 	next := m.generation + 1
-	words := append(make([]uint64, 0, maxCopyLen/8), HighWaterMagic, next, inc, uint64(h.MaxMillis()))
+	words := append(make([]uint64, 0, maxCopyLen/8), HighWaterMagic, next, inc, uint64(history.MaxMillis()))
 	if m.Leaving {
 		words[0] = leaveMagic
 	}
-	words = append(words, HashWords(words...), uint64(len(h.Epochs)))
-	for _, s := range h.Epochs {
-		words = append(words, uint64(s.From), uint64(s.To), uint64(s.MinWindow), uint64(s.Ended), s.Boot)
+	words = append(words, HashWords(words...), uint64(len(history.Epochs)))
+	for _, epoch := range history.Epochs {
+		words = append(words, uint64(epoch.From), uint64(epoch.To), uint64(epoch.MinWindow), uint64(epoch.Ended), epoch.Boot)
 	}
 	words = append(words, HashWords(words...))
 	b := make([]byte, 0, maxCopyLen)
@@ -137,30 +155,13 @@ func (m *HighWaterFile) Write(inc uint64, h *History) error {
 	return nil
 }
 
+// Close closes the file and releases its lock.
 func (m *HighWaterFile) Close() error { return m.f.Close() }
 
-// The records file: one page of header, then slots of 48 bytes, all in words of 64 bits in the machine's own order (the
-// file never leaves the machine: another boot makes it worthless). A slot holds two fixed windows of one bucket, an even and
-// an odd one: mostly neighbours. Sliding windows have other slots (records_parts.go).
-//
-//	header  0 magic · 1 version · 2 number of slots · 3, 4 hash of the boot id · 5 hash of words 0–4 ·
-//	        6 lostThrough: windows that begin at or below it and have no record are lost · 7 number of slots ever used
-//	slot    0 shape (window length in seconds | algorithm<<22 | cell<<26) <<32 | hash of the shape and words 1, 2; 0 for an
-//	        empty slot · 1, 2 bucket · 3 odd window number<<32 | even window number · 4 even window · 5 odd window
-//	window  present<<63 | lost<<62 | ceiling on used + given <<31 | received, or winLent | given; 0 for none
-//
-// Given and received are set off against each other, so one of them is 0. Given only says how much of the ceiling was not used here.
-//
-// A window is one word, so it changes as a whole: whatever moment the process dies at, the record is either the old one or the
-// new one. It is stored before the units it covers are answered for, or counted on. Ceilings are rounded up and what was
-// received is rounded down (scaleUp, scaleDown), so ceiling − received is at least the true net. Other words change only while
-// the window they name is absent, and word 0 is the first to go and the last to come.
-const (
-	RecordMagic = 0x31434552_4c554c53
+// RecordMagic is the first word of the records file, whose format table/records.go describes. It is also the seed of HashWords.
+const RecordMagic = 0x31434552_4c554c53
 
-	HighWaterName = "limits.mark"
-)
-
+// HashWords returns the checksum that the high-water file and the records file use. The result is never 0.
 func HashWords(words ...uint64) uint64 {
 	h := uint64(RecordMagic)
 	for _, w := range words {

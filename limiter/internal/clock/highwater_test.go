@@ -9,7 +9,7 @@ import (
 	"sluice/limiter/internal/sim"
 )
 
-// The mark in the file is ahead of the clock at every decision; a torn copy leaves the one before.
+// The high-water mark in the file is ahead of the clock at every decision; a torn copy leaves the one before.
 func TestMark_TornWrite(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -8,70 +8,95 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A stretch is a time in which this node's wall clock ran on evenly. Clocks jump: by hours if a machine starts with its clock
-// in another time zone, and back once it has asked for the time. Each jump begins a stretch, and each stretch remembers by
-// itself in which windows the node may have acted, and of which the counters may have been dropped. So a wrong reading costs
-// nothing in the windows that no clock of this node was ever in.
+// Epoch is a period in which this node's wall clock did not jump. All its times are in Unix milliseconds.
 //
-// A strict node decides nothing beyond the horizon, so its clock leaves no trace there. Stretches are written to the mark's
-// file before they are used. The horizon cannot replace them, because a single node raises its own horizon. Distrusting a new
-// reading for some minutes would not do either: a node that starts with a slow clock would refuse requests for as long.
+// Clocks do jump. A machine may boot with its clock set for another time zone, and jump back by hours once it has synchronized.
+// Each jump begins a new epoch. Each epoch records separately in which windows the node may have acted, and which windows'
+// counters may have been dropped. So a wrong clock costs nothing in the windows that this node's clock never reached.
+//
+// A node with strict isolation decides nothing beyond the horizon, so its epochs cover no window that begins there. An epoch is
+// written to the [HighWaterFile] before it is used.
+//
+// Two simpler designs do not work. The horizon cannot replace the epochs, because a single node raises its own horizon.
+// Distrusting the clock for some minutes after a jump would make a node that boots with a slow clock refuse requests for that
+// long.
 type Epoch struct {
-	// From is the least clock reading that was acted on; to is at or above the beginning of every window acted in.
-	From, To int64
-	// MinWindow is below the length of every window acted in: if the clock is beyond the horizon, only windows that reach from the
-	// one to the other are.
+	// From is a lower bound on the clock readings at which the node acted in this epoch.
+	From int64
+	// To is an upper bound on the start time of every window in which the node acted in this epoch.
+	To int64
+	// MinWindow is a number of milliseconds. Every window in which the node acted in this epoch is longer. It is 0 unless the
+	// clock was beyond the horizon. In that case, the node acted only in windows long enough to reach from the horizon to the
+	// clock.
 	MinWindow int64
-	// Ended is the time by which windows were looked at for dropping. That of an earlier stretch runs on by the monotonic
-	// clock, as the clock would have, so that windows that the clock may come back to stay. It waits if the clock is before it.
+	// Ended is the time that decides whether this epoch's windows are old enough to be dropped. In the current epoch, it follows
+	// the wall clock. In an earlier epoch, it advances with the monotonic clock, as if the wall clock had not jumped. This keeps
+	// the windows to which the wall clock may jump back. While the wall clock is behind Ended, Ended does not advance.
 	Ended int64
-	// Last is at or above the greatest clock reading acted on, once the clock has jumped away. It is not kept on the disk: what
-	// an earlier process did is never audited.
-	Last           int64
-	Boot           uint64 // names the boot of the machine, or is one of the constants below
-	EarlierProcess bool   // of an earlier process: only its records prove what it did, and only in the same boot
+	// Last is an upper bound on the clock readings at which the node acted. It is set when a jump ends the epoch. It is not
+	// stored on disk, because the spending of an earlier process is never audited.
+	Last int64
+	// Boot is a hash of the machine's boot ID during the epoch, or BootUnnamed or BootUnknown.
+	Boot uint64
+	// EarlierProcess is true if the epoch belongs to an earlier process of this node. Only the records file then proves what the
+	// node spent, and only if the boot ID is still the same.
+	EarlierProcess bool
 }
 
 const (
-	// StepMillis is how far the wall clock may move against the monotonic one, between two looks, within a stretch.
+	// StepMillis is how far the wall clock may shift against the monotonic clock between two renewals of the history. A larger
+	// shift is a jump, and begins a new epoch.
 	StepMillis = int64(1000)
-	// MaxEpochs is how many are remembered; further ones are taken together with their neighbours.
+	// MaxEpochs is the most epochs that a history holds. MergeExcess merges any further epochs with their neighbours.
 	MaxEpochs = 12
-	// MaxOpenEpochs is how many of this process's stretches behind the clock keep their windows for its return.
+	// MaxOpenEpochs limits how many of this process's epochs keep their windows after the clock has jumped forward. The windows
+	// are kept in case the clock jumps back.
 	MaxOpenEpochs = 2
 
+	// LongAgo is a time before every real clock reading. It is far enough from the smallest int64 that sums do not overflow.
 	LongAgo = math.MinInt64 / 4
 
-	BootUnnamed = 0 // an earlier version did not note it
-	BootUnknown = 1 // nothing is proven
+	// BootUnnamed is the Boot of an epoch from an earlier version, which did not store the boot ID.
+	BootUnnamed = 0
+	// BootUnknown is the Boot of an epoch that cannot be tied to one boot. No record proves what the node spent in such an epoch.
+	BootUnknown = 1
 )
 
-// Touches reports whether the node may have acted in one of the parts first to last in this stretch. Asks are answered for parts
-// within the skew bound.
+// Touches reports whether, during this epoch, the node may have acted in any of the subwindows from first to last, inclusive. It
+// allows a margin of skewMillis, because a node also answers asks for subwindows that lie within the skew bound of its clock.
 func (s *Epoch) Touches(g rule.Grid, first, last, skewMillis int64) bool {
-	return g.Begin(first) <= s.To && g.End(last)+skewMillis >= s.From && g.End(first)-g.Begin(first)+int64(rule.Bit(first < last)) > s.MinWindow
+	return g.Begin(first) <= s.To && g.End(last)+skewMillis >= s.From &&
+		g.End(first)-g.Begin(first)+int64(rule.Bit(first < last)) > s.MinWindow
 }
 
-// History is what the ledger knows of its own clock, immutable. It is on the disk before anything is decided by it.
+// History records at which wall-clock times the node may have acted, and at which it may act now. A History is immutable. It is
+// written to disk before any decision relies on it.
 type History struct {
-	HighWater    int64   // no clock reading beyond it may be acted on
-	Epochs       []Epoch // the present one first, once there is one
-	EpochNumber  uint64  // counts stretches, 0 for none yet
-	Millis, Mono int64   // the clocks when this was made
+	// HighWater is the high-water mark in Unix milliseconds. The node must not act at a later clock reading.
+	HighWater int64
+	// Epochs lists the clock epochs. If EpochNumber is not 0, Epochs[0] is the current epoch.
+	Epochs []Epoch
+	// EpochNumber counts the epochs of this process. It is 0 until the first epoch begins.
+	EpochNumber uint64
+	// Millis is the wall clock when the history was created, in Unix milliseconds.
+	Millis int64
+	// Mono is the monotonic clock when the history was created, in nanoseconds.
+	Mono int64
 }
 
-// Allows reports whether a clock reading may be acted on.
+// Allows reports whether the node may act when its wall clock shows ms, in Unix milliseconds.
 func (h *History) Allows(ms int64) bool {
 	return h.EpochNumber != 0 && ms >= h.Epochs[0].From && ms <= h.HighWater
 }
 
-// BehindHorizon reports whether the horizon has advanced since h was made. The node may act in the new windows only after h is
-// renewed.
+// BehindHorizon reports whether an earlier horizon cut the current epoch short, and the horizon has advanced since. The node may
+// act in the new windows only after the history has been renewed.
 func (h *History) BehindHorizon(horizon int64) bool {
 	return h.EpochNumber != 0 && h.Epochs[0].To < min(h.HighWater, horizon)
 }
 
-// LatestWindow is at or above the beginning of every window that this node ever acted in, 0 for none.
+// LatestWindow returns an upper bound, in Unix milliseconds, on the start time of every window in which this node has ever acted.
+// It returns 0 if the history has no epoch.
 func (h *History) LatestWindow() (to int64) {
 	for i := range h.Epochs {
 		to = max(to, h.Epochs[i].To)
@@ -79,38 +104,44 @@ func (h *History) LatestWindow() (to int64) {
 	return to
 }
 
-// MaxMillis is at or above everything that h names.
+// MaxMillis returns the latest of the high-water mark and all epochs' To and Ended, in Unix milliseconds.
 func (h *History) MaxMillis() int64 {
-	most := h.HighWater
+	latest := h.HighWater
 	for i := range h.Epochs {
-		most = max(most, h.Epochs[i].To, h.Epochs[i].Ended)
+		latest = max(latest, h.Epochs[i].To, h.Epochs[i].Ended)
 	}
-	return most
+	return latest
 }
 
-// Unproven returns the time up to which windows are lost if there are no records of this boot. If all stretches name their
-// boot, they give a better answer.
-func Unproven(past []Epoch, boot uint64) (mark int64) {
+// Unproven returns the time, in Unix milliseconds, up to which windows are lost if the node has no valid records file for the
+// given boot. It skips the epochs that are known to belong to other boots, because each of those tells more exactly which windows
+// it lost.
+func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	for i := range past {
-		if s := &past[i]; s.Boot == BootUnnamed || s.Boot == boot {
-			mark = max(mark, s.To)
+		if epoch := &past[i]; epoch.Boot == BootUnnamed || epoch.Boot == boot {
+			lostThrough = max(lostThrough, epoch.To)
 		}
 	}
-	return mark
+	return lostThrough
 }
 
-// Absorb takes over an earlier stretch of this process that the present one goes on from, or has passed. It reports whether
-// that loses nothing: together they touch no window that neither does.
-func (s *Epoch) Absorb(e *Epoch, ms, skewMillis int64) bool {
-	if e.EarlierProcess || max(e.Ended, e.Last) > ms || e.From < s.From && e.To < s.From-skewMillis {
+// Absorb merges an earlier epoch into the current epoch s, and reports whether it did. ms is the wall clock in Unix milliseconds.
+// The earlier epoch must belong to this process, and s must continue it or have passed it. Such a merge loses nothing: the merged
+// epoch touches only windows that one of the two epochs touched.
+func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
+	if earlier.EarlierProcess || max(earlier.Ended, earlier.Last) > ms || earlier.From < s.From && earlier.To < s.From-skewMillis {
 		return false
 	}
-	s.From, s.To, s.MinWindow = min(s.From, e.From), max(s.To, e.To), min(s.MinWindow, e.MinWindow)
+	s.From, s.To, s.MinWindow = min(s.From, earlier.From), max(s.To, earlier.To), min(s.MinWindow, earlier.MinWindow)
 	return true
 }
 
-// MergeExcess takes neighbours together until there are no more than MaxEpochs, best those on one side of the clock, of the same boot and
-// with the least time between them. In that time nothing was done, so it costs shares there, and never more.
+// MergeExcess merges neighbouring epochs until at most MaxEpochs remain. It leaves list[0], the current epoch, alone. ms is the
+// wall clock in Unix milliseconds.
+//
+// It prefers pairs on the same side of ms, then pairs from the same boot, then the pair with the smallest gap. The merged epoch
+// also covers the gap, in which the node did nothing. So a merge can cost the node its shares in the gap, but never admits too
+// much.
 func MergeExcess(list []Epoch, ms int64) []Epoch {
 	if len(list) <= MaxEpochs {
 		return list
@@ -118,16 +149,17 @@ func MergeExcess(list []Epoch, ms int64) []Epoch {
 	past := list[1:]
 	slices.SortStableFunc(past, func(a, b Epoch) int { return cmp.Compare(a.From, b.From) })
 	for len(past) >= MaxEpochs {
-		best, worst, least := 0, byte(math.MaxUint8), int64(0)
+		best, bestClass, bestGap := 0, byte(math.MaxUint8), int64(0)
 		for i := range len(past) - 1 {
 			a, b := &past[i], &past[i+1]
 			class, gap := 2*rule.Bit(a.From <= ms && b.From > ms)+rule.Bit(a.Boot != b.Boot), b.From-a.To
-			if class < worst || class == worst && gap < least {
-				best, worst, least = i, class, gap
+			if class < bestClass || class == bestClass && gap < bestGap {
+				best, bestClass, bestGap = i, class, gap
 			}
 		}
 		a, b := &past[best], past[best+1]
-		a.To, a.MinWindow, a.EarlierProcess = max(a.To, b.To), min(a.MinWindow, b.MinWindow), a.EarlierProcess || b.EarlierProcess
+		a.To, a.MinWindow = max(a.To, b.To), min(a.MinWindow, b.MinWindow)
+		a.EarlierProcess = a.EarlierProcess || b.EarlierProcess
 		a.Ended, a.Last = max(a.Ended, b.Ended), max(a.Last, b.Last)
 		if a.Boot != b.Boot {
 			a.Boot, a.EarlierProcess = BootUnknown, true

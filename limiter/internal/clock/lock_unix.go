@@ -9,7 +9,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// lockFile takes the advisory lock that keeps a second process away; it goes with the file's descriptor.
+// lockFile takes an exclusive advisory lock on f, so that a second process cannot use the same files. Closing f releases the
+// lock.
 func lockFile(f *os.File) error {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return rule.ErrInUse

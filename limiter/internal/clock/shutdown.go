@@ -6,19 +6,27 @@ import (
 	"path/filepath"
 )
 
+// CleanShutdownName is the name of the file that stores the [CleanShutdown] note.
 const CleanShutdownName = "limits.seal"
 
-// CleanShutdown lets the mapped files outlive a reboot. They normally count only in the boot that wrote them, because the disk may lack
-// any page. Close writes them all to the disk and says so here. The next boot then goes on under the name of the previous one.
+// CleanShutdown is a note on disk that keeps the mapped files valid across a reboot.
+//
+// Normally a mapped file is valid only during the boot that wrote it, because any of its pages may not have reached the disk. At
+// a clean shutdown, the limiter flushes the files and then sets Closed in this note. After the reboot, the node keeps using the
+// boot ID that the files carry.
 type CleanShutdown struct {
-	Incarnation uint64 `json:"incarnation"` // of the process that wrote it
-	Boot        string `json:"boot"`        // in which that process ran
-	Name        string `json:"name"`        // the boot that the files name
-	Closed      bool   `json:"closed"`      // the files are on the disk
+	Incarnation uint64 `json:"incarnation"` // the incarnation of the process that wrote the note
+	Boot        string `json:"boot"`        // the machine's real boot ID while that process ran
+	Name        string `json:"name"`        // the boot ID that the mapped files carry
+	Closed      bool   `json:"closed"`      // true once the mapped files have been flushed to disk
 }
 
-// OpenCleanShutdown returns the seal of the process inc, which follows the process before. The old seal is void once the mark's file names
-// inc, whatever version wrote that.
+// OpenCleanShutdown returns the note for the starting process, whose incarnation is inc. boot is the machine's boot ID, and
+// before is the incarnation of the previous process. If that process shut down cleanly or ran during the same boot, the new note
+// keeps the Name of the old note.
+//
+// The old note counts only if it carries the incarnation before. So it becomes invalid as soon as any later process writes its
+// incarnation to the high-water file, even if that process is of a version that writes no notes.
 func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	s := CleanShutdown{Incarnation: inc, Boot: boot, Name: boot}
 	var old CleanShutdown
@@ -29,6 +37,7 @@ func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	return s
 }
 
+// Write stores the note durably in dir.
 func (s CleanShutdown) Write(dir string) error {
 	b, err := json.Marshal(s)
 	if err != nil {

@@ -6,10 +6,14 @@
 package mapped
 
 const (
+	// HeaderWords is the size of the header of the records file and of the token file, in 64-bit words.
 	HeaderWords = 512
-	SlotWords   = 6
+	// SlotWords is the size of one slot of the records file, in 64-bit words.
+	SlotWords = 6
 
+	// MaxSlots is the largest number of slots in a records file.
 	MaxSlots = 1 << 27
 )
 
+// RecordBytes returns the size in bytes of a records file with the given number of slots.
 func RecordBytes(slots int) int64 { return int64(HeaderWords+slots*SlotWords) * 8 }

@@ -9,8 +9,12 @@ import (
 	"unsafe"
 )
 
-// Map maps the file at path, shared. A size of -1 maps an existing file as it is; otherwise the file is made with every
-// block of it reserved, because a full disk would otherwise kill the process at the first store to a hole.
+// Map maps the file at path into memory, so that stores to words change the file. If size is -1, Map opens an existing file at
+// its current size. Otherwise it creates a new file of size bytes. If an existing file has an impossible size, Map returns no
+// words and no error.
+//
+// Map allocates all disk blocks of the file. Otherwise the first store to a hole in the file would kill the process on a full
+// disk.
 func Map(path string, size int64) (words []uint64, unmap func() error, err error) {
 	flags := os.O_RDWR
 	if size >= 0 {
@@ -35,10 +39,10 @@ func Map(path string, size int64) (words []uint64, unmap func() error, err error
 			return nil, nil, err
 		}
 		if size = st.Size(); size == 0 || size%8 != 0 || size > RecordBytes(MaxSlots) {
-			// Nothing that this package wrote: give back what OpenRecords refuses.
+			// The limiter never writes a file of this size. Callers treat the empty result as a damaged file.
 			return nil, func() error { return nil }, nil
 		}
-		// A file cut short by hand may have holes too.
+		// An existing file can have holes too, for example after an operator has truncated it.
 		if err := reserve(f, size); err != nil {
 			return nil, nil, fmt.Errorf("reserve %d bytes: %w", size, err)
 		}
@@ -51,9 +55,10 @@ func Map(path string, size int64) (words []uint64, unmap func() error, err error
 	return words, func() error { return syscall.Munmap(data) }, nil
 }
 
-// Sync writes a mapped file to the disk.
+// Sync flushes a mapped file to disk. words is the slice that Map returned.
 func Sync(words []uint64) error {
-	if _, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&words[0])), uintptr(8*len(words)), syscall.MS_SYNC); errno != 0 {
+	_, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&words[0])), uintptr(8*len(words)), syscall.MS_SYNC)
+	if errno != 0 {
 		return errno
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"os"
 )
 
-// fill allocates f's blocks the slow way if the file system offers no other: by writing every page beyond its end.
+// fill extends f to size bytes by appending zeros. It is the slow way to allocate blocks, for file systems without fallocate.
 func fill(f *os.File, size int64) error {
 	at, err := f.Seek(0, io.SeekEnd)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// reserve makes f size bytes long with every block allocated.
+// reserve extends f to size bytes and allocates its disk blocks.
 func reserve(f *os.File, size int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, size)

@@ -4,5 +4,5 @@ package mapped
 
 import "os"
 
-// reserve makes f size bytes long with every block allocated.
+// reserve extends f to size bytes and allocates the new disk blocks.
 func reserve(f *os.File, size int64) error { return fill(f, size) }

@@ -13,94 +13,127 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The token file is a mapped hash table of what this node held after it last spent or lent, for windows of a minute and more. A
-// bucket without a record has not been touched for twice the time that it takes to fill. Words are in the machine's order.
+// The token file is a mapped hash table with a record for each token bucket whose window is a minute or longer. A record says how
+// many tokens this node held after it last spent or lent from the bucket. If a bucket has no record, the node has not touched it
+// for twice the time that the bucket takes to fill. The file uses the machine's byte order.
 //
-// Times are nanoseconds on the file's clock. It runs with the monotonic clock, and between two processes by as much as has
-// certainly passed. So no step of the wall clock brings a token.
+// Times in the file are nanoseconds on the "file clock". While a process runs, the file clock advances with the monotonic clock.
+// Between two processes, it advances only by the time that has certainly passed. So a jump of the wall clock never adds a token.
+
 const (
 	tokensName  = "limits.tokens"
 	tokensMagic = 0x314b4f54_4c554c53
-	TokenWays   = 16
-	// RecordMargin is how much longer than necessary a record counts: for loans that run, and for the time that a census takes.
+	// TokenWays is the number of buckets that can have their own record in one set of the hash table.
+	TokenWays = 16
+	// RecordMargin is how many nanoseconds a record stays valid beyond its refill time. The margin covers leases that are still
+	// running, and the time that it takes to collect a spend summary.
 	RecordMargin = int64(20e9)
+	// MaxSummarySlots is the largest number of slots in a spend summary. It also limits the number of sets in the token file.
+	MaxSummarySlots = 1 << 20
 )
 
+// tokenHeader is the layout of the start of the token file.
 type tokenHeader struct {
-	magic, boot uint64
-	inc         uint64 // of the last process; another version may have run since, and recorded nothing
-	Since       int64  // nothing is known of earlier spending
-	// The file's clock, Unix milliseconds and the machine's uptime at one moment.
-	clock, wall, uptime atomic.Int64
-	Lent                atomic.Int64 // when the last loan of any token bucket is over
-	Used                atomic.Bool  // there are records: an unused table is never paged in
+	magic uint64
+	// boot is a hash of the boot ID under which the file is valid.
+	boot uint64
+	// inc is the incarnation of the last process that used the file. If a later process has run without the file, as other
+	// versions do, the file lacks that process's spending and is invalid.
+	inc uint64
+	// Since is the time on the file clock at which recording began. The file says nothing about earlier spending.
+	Since int64
+	// clock is the file clock at the last call of Stamp.
+	clock atomic.Int64
+	// wall is the wall clock at the last call of Stamp, in Unix milliseconds.
+	wall atomic.Int64
+	// uptime is the machine's uptime at the last call of Stamp, in nanoseconds.
+	uptime atomic.Int64
+	// Lent is the time on the file clock by which all leases that this node has given out will have ended.
+	Lent atomic.Int64
+	// Used is true once the file has a record. Until then, readers skip the sets, so their pages are never loaded into memory.
+	Used atomic.Bool
 }
 
-// tokenSet belongs to one shard.
+// tokenSet is one row of the hash table. All buckets of a set belong to the same shard.
 type tokenSet struct {
-	tags     [TokenWays]atomic.Uint64 // hashes of the buckets' names
-	ways     [TokenWays]TokenRecord
-	Overflow TokenRecord // stands for all buckets that found no way, as if they were empty
+	tags [TokenWays]atomic.Uint64 // tags[i] is the TokenTag of the bucket that owns ways[i], or 0
+	ways [TokenWays]TokenRecord
+	// Overflow is the shared record of all buckets that found no free record in ways. It counts these buckets as empty.
+	Overflow TokenRecord
 }
 
-// TokenRecord's content is 0 while its other fields change, so a process may die between any two stores.
+// TokenRecord is the stored state of one token bucket. A writer sets Content to 0 while it changes the other fields. So if the
+// process dies between any two stores, the record never shows too many tokens.
 type TokenRecord struct {
-	Content      atomic.Int64 // grains
-	At, Fill     atomic.Int64 // fill is how long the empty bucket takes to be full; 0 in an unused record
-	Limit, Burst atomic.Int64
-	Roster       atomic.Int64 // phases.first
+	Content atomic.Int64 // the tokens that the node held at time At, in milliunits
+	At      atomic.Int64 // the time of the last write, on the file clock
+	Fill    atomic.Int64 // the nanoseconds that the empty bucket takes to fill; 0 in an unused record
+	Limit   atomic.Int64 // the rule's limit at time At, in units
+	Burst   atomic.Int64 // the rule's burst at time At, in units
+	Roster  atomic.Int64 // roster.Phases.First at time At, which identifies the oldest roster then in force
 }
 
-// Within reports whether the record is younger than so many times its fill.
+// Within reports whether the record is in use and younger than fills × Fill + RecordMargin. clock is the current time on the file
+// clock.
 func (r *TokenRecord) Within(fills, clock int64) bool {
 	fill := r.Fill.Load()
 	return fill > 0 && clock-r.At.Load() < fills*fill+RecordMargin
 }
 
+// TokenFile is the mapped token file, which lets token buckets keep their tokens across a restart.
 type TokenFile struct {
 	*tokenHeader
-	Sets  []tokenSet // a power of two, at least ShardCount
+	// Sets is the hash table. Its length is a power of two, and at least rule.ShardCount.
+	Sets []tokenSet
+	// Words is the whole mapped file.
 	Words []uint64
-	Ahead int64 // the file's clock less the monotonic clock
-	// Continued means that the previous process has recorded everything.
+	// Ahead is the file clock minus the monotonic clock, in nanoseconds.
+	Ahead int64
+	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
 	Unmap     func() error
 }
 
 const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
-// TokenWords is the size of a file with room for twice the buckets of one policy.
+// TokenWords returns the size of a new token file in 64-bit words. The file has space for twice as many buckets as one policy may
+// have in a table of maxBuckets buckets.
 func TokenWords(maxBuckets int) int {
 	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxSummarySlots)
 	return HeaderWords + tokenSetWords<<bits.Len(uint(sets-1))
 }
 
-// TokenStart describes a start to the token file.
+// TokenStart describes the starting process to the functions that open or create the token file.
 type TokenStart struct {
 	rule.Instant
-	Uptime            int64  // 0 if it is not known
-	Boot, Before, Inc uint64 // before is the previous incarnation
-	First             bool   // the node has never acted
+	Uptime int64  // the nanoseconds since the machine booted; 0 if unknown
+	Boot   uint64 // a hash of the boot ID
+	Before uint64 // the incarnation of the previous process
+	Inc    uint64 // the incarnation of this process
+	First  bool   // true if the node has never acted before
 }
 
-// OpenTokens continues the file in words. It returns nil if the file proves nothing.
+// OpenTokens takes over the token file that the previous process left in words. It returns nil if the file is damaged, carries
+// another boot ID, or was not used by the previous process.
 func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	f := tokensIn(words)
 	if f == nil || f.magic != tokensMagic || f.boot != s.Boot || f.inc != s.Before {
 		return nil
 	}
-	passed := s.Uptime // at least, if the machine has restarted
+	// If the uptime has fallen, the machine has rebooted, and at least the whole new uptime has passed.
+	passed := s.Uptime
 	if was := f.uptime.Load(); was <= passed {
 		passed -= was
 	}
 	clock := f.clock.Load() + max(min(passed/1e6, s.Millis-f.wall.Load()), 0)*1e6
 	clock = max(clock, f.Lent.Load()-rule.LeaseNanos-rule.GraceNanos)
-	in := func(v, most int64) bool { return v >= 0 && v <= most }
+	in := func(v, bound int64) bool { return v >= 0 && v <= bound }
 	valid := in(clock, rule.MaxRefill) && f.Since >= -rule.Forever && f.Since <= clock && in(f.Lent.Load(), rule.MaxRefill)
 	for i := 0; i < len(f.Sets) && f.Used.Load(); i++ {
 		f.Sets[i].Each(func(_ uint64, r *TokenRecord) {
 			clock = max(clock, r.At.Load())
-			valid = valid && in(r.At.Load(), rule.MaxRefill) && in(r.Fill.Load(), rule.MaxRefill) && in(r.Content.Load(), rule.MaxLimit*rule.Unit) &&
+			valid = valid && in(r.At.Load(), rule.MaxRefill) && in(r.Fill.Load(), rule.MaxRefill) &&
+				in(r.Content.Load(), rule.MaxLimit*rule.Unit) &&
 				in(r.Limit.Load(), rule.MaxLimit) && in(r.Burst.Load(), rule.MaxLimit)
 		})
 	}
@@ -112,7 +145,7 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	return f
 }
 
-// NewTokens formats words, which are all zero.
+// NewTokens initializes an empty token file in words, which must be all zero.
 func NewTokens(words []uint64, s TokenStart) *TokenFile {
 	f := tokensIn(words)
 	f.boot, f.inc, f.Ahead = s.Boot, s.Inc, -s.Mono
@@ -126,6 +159,7 @@ func NewTokens(words []uint64, s TokenStart) *TokenFile {
 	return f
 }
 
+// tokensIn interprets words as a token file. It returns nil if no token file has this size.
 func tokensIn(words []uint64) *TokenFile {
 	n := (len(words) - HeaderWords) / tokenSetWords
 	if n < rule.ShardCount || n > MaxSummarySlots || n&(n-1) != 0 {
@@ -137,14 +171,15 @@ func tokensIn(words []uint64) *TokenFile {
 	}
 }
 
-// Stamp ties the file's clock to the others. The file's comes last, so that half a stamp makes it slow.
+// Stamp stores the current readings of the wall clock, the uptime and the file clock. The next process computes from them how
+// much time has passed. The file clock is stored last, so a crash during Stamp can only make the file clock slow.
 func (f *TokenFile) Stamp(t rule.Instant, uptime int64) {
 	f.wall.Store(t.Millis)
 	f.uptime.Store(uptime)
 	f.clock.Store(t.Mono + f.Ahead)
 }
 
-// Each visits the records. The tag of rest is 0.
+// Each calls visit for every record of the set that has a tag, and then for the overflow record with the tag 0.
 func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 	for i := range s.ways {
 		if tag := s.tags[i].Load(); tag != 0 {
@@ -154,12 +189,14 @@ func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 	visit(0, &s.Overflow)
 }
 
-// TokenTag is the same on every node, and never 0. Its low bits are the shard.
+// TokenTag returns the hash under which the token file stores the bucket id. The tag is the same on every node, and never 0. Its
+// low bits are the bucket's shard number.
 func TokenTag(id *rule.BucketID) uint64 {
-	return rule.Mix64(rule.LowHash(id)^rule.Mix64(binary.LittleEndian.Uint64(id[:])))&^(rule.ShardCount-1) | uint64(rule.ShardOf(id)) | 1<<63
+	hash := rule.Mix64(rule.LowHash(id) ^ rule.Mix64(binary.LittleEndian.Uint64(id[:])))
+	return hash&^(rule.ShardCount-1) | uint64(rule.ShardOf(id)) | 1<<63
 }
 
-// Find returns the bucket's set, and its record or nil.
+// Find returns the set and the record of the bucket with the given tag. If the bucket has no record, the record is nil.
 func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	s := &f.Sets[tag&uint64(len(f.Sets)-1)]
 	for i := range s.tags {
@@ -170,7 +207,9 @@ func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	return s, nil
 }
 
-// Claim returns the bucket's record, or the set's rest if all ways are in use.
+// Claim returns the record of the bucket with the given tag. If the bucket has no record yet, Claim assigns it an unused or
+// expired record. If the set is full, Claim returns the set's overflow record, and own is false. clock is the current time on the
+// file clock.
 func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
 	s, r := f.Find(tag)
 	if r != nil {
@@ -188,14 +227,15 @@ func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
 	return &s.Overflow, false
 }
 
-// Put avoids the cost of a store that changes nothing.
+// Put stores v in word. If word already holds v, Put saves the cost of the atomic store.
 func Put(word *atomic.Int64, v int64) {
 	if word.Load() != v {
 		word.Store(v)
 	}
 }
 
-// LoadTokens opens or makes the token file in dir. A file that proves something keeps its size.
+// LoadTokens opens the token file in dir. If the file is missing or invalid, LoadTokens creates a new one. A valid file keeps its
+// size, even if maxBuckets has changed.
 func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	path := filepath.Join(dir, tokensName)
 	words, unmap, err := Map(path, -1)
@@ -216,5 +256,3 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	f.Unmap = unmap
 	return f, nil
 }
-
-const MaxSummarySlots = 1 << 20

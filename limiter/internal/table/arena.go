@@ -6,41 +6,42 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// arena keeps packed buckets of one shard in pages of 4 KiB, each of blocks of one size. Pages hold no pointers, so the
-// garbage collector does not look into them; one whose last block is freed goes back to it.
+// arena stores the packed buckets of one shard in pages of 4 KiB. Each page is divided into blocks of a single size class. Pages
+// contain no pointers, so the garbage collector does not scan them. When a page becomes empty, the arena normally releases it to
+// the garbage collector.
 type arena struct {
+	// Pages holds the pages by their number. Pages[0] and released pages are nil.
 	Pages []*page
-	// Holes are the unused places in pages. avail heads each class's list of pages with free blocks.
+	// Holes lists the numbers of released pages, for reuse.
 	Holes []uint16
+	// avail holds, for each size class, the number of the first page in the list of pages with free blocks. 0 means an empty
+	// list.
 	avail [len(blockSizes)]uint16
-	// Dirty blocks: buckets with news for the others, by its kind.
+	// Dirty counts the dirty blocks of each dirty kind. A block is dirty if the peers have not been sent its bucket's latest
+	// state.
 	Dirty [dirtyKinds]int
 }
 
-// A block is named by its page<<8 | its place there. No page has the number 0.
+// block is the address of a packed bucket in the arena: the page number <<8 | the block's index in the page. Page numbers start
+// at 1, so the address 0 means "no block".
 type block = Entry
 
 const (
 	pageSize = 4096
+	// pageData is the number of bytes in a page that remain for blocks after the bitmaps and the other fields.
 	pageData = pageSize - (1+dirtyKinds)*32 - 8
 	maxPages = 1 << 16
+	// maxBlock is the size of the largest block in bytes.
 	maxBlock = pageData &^ 7
 )
 
-// Kinds of marks: windows near their limit, others, and token buckets.
-const (
-	DirtyUrgent = 0
-	DirtyNormal = 1
-	DirtyTokens = 2
-	dirtyKinds  = 3
-)
-
-// blockSizes are the lengths of blocks. At most 256 fit a page.
+// blockSizes holds the block size of each size class, in bytes. A page holds at most 256 blocks.
 var blockSizes = [...]uint16{
-	16, 24, 32, 40, 48, 56, 64, 72, 76, 80, 84, 88, 96, 104, 112, 128, 144, 160, 192, 224, 256, 328, 392, 496, 664, 992, 1328, 1992, maxBlock,
+	16, 24, 32, 40, 48, 56, 64, 72, 76, 80, 84, 88, 96, 104, 112, 128, 144, 160,
+	192, 224, 256, 328, 392, 496, 664, 992, 1328, 1992, maxBlock,
 }
 
-// classOf is the class of a length in units of four bytes, rounded up.
+// classOf[(n+3)/4] is the smallest size class whose blocks hold n bytes.
 var classOf = func() (table [maxBlock/4 + 1]uint8) {
 	class := uint8(0)
 	for i := range table {
@@ -52,17 +53,19 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 	return table
 }()
 
+// page holds up to 256 blocks of one size class.
 type page struct {
-	taken      [4]uint64
-	dirty      [dirtyKinds][4]uint64
-	Used       uint16
-	next, prev uint16 // pages of the class with room, 0 for none
-	class      uint8
-	listed     bool
-	data       [pageData]byte
+	taken  [4]uint64             // a bitmap of the allocated blocks
+	dirty  [dirtyKinds][4]uint64 // a bitmap of the dirty blocks, for each dirty kind
+	Used   uint16                // the number of allocated blocks
+	next   uint16                // the next page of this class that has free blocks, or 0
+	prev   uint16                // the previous page of this class that has free blocks, or 0
+	class  uint8                 // the size class, an index into blockSizes
+	listed bool                  // true while the page is in its class's list of pages with free blocks
+	data   [pageData]byte
 }
 
-// Alloc returns a block for length bytes, or 0 if the arena is full.
+// Alloc returns a block that holds at least length bytes. It returns 0 if the arena is full or length exceeds maxBlock.
 func (a *arena) Alloc(length int) block {
 	if length > maxBlock {
 		return 0
@@ -87,9 +90,10 @@ func (a *arena) Alloc(length int) block {
 		}
 		return block(n)<<8 | block(at)
 	}
-	return 0 // not reached: a listed page has room
+	return 0 // This is unreachable, because every page in the list has a free block.
 }
 
+// newPage adds an empty page of a size class and returns its number. It returns 0 if the arena is full.
 func (a *arena) newPage(class uint8) uint16 {
 	var n uint16
 	p := &page{class: class}
@@ -107,7 +111,7 @@ func (a *arena) newPage(class uint8) uint16 {
 		n = uint16(len(a.Pages))
 		a.Pages = append(a.Pages, p)
 	}
-	// Places beyond the last whole block are taken permanently.
+	// The bitmap has more bits than the page has blocks. The surplus bits are set, so that Alloc never chooses them.
 	for i := pageData / int(blockSizes[class]); i < 256; i++ {
 		p.taken[i>>6] |= 1 << (i & 63)
 	}
@@ -115,6 +119,7 @@ func (a *arena) newPage(class uint8) uint16 {
 	return n
 }
 
+// list puts page n at the front of its class's list of pages with free blocks.
 func (a *arena) list(n uint16) {
 	p := a.Pages[n]
 	p.next, p.prev, p.listed = a.avail[p.class], 0, true
@@ -124,6 +129,7 @@ func (a *arena) list(n uint16) {
 	a.avail[p.class] = n
 }
 
+// unlist removes page n from its class's list of pages with free blocks.
 func (a *arena) unlist(n uint16) {
 	p := a.Pages[n]
 	if p.prev != 0 {
@@ -137,6 +143,7 @@ func (a *arena) unlist(n uint16) {
 	p.listed = false
 }
 
+// Free releases a block and clears its dirty bit.
 func (a *arena) Free(at block) {
 	a.ClearDirty(at)
 	n := uint16(at >> 8)
@@ -145,7 +152,8 @@ func (a *arena) Free(at block) {
 	if p.Used--; !p.listed {
 		a.list(n)
 	}
-	// The last page of a class with room stays, or a bucket that comes and goes would allocate each time.
+	// An empty page is kept if no other page of its class has free blocks. Otherwise a bucket that is packed and unpacked
+	// repeatedly would allocate a page each time.
 	if p.Used == 0 && (p.next != 0 || p.prev != 0) {
 		a.unlist(n)
 		a.Pages[n] = nil
@@ -153,8 +161,8 @@ func (a *arena) Free(at block) {
 	}
 }
 
-// Compact moves a block to a page that is at least as full, and returns its new name, or 0 if it stays. Otherwise a few blocks
-// would keep their pages after the others have grown or gone.
+// Compact tries to move a block to a page that is at least as full as its current page. It returns the block's new address, or 0
+// if the block stays. Without compaction, a few remaining blocks would keep nearly empty pages in memory.
 func (a *arena) Compact(at block) block {
 	n := uint16(at >> 8)
 	p := a.Pages[n]
@@ -164,7 +172,7 @@ func (a *arena) Compact(at block) block {
 	}
 	if a.Pages[first].Used < p.Used {
 		a.unlist(n)
-		a.list(n) // it is filled next
+		a.list(n) // This page is the fuller one, so it should receive the next blocks.
 		return 0
 	}
 	to := a.Alloc(int(blockSizes[p.class]))
@@ -176,6 +184,7 @@ func (a *arena) Compact(at block) block {
 	return to
 }
 
+// Bytes returns the memory of a block. The block can be longer than the packed bucket in it.
 func (a *arena) Bytes(at block) []byte {
 	p := a.Pages[at>>8]
 	size := int(blockSizes[p.class])
@@ -183,22 +192,24 @@ func (a *arena) Bytes(at block) []byte {
 	return p.data[off : off+size : off+size]
 }
 
+// SetDirty marks a block as dirty with the given dirty kind. The block must not be dirty already.
 func (a *arena) SetDirty(at block, kind int) {
 	a.Pages[at>>8].dirty[kind][at>>6&3] |= 1 << (at & 63)
 	a.Dirty[kind]++
 }
 
-// setAllDirty marks all blocks that have no mark.
+// setAllDirty marks every allocated block as dirty. Blocks that are dirty already keep their dirty kind.
 func (a *arena) setAllDirty() {
 	for at := a.Next(0); at != 0; at = a.Next(at + 1) {
 		p := a.Pages[at>>8]
-		if bit := uint64(1) << (at & 63); (p.dirty[DirtyUrgent][at>>6&3]|p.dirty[DirtyNormal][at>>6&3]|p.dirty[DirtyTokens][at>>6&3])&bit == 0 {
+		word, bit := at>>6&3, uint64(1)<<(at&63)
+		if (p.dirty[DirtyUrgent][word]|p.dirty[DirtyNormal][word]|p.dirty[DirtyTokens][word])&bit == 0 {
 			a.SetDirty(at, normalKind(rule.Algorithm(a.Bytes(at)[0]&packedAlg)))
 		}
 	}
 }
 
-// ClearDirty removes a block's mark and returns it, or -1 if the block had no mark.
+// ClearDirty clears a block's dirty bit and returns the dirty kind that the block had. It returns -1 if the block was not dirty.
 func (a *arena) ClearDirty(at block) (kind int) {
 	p := a.Pages[at>>8]
 	for kind := range p.dirty {
@@ -211,7 +222,7 @@ func (a *arena) ClearDirty(at block) (kind int) {
 	return -1
 }
 
-// Next is the first block in use at or after at, in the order of places; 0 for none.
+// Next returns the first allocated block whose address is not below at. It returns 0 if there is no such block.
 func (a *arena) Next(at block) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
@@ -224,7 +235,8 @@ func (a *arena) Next(at block) block {
 	return 0
 }
 
-// NextDirty is next among those that have a mark.
+// NextDirty returns the first block of the given dirty kind whose address is not below at. It returns 0 if there is no such
+// block.
 func (a *arena) NextDirty(at block, kind int) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
@@ -237,7 +249,7 @@ func (a *arena) NextDirty(at block, kind int) block {
 	return 0
 }
 
-// firstBit is the first bit that is set at or after from, 256 for none.
+// firstBit returns the index of the first set bit at or after the index from. It returns 256 if there is no such bit.
 func firstBit(set *[4]uint64, from int) int {
 	for i := from >> 6; i < len(set); i++ {
 		w := set[i]

@@ -2,28 +2,38 @@ package table
 
 import "sluice/limiter/internal/rule"
 
-// AuditStats is what one shard's audits found.
+// AuditStats holds the auditor's results for one shard. The auditor adds up what all nodes report to have spent, and compares the
+// sum with the limit.
 type AuditStats struct {
-	Over      uint64 // grains spent beyond limits
-	Windows   uint64 // windows that ended and were summed up
-	Inexact   uint64 // windows that ended and could not be
-	Contested uint64 // of those summed up, windows in which this node refused a request
-	Unused    uint64 // millionths of the limit that these left unused, summed up
+	// Over is the total of milliunits that were admitted beyond a limit.
+	Over uint64
+	// Windows counts the ended windows whose spending the auditor has added up.
+	Windows uint64
+	// Inexact counts the ended windows that the auditor skipped, because their counters were inexact or incomplete.
+	Inexact uint64
+	// Contested counts the audited windows in which this node refused a request.
+	Contested uint64
+	// Unused is the sum, over the contested windows, of the fraction of the limit that stayed unused, in millionths.
+	Unused uint64
 }
 
-// AuditKey names a window, or a token bucket from its first request to when all is back, by −birth.
+// AuditKey identifies the period in which the auditor found an excess: one window of a bucket, or the life of a token bucket from
+// its first request until it is full again.
 type AuditKey struct {
 	ID rule.BucketID
-	N  int64
+	N  int64 // the window's number; for a token bucket, the negative of Tokens.Birth
 }
 
 const (
-	// maxOver bounds the windows that are remembered as exceeded, in each shard: a found excess is counted once.
+	// maxOver is the most exceeded windows that a shard remembers. The shard remembers them so that it counts each excess only
+	// once.
 	maxOver = 1024
-	MaxSum  = int64(1) << 61
+	// MaxSum caps sums of counts that peers report, so that the sums cannot overflow.
+	MaxSum = int64(1) << 61
 )
 
-// NoteOver counts an excess, as far as it was not found before.
+// NoteOver records that the limit was exceeded by over milliunits in the period key. If an excess was already recorded for that
+// period, only the increase is added to the statistics.
 func (sh *Shard) NoteOver(key AuditKey, over int64) {
 	before, known := sh.over[key]
 	if over <= before {
@@ -33,7 +43,7 @@ func (sh *Shard) NoteOver(key AuditKey, over int64) {
 		sh.over = make(map[AuditKey]int64)
 	}
 	if !known && len(sh.over) >= maxOver {
-		return // the alarm rings already
+		return // The statistics already show that limits were exceeded.
 	}
 	sh.over[key] = over
 	sh.Stats.Audit.Over += uint64(over - before)

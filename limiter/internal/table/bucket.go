@@ -10,36 +10,52 @@ import (
 )
 
 const (
-	TransferLoan wire.TransferKind = 0 // or a return
+	// TransferLoan is the kind of transfer counter that counts loans and the returns of unused loans.
+	TransferLoan wire.TransferKind = 0
 
-	maxTransferCounters = 1024 // in one part
+	// maxTransferCounters is the most transfer counters that one subwindow can have.
+	maxTransferCounters = 1024
+
+	// NoSlot is the slot number that means "no slot in the records file".
+	NoSlot int32 = -1
 )
 
-// Subwindow holds this node's counts of a bucket in one part of a window, in grains.
+// Subwindow holds this node's counters for one subwindow of a bucket. A sliding window has 16 subwindows, and a fixed window has
+// one.
 type Subwindow struct {
-	N         int64
-	Used      int64 // spent here
-	Given     int64 // handed to others, debited before they heard of it
-	Received  int64 // handed to this node's present incarnation, and what its record proves of earlier ones
+	// N is the subwindow's number on the bucket's rule.Grid.
+	N int64
+	// Used is the milliunits that requests have spent on this node.
+	Used int64
+	// Given is the milliunits that this node has transferred to peers. It rises before the peer is notified.
+	Given int64
+	// Received is the milliunits that peers have transferred to this process, plus those that the record proves for earlier
+	// processes.
+	Received int64
+	// Transfers holds the running total of the transfers to and from each peer.
 	Transfers []wire.TransferCounter
-	Slot      int32 // of a fixed window's record, NoSlot for none
-	// Lost means that this node may have acted in a fixed window and cannot prove what it did: its base share there is 0.
+	// Slot is the slot of a fixed window in the records file, or NoSlot.
+	Slot int32
+	// Lost is true if this node may have spent in this fixed window but cannot prove how much. Its own share of the window is
+	// then 0.
 	Lost bool
-	// For the auditor (audit.go): used may still fall; the window was audited; 0 if no request was refused, otherwise 1 + the
-	// 254ths of the limit that were left then.
+	// Inexact is true if Used may be too high or may still fall, as after a refund. The auditor then skips the window (see
+	// window/audit.go).
 	Inexact bool
+	// Audited is true once the auditor has made its final check of the ended window.
 	Audited bool
+	// Refused is 0 if this node refused no request. Otherwise it is 1 plus the fraction of the limit that was still unused at the
+	// last refusal, in steps of 1/254. The auditor uses it to measure wasted capacity.
 	Refused uint8
 }
 
-const NoSlot int32 = -1
-
+// Net returns how many milliunits of this node's share the subwindow has consumed.
 func (w *Subwindow) Net() int64 { return w.Used + w.Given - w.Received }
 
-// touched reports whether the node has spent or given in the window.
+// touched reports whether this node has spent or given away any units in the subwindow.
 func (w *Subwindow) touched() bool { return w.Used+w.Given > 0 }
 
-// counter finds the cell with the ends and the kind of key. w may be nil.
+// counter returns the transfer counter that has the same peer, incarnation, direction and kind as key, or nil. w may be nil.
 func (w *Subwindow) counter(key wire.TransferCounter) *wire.TransferCounter {
 	for i := 0; w != nil && i < len(w.Transfers); i++ {
 		if c := &w.Transfers[i]; c.Peer == key.Peer && c.Inc == key.Inc && c.Out == key.Out && c.Kind == key.Kind {
@@ -49,6 +65,7 @@ func (w *Subwindow) counter(key wire.TransferCounter) *wire.TransferCounter {
 	return nil
 }
 
+// Transferred returns the value in milliunits of the transfer counter that matches key, or 0 if no counter matches. w may be nil.
 func (w *Subwindow) Transferred(key wire.TransferCounter) int64 {
 	if c := w.counter(key); c != nil {
 		return c.Value
@@ -56,8 +73,9 @@ func (w *Subwindow) Transferred(key wire.TransferCounter) int64 {
 	return 0
 }
 
-// AddTransfer adds x to a cell, and returns it; nil if there are too many.
-func (w *Subwindow) AddTransfer(key wire.TransferCounter, x int64) *wire.TransferCounter {
+// AddTransfer adds amount milliunits to the transfer counter that matches key, and returns the counter. It creates the counter if
+// necessary. It returns nil if the subwindow has too many counters for a new one.
+func (w *Subwindow) AddTransfer(key wire.TransferCounter, amount int64) *wire.TransferCounter {
 	c := w.counter(key)
 	if c == nil {
 		if len(w.Transfers) >= maxTransferCounters {
@@ -67,44 +85,62 @@ func (w *Subwindow) AddTransfer(key wire.TransferCounter, x int64) *wire.Transfe
 		w.Transfers = append(w.Transfers, key)
 		c = &w.Transfers[len(w.Transfers)-1]
 	}
-	c.Value, c.After = c.Value+x, max(c.After, key.After)
+	c.Value, c.After = c.Value+amount, max(c.After, key.After)
 	return c
 }
 
-// Bucket is one live bucket. Its shard's mutex guards it.
+// Bucket is the unpacked state of one subject (an address, a key or a user) under one policy. The mutex of the bucket's shard
+// guards all fields.
 type Bucket struct {
-	ID       rule.BucketID
-	Span     rule.Span
-	Alg      rule.Algorithm
-	Overflow bool // an overflow cell, shared by buckets that found no room in the table
-	Live     bool
-	Dirty    bool // has counters that no packet has carried yet
-	// recent: named since trim last came by.
-	recent     bool
-	Index      int32
-	dirtyKind  int         // of its list of those with news
-	ListAt     int32       // its place there
-	Limit      int64       // as last asked for here
-	Subwindows []Subwindow // in the order of time
-	// Headroom lies next to the fields that are used with it. The packed form drops it.
-	Headroom  Headroom
-	Slots     []int32 // the records of a sliding window
-	rank      [2]rankMemo
-	Peers     []PeerState            // what peers said of themselves
-	transfers []wire.TransferCounter // backing of windows' cells that came out of the packed form
-	Ask       ask
-	Tokens    *Tokens      // of a token bucket, which has no windows
-	Spare     *Tokens      // memory for the next one
-	First     [3]Subwindow // wins' first backing
+	ID   rule.BucketID
+	Span rule.Span
+	Alg  rule.Algorithm
+	// Overflow is true for an overflow bucket, which counts for several buckets that did not fit into the table.
+	Overflow bool
+	// Live is true while the struct holds a bucket. It is false while the struct waits to be reused.
+	Live bool
+	// Dirty is true if the bucket has changed since its last update was sent to the peers.
+	Dirty bool
+	// recent is true if the bucket was looked up since packNext last visited it. packNext does not pack such a bucket.
+	recent bool
+	// Index is the bucket's position in Shard.Slab.
+	Index int32
+	// dirtyKind selects the list in Shard.Dirty that holds the bucket while it is dirty.
+	dirtyKind int
+	// ListAt is the bucket's position in Shard.Dirty[dirtyKind] while it is dirty.
+	ListAt int32
+	// Limit is the limit, in units, that the latest request or ask for this bucket carried.
+	Limit int64
+	// Subwindows holds this node's counters, oldest first.
+	Subwindows []Subwindow
+	// Headroom caches the result of the last admission. It is declared next to the fields that the fast path reads with it.
+	// Packing discards it.
+	Headroom Headroom
+	// Slots lists the slots of a sliding window in the records file.
+	Slots []int32
+	// rank caches the result of OwnRank, for one roster with an even index and one with an odd index.
+	rank [2]rankMemo
+	// Peers holds the counters that each peer last reported for this bucket.
+	Peers []PeerState
+	// transfers is the backing array that the subwindows' Transfers share after unpacking.
+	transfers []wire.TransferCounter
+	// Ask holds the requests that wait for a loan, and the timers that pace this node's asks.
+	Ask ask
+	// Tokens is the state of a token bucket, which has no subwindows. It is nil for the other algorithms.
+	Tokens *Tokens
+	// Spare is an unused Tokens struct, which MakeTokens reuses to save an allocation.
+	Spare *Tokens
+	// First is the initial backing array of Subwindows, so that a small bucket needs no second allocation.
+	First [3]Subwindow
 }
 
-// rankMemo saves computing the rendezvous order for each request.
+// rankMemo caches this node's rank for a bucket under one roster, so that requests need not compute the rendezvous hashes again.
 type rankMemo struct {
-	roster uint64 // index + 1
+	roster uint64 // the roster's Index plus 1; 0 if nothing is cached
 	rank   int32
 }
 
-// Find returns the counts of part n, or nil.
+// Find returns the counters of subwindow n, or nil if the bucket has no counters for it.
 func (b *Bucket) Find(n int64) *Subwindow {
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= n; i-- {
 		if b.Subwindows[i].N == n {
@@ -114,7 +150,8 @@ func (b *Bucket) Find(n int64) *Subwindow {
 	return nil
 }
 
-// Open finds or makes the counts of part n. Pointers to other parts become invalid.
+// Open returns the counters of subwindow n, and creates them if necessary. Pointers to the bucket's other subwindows become
+// invalid.
 func (b *Bucket) Open(n int64) *Subwindow {
 	i := len(b.Subwindows)
 	for i > 0 && b.Subwindows[i-1].N >= n {
@@ -126,40 +163,67 @@ func (b *Bucket) Open(n int64) *Subwindow {
 	return &b.Subwindows[i]
 }
 
-// reset resets b, and keeps what it has allocated.
+// reset clears b, but keeps its Index and its allocated memory for reuse.
 func (b *Bucket) reset() {
-	*b = Bucket{Index: b.Index, Subwindows: b.Subwindows[:0], Slots: b.Slots[:0], Peers: b.Peers[:0], transfers: b.transfers[:0], Spare: b.TokenMemory()}
+	*b = Bucket{
+		Index: b.Index, Subwindows: b.Subwindows[:0], Slots: b.Slots[:0], Peers: b.Peers[:0], transfers: b.transfers[:0],
+		Spare: b.TokenMemory(),
+	}
 }
 
-// PeerState is what a peer last said of a bucket, and how this node's asks to it stand.
+// PeerState holds the counters that a peer last reported for a bucket, and the state of this node's asks to that peer. An ask is
+// a message that requests a loan.
 type PeerState struct {
-	Peer       uint16
-	Denied     uint8 // answers in a row that gave nothing, though the peer had something
-	Unanswered bool  // the last ask has had no answer
-	Inc        uint64
-	Seq        uint64 // of the packet that the counters came in; a lower one is old news
-	// The last ask: its sequence (0 once it is answered or given up), part, grains and monotonic time.
-	AskSeq                         uint64
-	AskSubwindow, AskWant, AskSent int64
-	// quietTo is the monotonic time before which the peer is not asked again for AskSubwindow.
+	// Peer is the peer's number in Table.Peers.
+	Peer uint16
+	// Denied counts the consecutive asks that the peer denied although its counters showed spare units.
+	Denied uint8
+	// Unanswered is true if the peer has not answered the last ask.
+	Unanswered bool
+	// Inc is the incarnation of the peer's process that reported Counters.
+	Inc uint64
+	// Seq is the sequence number of the packet that carried Counters. A packet with a lower number is out of date.
+	Seq uint64
+	// AskSeq is the sequence number of the last ask. It is 0 once the ask has been answered or has timed out.
+	AskSeq uint64
+	// AskSubwindow is the number of the subwindow in which the last ask requested a loan.
+	AskSubwindow int64
+	// AskWant is the milliunits that this node expects from the last ask.
+	AskWant int64
+	// AskSent is when the last ask was sent, in monotonic nanoseconds.
+	AskSent int64
+	// BackoffUntil is a time in monotonic nanoseconds. Until then, this node does not ask the peer again for AskSubwindow.
 	BackoffUntil int64
 	wire.Counters
 }
 
-// Headroom is what the last admission found out about a bucket of windows. The zero value covers nothing.
+// Headroom is the cached result of the last admission in a fixed or sliding window. While it is valid, further requests only
+// subtract their cost from it. The zero value admits no request.
 type Headroom struct {
-	View      *roster.View
-	History   *clock.History
-	From, To  int64 // the clock readings that it holds for, to excluded
+	// View is the roster view that the admission used. The headroom is invalid under any other view.
+	View *roster.View
+	// History is the clock history that the admission used. The headroom is invalid under any other history.
+	History *clock.History
+	// From is the first wall-clock time at which the headroom is valid, in Unix milliseconds.
+	From int64
+	// To is the first wall-clock time at which the headroom is no longer valid, in Unix milliseconds.
+	To int64
+	// Subwindow is the number of the subwindow that requests are charged to.
 	Subwindow int64
-	Available int64 // units that can be spent before the node must ask ahead, or tell its peers sooner
-	Remaining int64 // Verdict.Remaining
-	ResetAt   int64 // Verdict.ResetAtMillis
-	DirtyKind uint8 // of the bucket's news
-	Stale     bool  // the bucket may have changed since
+	// Available is how many whole units requests can spend before the node must borrow in advance or send an urgent update.
+	Available int64
+	// Remaining is the value for Verdict.Remaining. Each admission lowers it.
+	Remaining int64
+	// ResetAt is the value for Verdict.ResetAtMillis.
+	ResetAt int64
+	// DirtyKind is the dirty kind with which each admission marks the bucket.
+	DirtyKind uint8
+	// Stale is true if other code may have changed the bucket since the admission. The headroom is then invalid.
+	Stale bool
 }
 
-// OwnRank is this node's place in the bucket's rendezvous order, which must have one.
+// OwnRank returns this node's position when the nodes of roster r are sorted by rendezvous hashing for b. The position decides
+// which nodes get the remainder of a limit that does not divide evenly. This node must be in r.
 func OwnRank(tb *Table, b *Bucket, r *roster.Version) int32 {
 	memo := &b.rank[r.Index&1]
 	if memo.roster != r.Index+1 {
@@ -168,7 +232,8 @@ func OwnRank(tb *Table, b *Bucket, r *roster.Version) int32 {
 	return memo.rank
 }
 
-// OtherName returns the other name of a sliding window that is handed back.
+// OtherName returns the second ID of a sliding-window bucket that is being handed back from its ID after a reset to its original
+// ID. Given either ID in b, it returns the other. ok is false for all other buckets.
 func OtherName(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	if v.Generations != nil && b.Alg == rule.SlidingWindow {
 		id, ok = v.Generations.OtherNames[b.ID]
@@ -176,9 +241,11 @@ func OtherName(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	return id, ok
 }
 
-// Is reports whether b is the bucket of a rule: names come from packets.
+// Is reports whether b has the window length and the algorithm of rl. Callers check this because a packet can pair any bucket ID
+// with any rule.
 func (b *Bucket) Is(rl *rule.Rule) bool {
 	return b.Span == rule.SpanOf(rl.Window) && b.Alg == rl.Algorithm
 }
 
+// Grid returns the division of time into b's subwindows.
 func (b *Bucket) Grid() rule.Grid { return rule.NewGrid(b.Span, b.Alg) }

@@ -7,7 +7,17 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// MarkDirty notes that the others do not know b's counters yet. Near its limit they matter most.
+// A bucket is dirty if it has changed since its last update was sent to the peers. Its dirty kind selects the queue in which it
+// waits for the next update.
+const (
+	DirtyUrgent = 0 // a window bucket that is near its limit or has transfers
+	DirtyNormal = 1 // any other window bucket
+	DirtyTokens = 2 // a token bucket
+	dirtyKinds  = 3
+)
+
+// MarkDirty queues b for an update to the peers after a change in its subwindow win. The update is urgent if b is near its limit,
+// because the peers need its counters most then. limit is in units. Overflow buckets are never queued.
 func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 	if b.Overflow || b.Dirty && b.dirtyKind == DirtyUrgent {
 		return
@@ -16,7 +26,7 @@ func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 	sh.MarkDirtyAs(b, kind)
 }
 
-// MarkDirtyAs lists b among the news of a kind, unless it is listed as urgently already.
+// MarkDirtyAs queues b for an update with the given dirty kind. If b is already queued at least as urgently, nothing changes.
 func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	if b.Dirty {
 		if kind == DirtyNormal || b.dirtyKind == DirtyUrgent {
@@ -27,16 +37,18 @@ func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	sh.ListDirty(b, kind)
 }
 
-// Urgency returns the kind of b's news after a change in win. For DirtyNormal, cold is how many more grains can be spent before
-// the news becomes hot.
-func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, cold int64) {
-	if cold = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || cold < 0 {
+// Urgency returns the dirty kind that b needs after a change in its subwindow win. The kind is DirtyUrgent if win has transfers,
+// or if this node has used and given at least an eighth of limit. Otherwise it is DirtyNormal, and margin is how many more
+// milliunits the node can spend before the kind becomes DirtyUrgent.
+func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
+	if margin = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || margin < 0 {
 		return DirtyUrgent, 0
 	}
-	return DirtyNormal, cold
+	return DirtyNormal, margin
 }
 
-// Load is what this node has used and given in the run that ends with part n, and after it.
+// Load returns the milliunits that this node has used and given in the window that ends with subwindow n, and in all later
+// subwindows.
 func (b *Bucket) Load(n int64) (sum int64) {
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= b.Grid().First(n); i-- {
 		sum += b.Subwindows[i].Used + b.Subwindows[i].Given
@@ -44,15 +56,17 @@ func (b *Bucket) Load(n int64) (sum int64) {
 	return sum
 }
 
+// UpdatePacket is a gossip packet under construction. It has one entry for each bucket that it reports.
 type UpdatePacket struct {
-	Kind  uint8
-	Pass  uint8 // of levels
-	Buf   []byte
-	Lead  int // of the byte that counts entries
-	Count uint8
+	Kind  uint8  // the packet type: wire.TypeUpdates, wire.TypeRelay or wire.TypeLevels
+	Pass  uint8  // 1 if the receiver of a wire.TypeLevels packet must forward it, otherwise 0
+	Buf   []byte // the bytes encoded so far
+	Lead  int    // the offset in Buf of the byte that holds the number of entries
+	Count uint8  // the number of entries so far
 }
 
-// BeginPacket starts the packet: of news, or of one group to be passed on.
+// BeginPacket appends to p.Buf everything that precedes the entries. A relay or levels packet also gets the header of one group
+// of entries, which names this node as their origin.
 func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	seq := tb.Seq.Add(1)
 	h := wire.Header{Kind: p.Kind, Sender: tb.SelfHash, Inc: tb.Inc, Seq: seq, Clock: t.Millis}
@@ -68,11 +82,12 @@ func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	p.Buf = append(p.Buf, 0)
 }
 
+// HasSpace reports whether another entry of the largest possible size fits into the packet.
 func (p *UpdatePacket) HasSpace() bool {
 	return len(p.Buf)+wire.MaxEntry <= rule.MaxPacket && p.Count < wire.MaxEntries
 }
 
-// MarkAllDirty makes every bucket news.
+// MarkAllDirty queues every bucket for an update to the peers. It locks each shard itself.
 func (tb *Table) MarkAllDirty() {
 	for i := range tb.Shards {
 		sh := &tb.Shards[i]
@@ -87,14 +102,14 @@ func (tb *Table) MarkAllDirty() {
 	}
 }
 
-// MarkDirtyNormal is touch if nothing changed that is near its limit.
+// MarkDirtyNormal queues b for an update that is not urgent. It does nothing if b is already queued or is an overflow bucket.
 func (sh *Shard) MarkDirtyNormal(b *Bucket) {
 	if !b.Dirty && !b.Overflow {
 		sh.ListDirty(b, normalKind(b.Alg))
 	}
 }
 
-// normalKind is the kind of news of a bucket of which nothing is urgent.
+// normalKind returns the dirty kind of a bucket with the algorithm alg whose update is not urgent.
 func normalKind(alg rule.Algorithm) int {
 	if alg == rule.TokenBucket {
 		return DirtyTokens
@@ -102,7 +117,7 @@ func normalKind(alg rule.Algorithm) int {
 	return DirtyNormal
 }
 
-// Pending reports whether the shard has news to tell or loans to return. The caller holds its lock.
+// Pending reports whether the shard has updates to send or borrowed tokens to return. The caller holds the shard's lock.
 func (sh *Shard) Pending() bool {
 	for kind := range sh.Dirty {
 		if len(sh.Dirty[kind]) > 0 || sh.Arena.Dirty[kind] > 0 {

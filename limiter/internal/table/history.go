@@ -11,99 +11,109 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// NextHistory is what the ledger may rely on at t and for HighWaterLead longer, once it is on the disk.
+// HighWaterLead is how far ahead of the wall clock NextHistory sets the high-water mark.
+const HighWaterLead = 5 * time.Second
+
+// NextHistory returns a renewed clock history, which lets the node act from t until HighWaterLead after t. If the wall clock has
+// jumped, the new history begins a new epoch. The caller must write the history to disk before storing it in tb.History.
 func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	old := tb.History.Load()
-	h := &clock.History{HighWater: t.Millis + HighWaterLead.Milliseconds(), EpochNumber: old.EpochNumber, Millis: t.Millis, Mono: t.Mono}
+	next := &clock.History{HighWater: t.Millis + HighWaterLead.Milliseconds(), EpochNumber: old.EpochNumber, Millis: t.Millis, Mono: t.Mono}
 	elapsed := max(t.Mono-old.Mono, 0) / 1e6
 	step := t.Millis - old.Millis - elapsed
 	past := slices.Clone(old.Epochs)
-	var now clock.Epoch
+	var current clock.Epoch
 	if old.EpochNumber != 0 && step <= clock.StepMillis && step >= -clock.StepMillis && t.Millis >= past[0].From {
-		now, past = past[0], past[1:]
-		now.Ended = max(now.Ended, t.Millis)
-		h.HighWater = max(h.HighWater, old.HighWater)
+		current, past = past[0], past[1:]
+		current.Ended = max(current.Ended, t.Millis)
+		next.HighWater = max(next.HighWater, old.HighWater)
 	} else {
-		h.EpochNumber++
+		next.EpochNumber++
 		if old.EpochNumber != 0 {
 			past[0].Last = old.HighWater
 		}
-		now = clock.Epoch{From: t.Millis - tb.SlackMillis, To: clock.LongAgo, MinWindow: math.MaxInt64, Ended: t.Millis, Boot: tb.Boot}
+		current = clock.Epoch{From: t.Millis - tb.SlackMillis, To: clock.LongAgo, MinWindow: math.MaxInt64, Ended: t.Millis, Boot: tb.Boot}
 	}
-	to, least := h.HighWater, int64(0)
+	to, minWindow := next.HighWater, int64(0)
 	if horizon := tb.View.Load().Horizon; !tb.Available && horizon != 0 && horizon < t.Millis {
-		// In windows that begin later nothing is decided.
-		to, least = horizon, max(t.Millis-horizon-tb.SlackMillis, 0)
+		// A node with strict isolation decides nothing in windows that begin after the horizon.
+		to, minWindow = horizon, max(t.Millis-horizon-tb.SlackMillis, 0)
 	}
-	now.To, now.MinWindow = max(now.To, to), min(now.MinWindow, least)
+	current.To, current.MinWindow = max(current.To, to), min(current.MinWindow, minWindow)
 	var open []*clock.Epoch
 	for i := range past {
-		if s := &past[i]; s.Ended < t.Millis {
-			s.Ended = min(s.Ended+elapsed, t.Millis)
-			if !s.EarlierProcess {
-				open = append(open, s)
+		if epoch := &past[i]; epoch.Ended < t.Millis {
+			epoch.Ended = min(epoch.Ended+elapsed, t.Millis)
+			if !epoch.EarlierProcess {
+				open = append(open, epoch)
 			}
 		}
 	}
 	slices.SortFunc(open, func(a, b *clock.Epoch) int { return cmp.Compare(b.Ended, a.Ended) })
-	for _, s := range open[min(len(open), clock.MaxOpenEpochs):] {
-		s.Ended = t.Millis
+	for _, epoch := range open[min(len(open), clock.MaxOpenEpochs):] {
+		epoch.Ended = t.Millis
 	}
-	past = slices.DeleteFunc(past, func(s clock.Epoch) bool {
-		return tb.Disabled&rule.RememberEpochs != 0 && !s.EarlierProcess || now.Absorb(&s, t.Millis, tb.SkewMillis)
+	past = slices.DeleteFunc(past, func(epoch clock.Epoch) bool {
+		return tb.Disabled&rule.RememberEpochs != 0 && !epoch.EarlierProcess || current.Absorb(&epoch, t.Millis, tb.SkewMillis)
 	})
-	h.Epochs = clock.MergeExcess(append([]clock.Epoch{now}, past...), t.Millis)
-	return h
+	next.Epochs = clock.MergeExcess(append([]clock.Epoch{current}, past...), t.Millis)
+	return next
 }
 
-// Gone reports whether a window ended so long ago that its counters may have been dropped: long after any clock within the skew
-// bound can reach it. Nothing is done in such a window any more: a loan that was spent and forgotten would count again.
+// Gone reports whether subwindow n of b ended so long ago that its counters may have been dropped. By then, no clock within the
+// skew bound can still be in that subwindow. The node must not act in a gone subwindow, because a loan that it has spent and
+// forgotten would be credited again.
 func (tb *Table) Gone(b *Bucket, n int64) bool { return tb.GoneBy(b.Grid(), n) != nil }
 
-// GoneBy returns the stretch because of which a window is gone, or nil.
-func (tb *Table) GoneBy(w rule.Grid, n int64) *clock.Epoch {
-	over := w.End(n) + w.Length() + tb.SlackMillis
-	list := tb.History.Load().Epochs
-	for i := range list {
-		if s := &list[i]; s.Ended >= over && s.Touches(w, n, n, tb.SkewMillis) {
-			return s
+// GoneBy returns the clock epoch in which the counters of subwindow n may have been dropped. It returns nil if the subwindow is
+// not gone. See [Table.Gone].
+func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
+	goneAt := g.End(n) + g.Length() + tb.SlackMillis
+	epochs := tb.History.Load().Epochs
+	for i := range epochs {
+		if epoch := &epochs[i]; epoch.Ended >= goneAt && epoch.Touches(g, n, n, tb.SkewMillis) {
+			return epoch
 		}
 	}
 	return nil
 }
 
-// Acted reports whether this node may have acted in window n.
+// Acted reports whether, according to the clock history, this node may have acted in subwindow n of b.
 func (tb *Table) Acted(b *Bucket, n int64) bool {
-	list := tb.History.Load().Epochs
-	return slices.ContainsFunc(list, func(s clock.Epoch) bool { return s.Touches(b.Grid(), n, n, tb.SkewMillis) })
+	epochs := tb.History.Load().Epochs
+	return slices.ContainsFunc(epochs, func(epoch clock.Epoch) bool { return epoch.Touches(b.Grid(), n, n, tb.SkewMillis) })
 }
 
-// expired reports whether the counts of part n may be dropped. A return or a grant may lie in a part that the clock was never in.
-// Such a part is kept until every part that it can have been written from is gone.
+// expired reports whether the counters of subwindow n may be dropped. Normally this is so once the subwindow is gone.
+//
+// In a sliding window, a return or a grant can also be booked in an earlier subwindow that this node's clock was never in. Such a
+// subwindow never becomes gone. It expires once all the later subwindows from which it can be written are gone.
 func (tb *Table) expired(b *Bucket, n int64) bool {
-	g, list := b.Grid(), tb.History.Load().Epochs
-	over := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
-	return tb.Gone(b, n) || g.Subwindows > 1 && len(list) > 0 && list[0].Ended >= over &&
-		!slices.ContainsFunc(list, func(s clock.Epoch) bool { return s.Ended < over && s.Touches(g, n, g.Last(n), tb.SkewMillis) })
+	g, epochs := b.Grid(), tb.History.Load().Epochs
+	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
+	return tb.Gone(b, n) || g.Subwindows > 1 && len(epochs) > 0 && epochs[0].Ended >= goneAt &&
+		!slices.ContainsFunc(epochs, func(e clock.Epoch) bool { return e.Ended < goneAt && e.Touches(g, n, g.Last(n), tb.SkewMillis) })
 }
 
-// lastLost returns the last of the parts first to last in which the node may have acted without having the counts: before the last
-// start and without records, or so long ago that they were dropped. It returns less than first if there is none.
+// lastLost returns the latest lost subwindow from first to last, inclusive. It returns first-1 if no subwindow is lost. A
+// subwindow is lost if the node may have acted in it but has no counters: either an earlier process left no valid record, or the
+// counters were dropped because of their age.
 func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	found := first - 1
-	list := tb.History.Load().Epochs
-	over := g.End(first) + g.Length() + tb.SlackMillis
-	for i := 0; i < len(list) && tb.Disabled&rule.RememberPastStarts == 0; i++ {
-		s := &list[i]
-		if !s.EarlierProcess && s.Ended < over || !s.Touches(g, first, last, tb.SkewMillis) {
+	epochs := tb.History.Load().Epochs
+	goneAt := g.End(first) + g.Length() + tb.SlackMillis
+	for i := 0; i < len(epochs) && tb.Disabled&rule.RememberPastStarts == 0; i++ {
+		epoch := &epochs[i]
+		if !epoch.EarlierProcess && epoch.Ended < goneAt || !epoch.Touches(g, first, last, tb.SkewMillis) {
 			continue
 		}
 		for n := first; n <= last; n++ {
-			unproven := s.EarlierProcess && (g.Length() < roster.RecordedMillis || s.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough)
-			if !unproven && s.Ended < g.End(n)+g.Length()+tb.SlackMillis {
+			unproven := epoch.EarlierProcess &&
+				(g.Length() < roster.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough)
+			if !unproven && epoch.Ended < g.End(n)+g.Length()+tb.SlackMillis {
 				break
 			}
-			if s.Touches(g, n, n, tb.SkewMillis) {
+			if epoch.Touches(g, n, n, tb.SkewMillis) {
 				found = max(found, n)
 			}
 		}
@@ -111,12 +121,14 @@ func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	return found
 }
 
-// lostWindow reports whether a fixed window of which nothing is in memory may nevertheless have been acted in.
+// lostWindow reports whether the fixed window n, for which b has no counters in memory, is lost: the node may have spent in it
+// anyway. It returns false for a sliding window.
 func (tb *Table) lostWindow(b *Bucket, n int64) bool {
 	return b.Alg != rule.SlidingWindow && tb.lastLost(b.Grid(), n, n) == n
 }
 
-// LostFor returns for how many parts from n on this node has no share of b, because it cannot prove what it did.
+// LostFor returns for how many subwindows, starting with n, this node has no share of b because it cannot prove what it spent. It
+// returns 0 if nothing is lost.
 func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
@@ -125,7 +137,8 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	}
 	first := g.First(n)
 	if v.Generations != nil && g.Aligned(first) < v.Generations.Names[b.ID].Earlier {
-		return g.Subwindows // it was spent under a name that is not known any more
+		// Part of the window was counted under the ID of an earlier reset, and that ID is no longer known.
+		return g.Subwindows
 	}
 	if tb.Disabled&rule.LostForAWindow != 0 {
 		first = n
@@ -133,24 +146,26 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	return tb.lastLost(g, first, g.Last(n)) + 1 - first
 }
 
-// ComesBack reports whether the clock was in window n before it jumped, and may yet go on from there.
+// ComesBack reports whether the clock was in subwindow n before it jumped, and the subwindow would still be open without the
+// jump. If the clock jumps back, the node can spend in that subwindow again.
 func (tb *Table) ComesBack(b *Bucket, n int64) bool {
-	list := tb.History.Load().Epochs
-	return slices.ContainsFunc(list[min(len(list), 1):], func(s clock.Epoch) bool {
-		return s.Ended < b.Grid().End(n) && s.Touches(b.Grid(), n, n, tb.SkewMillis)
+	epochs := tb.History.Load().Epochs
+	return slices.ContainsFunc(epochs[min(len(epochs), 1):], func(epoch clock.Epoch) bool {
+		return epoch.Ended < b.Grid().End(n) && epoch.Touches(b.Grid(), n, n, tb.SkewMillis)
 	})
 }
 
-// GoneUntil is when this node can decide again in windows of a minute, 0 if it can now. That takes a clock that was ahead for
-// minutes: then it has acted in windows that are yet to come, and does not know any more what it spent there.
+// GoneUntil returns the time at which this node can decide again in one-minute windows. It returns 0 if the node can decide at
+// the time ms. Both times are in Unix milliseconds.
+//
+// The result is not 0 only after the clock was minutes ahead and then jumped back. The node has then spent in windows that are
+// still to come, and has already dropped their counters.
 func (tb *Table) GoneUntil(ms int64) (until int64) {
 	const minute = rule.Span(60_000)
-	for s := tb.GoneBy(rule.Grid{Span: minute, Subwindows: 1}, minute.At(ms)); s != nil; s = tb.GoneBy(rule.Grid{Span: minute, Subwindows: 1}, minute.At(until)) {
-		last := min(minute.At(s.To), minute.At(s.Ended-int64(minute)-tb.SlackMillis)-1)
+	g := rule.Grid{Span: minute, Subwindows: 1}
+	for epoch := tb.GoneBy(g, minute.At(ms)); epoch != nil; epoch = tb.GoneBy(g, minute.At(until)) {
+		last := min(minute.At(epoch.To), minute.At(epoch.Ended-int64(minute)-tb.SlackMillis)-1)
 		until = max(minute.End(last), minute.End(minute.At(max(ms, until))))
 	}
 	return until
 }
-
-// HighWaterLead is how far ahead of the clock the mark is set, markEvery how often.
-const HighWaterLead = 5 * time.Second

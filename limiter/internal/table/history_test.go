@@ -9,10 +9,10 @@ import (
 	"sluice/limiter/internal/sim"
 )
 
-// usedAround is what was admitted in the runs that hold part k.
+// usedAround is what was admitted in the windows that contain subwindow k.
 func usedAround(s *sim.Sim, k sim.SimKey) (used int64) {
 	g := rule.GridOf(&s.Buckets[k.Bucket].Rule)
-	for n := g.First(k.N) - int64(sim.Btoi(g.Subwindows > 1))*2; n <= g.Last(k.N); n++ { // the requests took up to two parts
+	for n := g.First(k.N) - int64(sim.Btoi(g.Subwindows > 1))*2; n <= g.Last(k.N); n++ { // the requests took up to two subwindows
 		used += s.At(sim.SimKey{SimName: k.SimName, N: n}).Used
 	}
 	return used
@@ -113,7 +113,7 @@ func TestStretch_AheadForLong(t *testing.T) {
 	}
 }
 
-// Clocks that jump time and again leave no more to remember than there is room for, and the node goes on.
+// Clocks that jump time and again leave no more to remember than the history can hold, and the node goes on.
 func TestStretch_Bounded(t *testing.T) {
 	t.Parallel()
 	s := sim.ClockSim(1, rule.Rule{Limit: 10, Window: 60, Algorithm: rule.FixedWindow})

@@ -2,39 +2,47 @@ package table
 
 import "sluice/limiter/internal/rule"
 
-// index finds the buckets of one shard by name: extendible hashing (Fagin et al. 1979) over small pages of open
-// addressing, so that it grows by a page at a time and no request waits for a rehash of everything. An entry takes four
-// bytes and no pointer; the name itself stands with the bucket.
+// index is the hash table that finds a shard's buckets by ID. It uses extendible hashing (Fagin et al. 1979) over small pages
+// with open addressing. So it grows by one page at a time, and no request waits for the whole table to be rehashed. An entry
+// takes four bytes and contains no pointer. The ID itself is stored with the bucket.
 type index struct {
-	Dir   []*indexPage // by the first depth bits of the hash
-	depth uint8
+	Dir   []*indexPage // the directory of pages, indexed by the top bits of an ID's hash
+	depth uint8        // the number of hash bits that index Dir
 }
 
-// An entry is where a bucket is, seven bits of its hash, and whether it is in full or packed form.
+// Entry is an entry of the index. It holds a bucket's location, seven bits of its hash, and whether the bucket is packed.
 type Entry uint32
 
 const (
+	// EntryFull is set in the entry of an unpacked bucket.
 	EntryFull Entry = 1 << 31
-	entryTag  Entry = 0x7f << 24
-	entryAt   Entry = 1<<24 - 1
-	noEntry   Entry = 0
-	Tombstone Entry = 1 // no block has this place
+	// entryTag masks the seven hash bits, which let a lookup skip most other buckets without reading their IDs.
+	entryTag Entry = 0x7f << 24
+	// entryAt masks the location: an index into Shard.Slab if the bucket is unpacked, otherwise the address of its arena block.
+	entryAt Entry = 1<<24 - 1
+	// noEntry marks a position that has never been used. A lookup stops there.
+	noEntry Entry = 0
+	// Tombstone marks a deleted entry. It cannot be mistaken for a block address, because the arena has no page 0.
+	Tombstone Entry = 1
 
-	indexSlots   = 127
+	// indexSlots is the number of entries in a page.
+	indexSlots = 127
+	// indexMaxUsed is the number of entries and tombstones at which a page counts as full.
 	indexMaxUsed = 112
-	// maxDepth bounds what names made up to collide can cost.
+	// maxDepth limits the directory's size, so that IDs that were crafted to collide cannot exhaust the memory.
 	maxDepth = 22
 )
 
-// indexPage is of 512 bytes.
+// indexPage is one page of the index. It takes 512 bytes.
 type indexPage struct {
 	entries [indexSlots]Entry
-	depth   uint8 // of the bits that its names have in common
-	used    uint8 // entries and tombstones
-	live    uint8
+	depth   uint8 // the number of top hash bits that all IDs in the page share
+	used    uint8 // the number of entries, including tombstones
+	live    uint8 // the number of entries, excluding tombstones
 }
 
-// IndexHash spreads names over the index. Names are keyed hashes already, but those that peers send need not be.
+// IndexHash returns the hash of id that the index uses. IDs that this node computes are keyed hashes already, but an ID in a
+// peer's packet can be anything.
 func IndexHash(id *rule.BucketID) uint64 {
 	hi, lo := getWords(id)
 	return rule.Mix64(lo ^ rule.Mix64(hi))
@@ -42,11 +50,13 @@ func IndexHash(id *rule.BucketID) uint64 {
 
 func tagOf(h uint64) Entry { return Entry(h>>32&0x7f) << 24 }
 
+// place returns the position in the page at which the search for the hash h starts.
 func (p *indexPage) place(h uint64) int { return int(uint64(uint32(h)) * indexSlots >> 32) }
 
 func (x *index) page(h uint64) *indexPage { return x.Dir[h>>(64-x.depth)] }
 
-// Lookup returns the place of id's entry, valid until the next insert; nil for none.
+// Lookup returns a pointer to the index entry of the bucket id, or nil if the shard has no such bucket. The pointer is valid
+// until the next insert.
 func (sh *Shard) Lookup(id *rule.BucketID) *Entry {
 	if sh.Index.Dir == nil {
 		return nil
@@ -67,7 +77,8 @@ func (sh *Shard) Lookup(id *rule.BucketID) *Entry {
 	}
 }
 
-// insert adds the entry of a bucket that has none. It fails only if too many names have the same hash.
+// insert adds the entry e for a bucket that is not in the index yet. h is the hash of the bucket's ID. insert returns false only
+// if too many IDs have colliding hashes.
 func (sh *Shard) insert(h uint64, e Entry) bool {
 	x := &sh.Index
 	if x.Dir == nil {
@@ -96,7 +107,8 @@ func (p *indexPage) put(h uint64, e Entry) {
 	p.live++
 }
 
-// split makes room in the page of h: by leaving the tombstones out, or with a second page.
+// split frees space in the page that the hash h belongs to. If at least half of the page's entries are tombstones, split removes
+// them. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)
@@ -128,7 +140,8 @@ func (sh *Shard) split(h uint64) bool {
 			halves[eh>>(64-depth)&1].put(eh, e)
 		}
 	}
-	// The directory's entries for the old page are neighbours: the first half of them now leads to one half.
+	// The directory's pointers to the old page are consecutive. Their first half now points to halves[0], and the rest to
+	// halves[1].
 	span := uint64(1) << (x.depth - old.depth)
 	first := h >> (64 - x.depth) &^ (span - 1)
 	for i := range span {
@@ -137,7 +150,8 @@ func (sh *Shard) split(h uint64) bool {
 	return true
 }
 
-// Change puts another entry in the place of one that is there.
+// Change replaces a bucket's entry. h is the hash of the bucket's ID, and from is its current entry, which must exist. If to is
+// Tombstone, the bucket is removed from the index.
 func (x *index) Change(h uint64, from, to Entry) {
 	tag := tagOf(h)
 	p := x.page(h)

@@ -127,7 +127,7 @@ func (f *filling) hearLevels(buckets int) {
 	}
 }
 
-// rest lets everything be told and packed.
+// rest sends all updates and packs all buckets.
 func (f *filling) rest() {
 	f.l.Updates(f.now, 1<<40, wire.TypeUpdates, func([]byte) {})
 	f.l.TokenUpdates(f.now, 1<<40, 0, func([]byte) {})
@@ -189,8 +189,8 @@ func (f *filling) inTokens(tb testing.TB) {
 	}
 }
 
-// A million live token buckets take no more than windows may: spent from twice, so that what has accrued since is in odd
-// parts.
+// A million live token buckets take no more than windows may: spent from twice, so that what has accrued since is in
+// fractions of a unit.
 func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures the heap
 	if sim.RaceEnabled || testing.Short() {
 		t.Skip("some seconds; the race detector takes memory of its own")
@@ -237,7 +237,7 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 	check("and those of two peers")
 }
 
-// A bucket that three nodes spend from in every part still has one record.
+// A bucket that three nodes spend from in every subwindow still has one record.
 func TestMemory_PerBusyBucket(t *testing.T) {
 	t.Parallel()
 	const buckets = 500

@@ -7,50 +7,69 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A bucket in use is a struct of pointers and room to grow; a million of them would take half a gigabyte. So one that is left
-// alone is packed: a few bytes in the shard's arena, which its record completes if it has one. It is unpacked when it is next
-// named. Packing keeps all that a decision depends on; a bucket that waits for an answer is not packed. Token buckets have
-// their own form (token_packed.go).
+// An unpacked bucket is a struct with pointers and spare capacity. A million of them would take half a gigabyte. So an idle
+// bucket is packed: it is serialized into a few bytes in the shard's arena. If the bucket has a slot in the records file, the
+// packed form refers to that slot for the ID and the window length. The next lookup unpacks the bucket.
 //
-// Integers are varints; grains are written as units if they are whole (the lowest bit tells).
+// Packing keeps everything that a decision depends on. A bucket that is waiting for a peer's answer is not packed. Token buckets
+// have a different format, which packed_tokens.go describes.
 //
-//	bucket    algorithm | packedSlot (1 byte) · its slot (4), or its name (16) and window length in seconds · limit ·
-//	          number of parts <<2 | number of peers; 3 in place of the latter if it follows, with the number of further slots
-//	          and these · parts · peers
-//	part      units used <<1, if it follows the part before and has nothing else to say; otherwise flags <<1 | 1 · its number less
-//	          that of the part before · used · slot, given, received, refusal, number of cells and cells as the flags want them
-//	cell      peer<<3 | kind<<1 | out · after (1) of a grant · incarnation · value
-//	peer      its number<<4 | flags · part number, limit, denials as the flags want them · incarnation · sequence · counts (wire.go) ·
-//	          with peerDense, the units used, which the counts then leave out (packed_dense.go)
+// In the format below, "·" separates fields, and a number in parentheses is a size in bytes. Other integers are varints. An
+// amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1.
 //
-// TestMemory_PerBucket_Long measures the sizes. Once memory is warm, packing and unpacking allocate nothing.
+//	bucket     algorithm | packedSlot (1) ·
+//	           with packedSlot: the main slot (4); without: the ID (16) · the window length in seconds ·
+//	           limit · number of subwindows <<2 | number of peers, or packedMore ·
+//	           with packedMore: number of peers · number of further slots · each further slot ·
+//	           each subwindow · each peer
+//	subwindow  short form, if no flag is set and it directly follows the previous subwindow: whole units used <<1
+//	           long form: flags <<1 | 1 · its number minus the previous subwindow's number · used ·
+//	           each if its flag is set: slot · given · received · Refused (1) · number of transfer counters, and each counter
+//	counter    peer <<3 | kind <<1 | out · for a grant: After (1) · incarnation · value
+//	peer       peer <<4 | flags · each if its flag is set: subwindow number minus the previous one · limit ·
+//	           Denied (1) and AskSubwindow minus the peer's subwindow number ·
+//	           always: incarnation · sequence number · counts (see wire.AppendCounts) ·
+//	           with peerDense: the units used, which the counts then omit (see packed_dense.go)
+//
+// TestMemory_PerBucket_Long measures the sizes. Once a shard has allocated its buffers, packing and unpacking allocate nothing.
+
 const (
-	packedAlg  = 0x07
-	packedSlot = 0x10 // the bucket's first record names it
+	// packedAlg masks the algorithm in the first byte of a packed bucket.
+	packedAlg = 0x07
+	// packedSlot is set in the first byte if the ID and the window length are in the bucket's first record slot, its main slot.
+	packedSlot = 0x10
+	// packedMore replaces the number of peers if the bucket has more than two peers or more than one sliding-window slot.
 	packedMore = 3
 
-	winSlotMain  = 1 << 0
+	// maxPacked is the bound below which every packed amount must lie, so that the encoding has a spare bit for its flag.
+	maxPacked = int64(1) << 60
+	// forgetAsk is the age in nanoseconds at which an unanswered ask no longer prevents packing. Packing then discards the ask.
+	forgetAsk = int64(1e9)
+)
+
+// These are the flags of a packed subwindow. Most of them say that the Subwindow field of the same name is not zero.
+const (
+	winSlotMain  = 1 << 0 // Slot is the bucket's main slot.
 	winGiven     = 1 << 1
 	winReceived  = 1 << 2
 	winTransfers = 1 << 3
 	winInexact   = 1 << 4
 	winAudited   = 1 << 5
 	winRefused   = 1 << 6
-	winSlotOther = 1 << 7
+	winSlotOther = 1 << 7 // Slot is not the main slot, so its number is stored.
 	winIsLost    = 1 << 8
-
-	peerSubwindow = 1 << 0 // not the part named before
-	peerLimit     = 1 << 1 // not the bucket's limit
-	peerDenied    = 1 << 2
-	peerDense     = 1 << 3
-
-	// maxPacked bounds counts, so that every one has a bit to spare.
-	maxPacked = int64(1) << 60
-	// forgetAsk is the age at which an ask counts as lost when its bucket is packed.
-	forgetAsk = int64(1e9)
 )
 
-// Packable reports whether nothing hangs on b that its packed form does not keep.
+// These are the flags of a packed PeerState.
+const (
+	peerSubwindow = 1 << 0 // The peer's subwindow number differs from the number that was packed before it.
+	peerLimit     = 1 << 1 // The peer's limit differs from the bucket's limit.
+	peerDenied    = 1 << 2 // Denied is not 0.
+	peerDense     = 1 << 3 // The units used are stored in the dense form.
+)
+
+// Packable reports whether b can be packed without losing state. Waiting requests, recent unanswered asks, running backoffs and
+// oversized counters prevent packing. mono is the current time in monotonic nanoseconds.
 func (b *Bucket) Packable(mono int64) bool {
 	if b.Ask.Waiters != nil || b.Ask.BackoffUntil > mono || b.Ask.SearchFrom > mono {
 		return false
@@ -72,6 +91,7 @@ func (b *Bucket) Packable(mono int64) bool {
 	return true
 }
 
+// fits60 reports whether every count is at least 0 and below maxPacked.
 func fits60(counts ...int64) bool {
 	for _, c := range counts {
 		if c < 0 || c >= maxPacked {
@@ -81,14 +101,14 @@ func fits60(counts ...int64) bool {
 	return true
 }
 
-func appendMilliunits(p []byte, g int64) []byte {
-	if g%rule.Unit == 0 {
-		return binary.AppendUvarint(p, uint64(g/rule.Unit)<<1)
+func appendMilliunits(p []byte, amount int64) []byte {
+	if amount%rule.Unit == 0 {
+		return binary.AppendUvarint(p, uint64(amount/rule.Unit)<<1)
 	}
-	return binary.AppendUvarint(p, uint64(g)<<1|1)
+	return binary.AppendUvarint(p, uint64(amount)<<1|1)
 }
 
-// AppendPacked writes b, which must be packable.
+// AppendPacked appends the packed form of b to p. b must be packable.
 func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if b.Alg == rule.TokenBucket {
 		return b.appendPackedTokens(p)
@@ -133,6 +153,8 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 
 func flagIf(set bool, flag uint64) uint64 { return uint64(rule.Bit(set)) * flag }
 
+// appendSubwindow appends the packed form of w to p. main is the bucket's main slot. before is the number of the previous
+// subwindow.
 func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	flags := flagIf(w.Given != 0, winGiven) | flagIf(w.Received != 0, winReceived) | flagIf(len(w.Transfers) > 0, winTransfers) |
 		flagIf(w.Inexact, winInexact) | flagIf(w.Audited, winAudited) | flagIf(w.Refused != 0, winRefused) | flagIf(w.Lost, winIsLost)
@@ -167,9 +189,12 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	return p
 }
 
+// appendPeerState appends the packed form of k to p. limit is the bucket's limit. before is the subwindow number that was packed
+// last.
 func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	width := k.DenseWidth()
-	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) | flagIf(k.Denied != 0, peerDenied) | flagIf(width != 0, peerDense)
+	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) |
+		flagIf(k.Denied != 0, peerDenied) | flagIf(width != 0, peerDense)
 	p = binary.AppendUvarint(p, uint64(k.Peer)<<4|flags)
 	if k.N != before {
 		p = binary.AppendVarint(p, k.N-before)
@@ -186,7 +211,7 @@ func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	return wire.AppendCounts(p, &k.Counters)
 }
 
-// unpacker reads what AppendPacked wrote.
+// unpacker decodes the output of AppendPacked. p holds the bytes that have not been read yet.
 type unpacker struct{ p []byte }
 
 func (u *unpacker) byte() byte {
@@ -219,7 +244,7 @@ func (u *unpacker) milliunits() int64 {
 	return int64(v >> 1)
 }
 
-// PackedName is the name of the bucket packed in p.
+// PackedName returns the ID of the bucket that is packed in p.
 func (r *recordFile) PackedName(p []byte) (id rule.BucketID) {
 	if p[0]&packedSlot != 0 {
 		s := r.slot(int32(binary.LittleEndian.Uint32(p[1:])))
@@ -230,7 +255,7 @@ func (r *recordFile) PackedName(p []byte) (id rule.BucketID) {
 	return id
 }
 
-// Unpack fills b, which must be empty but for what it keeps to reuse.
+// Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
 func (r *recordFile) Unpack(p []byte, b *Bucket) {
 	b.ID = r.PackedName(p)
 	b.Alg = rule.Algorithm(p[0] & packedAlg)
@@ -253,21 +278,21 @@ func (r *recordFile) Unpack(p []byte, b *Bucket) {
 		b.Slots = append(b.Slots, main)
 	}
 	counts := u.uvarint()
-	wins, know := counts>>2, counts&packedMore
-	if know == packedMore {
-		know = u.uvarint()
+	subwindows, peers := counts>>2, counts&packedMore
+	if peers == packedMore {
+		peers = u.uvarint()
 		for range u.uvarint() {
 			b.Slots = append(b.Slots, int32(u.uvarint()))
 		}
 	}
 	n := int64(0)
-	for range wins {
+	for range subwindows {
 		b.Subwindows = append(b.Subwindows, Subwindow{})
 		w := &b.Subwindows[len(b.Subwindows)-1]
 		unpackSubwindow(&u, b, w, main, n)
 		n = w.N
 	}
-	for range know {
+	for range peers {
 		b.Peers = append(b.Peers, PeerState{})
 		k := &b.Peers[len(b.Peers)-1]
 		unpackPeerState(&u, k, b.Limit, n)

@@ -5,44 +5,46 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A peer that spends a little in many parts would take a byte for each, and three more to name them. The dense form gives each
-// part only as many bits as the largest count needs:
+// If a peer spends a little in many subwindows, the usual encoding takes a byte for each subwindow, and three more bytes to say
+// which subwindows are present. The dense form gives each subwindow only as many bits as the largest count needs:
 //
-//	dense     (bits for each part less 1)<<5 | number of parts (1 byte) · units used in each part, the newest in the lowest bits
+//	dense  (bits per subwindow − 1) <<5 | number of subwindows (1 byte) ·
+//	       the units used in each subwindow, with the newest subwindow in the lowest bits
 
-// appendDense writes the counts of c without the units used, and then these in the dense form.
+// appendDense appends the counts of c without the units used. It then appends the units used in the dense form, with width bits
+// for each subwindow.
 func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	rest := *c
-	for age, part := range c.Subwindows[:c.Ages] {
-		rest.Subwindows[age].Used, rest.Subwindows[age].Net = 0, part.Net-part.Used
+	for age, counts := range c.Subwindows[:c.Ages] {
+		rest.Subwindows[age].Used, rest.Subwindows[age].Net = 0, counts.Net-counts.Used
 	}
 	p = append(wire.AppendCounts(p, &rest), byte((width-1)<<5|c.Ages))
-	var waiting uint64
-	held := 0
-	for _, part := range c.Subwindows[:c.Ages] {
-		waiting |= uint64(part.Used/rule.Unit) << held
-		if held += width; held >= 8 {
-			p, waiting, held = append(p, byte(waiting)), waiting>>8, held-8
+	var bitBuf uint64
+	bitCount := 0
+	for _, counts := range c.Subwindows[:c.Ages] {
+		bitBuf |= uint64(counts.Used/rule.Unit) << bitCount
+		if bitCount += width; bitCount >= 8 {
+			p, bitBuf, bitCount = append(p, byte(bitBuf)), bitBuf>>8, bitCount-8
 		}
 	}
-	if held > 0 {
-		p = append(p, byte(waiting))
+	if bitCount > 0 {
+		p = append(p, byte(bitBuf))
 	}
 	return p
 }
 
-// dense adds the units used to c, whose other counts have been read.
+// dense decodes the units used from the dense form and adds them to c. The other counts of c must already be decoded.
 func (u *unpacker) dense(c *wire.Counters) {
 	head := int(u.byte())
 	width := head>>5 + 1
-	var waiting uint64
-	held := 0
+	var bitBuf uint64
+	bitCount := 0
 	for age := range head & 31 {
-		if held < width {
-			waiting, held = waiting|uint64(u.byte())<<held, held+8
+		if bitCount < width {
+			bitBuf, bitCount = bitBuf|uint64(u.byte())<<bitCount, bitCount+8
 		}
-		used := int64(waiting&(1<<width-1)) * rule.Unit
-		waiting, held = waiting>>width, held-width
+		used := int64(bitBuf&(1<<width-1)) * rule.Unit
+		bitBuf, bitCount = bitBuf>>width, bitCount-width
 		c.Set(int64(age), used, c.Subwindows[age].Net+used)
 	}
 }

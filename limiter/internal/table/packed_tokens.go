@@ -7,55 +7,71 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The packed form of token buckets, in the terms of packed.go. Nothing of them is recorded, so the name is always there.
+// This is the packed form of a token bucket, in the notation of packed.go. A token bucket has no slot in the records file, so its
+// packed form always contains the ID. Capitalized names are fields of Tokens, TokenLoans, Lease and Level.
 //
-//	bucket    algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent (1 byte) · name (16) · window length in seconds; without
-//	          tokensHeld that is all · flags | number of peers known<<5 (1), the latter in full if 7 or more · limit · burst ·
-//	          content · frac · at · room (appendMissing) · filled · birth · highest, spentAt, spentLimit, generation, what is counted and
-//	          since when, losses and yieldTo after at as far as the flags want them · loans to others · peers
-//	loan      units · end after at · incarnation · sequence · peer
-//	peer      flags | its number<<5 (1), the latter in full if 7 or more · content, milliseconds from the one before, incarnation, sequence if it was heard ·
-//	          sequence and incarnation of its ask that was served last, if any · denials · what it counts, and since when
+//	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent (1) · ID (16) · window length in seconds ·
+//	        the rest only with tokensHeld:
+//	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
+//	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
+//	        each if the flags require it: Highest · At − SpentAt and SpentLimit · Generation ·
+//	        Counted and its age in milliseconds · Lost (1) and YieldTo − At · number of leases given out, and each lease ·
+//	        always: each peer
+//	lease   Units · End − At · incarnation · sequence number · peer
+//	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
+//	        with levelHeard: Content · Heard, in milliseconds after the previous peer's Heard or after At · Inc · Seq ·
+//	        with levelServed: Seq − ServedSeq · ServedInc, unless levelServedInc is set ·
+//	        with levelDenied: Denied (1) ·
+//	        with levelCounted: Counted · its age in milliseconds
 //
-// Loans that this node took are not packed: they are returned in the next interval.
+// The format has no place for leases that this node has borrowed, because the node returns them in the next gossip interval.
+
+// These flags share the first byte of a packed token bucket with the algorithm.
 const (
-	tokensLost  = 0x08
-	tokensHeld  = 0x20
-	tokensSpent = 0x40
-	tokensLent  = 0x80
-
-	tokBurst      = 1 << 0 // the burst is the limit
-	tokHighest    = 1 << 1 // the highest burst is the present one
-	tokSpentNow   = 1 << 2 // SpentAt is at, SpentLimit is the limit
-	tokGeneration = 1 << 3
-	tokCounted    = 1 << 4 // something is counted, or not before CountFrom
-	tokPeers      = 5
-	manyPeers     = 7
-
-	levelHeard     = 1 << 0
-	levelServed    = 1 << 1
-	levelServedInc = 1 << 2 // the incarnation that was served is the one that was heard
-	levelDenied    = 1 << 3
-	levelCounted   = 1 << 4
-	levelPeer      = 5
+	tokensLost  = 0x08 // TokenLoans.Lost is not 0.
+	tokensHeld  = 0x20 // Bucket.Tokens is not nil.
+	tokensSpent = 0x40 // Tokens.Spent is true.
+	tokensLent  = 0x80 // TokenLoans.Out is not empty.
 )
 
-// MakeTokens gives b an empty token bucket, in memory that it used before if there is some.
+// These constants describe the flag byte that follows the window length.
+const (
+	tokBurst      = 1 << 0 // Burst equals Limit, and is omitted.
+	tokHighest    = 1 << 1 // Highest equals Burst, and is omitted.
+	tokSpentNow   = 1 << 2 // SpentAt equals At and SpentLimit equals Limit, so both are omitted.
+	tokGeneration = 1 << 3 // Generation is not 0.
+	tokCounted    = 1 << 4 // Counted is not 0, or CountFrom is in the future.
+	tokPeers      = 5      // The number of peers is shifted left by this many bits.
+	manyPeers     = 7      // This value in a three-bit field means that the real number follows as a varint.
+)
+
+// These constants describe the first byte of a packed Level.
+const (
+	levelHeard     = 1 << 0 // The peer has sent an update.
+	levelServed    = 1 << 1 // This node has answered an ask from the peer.
+	levelServedInc = 1 << 2 // ServedInc equals Inc, and is omitted.
+	levelDenied    = 1 << 3 // Denied is not 0.
+	levelCounted   = 1 << 4 // Counted is not 0.
+	levelPeer      = 5      // The peer's number is shifted left by this many bits.
+)
+
+// MakeTokens sets b.Tokens to an empty token state and returns it. It reuses b.Spare if possible.
 func (b *Bucket) MakeTokens() *Tokens {
 	tk := b.Spare
 	if tk == nil {
 		tk = &Tokens{}
 	}
-	tr := tk.Loans
-	if tr != nil {
-		*tr = TokenLoans{In: tr.In[:0], Out: tr.Out[:0], Levels: tr.Levels[:0]}
+	loans := tk.Loans
+	if loans != nil {
+		*loans = TokenLoans{In: loans.In[:0], Out: loans.Out[:0], Levels: loans.Levels[:0]}
 	}
-	*tk = Tokens{Loans: tr}
+	*tk = Tokens{Loans: loans}
 	b.Tokens, b.Spare = tk, nil
 	return tk
 }
 
-// TokenMemory is what b has to make a token bucket of.
+// TokenMemory returns the Tokens struct that b has allocated, whether it is in use or spare. It returns nil if b has no such
+// struct.
 func (b *Bucket) TokenMemory() *Tokens {
 	if b.Tokens != nil {
 		return b.Tokens
@@ -63,7 +79,8 @@ func (b *Bucket) TokenMemory() *Tokens {
 	return b.Spare
 }
 
-// tokensPackable is packable for a token bucket. An ask too old for its answer to count is dropped.
+// tokensPackable implements Packable for a token bucket. An unanswered ask does not prevent packing once it is older than a lease
+// lasts, because its answer could no longer be used.
 func (b *Bucket) tokensPackable(mono int64) bool {
 	tk := b.Tokens
 	if tk == nil {
@@ -168,32 +185,35 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendMissing names what part of the burst content and room are together, if that is what one of up to 127 nodes has.
+// appendMissing appends tk.Missing to p. Usually Content + Missing is the burst divided by the number of nodes, rounded down or
+// up. For up to 127 nodes, one byte then suffices: the number of nodes <<1, plus 1 if rounded up. Otherwise appendMissing appends
+// a zero byte and the amount.
 func appendMissing(p []byte, tk *Tokens) []byte {
 	if n := tk.nodes(); n != 0 {
-		more := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
-		return append(p, byte(n<<1|more))
+		roundedUp := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
+		return append(p, byte(n<<1|roundedUp))
 	}
 	return appendMilliunits(append(p, 0), tk.Missing)
 }
 
-// nodes returns the number of nodes among which the burst is split, judging by content and room, or 0 if no number fits.
+// nodes returns the number of nodes n for which Content + Missing is an n-th of the burst. It returns 0 if no n up to 127 fits.
 func (tk *Tokens) nodes() int64 {
-	full := tk.Burst * rule.Unit
-	if most := tk.Content + tk.Missing; most > 0 {
-		if n := (full + most/2) / most; n > 0 && n <= 127 && uint64(most-full/n) <= 1 {
+	burst := tk.Burst * rule.Unit
+	if capacity := tk.Content + tk.Missing; capacity > 0 {
+		if n := (burst + capacity/2) / capacity; n > 0 && n <= 127 && uint64(capacity-burst/n) <= 1 {
 			return n
 		}
 	}
 	return 0
 }
 
+// missing decodes the output of appendMissing. tk.Burst and tk.Content must already be decoded.
 func (u *unpacker) missing(tk *Tokens) int64 {
-	part := int64(u.byte())
-	if part == 0 {
+	head := int64(u.byte())
+	if head == 0 {
 		return u.milliunits()
 	}
-	return tk.Burst*rule.Unit/(part>>1) + part&1 - tk.Content
+	return tk.Burst*rule.Unit/(head>>1) + head&1 - tk.Content
 }
 
 func appendLoan(p []byte, o *Lease, at int64) []byte {
@@ -204,6 +224,7 @@ func appendLoan(p []byte, o *Lease, at int64) []byte {
 	return binary.AppendUvarint(p, uint64(o.Peer))
 }
 
+// appendLevel appends the packed form of k to p. k.Heard is stored relative to before, which is in monotonic milliseconds.
 func appendLevel(p []byte, k *Level, before int64) []byte {
 	var flags byte
 	if k.Seq != 0 || k.Inc != 0 {
@@ -247,7 +268,8 @@ func appendLevel(p []byte, k *Level, before int64) []byte {
 	return p
 }
 
-// unpackTokens reads what follows the name and the window's length.
+// unpackTokens decodes the fields of a token bucket that follow the ID and the window length. kind is the packed form's first
+// byte.
 func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	if kind&tokensHeld == 0 {
 		return
@@ -284,20 +306,22 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 		tk.CountFrom -= u.varint() * wire.LevelNanos
 	}
 	if kind&tokensLost != 0 {
-		tr := tk.EnsureLoans()
-		tr.Lost, tr.YieldTo = u.byte(), tk.At+u.varint()
+		loans := tk.EnsureLoans()
+		loans.Lost, loans.YieldTo = u.byte(), tk.At+u.varint()
 	}
 	if kind&tokensLent != 0 {
-		tr := tk.EnsureLoans()
+		loans := tk.EnsureLoans()
 		for range u.uvarint() {
-			tr.Out = append(tr.Out, Lease{Units: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint())})
+			loans.Out = append(loans.Out, Lease{
+				Units: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint()),
+			})
 		}
 	}
 	before := rule.CeilDiv(tk.At, wire.LevelNanos)
 	for range peers {
-		tr := tk.EnsureLoans()
-		tr.Levels = append(tr.Levels, Level{})
-		k := &tr.Levels[len(tr.Levels)-1]
+		loans := tk.EnsureLoans()
+		loans.Levels = append(loans.Levels, Level{})
+		k := &loans.Levels[len(loans.Levels)-1]
 		unpackLevel(u, k, before)
 		before = k.Heard / wire.LevelNanos
 	}

@@ -7,18 +7,26 @@ import (
 )
 
 const (
-	// AskAgainNanos is how long an answer is awaited before the ask is repeated, to another peer if there is one.
+	// AskAgainNanos is how long a node waits for the answer to an ask. Then it asks again, if possible at another peer.
 	AskAgainNanos = int64(5e6)
-	// A share of at least AheadShare is asked for ahead of need once less than 1/AheadDivisor of it is left; with smaller
-	// shares that does more harm than good. AheadNanos is the pause between two such asks.
-	AheadShare, AheadDivisor = 64, 8
-	AheadNanos               = int64(10e6)
-	// PollNanos is the least time between two asks to a peer that is believed to have nothing.
+	// AheadShare is the smallest share, in units, for which a node borrows in advance, before requests have to wait. With smaller
+	// shares, borrowing in advance does more harm than good.
+	AheadShare = 64
+	// AheadDivisor sets when a node borrows in advance: once less than 1/AheadDivisor of its share is left.
+	AheadDivisor = 8
+	// AheadNanos is the shortest time between two attempts to borrow in advance for one bucket.
+	AheadNanos = int64(10e6)
+	// PollNanos is the shortest time between two asks to a peer that, according to its last update, has nothing to lend.
 	PollNanos = int64(1e6)
+	// StaleNanos is the assumed age of a peer's last update. The update lacks whatever the peer has spent during that time.
+	StaleNanos = int64(20e6)
 )
 
-// Sender returns the peer that sent a packet. It checks the sender and the receiver that the packet names, because an address
-// may have passed to another node.
+// Sender returns the number of the peer that sent a packet, and records that the peer is alive. from is the sending node
+// according to the transport. receiver is the hash of the node to which the packet is addressed.
+//
+// Sender returns false if the packet names a different sender or receiver. This can happen after an address has passed to another
+// node.
 func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uint64) (uint16, bool) {
 	p, ok := tb.Peers.Add(from)
 	if !ok || from == tb.Self || tb.Peers.At(p).Hash != h.Sender || receiver != tb.SelfHash {
@@ -32,7 +40,8 @@ func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uin
 	return p, true
 }
 
-// ObtainRemote finds or makes the bucket that a peer names; nil if there is no room for it.
+// ObtainRemote returns the bucket that a peer's packet refers to, and creates it if necessary. If the bucket has no limit yet, it
+// gets limit. ObtainRemote returns nil if the shard is closed or nearly full, or if the bucket does not match the packet's rule.
 func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t rule.Instant) *Bucket {
 	if sh.Closed {
 		return nil
@@ -48,22 +57,21 @@ func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t r
 	return b
 }
 
-// OutranksAsker reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
-// each have to gather both rests, one must win.
+// OutranksAsker reports whether this node keeps its remaining units of b for its own waiting requests, instead of lending them to
+// the node with the hash asker. If two nodes each need the other's units, one of them must win. Both nodes compute the same
+// winner from the hashes.
 func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 	low := rule.LowHash(&b.ID)
 	return b.Ask.Waiting > 0 && rule.Mix64(low^tb.SelfHash) < rule.Mix64(low^asker)
 }
 
-// Absent reports whether the roster has given a peer up, and it is silent.
+// Absent reports whether the peer is missing from the newest roster and has sent nothing for roster.AliveNanos.
 func (tb *Table) Absent(v *roster.View, peer uint16, t rule.Instant) bool {
 	heard := tb.Peers.At(peer).HeardAt.Load()
 	return (heard == 0 || t.Mono-heard > roster.AliveNanos) && v.Rosters[len(v.Rosters)-1].Position(peer) < 0
 }
 
-// StaleNanos is how far what is known of others is behind: what they have spent since is not there.
-const StaleNanos = int64(20e6)
-
+// Header returns the header for a new packet of the given kind. Each call takes a new sequence number.
 func (tb *Table) Header(kind uint8, t rule.Instant) wire.Header {
 	return wire.Header{Kind: kind, Sender: tb.SelfHash, Inc: tb.Inc, Seq: tb.Seq.Add(1), Clock: t.Millis}
 }

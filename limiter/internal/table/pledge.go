@@ -7,28 +7,47 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
+// PledgeKey identifies the window that a pledge applies to: window number N of the bucket ID.
 type PledgeKey struct {
 	ID   rule.BucketID
 	Span rule.Span
 	N    int64
 }
 
-// Pledge is in grains. If wanted is above held, it has been queued or under way since at.
-type Pledge struct{ Held, Wanted, Step, At int64 }
-
-// PledgeBook is what the shards' pledges have in common.
-type PledgeBook struct {
-	On   bool
-	Used atomic.Bool // a request has named a window that needs pledges
-	// Resumed is not 0 once the pledges of earlier processes are known. It is the horizon up to which some may be missing.
-	Resumed atomic.Int64
-	Ready   chan struct{} // buffered 1: the queue has grown
-
-	Mu      sync.Mutex
-	Queue   []PledgeKey
-	SweptAt int64 // by the horizon; guarded by mu
+// Pledge is the state of this node's pledge for one calendar window. A pledge is an upper bound on the node's spending, which the
+// node commits to Raft's log in advance.
+type Pledge struct {
+	// Held is the highest committed pledge, in milliunits.
+	Held int64
+	// Wanted is the highest requested pledge, in milliunits. If it is above Held, the request is queued or being committed.
+	Wanted int64
+	// Step is how many milliunits the last requested pledge added beyond the immediate need.
+	Step int64
+	// At is when a pledge was last requested or committed, in monotonic nanoseconds.
+	At int64
 }
 
+// PledgeBook holds the pledge state that all shards share, including the queue of pledges to commit.
+type PledgeBook struct {
+	// On is true if pledges are enabled.
+	On bool
+	// Used is true once a request or an ask has referred to a window that needs pledges.
+	Used atomic.Bool
+	// Resumed is 0 until the pledges of this node's earlier processes have been loaded. Afterwards it is a horizon in Unix
+	// milliseconds. Pledges that expired by that time may have been deleted.
+	Resumed atomic.Int64
+	// Ready signals that Queue has grown. It has a buffer of 1.
+	Ready chan struct{}
+
+	// Mu guards Queue and SweptAt.
+	Mu sync.Mutex
+	// Queue lists the windows whose pledges wait to be committed.
+	Queue []PledgeKey
+	// SweptAt is the horizon, in Unix milliseconds, at which expired pledges were last deleted from the shards.
+	SweptAt int64
+}
+
+// Enqueue adds key to the queue of pledges to commit, and signals Ready.
 func (k *PledgeBook) Enqueue(key PledgeKey) {
 	k.Mu.Lock()
 	k.Queue = append(k.Queue, key)

@@ -16,56 +16,95 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
+// The records file keeps the counters of windows of a minute or more, so that they survive the death of the process. It consists
+// of one page of header, followed by slots of 48 bytes. All values are 64-bit words in the machine's byte order. The file never
+// moves to another machine, because it is valid under only one boot ID.
+//
+// A slot holds two fixed windows of one bucket, one with an even number and one with an odd number. They are usually consecutive.
+// Sliding windows use a different slot format, which records_subwindows.go describes.
+//
+//	header  word 0      clock.RecordMagic
+//	        word 1      version
+//	        word 2      number of slots
+//	        words 3, 4  hash of the boot ID
+//	        word 5      hash of words 0 to 4
+//	        word 6      lostThrough: a window that begins at or before this time and has no record is lost
+//	        word 7      number of slots that have ever been used
+//	slot    word 0      shape <<32 | hash of the shape and of words 1 and 2; 0 in an empty slot
+//	        words 1, 2  bucket ID
+//	        word 3      number of the odd window <<32 | number of the even window
+//	        word 4      the even window; 0 if it is absent
+//	        word 5      the odd window; 0 if it is absent
+//	shape   window length in seconds | algorithm <<22 | overflow bucket <<26
+//	window  present <<63 | lost <<62 | ceiling <<31 | either received, or winLent | given
+//
+// The ceiling is an upper bound on used + given. Given and received are first offset against each other, so one of them is 0.
+// Given is stored only to tell how much of the ceiling was not spent on this node.
+//
+// A window is a single word, so it changes atomically. Whenever the process dies, the file holds either the old record or the new
+// record. The node stores the record before it answers a request or an ask with the units, and before it relies on received
+// units. The ceiling is rounded up (scaleUp) and received is rounded down (scaleDown), so ceiling − received is at least the true
+// net.
+//
+// The other words of a slot change only while the window that they describe is absent. Word 0 is written last when a slot is
+// assigned, and cleared first when the slot is freed.
+
 const (
+	// RecordsName is the name of the records file in the limiter's directory.
+	RecordsName = "limits.records"
+
 	recordVersion = 2
+	minSlots      = 1 << 10
 
-	wordLost = 6
-	wordUsed = 7
+	wordLost = 6 // the index of the header word that holds lostThrough
+	wordUsed = 7 // the index of the header word that counts the slots ever used
 
-	shapeAlg      = 22
-	shapeOverflow = 1 << 26
+	shapeAlg      = 22      // the bit position of the algorithm in a slot's shape
+	shapeOverflow = 1 << 26 // the bit in a slot's shape that marks an overflow bucket
 
 	winPresent = 1 << 63
 	winLost    = 1 << 62
-	winCeiling = 31
-	winCount   = 1<<31 - 1
-	// winLent is a power of two that no count has. Earlier versions take such a file for damaged, and trust nothing in it.
+	winCeiling = 31        // the bit position of the ceiling in a window's word
+	winCount   = 1<<31 - 1 // the mask of one encoded count
+	// winLent marks the low count of a window as given instead of received. It is the exponent 31, which no real count has.
+	// Earlier versions consider a file with this exponent damaged, and trust nothing in it.
 	winLent = 31 << scaleBits
-	// lentBits is scaleBits for the units that follow winLent. Up to two million they are exact.
+	// lentBits is the width of the mantissa of a given amount, which is stored in whole units. Up to two million units are exact.
 	lentBits = scaleBits - 5
-
-	RecordsName = "limits.records"
-
-	minSlots = 1 << 10
 )
 
-// recordFile is the mapped file. Slots belong to the shards that claimed them; the list of free ones has its own lock.
+// recordFile is the mapped records file. A slot is guarded by the lock of the shard that claimed it.
 type recordFile struct {
 	Words []uint64
 	slots int
 	Unmap func() error
-	// stored, if set, is called after every store: tests die there.
+	// Stored, if not nil, is called after every store to the file. Tests use it to simulate a crash at that point.
 	Stored func()
 
+	// mu guards free, inUse, and the header words wordLost and wordUsed.
 	mu sync.Mutex
-	// free is 1 + the first of the slots given back, each of which names the next in its word 1; 0 for none. So
-	// the list costs no memory, and slots never used are never touched.
-	free  uint64
+	// free is the head of the list of freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of each
+	// freed slot links to the next in the same way. So the list needs no extra memory, and slots that were never used are never
+	// touched.
+	free uint64
+	// inUse is the number of slots that hold records.
 	inUse int
 }
 
-// slotCount allows for buckets that need two slots for a while: when a window opens, the one of the same parity before it
-// is not gone yet.
+// slotCount returns the number of slots in a records file for maxBuckets buckets. It adds half, because a bucket can need two
+// slots for a while: when window n opens, window n-2 may not have expired yet.
 func slotCount(maxBuckets int) int {
 	return min(max(maxBuckets+maxBuckets/2, minSlots), mapped.MaxSlots)
 }
 
+// BootWords returns the 128-bit hash of a boot ID, as the header of the records file stores it.
 func BootWords(boot string) (uint64, uint64) {
 	var zero [16]byte
 	return rule.Sip128(&zero, []byte(boot))
 }
 
-// NewRecords formats words, all zero, for slots slots.
+// NewRecords initializes an empty records file with the given number of slots in words, which must be all zero. Windows that
+// begin at or before lostThrough, in Unix milliseconds, count as lost unless they get a record.
 func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *recordFile {
 	r := &recordFile{Words: words, slots: slots}
 	b0, b1 := BootWords(boot)
@@ -78,11 +117,12 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 	return r
 }
 
-// OpenRecords reads words as an earlier process left them. ok is false if they prove nothing: not a records file, of another
-// version or boot, or torn.
+// OpenRecords reads the records file that an earlier process left in words. restored holds all its records. ok is false if words
+// is not a records file, is damaged, or has another version or boot ID.
 func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
 	if len(words) < mapped.HeaderWords || words[0] != clock.RecordMagic || words[1] != recordVersion ||
-		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots || uint64(len(words)) != mapped.HeaderWords+words[2]*mapped.SlotWords ||
+		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots ||
+		uint64(len(words)) != mapped.HeaderWords+words[2]*mapped.SlotWords ||
 		words[wordUsed] > words[2] {
 		return nil, nil, 0, false
 	}
@@ -97,7 +137,10 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 			continue
 		}
 		shape := uint32(s[0] >> 32)
-		w := Record{Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15), Overflow: shape&shapeOverflow != 0}
+		w := Record{
+			Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15),
+			Overflow: shape&shapeOverflow != 0,
+		}
 		if w.Sliding = w.Alg == algSubwindows; w.Sliding {
 			w.Alg, w.Lane = rule.SlidingWindow, r.lane(i)
 		}
@@ -126,30 +169,35 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 			}
 			restored = append(restored, w)
 		}
-		if len(restored) == had { // claimed, but the process died before anything was spent
+		if len(restored) == had { // The process claimed the slot, but died before it stored a count.
 			r.vacate(i)
 		}
 	}
 	return r, restored, int64(words[wordLost]), true
 }
 
-// A count takes 31 bits: 5 of a power of two and 26 that it multiplies. Up to 67,000 units it is exact.
+// scaleBits is the width of the mantissa of an encoded count. A count is a floating-point number of 31 bits: a 5-bit binary
+// exponent and a 26-bit mantissa. Counts of up to 67,000 units are exact.
 const scaleBits = 26
 
+// scaleDown encodes v milliunits as a 31-bit count, rounding down.
 func scaleDown(v int64) uint64 {
 	e := max(bits.Len64(uint64(v))-scaleBits, 0)
 	return uint64(e)<<scaleBits | uint64(v)>>e
 }
 
+// scaleUp encodes v milliunits as a 31-bit count, rounding up.
 func scaleUp(v int64) uint64 {
 	x := scaleDown(v)
 	if unscale(x) < v {
-		// The sum carries into the power of two if it has to: then what it multiplies is 0, and stands for 1<<scaleBits.
+		// If the mantissa overflows, it carries into the exponent and becomes 0. unscale restores the mantissa's top bit in that
+		// case.
 		x++
 	}
 	return x
 }
 
+// unscale decodes a result of scaleDown or scaleUp into milliunits.
 func unscale(x uint64) int64 {
 	m, e := x&(1<<scaleBits-1), x>>scaleBits
 	if e > 0 && m < 1<<(scaleBits-1) {
@@ -158,16 +206,19 @@ func unscale(x uint64) int64 {
 	return int64(m << e)
 }
 
+// scaleLent encodes v given milliunits as winLent | exponent | mantissa. It rounds down, and stores whole units.
 func scaleLent(v int64) uint64 {
 	units := uint64(v / rule.Unit)
 	e := max(bits.Len64(units)-lentBits, 0)
 	return winLent | uint64(e)<<lentBits | units>>e
 }
 
+// unscaleLent decodes a result of scaleLent into milliunits.
 func unscaleLent(x uint64) int64 {
 	return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * rule.Unit
 }
 
+// slotCheck returns the checksum of a slot's shape and bucket ID. It is never 0, so a used slot differs from an empty slot.
 func slotCheck(shape uint32, id0, id1 uint64) uint32 {
 	return uint32(clock.HashWords(uint64(shape), id0, id1)) | 1
 }
@@ -182,11 +233,13 @@ func getWords(id *rule.BucketID) (a, b uint64) {
 	return w[0], w[1]
 }
 
+// at returns the index in r.Words of a slot's first word.
 func (r *recordFile) at(slot int32) int { return mapped.HeaderWords + int(slot)*mapped.SlotWords }
 
 func (r *recordFile) slot(slot int32) []uint64 { return r.Words[r.at(slot):][:mapped.SlotWords] }
 
-// set stores one word as a whole and in order, as seen by whoever maps the file after this process is killed.
+// set stores w in word i of the file. The store is atomic and ordered. So if the process is killed, the next process sees all
+// stores up to some point, and no partial store.
 func (r *recordFile) set(i int, w uint64) {
 	atomic.StoreUint64(&r.Words[i], w)
 	if r.Stored != nil {
@@ -194,13 +247,14 @@ func (r *recordFile) set(i int, w uint64) {
 	}
 }
 
-// pushFree puts an empty slot on the list of free ones.
+// pushFree adds an empty slot to the list of free slots.
 func (r *recordFile) pushFree(slot int32) {
 	r.set(r.at(slot)+1, r.free)
 	r.free = uint64(slot) + 1
 }
 
-// popFree takes a slot off the list of free ones; NoSlot if the table is full.
+// popFree allocates a slot for a window that starts at begin, in Unix milliseconds. If the file is full, popFree calls NoteLost
+// for the window and returns NoSlot.
 func (r *recordFile) popFree(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -220,27 +274,32 @@ func (r *recordFile) popFree(begin int64) int32 {
 	return int32(used)
 }
 
-// NoteLost notes that a window beginning at begin has no record: those up to it are lost at the next start unless they
-// have one. The caller holds mu.
+// NoteLost notes in the header that a window could not be recorded. begin is the window's start in Unix milliseconds. After a
+// restart, every window that starts at or before begin and has no record counts as lost. The caller holds r.mu.
 func (r *recordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
 	}
 }
 
-// Usage is how many slots hold records.
+// Usage returns the number of slots that hold records, and the total number of slots.
 func (r *recordFile) Usage() (used, total int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.inUse, r.slots
 }
 
-// LoadRecords opens or makes the records file in dir. proven is false if windows from before prove nothing; then everything
-// that begins at or below mark is lost.
-func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *recordFile, restored []Record, lostThrough int64, err error) {
+// LoadRecords opens the records file in dir and returns the records in it. If the file's size does not fit maxBuckets,
+// LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file, and
+// lostThrough is unproven.
+//
+// A window that begins at or before lostThrough and has no record is lost. Both times are in Unix milliseconds.
+func LoadRecords(
+	dir string, maxBuckets int, boot string, unproven int64,
+) (r *recordFile, restored []Record, lostThrough int64, err error) {
 	path := filepath.Join(dir, RecordsName)
 	slots := slotCount(maxBuckets)
-	lostThrough = mark
+	lostThrough = unproven
 	if words, unmap, err := mapped.Map(path, -1); err == nil {
 		old, windows, lost, ok := OpenRecords(words, boot)
 		switch {
@@ -256,7 +315,7 @@ func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 	} else if !os.IsNotExist(err) {
 		return nil, nil, 0, fmt.Errorf("open records: %w", err)
 	}
-	// Make a new file beside the old one, so that a crash here loses nothing.
+	// The new file is built under a temporary name, so that a crash at this point leaves the old file intact.
 	next := path + ".new"
 	if err := os.Remove(next); err != nil && !os.IsNotExist(err) {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
@@ -268,7 +327,8 @@ func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 	r = NewRecords(words, slots, boot, lostThrough)
 	r.Unmap = unmap
 	r.CopyFrom(restored)
-	// The seal of the previous process may still say that the records are on the disk.
+	// The new file must reach the disk before the rename, because the previous process's clean-shutdown note may still promise
+	// that the records are on disk.
 	if err := mapped.Sync(words); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
@@ -278,12 +338,13 @@ func LoadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 	return r, restored, lostThrough, nil
 }
 
-// AsidePrefix begins the name of a records file that was set aside. While its cluster was below level 4, a node of that level
-// did so at Close, and left records in the older format in its place. The name ends with the incarnation, so the file counts only
-// if no other process has run since.
+// AsidePrefix is the start of the name of a records file that an earlier version set aside. While its cluster was below level 4,
+// a node of that level renamed its records file at shutdown, and left a file in the older format under RecordsName. The name ends
+// with that node's incarnation, so the file is used only if no other process has run since.
 const AsidePrefix = RecordsName + "-"
 
-// TakeBackRecords restores the records that incarnation inc set aside, and removes those of earlier incarnations.
+// TakeBackRecords renames the records file that incarnation inc set aside back to RecordsName. It removes the files that other
+// incarnations set aside.
 func TakeBackRecords(dir string, inc uint64) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
@@ -296,20 +357,22 @@ func TakeBackRecords(dir string, inc uint64) error {
 	return err
 }
 
-// Record is what one record proves, in grains.
+// Record is a decoded record from the records file: either one fixed window, or one slot of a sliding window.
 type Record struct {
 	ID       rule.BucketID
 	Span     rule.Span
 	Alg      rule.Algorithm
-	Overflow bool
-	Lost     bool
-	N        int64
-	Ceiling  int64
-	Given    int64 // of the ceiling
-	Received int64
-	Slot     int32
-	// A record of parts has, in place of ceiling and received, one byte of a count for each part from n on.
+	Overflow bool  // true if the record belongs to an overflow bucket
+	Lost     bool  // the fixed window's Subwindow.Lost
+	N        int64 // the number of the fixed window, or of the first subwindow in Digits
+	Ceiling  int64 // an upper bound on the milliunits used and given in the fixed window
+	Given    int64 // the milliunits of Ceiling that were given to peers
+	Received int64 // a lower bound on the milliunits received, after subtracting those given
+	Slot     int32 // the slot that holds the record
+	// Sliding is true for the record of a sliding window. It uses Lane and Digits instead of Ceiling, Given and Received.
 	Sliding bool
-	Lane    lane
-	Digits  [RingLen]byte
+	// Lane says which byte of which count Digits holds.
+	Lane lane
+	// Digits[i] is one byte of a count of subwindow N+i.
+	Digits [RingLen]byte
 }

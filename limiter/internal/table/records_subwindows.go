@@ -7,40 +7,52 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The records of sliding windows. A part has three counts, in units: what was used, and by how much more was lent than borrowed, or
-// borrowed than lent. A slot holds one byte of one of these counts for 20 consecutive parts. So most buckets take one slot. Those
-// with loans, or with more than 255 units in a part, take some more.
+// This file stores sliding windows in the records file. Each subwindow has three counts, in whole units: used, lent and borrowed.
+// Lent and borrowed are offset against each other, so one of them is 0.
 //
-//	slot  0 to 2 as in records.go, with algSubwindows as the algorithm, and the count <<30 | the byte's place <<27 in the shape ·
-//	      3 to 5 the number of the first part (4 bytes), then a ring: part n has byte n mod 20
+// A count is split into bytes, called digits. A slot holds one digit of one count for 20 consecutive subwindows. So most buckets
+// need one slot. A bucket needs more if it has loans, or more than 255 units in a subwindow.
 //
-// The bytes of a count do not change at once. They are stored in an order by which the net is never below both its old and its new
-// value. The first part changes only while all parts that leave the ring are zero.
-const (
-	algSubwindows = 10 // versions without parts take such a file for damaged, and trust nothing in it
-	shapeLane     = 27
-	RingLen       = 20
+//	words 0 to 2  as in records.go; the shape has algSubwindows as its algorithm, plus count <<30 | digit position <<27
+//	words 3 to 5  the number of the first subwindow (4 bytes), then a ring of 20 bytes: subwindow n uses byte n mod 20
+//
+// The digits of a count cannot change atomically. They are stored in an order that keeps the recorded net at or above the smaller
+// of its old and new values at every moment. The ring advances only if all subwindows that drop out of it have the digit 0.
 
+const (
+	// algSubwindows is the algorithm number in the slots of sliding windows. Versions without subwindows consider a file with
+	// this number damaged, and trust nothing in it.
+	algSubwindows = 10
+	// shapeLane is the bit position of the lane in a slot's shape.
+	shapeLane = 27
+	// RingLen is the number of consecutive subwindows in a slot.
+	RingLen = 20
+	// countBytes is the number of digits in a count.
+	countBytes = 6
+)
+
+// These constants number the three counts of a subwindow.
+const (
 	CountUsed     = 0
 	CountLent     = 1
 	CountBorrowed = 2
-	countBytes    = 6
 )
 
-// lane says what a slot holds: the count <<3 | the byte's place.
+// lane says which digit of which count a slot holds: the count's number <<3 | the digit's position. Position 0 is the lowest
+// byte.
 type lane uint8
 
 func (r *recordFile) lane(slot int32) lane { return lane(r.slot(slot)[0] >> (32 + shapeLane)) }
 
 func (r *recordFile) firstSubwindow(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
 
-// ringPlace returns the word of a slot that holds part n, and the byte's shift.
+// ringPlace returns where a slot stores the digit of subwindow n: the index of the word, and the bit position in that word.
 func ringPlace(n int64) (word int, shift uint64) {
 	at := 4 + uint64(n)%RingLen
 	return 3 + int(at/8), at % 8 * 8
 }
 
-// digit returns the slot's byte for part n.
+// digit returns the digit that a slot holds for subwindow n. It returns 0 if n is outside the slot's ring.
 func (r *recordFile) digit(slot int32, n int64) byte {
 	if uint64(n-r.firstSubwindow(slot)) >= RingLen {
 		return 0
@@ -49,7 +61,8 @@ func (r *recordFile) digit(slot int32, n int64) byte {
 	return byte(r.slot(slot)[word] >> shift)
 }
 
-// WriteSubwindow makes b's records say what win does.
+// WriteSubwindow stores the counters of win in the records of the sliding-window bucket b. It rounds used and lent up to whole
+// units, and borrowed down.
 func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	var old [3]int64
 	for _, slot := range b.Slots {
@@ -72,7 +85,8 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	}
 }
 
-// putDigit stores one byte, and returns its slot. If there is no room, the part is lost at the next start.
+// putDigit stores one digit of subwindow n and returns the slot that it used. A slot whose digits are all 0 afterwards is freed.
+// If no slot is available, putDigit returns NoSlot, and the subwindow counts as lost after a restart.
 func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
@@ -91,10 +105,12 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	return slot
 }
 
-// slotFor returns the place in b.slots of a slot whose ring holds part n, or -1.
+// slotFor returns the index in b.Slots of a slot of lane ln whose ring includes subwindow n. If necessary, it advances a ring or
+// allocates a slot. If that fails, it notes the loss in the header and returns -1.
 func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
-	reach := g.Begin(g.Last(n)) // a return or a grant is written so long after its part
+	// A return or a grant can still be booked in subwindow n until subwindow g.Last(n), so a loss must cover that time too.
+	reach := g.Begin(g.Last(n))
 	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -115,7 +131,8 @@ func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	return len(b.Slots) - 1
 }
 
-// rotate moves a slot's ring forward until it holds part n. It reports false if that would drop a count.
+// rotate advances a slot's ring until it includes subwindow n. It returns false if that would drop a digit other than 0, or if n
+// lies before the ring.
 func (r *recordFile) rotate(slot int32, n int64) bool {
 	first, to := r.firstSubwindow(slot), n-RingLen+1
 	for k := first; k < min(to, first+RingLen); k++ {
@@ -129,7 +146,8 @@ func (r *recordFile) rotate(slot int32, n int64) bool {
 	return n >= first
 }
 
-// appendDigits appends what the slot of w holds.
+// appendDigits fills in w.N and w.Digits from the slot w.Slot, and appends w to restored. If all digits are 0, it appends
+// nothing.
 func (r *recordFile) appendDigits(restored []Record, w Record) []Record {
 	w.N = r.firstSubwindow(w.Slot)
 	for i := range w.Digits {

@@ -11,7 +11,8 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// Whatever store was the last, each part's recorded net is at least its old or its new value. After the last store it is exact.
+// Whatever store was the last, each subwindow's recorded net is at least its old or its new value. After the last store it is
+// exact.
 func TestRecords_PartsAreSafeAtEveryMoment(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 9))

@@ -7,10 +7,11 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Claim writes the first record of win. It uses the slot of a neighbouring window if possible, otherwise a new slot. If the
-// table is full, it returns NoSlot. Windows up to this one are then lost at the next start, unless they have a record.
+// Claim writes the first record of the fixed window win and returns its slot. If possible, it shares a slot with another window
+// of b. If the file is full, Claim returns NoSlot. After a restart, this window and all earlier windows without a record then
+// count as lost.
 func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
-	if win.N < 0 || win.N > math.MaxUint32 { // a clock before 1970, or far beyond any
+	if win.N < 0 || win.N > math.MaxUint32 { // The clock shows a time before 1970 or in the far future.
 		r.mu.Lock()
 		r.NoteLost(b.Span.Begin(win.N))
 		r.mu.Unlock()
@@ -38,7 +39,8 @@ func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	return slot
 }
 
-// assign fills a fresh slot and makes it b's.
+// assign writes b's ID, the shape and the content (words 3 to 5) into a newly allocated slot. It writes word 0 last, which makes
+// the slot valid.
 func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
 	shape |= uint32(b.Span.Window())
 	if b.Overflow {
@@ -54,12 +56,13 @@ func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint
 	r.set(at, uint64(shape)<<32|uint64(slotCheck(shape, id0, id1)))
 }
 
+// windowPair returns a slot's word of window numbers, old, with n in place of the number that has the same parity as n.
 func windowPair(old uint64, n int64) uint64 {
 	shift := 32 * (n & 1)
 	return old&^(math.MaxUint32<<shift) | uint64(n)<<shift
 }
 
-// recordWord is win's record.
+// recordWord encodes the counters of the fixed window win as one word of a slot.
 func recordWord(win *Subwindow) uint64 {
 	lent := win.Given - win.Received
 	w := winPresent | scaleUp(win.Used+max(lent, 0))<<winCeiling | scaleDown(max(-lent, 0))
@@ -72,7 +75,7 @@ func recordWord(win *Subwindow) uint64 {
 	return w
 }
 
-// update makes win's record say what win does.
+// update stores the counters of the fixed window win in its existing slot.
 func (r *recordFile) update(win *Subwindow) {
 	at := r.at(win.Slot) + 4 + int(win.N&1)
 	if w := recordWord(win); w != r.Words[at] {
@@ -80,12 +83,12 @@ func (r *recordFile) update(win *Subwindow) {
 	}
 }
 
-// span is the window length of the bucket that slot is of.
+// span returns the window length of the bucket that owns slot.
 func (r *recordFile) span(slot int32) rule.Span {
 	return rule.SpanOf(int64(r.slot(slot)[0] >> 32 & (1<<shapeAlg - 1)))
 }
 
-// Erase takes win's record away, and gives the slot back once it holds no other.
+// Erase removes the record of the fixed window n from slot. If the slot holds no other window, Erase frees it.
 func (r *recordFile) Erase(slot int32, n int64) {
 	at := r.at(slot)
 	r.set(at+4+int(n&1), 0)
@@ -94,7 +97,7 @@ func (r *recordFile) Erase(slot int32, n int64) {
 	}
 }
 
-// vacate frees a slot that holds nothing.
+// vacate frees a slot that holds no record.
 func (r *recordFile) vacate(slot int32) {
 	r.set(r.at(slot), 0)
 	r.mu.Lock()
@@ -103,7 +106,8 @@ func (r *recordFile) vacate(slot int32) {
 	r.mu.Unlock()
 }
 
-// compact brings two windows of b that have a slot each together again. In between both slots say the same of one.
+// compact moves an even and an odd window of b into one slot if each has a slot to itself. It copies a record before it erases
+// the original, so a crash in between leaves two identical records.
 func (r *recordFile) compact(b *Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
@@ -126,16 +130,16 @@ func (r *recordFile) compact(b *Bucket) {
 	}
 }
 
-// takeOver writes the records that another file proved, and notes their slots in restored.
+// CopyFrom writes records that were read from another file into r. It sets the Slot of each record to its new slot.
 func (r *recordFile) CopyFrom(restored []Record) {
 	var b *Bucket
 	for i := range restored {
 		w := &restored[i]
-		if b == nil || b.ID != w.ID || b.Overflow != w.Overflow { // windows of one slot follow each other
+		if b == nil || b.ID != w.ID || b.Overflow != w.Overflow { // The two windows of a slot are adjacent in restored.
 			b = &Bucket{ID: w.ID, Span: w.Span, Alg: w.Alg, Overflow: w.Overflow}
 		}
 		if w.Sliding {
-			b.Slots = nil // its digits stay together
+			b.Slots = nil // This forces a new slot, so that the record's digits stay in one slot.
 			for k, digit := range w.Digits {
 				if digit != 0 {
 					w.Slot = r.putDigit(b, w.Lane, w.N+int64(k), digit)
@@ -150,8 +154,11 @@ func (r *recordFile) CopyFrom(restored []Record) {
 	}
 }
 
-// Persist writes win's ceiling ahead of the use that it covers. It is exact: one store to mapped memory costs less than
-// what raising by chunks would leave unused after a restart.
+// Persist writes the counters of win to the records file. The caller must call it before a client or a peer learns of the change.
+// Windows shorter than roster.RecordedMillis are not recorded.
+//
+// Persist records every change and reserves nothing in advance. A store to mapped memory is cheap, whereas reserved units would
+// be wasted after a restart.
 func (tb *Table) Persist(b *Bucket, win *Subwindow) {
 	if tb.Records == nil || tb.Disabled&rule.WriteRecords != 0 || int64(b.Span) < roster.RecordedMillis {
 		return

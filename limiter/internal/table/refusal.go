@@ -5,28 +5,30 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// refusalSlots is how many buckets' last refusals a shard remembers.
+// refusalSlots is the number of refusals that a shard remembers.
 const refusalSlots = 32
 
-// RefusalNote is the last refusal of the bucket with the first name id. A bucket under attack keeps to its one slot.
+// RefusalNote describes the last refusal of a bucket. Each bucket always uses the same slot, so a flood of refusals for one
+// bucket does not overwrite the other slots.
 type RefusalNote struct {
-	ID     rule.BucketID
-	Millis int64
-	Cost   int64
+	ID     rule.BucketID // the bucket's original ID, which a reset does not change
+	Millis int64         // the time of the refusal, in Unix milliseconds
+	Cost   int64         // the cost of the refused charge, in units
 	Why    rule.Reason
 }
 
+// RefusalSlot returns the slot for the refusals of the bucket id. Buckets share slots, so the note in it may be another bucket's.
 func (sh *Shard) RefusalSlot(id *rule.BucketID) *RefusalNote { return &sh.refusals[id[9]%refusalSlots] }
 
-// WhyRefused returns the reason for a refusal. lost is true if this node has lost its share. last is true if the request has waited without
-// success.
-func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool, t rule.Instant, last bool) rule.Reason {
+// WhyRefused returns the reason why the charge c was refused. lost is true if this node has lost its share. waited is true if the
+// request has waited for a loan without success.
+func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool, t rule.Instant, waited bool) rule.Reason {
 	switch {
 	case c.Cost > rule.MaxAtOnce(&c.Rule):
 		return rule.ReasonCost
 	case b.Overflow:
 		return rule.ReasonOverflow
-	case last:
+	case waited:
 		return rule.ReasonWait
 	case lost:
 		return rule.ReasonLost
@@ -43,9 +45,11 @@ func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool
 	return rule.ReasonUsedUp
 }
 
-// WithinLimit reports whether b's client seems to keep its limit: this node has not refused it in the last second. Such a client gets the
-// benefit of the doubt. Once its request waits, the request goes on asking whatever the peers are believed to hold, because no node
-// knows where the pieces are while several gather them. For other clients, that would only make more refusals wait.
+// WithinLimit reports whether b's client seems to stay within its limit: this node has not refused it in the last second.
+//
+// Such a client gets the benefit of the doubt. Once its request is waiting, the node keeps asking the peers, whatever their last
+// updates say. The reason is that no node knows where the pieces of a token are while several nodes are collecting them. For
+// other clients, more asks would only delay the refusal.
 func (tb *Table) WithinLimit(b *Bucket, t rule.Instant) bool {
 	note := tb.Shards[rule.ShardOf(&b.ID)].RefusalSlot(&b.ID)
 	return rule.LowHash(&note.ID) != rule.LowHash(&b.ID) || t.Millis-note.Millis >= 1000

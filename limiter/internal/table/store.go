@@ -2,19 +2,20 @@ package table
 
 import "sluice/limiter/internal/rule"
 
-// Where a shard keeps its buckets: those in use as structs in slab, the others packed in arena, all named by index. A
-// *bucket is good until its shard's lock is given back: then trim may pack it.
+// A shard keeps recently used buckets as structs in Shard.Slab, and all other buckets packed in Shard.Arena. Shard.Index finds
+// both kinds by ID. A *Bucket is valid only until the shard's lock is released, because Trim may then pack the bucket and reuse
+// the struct.
 
 const (
-	// FullPerShard is how many buckets a shard keeps in full form; those used again soon need no unpacking.
+	// FullPerShard is the number of buckets that a shard keeps unpacked, so that frequently used buckets need no unpacking.
 	FullPerShard = 160
-	// trimTries bounds what one call looks at to find one to pack.
+	// trimTries is the most buckets that one call of Trim examines.
 	trimTries = 8
-	// warmSpares is how many unused structs a shard keeps. It keeps those that are reused first.
+	// warmSpares is the most unused Bucket structs that a shard keeps for reuse. It keeps the most recently freed structs.
 	warmSpares = 64
 )
 
-// named reports whether e is the entry of id.
+// named reports whether the index entry e belongs to the bucket id.
 func (sh *Shard) named(e Entry, id *rule.BucketID) bool {
 	if e&EntryFull != 0 {
 		return sh.Slab[e&entryAt].ID == *id
@@ -22,7 +23,7 @@ func (sh *Shard) named(e Entry, id *rule.BucketID) bool {
 	return sh.Records.PackedName(sh.Arena.Bytes(e&entryAt)) == *id
 }
 
-// hashAt is the hash of the name of e's bucket.
+// hashAt returns the IndexHash of the bucket that the index entry e refers to.
 func (sh *Shard) hashAt(e Entry) uint64 {
 	if e&EntryFull != 0 {
 		return IndexHash(&sh.Slab[e&entryAt].ID)
@@ -31,19 +32,19 @@ func (sh *Shard) hashAt(e Entry) uint64 {
 	return IndexHash(&id)
 }
 
-// nearby remembers the buckets that were found last. The way through the index takes three more reads from memory, each of
-// which waits for the one before.
+// nearby is a small cache of recently found buckets. A lookup in the index takes three more memory reads, and each of them must
+// wait for the previous read.
 type nearby [64]hint
 
-// hint is only a guess: its struct may hold another bucket by now.
+// hint is an entry of the nearby cache. It can be out of date, because the struct may have been reused for another bucket.
 type hint struct {
-	tag    uint64 // of the name, so that other names need not read the bucket
+	tag    uint64 // the LowHash of the bucket's ID, so that a lookup of another ID need not read the bucket
 	bucket *Bucket
 }
 
 func (n *nearby) hint(id *rule.BucketID) *hint { return &n[int(id[13])%len(n)] }
 
-// Get finds a bucket for a caller that may change it; nil for none.
+// Get is like Find, but also invalidates the bucket's cached headroom, so that the caller may change the bucket.
 func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	b := sh.Find(id)
 	if b != nil {
@@ -52,9 +53,10 @@ func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Find finds a bucket and unpacks it if need be; nil for none. A caller that changes the bucket must update or void its headroom.
+// Find returns the bucket id, and unpacks it if necessary. It returns nil if the bucket does not exist or the shard is closed. A
+// caller that changes the bucket must update or invalidate its Headroom.
 func (sh *Shard) Find(id *rule.BucketID) *Bucket {
-	if sh.Closed { // the records, which complete what is packed, are no longer mapped
+	if sh.Closed { // Packed buckets refer to the records file, which is no longer mapped.
 		return nil
 	}
 	h := sh.near.hint(id)
@@ -69,6 +71,7 @@ func (sh *Shard) Find(id *rule.BucketID) *Bucket {
 	return b
 }
 
+// getIndexed is like Find, but bypasses the nearby cache.
 func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	e := sh.Lookup(id)
 	if e == nil {
@@ -88,7 +91,8 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Peek is get for reading. It changes nothing in the shard: of a packed bucket it returns a copy.
+// Peek returns the bucket id for reading, or nil. It changes nothing in the shard. If the bucket is packed, Peek returns an
+// unpacked copy.
 func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	if sh.Closed {
 		return nil
@@ -105,7 +109,7 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Add makes a bucket; nil if too many names have the same hash.
+// Add creates an empty bucket, without checking the shard's capacity. It returns nil if too many IDs have colliding hashes.
 func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
 	b := sh.Alloc()
 	b.ID, b.Span, b.Alg = *id, s, alg
@@ -118,7 +122,7 @@ func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket
 	return b
 }
 
-// Alloc takes an empty bucket in full form.
+// Alloc returns an empty Bucket struct from sh.Slab. It does not add the bucket to the index.
 func (sh *Shard) Alloc() *Bucket {
 	if len(sh.Free) == 0 {
 		sh.Free = append(sh.Free, int32(len(sh.Slab)))
@@ -136,7 +140,7 @@ func (sh *Shard) Alloc() *Bucket {
 	return b
 }
 
-// recycle empties a bucket that nothing names any more. What it allocated is kept for the next buckets.
+// recycle clears a Bucket struct that the index no longer refers to, and keeps its memory for later buckets.
 func (sh *Shard) recycle(b *Bucket) {
 	i := b.Index
 	b.reset()
@@ -146,7 +150,7 @@ func (sh *Shard) recycle(b *Bucket) {
 	}
 }
 
-// Drop forgets a bucket.
+// Drop removes an unpacked bucket from the shard.
 func (sh *Shard) Drop(b *Bucket) {
 	sh.unlistDirty(b)
 	sh.Index.Change(IndexHash(&b.ID), EntryFull|Entry(b.Index), Tombstone)
@@ -154,6 +158,8 @@ func (sh *Shard) Drop(b *Bucket) {
 	sh.recycle(b)
 }
 
+// Forget subtracts b from the shard's bucket counts, after the caller has removed b from the index. If the shard is then empty,
+// Forget releases the index's memory.
 func (sh *Shard) Forget(b *Bucket) {
 	sh.Live--
 	sh.classes[rule.Class(&b.ID)]--
@@ -162,7 +168,8 @@ func (sh *Shard) Forget(b *Bucket) {
 	}
 }
 
-// Pack moves a bucket into the arena, if nothing hangs on it that its packed form does not keep.
+// Pack moves b into the arena, and reports whether it did. It fails if b is not packable or the arena has no space for it. mono
+// is the current time in monotonic nanoseconds.
 func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false
@@ -191,20 +198,22 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	return true
 }
 
-// Trim packs buckets while more than FullPerShard are in full form: such as were not used since it last came by.
+// Trim packs a few idle buckets if the shard has more than tb.FullPerShard unpacked buckets.
 func (tb *Table) Trim(sh *Shard, mono int64) {
 	for tries := trimTries; tries > 0 && len(sh.Slab)-len(sh.Free) > tb.FullPerShard && !sh.Closed; tries-- {
 		tb.packNext(sh, mono)
 	}
 }
 
-// PackIdle packs those of up to n buckets that were not used since it last came by.
+// PackIdle examines up to n unpacked buckets, and packs each one that has not been used since it was last examined.
 func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
 	}
 }
 
+// packNext examines the next struct in sh.Slab. If its bucket has not been used since the previous visit, packNext tries to pack
+// it.
 func (tb *Table) packNext(sh *Shard, mono int64) {
 	if sh.trimAt++; sh.trimAt >= len(sh.Slab) {
 		sh.trimAt = 0
@@ -219,12 +228,14 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 	}
 }
 
-// ListDirty notes a bucket in full form among those with news.
+// ListDirty marks the unpacked bucket b as dirty, and appends it to the shard's list for the given dirty kind. b must not be
+// dirty already.
 func (sh *Shard) ListDirty(b *Bucket, kind int) {
 	b.Dirty, b.dirtyKind, b.ListAt = true, kind, int32(len(sh.Dirty[kind]))
 	sh.Dirty[kind] = append(sh.Dirty[kind], b.Index)
 }
 
+// unlistDirty removes b from its list of dirty buckets, if it is in one.
 func (sh *Shard) unlistDirty(b *Bucket) {
 	if !b.Dirty {
 		return
@@ -237,7 +248,8 @@ func (sh *Shard) unlistDirty(b *Bucket) {
 	sh.Dirty[b.dirtyKind] = list[:len(list)-1]
 }
 
-// Open unpacks the bucket at at into a struct that the shard lends until the next call. It stays packed.
+// Open decodes the packed bucket in the block at into sh.Scratch, and returns this copy. The copy is valid until the next call.
+// The bucket itself stays packed.
 func (sh *Shard) Open(at block) *Bucket {
 	b := sh.Scratch
 	if b == nil {
@@ -250,7 +262,8 @@ func (sh *Shard) Open(at block) *Bucket {
 	return b
 }
 
-// All visits the buckets of either form and the overflow cells, in no certain order.
+// All calls visit for every bucket of the shard, including the overflow buckets, in no particular order. For a packed bucket,
+// visit gets a temporary copy.
 func (sh *Shard) All(visit func(b *Bucket)) {
 	for _, b := range sh.Slab {
 		if b != nil && b.Live {
@@ -265,7 +278,7 @@ func (sh *Shard) All(visit func(b *Bucket)) {
 	}
 }
 
-// Loans is how many loans to others run.
+// Loans returns the number of leases that this node has given out from the token bucket b and that are still open.
 func (b *Bucket) Loans() int {
 	if b.Tokens == nil || b.Tokens.Loans == nil {
 		return 0
@@ -273,7 +286,7 @@ func (b *Bucket) Loans() int {
 	return len(b.Tokens.Loans.Out)
 }
 
-// Audited is how many of its windows the auditor is done with.
+// Audited returns the number of b's subwindows that the auditor has finished checking.
 func (b *Bucket) Audited() (count int) {
 	for i := range b.Subwindows {
 		if b.Subwindows[i].Audited {

@@ -75,7 +75,7 @@ func TestArena_ReusesBlocks(t *testing.T) {
 }
 
 // Whoever adds a field to what a bucket is made of has to say what becomes of it when the bucket is packed: kept by
-// AppendPacked and unpack, a reason for packable to say no, or reckoned anew.
+// AppendPacked and Unpack, a reason for Packable to return false, or computed again.
 func TestPacked_KnowsEveryField(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

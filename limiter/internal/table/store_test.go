@@ -94,7 +94,7 @@ func TestStore_MatchesMap(t *testing.T) {
 	}
 }
 
-// Names made up to collide find no room, and do no other harm.
+// IDs made up to collide find no space, and do no other harm.
 func TestStore_CollidingNames(t *testing.T) {
 	t.Parallel()
 	l := sim.NewTestLedger("a", 1)
@@ -103,7 +103,7 @@ func TestStore_CollidingNames(t *testing.T) {
 	hash := table.IndexHash(&first)
 	room := 0
 	for i := range uint64(2000) {
-		// hash mixes one half into the other, which can be undone.
+		// IndexHash mixes one half into the other, which can be undone.
 		var id rule.BucketID
 		hi, lo := table.GetWords(&first)
 		table.PutWords(&id, i, lo^rule.Mix64(hi)^rule.Mix64(i))
@@ -130,7 +130,7 @@ func TestStore_CollidingNames(t *testing.T) {
 	}
 }
 
-// Packing keeps all that is not reckoned anew or over: with records and without, in as many forms as there are.
+// Packing keeps all that is not computed again or over: with records and without, in as many forms as there are.
 func TestPacked_RoundTrip(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(7, 7))
@@ -186,7 +186,7 @@ func TestPacked_RoundTrip(t *testing.T) {
 				used := rule.FloorToUnit(grain() >> 5)
 				k.Set(rng.Int64N(wire.SentSubwindows), used, used-rng.Int64N(2)*rule.FloorToUnit(grain()>>5))
 			}
-			if most := int64(2) << rng.IntN(9); rng.IntN(3) == 0 { // a little in many parts
+			if most := int64(2) << rng.IntN(9); rng.IntN(3) == 0 { // a little in many subwindows
 				for age := range rng.Int64N(wire.SentSubwindows + 1) {
 					used := rng.Int64N(most) * rule.Unit
 					k.Set(age, used, used+rng.Int64N(2)*(rng.Int64N(9)-4)*rule.Unit)
@@ -340,7 +340,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 	}
 }
 
-// What waits for an answer, or holds what others lent, stays in full form.
+// What waits for an answer, or holds what others lent, stays unpacked.
 func TestPacked_TokensInUse(t *testing.T) {
 	t.Parallel()
 	const now = int64(5e9)
@@ -367,7 +367,8 @@ func TestPacked_TokensInUse(t *testing.T) {
 	}
 }
 
-// Buckets that outgrow their blocks leave pages with a few blocks behind. One sweep gives these back, and loses no bucket and no news.
+// Buckets that outgrow their blocks leave pages with a few blocks behind. One sweep gives these back, and loses no bucket and no
+// dirty bit.
 func TestSweep_MovesPackedBucketsTogether(t *testing.T) {
 	t.Parallel()
 	const buckets = 20_000

@@ -23,148 +23,217 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A live window is never evicted. If a bucket finds no room, it counts in an overflow cell, together with other buckets of its
-// policy, window and algorithm. A cell has the share ⌊L/N⌋, and neither asks nor gives. If the bucket gets room later, it is
-// charged with all that its cell has counted. So a flood makes limits stricter for newcomers of the same policy, and never
-// looser.
+// The table never evicts a window whose counters still matter. If a new bucket does not fit, its requests are counted in an
+// overflow bucket, which it shares with other buckets of the same policy, window length and algorithm. An overflow bucket's share
+// is the limit divided by the number of nodes, rounded down. It neither borrows nor lends.
+//
+// If the bucket fits later, it is charged with everything that its overflow bucket has counted. So a flood of clients makes the
+// limit stricter for new clients of the same policy, and never looser.
 
 const (
-	// OverflowsPerShard bounds the overflow cells; cellsPerClass is how many the buckets of one policy, window and algorithm
-	// spread over in a shard.
+	// OverflowsPerShard is the most overflow buckets that a shard can have.
 	OverflowsPerShard = 64
-	// maxWindows bounds the windows kept for one bucket: those in reach of clocks within the skew bound, and more after a
-	// clock stepped.
+	// maxWindows is the most windows for which one bucket keeps counters. It allows for the windows that clocks within the skew
+	// bound can be in, and for additional windows after a jump of the clock.
 	maxWindows = 12
 )
 
-// Table holds a node's buckets, and what all algorithms need to know of the node, its clock and its peers.
+// Table holds a node's buckets, and the facts about the node, its clock and its peers that all algorithms need.
 type Table struct {
-	Self      string
-	SelfHash  uint64
-	Inc       uint64
+	// Self is this node's name.
+	Self string
+	// SelfHash is the hash of Self, which identifies this node in packets.
+	SelfHash uint64
+	// Inc is the incarnation of this process, a number that rises with each start of the node.
+	Inc uint64
+	// Available is true if the node keeps spending its share beyond the horizon, when it is cut off from the leader.
 	Available bool
-	Disabled  rule.Safeguards // 0 in production
-	// SkewMillis bounds how far from a window an ask for it is answered; SlackMillis is how long after its last use a
-	// window is kept for clocks behind.
-	SkewMillis, SlackMillis int64
-	MaxPerShard             int
-	FullPerShard            int
-	// Sweep looks at up to n buckets of a locked shard, and frees those with nothing left to remember. Only the algorithms know which
-	// these are, so the ledger sets it. The table calls it when a shard is full.
+	// Disabled is the set of safeguards that a test has switched off. It is 0 in production.
+	Disabled rule.Safeguards
+	// SkewMillis is the most that the nodes' clocks may differ. The node lends in a window only while its clock is within this
+	// distance of the window.
+	SkewMillis int64
+	// SlackMillis is the extra time for which old counters are kept, for peers whose clocks are behind.
+	SlackMillis int64
+	// MaxPerShard is the most buckets that a shard holds, not counting overflow buckets.
+	MaxPerShard int
+	// FullPerShard is the number of unpacked buckets in a shard above which Trim packs buckets.
+	FullPerShard int
+	// Sweep examines up to n buckets of a locked shard, and frees the buckets whose state no longer matters. The table calls it
+	// when a shard is full. The ledger sets it, because only the algorithms know which buckets can be freed.
 	Sweep func(sh *Shard, n int)
 
-	// What the last start found: whether the node ran before, and that of windows which begin at or below LostThrough, or are
-	// too short for records, nothing is proven if an earlier process may have acted.
-	RanBefore   bool
+	// RanBefore is true if an earlier process of this node may have acted.
+	RanBefore bool
+	// LostThrough is a time in Unix milliseconds. The records file may be incomplete for windows that begin at or before it. Such
+	// a window is lost if it has no record and an earlier process may have acted in it. The same holds for every window that is
+	// too short to be recorded.
 	LostThrough int64
-	Boot        uint64      // names this boot of the machine
-	Records     *recordFile // nil for none
+	// Boot is a hash of the boot ID under which the mapped files are valid.
+	Boot uint64
+	// Records is the records file, or nil if the node keeps no files.
+	Records *recordFile
 
-	History   atomic.Pointer[clock.History] // by which clock readings it may act, and did
-	View      atomic.Pointer[roster.View]
-	Peers     *roster.PeerTable
-	Seq       atomic.Uint64
-	Restarted atomic.Bool   // this node or a peer has forgotten what the other one told it
-	Foreign   atomic.Uint64 // packets with a wrong sender or receiver
+	// History says at which wall-clock times the node may act now, and at which it may have acted before.
+	History atomic.Pointer[clock.History]
+	// View is the node's current view of the replicated state: the rosters, the horizon and the resets.
+	View atomic.Pointer[roster.View]
+	// Peers assigns a number to each node, and tracks when each node last sent a packet.
+	Peers *roster.PeerTable
+	// Seq is the last sequence number that this node has used for a packet or an ask.
+	Seq atomic.Uint64
+	// Restarted is set when this node or a peer turns out to have restarted. The restarted node has lost the updates that it had
+	// received, so the ledger sends all buckets again.
+	Restarted atomic.Bool
+	// Foreign counts the packets that were dropped because they named a wrong sender or receiver.
+	Foreign atomic.Uint64
 
 	Shards [rule.ShardCount]Shard
 }
 
-// New returns an empty table. It knows no roster, and may act on no clock reading yet.
+// Config holds the settings and the restored state from which a table and its ledger are built. A field without a comment has the
+// same meaning as in [Table].
+type Config struct {
+	Self        string
+	Inc         uint64
+	Available   bool
+	Pledges     bool // true if calendar weeks, months and years use pledges
+	SkewMillis  int64
+	MaxBuckets  int           // the most buckets in all shards together
+	Past        []clock.Epoch // the clock epochs in which earlier processes of this node may have acted
+	Boot        uint64
+	LostThrough int64
+	StartMono   int64 // the monotonic clock when the process started, in nanoseconds
+	Records     *recordFile
+	Restored    []Record          // the records that earlier processes left in the records file
+	Tokens      *mapped.TokenFile // the token file, or nil if the node keeps no files
+}
+
+// New returns an empty table. The node cannot act until the caller has stored a roster view and a clock history in the table.
 func New(c *Config) *Table {
-	l := &Table{
+	tb := &Table{
 		Self: c.Self, SelfHash: rule.NodeHash(c.Self), Inc: c.Inc, Available: c.Available,
 		SkewMillis: c.SkewMillis, SlackMillis: 2*c.SkewMillis + 1000,
 		MaxPerShard: max(c.MaxBuckets/rule.ShardCount, 8), FullPerShard: FullPerShard,
 		RanBefore: len(c.Past) > 0, LostThrough: c.LostThrough, Boot: c.Boot, Records: c.Records,
 		Peers: roster.NewPeerTable(),
 	}
-	before := &clock.History{Epochs: slices.Clone(c.Past), Mono: c.StartMono}
-	for i := range before.Epochs {
-		before.Epochs[i].EarlierProcess = true
+	history := &clock.History{Epochs: slices.Clone(c.Past), Mono: c.StartMono}
+	for i := range history.Epochs {
+		history.Epochs[i].EarlierProcess = true
 	}
-	l.History.Store(before)
-	l.View.Store(&roster.View{})
-	l.Peers.Add(c.Self)
-	for i := range l.Shards {
-		l.Shards[i].Records = c.Records
+	tb.History.Store(history)
+	tb.View.Store(&roster.View{})
+	tb.Peers.Add(c.Self)
+	for i := range tb.Shards {
+		tb.Shards[i].Records = c.Records
 	}
-	return l
+	return tb
 }
 
-// Shard owns the buckets whose names fall to it.
+// Shard holds the buckets whose IDs rule.ShardOf maps to it.
 type Shard struct {
+	// Mu guards all fields of the shard and all its buckets.
 	Mu sync.Mutex
-	// MaxMillis is the greatest clock reading acted on here in the present stretch, whose number is stretch.
+	// MaxMillis is the latest wall-clock time at which the shard has acted in the current clock epoch, in Unix milliseconds.
 	MaxMillis int64
-	epoch     uint64
-	Closed    bool      // nothing may be decided or recorded any more
-	Left      bool      // this node leaves permanently: it spends and gives nothing any more
-	Slab      []*Bucket // in full form, at the places that free does not name
-	Free      []int32
-	Stats     shardStats
-	near      nearby
-	Records   *recordFile
-	Index     index
-	Arena     arena
-	Live      int
-	classes   [256]int32
+	// epoch is the number of the clock epoch that MaxMillis belongs to.
+	epoch uint64
+	// Closed is true once the limiter is closed. The shard must then neither decide nor write records.
+	Closed bool
+	// Left is true once this node is leaving the cluster permanently. The shard then neither spends nor lends.
+	Left bool
+	// Slab holds the unpacked buckets. The elements at the indexes in Free are unused, and may be nil.
+	Slab []*Bucket
+	// Free lists the unused indexes of Slab.
+	Free  []int32
+	Stats shardStats
+	near  nearby
+	// Records is the same file as Table.Records.
+	Records *recordFile
+	Index   index
+	Arena   arena
+	// Live is the number of packed and unpacked buckets, not counting overflow buckets.
+	Live int
+	// classes counts the buckets of each rule.Class, so that one policy cannot fill the whole shard.
+	classes [256]int32
+	// Overflows holds the overflow buckets by their rule.OverflowID.
 	Overflows map[rule.BucketID]*Bucket
 	Pledges   map[PledgeKey]Pledge
-	// Where sweeping, packing and telling go on.
-	SweepAt, trimAt int
-	crowded         uint // newcomers since evictIdle last freed a bucket
-	SweepBlock      block
-	DirtyBlock      [dirtyKinds]block
-	// Dirty lists buckets in full form with news for the others, by DirtyUrgent and the other kinds; the arena marks packed ones.
+	// SweepAt is the index in Slab at which the next sweep continues.
+	SweepAt int
+	// trimAt is the index in Slab that packNext examined last.
+	trimAt int
+	// crowded counts the new buckets that found the shard full since evictIdle last freed a bucket.
+	crowded uint
+	// SweepBlock is the arena address at which the next sweep of packed buckets continues.
+	SweepBlock block
+	// DirtyBlock holds, for each dirty kind, the arena address at which gossip continues to search for dirty buckets.
+	DirtyBlock [dirtyKinds]block
+	// Dirty lists, for each dirty kind, the Slab indexes of the buckets that have changed since their last update to the peers.
+	// The arena tracks dirty packed buckets itself.
 	Dirty [dirtyKinds][]int32
-	// Borrowers are token buckets that hold what they borrowed. Some may have been forgotten since.
+	// Borrowers lists the Slab indexes of the token buckets that hold borrowed tokens. An index may refer to a bucket that has
+	// since been removed.
 	Borrowers []int32
-	// ForgotMono is up to when token buckets that were forgotten here had been computed.
+	// ForgotMono is the latest Tokens.At of any token bucket that was removed from the shard. A new token bucket starts no
+	// earlier, so a bucket that is removed and created again cannot refill twice for the same time.
 	ForgotMono int64
-	Buf        []byte  // for packing
-	Scratch    *Bucket // for looking at packed ones
-	refusals   [refusalSlots]RefusalNote
-	over       map[AuditKey]int64 // grains found over so far; nil as long as nothing was
+	// Buf is a reusable buffer for packing.
+	Buf []byte
+	// Scratch is the struct into which Open decodes packed buckets.
+	Scratch  *Bucket
+	refusals [refusalSlots]RefusalNote
+	// over holds the excess in milliunits that the auditor has found in each window. It is nil until the first excess.
+	over map[AuditKey]int64
 }
 
+// shardStats holds a shard's counters for the metrics.
 type shardStats struct {
-	Admitted, Refused, Undecided uint64
-	Asks, AsksAnswered           uint64
-	Given, Received              uint64 // grains
-	Merged                       uint64 // entries of news
-	Overflow                     uint64 // decisions in an overflow cell
-	OverflowFull                 uint64 // decisions without any place to count
-	AsksUnanswered, Answers      uint64
-	Audit                        AuditStats
+	Admitted, Refused, Undecided uint64 // the number of charges, by the outcome of their request
+
+	Asks           uint64 // asks that this node sent
+	AsksAnswered   uint64 // asks from peers that this node answered
+	Given          uint64 // milliunits that this node transferred to peers
+	Received       uint64 // milliunits that peers transferred to this node
+	Merged         uint64 // entries that this node merged from the peers' updates
+	Overflow       uint64 // decisions that used an overflow bucket
+	OverflowFull   uint64 // decisions for which not even an overflow bucket was available
+	AsksUnanswered uint64 // asks of this node that timed out
+	Answers        uint64 // answers that this node received
+	Audit          AuditStats
 }
 
-// Advance notes a clock reading that is about to be acted on. One beyond the mark is not.
+// Advance notes in sh.MaxMillis that the shard is about to act at the time ms, in Unix milliseconds. It caps the time at the
+// high-water mark, because the node never acts later than that.
 func (tb *Table) Advance(sh *Shard, ms int64) {
-	h := tb.History.Load()
-	if sh.epoch != h.EpochNumber {
-		sh.epoch, sh.MaxMillis = h.EpochNumber, h.Millis
+	history := tb.History.Load()
+	if sh.epoch != history.EpochNumber {
+		sh.epoch, sh.MaxMillis = history.EpochNumber, history.Millis
 	}
-	if ms = min(ms, h.HighWater); ms > sh.MaxMillis {
+	if ms = min(ms, history.HighWater); ms > sh.MaxMillis {
 		sh.MaxMillis = ms
 	}
 }
 
-// Obtain finds the bucket, makes it, or names the overflow cell that stands for it; nil if even cells are used up. remote says
-// that no decision needs it: such a bucket is not made in the last eighth of the room.
+// Obtain returns the bucket id, and creates it if necessary. If the shard has no capacity for the bucket, Obtain returns its
+// overflow bucket instead. If no overflow bucket is available either, Obtain returns nil.
+//
+// remote is true if a peer's packet needs the bucket, rather than a local request. Obtain then leaves the last eighth of the
+// capacity free, and returns nil instead of an overflow bucket.
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool) *Bucket {
 	if b := sh.Get(id); b != nil {
 		return b
 	}
-	room := tb.MaxPerShard
+	capacity := tb.MaxPerShard
 	if remote {
-		room -= room / 8
+		capacity -= capacity / 8
 	}
-	classRoom := max(room/rule.ClassShare, 1)
+	classCapacity := max(capacity/rule.ClassShare, 1)
 	class := rule.Class(id)
-	if sh.Live >= room || int(sh.classes[class]) >= classRoom {
+	if sh.Live >= capacity || int(sh.classes[class]) >= classCapacity {
 		tb.evictIdle(sh)
-		if sh.Live >= room || int(sh.classes[class]) >= classRoom {
+		if sh.Live >= capacity || int(sh.classes[class]) >= classCapacity {
 			if remote {
 				return nil
 			}
@@ -182,7 +251,8 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool)
 	return b
 }
 
-// evictIdle sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
+// evictIdle sweeps a few buckets to make space for a new bucket. After eight calls in a row have freed nothing, only every eighth
+// call sweeps.
 func (tb *Table) evictIdle(sh *Shard) {
 	const every = 8
 	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
@@ -194,64 +264,69 @@ func (tb *Table) evictIdle(sh *Shard) {
 	}
 }
 
-// ChargeOverflow charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
-// has no counters.
+// ChargeOverflow charges b with everything that its overflow bucket has counted, because any of those units may have been b's. It
+// skips the fixed windows for which b already has counters.
 func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 	if len(sh.Overflows) == 0 || tb.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
 	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
-	c := sh.Overflows[id]
-	if c == nil {
+	overflow := sh.Overflows[id]
+	if overflow == nil {
 		return
 	}
-	for i := range c.Subwindows {
-		w := &c.Subwindows[i]
+	for i := range overflow.Subwindows {
+		w := &overflow.Subwindows[i]
 		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
 			continue
 		}
-		// It needs no record before its first own unit: the cell's own brings it back. If it may have had one that found no
-		// room in the file, what it spent since it left the cell is not known.
-		// A part's own record may have been cut short, so the greater count holds.
+		// b needs no record until it spends again, because a restart repeats this charge from the overflow bucket's record.
+		// However, b may have spent earlier while the records file was full. That spending is unknown, so the window is then
+		// lost.
+		//
+		// In a sliding window, a crash may have left b's own record incomplete, so the greater of the two counts is used.
 		own := b.Open(w.N)
 		own.Used, own.Lost, own.Inexact = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
 	}
 }
 
-// overflowBucket is where a bucket counts that found no room: shared with others of its policy, which makes its limit
-// come sooner and never later.
+// overflowBucket returns the overflow bucket that counts for the bucket id, and creates it if necessary. It returns nil if the
+// shard already has OverflowsPerShard other overflow buckets. Sharing a counter can only make a client reach its limit sooner,
+// never later.
 func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {
-	cid := rule.OverflowID(id, rule.SpanOf(rl.Window), rl.Algorithm)
-	if c := sh.Overflows[cid]; c != nil {
+	overflowID := rule.OverflowID(id, rule.SpanOf(rl.Window), rl.Algorithm)
+	if b := sh.Overflows[overflowID]; b != nil {
 		sh.Stats.Overflow++
-		return c
+		return b
 	}
 	if len(sh.Overflows) >= OverflowsPerShard {
 		sh.Stats.OverflowFull++
 		return nil
 	}
 	sh.Stats.Overflow++
-	return sh.AddOverflow(cid, rule.SpanOf(rl.Window), rl.Algorithm)
+	return sh.AddOverflow(overflowID, rule.SpanOf(rl.Window), rl.Algorithm)
 }
 
-func (sh *Shard) AddOverflow(cid rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
-	c := &Bucket{ID: cid, Span: s, Alg: alg, Overflow: true, Live: true}
-	c.Subwindows = c.First[:0]
+// AddOverflow creates an empty overflow bucket. id is a result of rule.OverflowID.
+func (sh *Shard) AddOverflow(id rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
+	b := &Bucket{ID: id, Span: s, Alg: alg, Overflow: true, Live: true}
+	b.Subwindows = b.First[:0]
 	if sh.Overflows == nil {
 		sh.Overflows = make(map[rule.BucketID]*Bucket)
 	}
-	sh.Overflows[cid] = c
-	return c
+	sh.Overflows[id] = b
+	return b
 }
 
-// Subwindow finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
-// clock that jumps about.
+// Subwindow returns the counters of subwindow n of b, and creates them if necessary. It returns nil if the subwindow has expired,
+// or if b has too many subwindows. The latter happens only if the clock jumps repeatedly.
 func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	if w := b.Find(n); w != nil {
 		return w
 	}
 	tb.DropExpired(b)
-	if g := b.Grid(); int64(len(b.Subwindows)) >= maxWindows*g.Subwindows+2*tb.SlackMillis*(g.Subwindows-1)/g.Length() || tb.expired(b, n) {
+	g := b.Grid()
+	if int64(len(b.Subwindows)) >= maxWindows*g.Subwindows+2*tb.SlackMillis*(g.Subwindows-1)/g.Length() || tb.expired(b, n) {
 		return nil
 	}
 	w := b.Open(n)
@@ -259,8 +334,9 @@ func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	return w
 }
 
-// DropExpired forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
-// lost from then on (lostWindow), so a clock that steps back further gains nothing.
+// DropExpired removes the subwindows of b that no clock within the skew bound can reach any more, and erases their records. A
+// removed subwindow counts as lost from then on (see lastLost). So a clock that jumps back even further cannot spend its units
+// again.
 func (tb *Table) DropExpired(b *Bucket) {
 	old := tb.oldSubwindows(b)
 	keep := b.Subwindows[:0]
@@ -287,11 +363,11 @@ func (tb *Table) DropExpired(b *Bucket) {
 	}
 }
 
-// oldSubwindows is how many of b's first parts ended so long ago that they may have expired.
+// oldSubwindows returns how many subwindows at the start of b.Subwindows ended so long ago that they may have expired.
 func (tb *Table) oldSubwindows(b *Bucket) (count int) {
 	var ended int64
-	for _, s := range tb.History.Load().Epochs {
-		ended = max(ended, s.Ended)
+	for _, epoch := range tb.History.Load().Epochs {
+		ended = max(ended, epoch.Ended)
 	}
 	for g := b.Grid(); count < len(b.Subwindows) && g.End(b.Subwindows[count].N)+g.Length()+tb.SlackMillis <= ended; {
 		count++
@@ -299,30 +375,15 @@ func (tb *Table) oldSubwindows(b *Bucket) (count int) {
 	return count
 }
 
-// Config is what New needs.
-type Config struct {
-	Self        string
-	Inc         uint64
-	Available   bool
-	Pledges     bool
-	SkewMillis  int64
-	MaxBuckets  int
-	Past        []clock.Epoch // in which earlier processes acted
-	Boot        uint64
-	LostThrough int64
-	StartMono   int64 // the monotonic clock at the start
-	Records     *recordFile
-	Restored    []Record
-	Tokens      *mapped.TokenFile
-}
-
+// Unlock unlocks every shard whose bit is set in mask.
 func (tb *Table) Unlock(mask uint64) {
 	for m := mask; m != 0; m &= m - 1 {
 		tb.Shards[bits.TrailingZeros64(m)].Mu.Unlock()
 	}
 }
 
-// BucketOf finds the bucket that c is counted in: its own, or the overflow cell that stood for it.
+// BucketOf returns the shard and the bucket in which the charge c is counted. If the charge's own bucket does not exist, BucketOf
+// returns the overflow bucket that counts for it, or nil.
 func (tb *Table) BucketOf(c *rule.Charge) (*Shard, *Bucket) {
 	sh := &tb.Shards[rule.ShardOf(&c.Bucket)]
 	if b := sh.Get(&rule.TicketOf(c).ID); b != nil {
