@@ -177,7 +177,7 @@ func golden(t *testing.T, sample state.Command, level uint64) {
 // Every Type… constant has a sample, hence golden bytes, and a decoder.
 func TestCommands_AllHaveGoldenBytes(t *testing.T) {
 	t.Parallel()
-	file, err := parser.ParseFile(token.NewFileSet(), "command.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "commands.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,80 @@ import (
 	"slices"
 )
 
+// Numbers of the commands. They are in the log and in snapshots: never change or reuse one.
+const (
+	TypeInitCluster    uint16 = 1
+	TypeRegisterUser   uint16 = 2
+	TypeCreateSession  uint16 = 3
+	TypeRefreshSession uint16 = 4
+	TypeEndSession     uint16 = 5
+	TypeEndSessions    uint16 = 6
+	TypeCreateOrg      uint16 = 7
+	TypeCreateKey      uint16 = 8
+	TypeUpdateKey      uint16 = 9
+	TypeRotateKey      uint16 = 10
+	TypeRevokeKey      uint16 = 11
+	TypeTouchKeys      uint16 = 12
+	TypeAppendAudit    uint16 = 13
+	TypePutSigningKey  uint16 = 14
+	TypePrune          uint16 = 15
+	TypeHorizon        uint16 = 16
+	TypeSetRoster      uint16 = 17
+	TypePutNode        uint16 = 18
+	TypeBarrier        uint16 = 19
+	TypeSetPassword    uint16 = 20
+	TypeLeave          uint16 = 21
+	TypeResetBucket    uint16 = 24
+
+	TypeUpdateOrg       uint16 = 25
+	TypeDeleteOrg       uint16 = 26
+	TypeAddMember       uint16 = 27
+	TypeUpdateMember    uint16 = 28
+	TypeRemoveMember    uint16 = 29
+	TypeTransferOrg     uint16 = 30
+	TypeSetPlan         uint16 = 31
+	TypeDeleteUser      uint16 = 32
+	TypeSetUserDisabled uint16 = 33
+
+	TypeInvite           uint16 = 70
+	TypeAcceptInvitation uint16 = 71
+	TypeEndInvitation    uint16 = 72
+
+	TypeRecordKeyUse      uint16 = 39
+	TypeRevokeKeyBySecret uint16 = 40
+	TypeSetKeyLimit       uint16 = 90
+	TypeRaisePledges      uint16 = 105
+
+	TypeRevokeKeyAndSuspend uint16 = 140
+
+	TypeUseOnce          uint16 = 34
+	TypeRegisterIdentity uint16 = 35
+	TypeSignInByIdentity uint16 = 36
+	TypeLinkIdentity     uint16 = 37
+	TypeUnlinkIdentity   uint16 = 38
+
+	TypePutSettings      uint16 = 41
+	TypeStartSession     uint16 = 44
+	TypeImportAccounts   uint16 = 45
+	TypeReplacePassword  uint16 = 46
+	TypeRaiseLevel       uint16 = 53
+	TypePutGossipKeyring uint16 = 42
+
+	TypeRotateSecretsKey uint16 = 47
+	TypeReseal           uint16 = 48
+	TypeRecoverCluster   uint16 = 49
+
+	TypeDenyToken uint16 = 80
+
+	TypeAddUsage   uint16 = 125
+	TypePruneUsage uint16 = 126
+
+	TypeRevokeKeyAlone uint16 = 62
+	TypeSecureAccount  uint16 = 61
+	TypeEndExchanged   uint16 = 64
+	TypeRecordIssuers  uint16 = 63
+)
+
 // commands has one row for each command: its type, the level that introduced it, and its traits. The row of a released command
 // keeps its level. A new command also needs a rule in package rules.
 var commands = table(

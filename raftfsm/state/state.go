@@ -23,22 +23,7 @@
 //
 // # Commands
 //
-//   - Users: [RegisterUser], [SetPassword], [ReplacePassword], [SecureAccount], [SetUserDisabled], [DeleteUser],
-//     [ImportAccounts], [ImportRow].
-//   - Sessions: [StartSession], [CreateSession], [RefreshSession], [EndSession], [EndSessions].
-//   - Providers: [RegisterIdentity], [SignInByIdentity], [LinkIdentity], [UnlinkIdentity], [RecordIssuers], [UseOnce], [Once],
-//     [EndExchanged].
-//   - Tokens of other issuers: [DenyToken], [Denial].
-//   - Organizations: [CreateOrg], [UpdateOrg], [TransferOrg], [DeleteOrg], [SetPlan], [AddMember], [UpdateMember],
-//     [RemoveMember].
-//   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyAndSuspend],
-//     [RevokeKeyBySecret], [RecordKeyUse],
-//     [KeyUses], [TouchKeys], [KeyUse], [SetKeyLimit].
-//   - Secrets: [InitCluster], [PutSigningKey], [RotateSecretsKey], [Reseal], [ResealedRecord], [PutGossipKeyring].
-//   - Usage: [AddUsage], [PruneUsage], [UsageMark], [UsageExtent]; its rows: [UsageWriter], [UsageReader], [ValidUsage],
-//     [UsageName], [UsageDay], [MaxUsageName], [UsageCells], [WholeDay], [UsageCounts], [UsageAdmitted].
-//   - The cluster: [PutNode], [PutSettings], [RaiseLevel], [RecoverCluster], [AppendAudit], [Prune], [Barrier].
-//   - The limiter: [Horizon], [SetRoster], [Leave], [ResetBucket], [ResetTarget], [RaisePledges], [Pledge], [MaxPledges].
+// The table in commands.go lists every command by subject, below the numbers of the commands. [CommandTypes] returns those numbers.
 //
 // # Results and bytes
 //
