@@ -140,7 +140,7 @@ func (f *benchAdminFlags) operators(env shell.Env) (operators []bench.Operator, 
 	return operators, nil
 }
 
-// given is what was given, or 0, which means the default to the package bench. An explicit 0 is wrong usage.
+// givenTo returns the value of a flag, or 0 if the flag is absent, which means the default to package bench. An explicit 0 is wrong usage.
 func givenTo[T int | int64 | float64](wrong *error, flag string, v *T) T {
 	if v == nil {
 		return 0
