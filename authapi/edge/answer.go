@@ -105,15 +105,15 @@ func (c *Call) fail(err error) {
 	}
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
-	c.traceProblem(p)
+	traceProblem(c.traced, p)
 	if speaksOAuth(c) {
-		c.oauthProblem(p)
+		c.oauth.addToProblem(p)
 	}
 	c.edge.nameResourceMetadata(c, p)
 	c.HTTP.Response.Reset()
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
 	if errors.Is(err, state.ErrUnavailable) && c.Client.Trusted && len(c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)) > 0 {
-		c.askForRetry()
+		askForRetry(&c.HTTP.Response)
 		return
 	}
 	c.WriteProblem(p)
@@ -121,9 +121,9 @@ func (c *Call) fail(err error) {
 
 // askForRetry makes nginx send the request to another node. nginx cannot tell this node's 503 from an upstream's by the status. The
 // answer has no problem, because nginx would copy its Content-Type and Cache-Control into the next one.
-func (c *Call) askForRetry() {
-	c.HTTP.SetStatusCode(http.StatusServiceUnavailable)
-	c.HTTP.Response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
+func askForRetry(response *fasthttp.Response) {
+	response.SetStatusCode(http.StatusServiceUnavailable)
+	response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
 }
 
 // problemType returns the media type of c's errors. OAuth libraries read only application/json (RFC 6749, section 5.2).
@@ -136,7 +136,7 @@ func problemType(c *Call) []byte {
 
 // WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
 func (c *Call) WriteProblem(p *web.Problem) {
-	p.RequestID = string(c.idBuf[:c.idLen])
+	p.RequestID = string(c.id.bytes())
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(p.Status)
 	h.SetContentTypeBytes(problemType(c))
@@ -172,7 +172,7 @@ func (c *Call) writeRefused() {
 	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)
 	b = d.AppendRefusal(append(b, `"detail":"`...))
 	b = append(b, `","code":"rate_limit_exceeded","request_id":"`...)
-	b = append(b, c.idBuf[:c.idLen]...)
+	b = append(b, c.id.bytes()...)
 	b = append(b, '"')
 	if wait > 0 {
 		b = strconv.AppendInt(append(b, `,"retry_after":`...), wait, 10)

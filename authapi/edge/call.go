@@ -33,8 +33,7 @@ type Call struct {
 	routing *routing
 	params  [router.MaxParams]string // values of the pattern's {…}, in order
 
-	idBuf    [web.RequestIDMax]byte
-	idLen    int
+	id       requestID
 	asked    *Description     // set only in a check that did not come over HTTP
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// page: the answer is one of the console's files.

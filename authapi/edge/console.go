@@ -3,6 +3,8 @@ package edge
 import (
 	"net/http"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi/console"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
@@ -73,9 +75,9 @@ func (c Console) Absent() string {
 // Calls reports whether the console makes the call, so that sessions are kept in its cookies.
 func (c Console) Calls() bool { return c.fromConsole }
 
-// claimed reports whether the request says that the console made it.
-func (c Console) claimed() bool {
-	return string(c.HTTP.Request.Header.Peek(console.ModeHeader)) == console.Mode
+// claimsConsole reports whether a request says that the console made it.
+func claimsConsole(h *fasthttp.RequestHeader) bool {
+	return string(h.Peek(console.ModeHeader)) == console.Mode
 }
 
 // vet returns a problem unless the console's own page can have made the request. cors.origins do not count.

@@ -117,9 +117,9 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.C
 	e.AwaitStart()
 	c := e.acquireCall(ctx)
 	defer c.finish()
-	c.newRequestID()
+	c.id.generate()
 	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
-		c.idLen = copy(c.idBuf[:], id)
+		c.id.length = copy(c.id.buffer[:], id)
 	}
 	c.Client = e.acceptor.Client(ctx)
 	c.asked = d

@@ -94,11 +94,11 @@ func (c *Call) CheckClient() error {
 	return nil
 }
 
-// oauthProblem adds the challenge, the error code and the description that OAuth clients expect.
-func (c *Call) oauthProblem(p *web.Problem) {
+// addToProblem adds the challenge, the error code and the description that OAuth clients expect.
+func (o *oauthClient) addToProblem(p *web.Problem) {
 	switch {
 	case p.Status != http.StatusUnauthorized:
-	case c.oauth.tried:
+	case o.tried:
 		p.Challenge = challengeBasic
 	case p.Challenge == "":
 		p.Challenge = challengeClient

@@ -32,7 +32,7 @@ func (e *Edge) Detached() *Call {
 // described returns the call of the request that q describes. The caller must release it.
 func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall(service.HTTP)
-	c.Settings, c.route, c.idBuf, c.idLen = q.Settings, service.route, service.idBuf, service.idLen
+	c.Settings, c.route, c.id = q.Settings, service.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
 	return c

@@ -82,7 +82,7 @@ func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
 // Introduce sets the headers that tell an upstream who asks: the identity, the request id and X-Forwarded-*.
 func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
-	h.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
+	h.SetCanonical(web.HeaderRequestID, c.id.bytes())
 	e.acceptor.SetForwarded(h, c.HTTP, &c.Client)
 }
 

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi/web"
 )
 
@@ -24,19 +26,19 @@ var idFilters = []string{"organization_id", "created_by", "actor", "subject", "o
 
 // checkQuery refuses query parameters that the route does not take, those that are there twice, and ids that are empty. A filter with
 // a typing error, or with a variable that a script did not set, would otherwise select everything.
-func (c *Call) checkQuery() error {
-	if len(c.HTTP.URI().QueryString()) == 0 || slices.Equal(c.route.Query, AnyQuery) {
+func (r *Route) checkQuery(uri *fasthttp.URI) error {
+	if len(uri.QueryString()) == 0 || slices.Equal(r.Query, AnyQuery) {
 		return nil
 	}
 	var wrong []web.FieldError
 	seen := map[string]int{}
-	for key, value := range c.HTTP.QueryArgs().All() {
+	for key, value := range uri.QueryArgs().All() {
 		name := string(key)
 		if name == "" && len(value) == 0 {
 			continue // "?a=b&"
 		}
 		seen[name]++
-		switch known := slices.Contains(c.route.Query, name); {
+		switch known := slices.Contains(r.Query, name); {
 		case !known && seen[name] == 1:
 			wrong = append(wrong, web.FieldError{Field: name, Detail: "is not known"})
 		case known && seen[name] == 2 && name == "redirect_uri":

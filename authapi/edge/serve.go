@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"runtime/debug"
@@ -33,7 +32,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	run := func(ctx *fasthttp.RequestCtx, handle Handler) {
 		c := e.acquireCall(ctx)
 		defer c.finish()
-		c.newRequestID()
+		c.id.generate()
 		c.Client = e.acceptor.Direct(ctx)
 		if err := handle(c); err != nil {
 			c.fail(err)
@@ -116,7 +115,7 @@ func (c *Call) finish() {
 	if c.waiting {
 		return // handle continues when the body arrives
 	}
-	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
+	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
 	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
 	c.edge.writeForBrowsers(c)
 	n := c.HTTP.Request.Header.ContentLength()
@@ -150,12 +149,14 @@ func (c *Call) Pattern() string {
 
 // serve runs one request. If the settings change before the request is admitted, it starts again.
 func (e *Edge) serve(c *Call) error {
-	c.newRequestID() // first, so that even a panic has one
+	c.id.generate() // first, so that even a panic has one
 	c.Client = e.acceptor.Client(c.HTTP)
 	if !c.Client.Trusted {
 		e.acceptor.NoteUntrusted(c.HTTP, c.Now)
 	}
-	c.takeRequestID()
+	if c.Client.Trusted {
+		c.id.takeFromProxy(&c.HTTP.Request.Header)
+	}
 	e.beginSpan(c)
 	e.holdUntilStart(c)
 	err := e.dispatch(c)
@@ -214,16 +215,16 @@ func (e *Edge) dispatch(c *Call) error {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
-		if err := c.checkQuery(); err != nil {
+		if err := c.route.checkQuery(c.HTTP.URI()); err != nil {
 			return err
 		}
 		return c.route.Handle(c)
 	case c.route.Layer == LayerReports:
-		c.RequestID, c.ClientIP = string(c.idBuf[:c.idLen]), c.Client.Addr.String()
+		c.RequestID, c.ClientIP = string(c.id.bytes()), c.Client.Addr.String()
 		return c.route.Handle(c)
 	case c.route.verify != 0:
 		return e.verify(c)
-	case !c.route.Lean && ConsoleOf(c).claimed():
+	case !c.route.Lean && claimsConsole(&c.HTTP.Request.Header):
 		if bad := ConsoleOf(c).vet(); bad != nil {
 			return c.reject(bad)
 		}
@@ -240,39 +241,18 @@ func (e *Edge) dispatch(c *Call) error {
 	if err := c.permit(); err != nil {
 		return err
 	}
-	if err := c.checkQuery(); err != nil {
+	if err := c.route.checkQuery(c.HTTP.URI()); err != nil {
 		return err
 	}
 	if c.route.Lean {
 		return c.route.Handle(c)
 	}
-	c.RequestID = string(c.idBuf[:c.idLen])
+	c.RequestID = string(c.id.bytes())
 	c.ClientIP = c.Client.Addr.String()
 	for i := range c.raw {
 		c.params[i] = string(c.raw[i])
 	}
 	return c.route.Handle(c)
-}
-
-// takeRequestID takes a trusted proxy's X-Request-Id if it is valid, so that one id follows a request through all logs.
-func (c *Call) takeRequestID() {
-	if c.Client.Trusted {
-		if id := c.HTTP.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {
-			c.idLen = copy(c.idBuf[:], id)
-		}
-	}
-}
-
-// newRequestID makes an id of 120 random bits, which need not be secret.
-func (c *Call) newRequestID() {
-	c.idLen = 24
-	for i := 0; i < c.idLen; i += 12 {
-		bits := rand.Uint64()
-		for j := range 12 {
-			c.idBuf[i+j] = web.Crockford[bits&31]
-			bits >>= 5
-		}
-	}
 }
 
 // handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
@@ -281,7 +261,7 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
-	c.newRequestID()
+	c.id.generate()
 	c.Client = e.acceptor.Direct(ctx)
 	c.decide().GatherUnreadable()
 	c.decision.Peek()

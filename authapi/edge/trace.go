@@ -94,7 +94,7 @@ func (c *Call) endSpan() {
 	span.SetName(method + " " + route)
 	span.SetAttributes(
 		attribute.String("http.request.method", method), attribute.String("http.route", route), attribute.Int("http.response.status_code", status),
-		attribute.String("sluice.auth.method", string(c.Principal.Method)), attribute.String("sluice.request_id", string(c.idBuf[:c.idLen])),
+		attribute.String("sluice.auth.method", string(c.Principal.Method)), attribute.String("sluice.request_id", string(c.id.bytes())),
 	)
 	if c.target != nil {
 		span.SetAttributes(attribute.String("sluice.route", c.target.Name))
@@ -124,16 +124,16 @@ func (c *Call) endSpan() {
 	span.End()
 }
 
-// traceProblem says in the span what the answer's problem is.
-func (c *Call) traceProblem(p *web.Problem) {
-	if c.traced != nil {
-		trace.SpanFromContext(c.traced).SetAttributes(attribute.String("error.type", p.Code))
+// traceProblem says in the span what the answer's problem is. traced is nil if the request is not traced.
+func traceProblem(traced context.Context, p *web.Problem) {
+	if traced != nil {
+		trace.SpanFromContext(traced).SetAttributes(attribute.String("error.type", p.Code))
 	}
 }
 
 // LogIDs returns the request id and the trace id as attributes for a log line.
 func (c *Call) LogIDs() slog.Attr {
-	ids := []any{slog.String("request_id", string(c.idBuf[:c.idLen]))}
+	ids := []any{slog.String("request_id", string(c.id.bytes()))}
 	if c.traced != nil {
 		ids = append(ids, slog.String("trace_id", trace.SpanContextFromContext(c.traced).TraceID().String()))
 	}

@@ -194,16 +194,13 @@ func (e *Edge) verify(c *Call) error {
 	}
 	if args != nil && args.Has("scope") {
 		for key, scope := range args.All() {
-			if string(key) == "scope" && !c.hasBytes(scope) {
+			if string(key) == "scope" && (len(scope) == 0 || !c.has(string(scope))) {
 				return problemScope(scope)
 			}
 		}
 	}
 	return c.route.Handle(c)
 }
-
-// hasBytes is has for a scope out of a query.
-func (c *Call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(string(scope)) }
 
 // problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
 func problemScope(scope []byte) *web.Problem {
