@@ -40,7 +40,7 @@ func (n *Node) build() {
 	n.departure = departure.New(departure.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.Limiter, Draining: n.draining.Load,
-		StopServing: nodeUsage{n}.stopForGood,
+		StopServing: n.stopForGood,
 	})
 	n.rotation = rotation.New(rotation.Config{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
@@ -74,7 +74,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.keyring.Register(s)
 	n.membership.Register(s)
 	n.departure.Register(s)
-	nodeUsage{n}.register(s)
+	n.registerUsage(s)
 	n.settings.Register(s)
 	n.sessions.Register(s)
 	n.history.Register(s)
@@ -217,7 +217,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Tracer = n.tracer()
 	c.NodeID = n.data.NodeID
 	c.IssuerDir = filepath.Join(n.data.Path(), datadir.IssuerDir)
-	nodeUsage{n}.connect(&c.Usage)
+	n.connectUsage(&c.Usage)
 
 	c.Members = func() int { return len(n.membership.Members()) }
 	c.MayReset = n.mayReset

@@ -9,9 +9,13 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/clustertime"
+	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -31,10 +35,20 @@ const (
 // A failed check takes the node out of the load balancer, so a check fails only if the node cannot decide correctly. Lesser
 // problems, such as a silent peer or a full table, are reported as Degraded.
 func (n *Node) Health() []authapi.HealthCheck {
-	list := []authapi.HealthCheck{
-		n.checkCluster(), n.checkStorage(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
+	shared := n.fsm.Limiter()
+	return []authapi.HealthCheck{
+		n.checkCluster(),
+		checkStorage(n.disks),
+		checkLeader(n.replica, &n.cfg.Auth),
+		checkFresh(n.replica, &n.cfg.Auth),
+		checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict()),
+		checkRoster(shared.Rosters, n.data.NodeID),
+		checkLimiter(n.limits.Limiter(), n.cfg.Limits.MaxBuckets),
+		checkClock(n.clocks, time.Duration(n.cfg.Limits.MaxClockSkew), n.strict()),
+		n.checkGossip(),
+		n.settings.Health(),
+		n.checkConfiguration(),
 	}
-	return list
 }
 
 func (n *Node) checkCluster() authapi.HealthCheck {
@@ -48,25 +62,25 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 	return c
 }
 
-func (n *Node) checkStorage() authapi.HealthCheck {
+func checkStorage(disks *consensus.Disks) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "storage"}
-	c.Degraded, c.Err = n.disks.Health()
+	c.Degraded, c.Err = disks.Health()
 	return c
 }
 
-func (n *Node) checkLeader() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "leader", Detail: n.replica.LeaderID()}
+func checkLeader(replica *consensus.Replica, auth *config.AuthConfig) authapi.HealthCheck {
+	c := authapi.HealthCheck{Name: "leader", Detail: replica.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
-		age, known := n.replica.Freshness().Age(time.Now())
-		c.Electing = known && age+balancerNotice <= time.Duration(n.cfg.Auth.MaxStaleness)
+		age, known := replica.Freshness().Age(time.Now())
+		c.Electing = known && age+balancerNotice <= time.Duration(auth.MaxStaleness)
 	}
 	return c
 }
 
-func (n *Node) checkFresh() authapi.HealthCheck {
+func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "fresh"}
-	age, known := n.replica.Freshness().Age(time.Now())
+	age, known := replica.Freshness().Age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
 	}
@@ -74,13 +88,13 @@ func (n *Node) checkFresh() authapi.HealthCheck {
 	switch {
 	case !known:
 		err = errors.New("state never confirmed by a leader")
-	case age > time.Duration(n.cfg.Auth.MaxStaleness):
-		err = fmt.Errorf("state may be older than %s", time.Duration(n.cfg.Auth.MaxStaleness))
+	case age > time.Duration(auth.MaxStaleness):
+		err = fmt.Errorf("state may be older than %s", time.Duration(auth.MaxStaleness))
 	}
-	if trouble := n.replica.Freshness().Trouble(); err != nil && trouble != nil {
+	if trouble := replica.Freshness().Trouble(); err != nil && trouble != nil {
 		err = fmt.Errorf("%w: %w", err, peer.RootCause(trouble))
 	}
-	if err != nil && known && n.cfg.Auth.OnStale == "serve" {
+	if err != nil && known && auth.OnStale == "serve" {
 		c.Degraded = err.Error()
 	} else {
 		c.Err = err
@@ -88,36 +102,33 @@ func (n *Node) checkFresh() authapi.HealthCheck {
 	return c
 }
 
-func (n *Node) checkHorizon() authapi.HealthCheck {
+func checkHorizon(horizonMillis, nowMillis int64, strict bool) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "horizon"}
-	horizon, now := n.fsm.Limiter().Horizon, n.opts.clock().UnixMilli()
 	switch {
-	case horizon == 0:
+	case horizonMillis == 0:
 		c.Err = errors.New("no horizon yet")
-	case horizon <= now && n.strict():
+	case horizonMillis <= nowMillis && strict:
 		c.Err = errors.New("the horizon has passed")
-	case horizon <= now:
-		past := time.Duration(now-horizon) * time.Millisecond
+	case horizonMillis <= nowMillis:
+		past := time.Duration(nowMillis-horizonMillis) * time.Millisecond
 		c.Degraded = fmt.Sprintf("passed %s ago: this node goes on with its base shares, and limits may be exceeded by them", past)
 	}
 	return c
 }
 
-func (n *Node) checkRoster() authapi.HealthCheck {
+func checkRoster(rosters []state.Roster, self string) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "roster"}
-	rosters := n.fsm.Limiter().Rosters
 	switch {
 	case len(rosters) == 0:
 		c.Err = errors.New("no roster yet")
-	case !slices.Contains(rosters[len(rosters)-1].Nodes, n.data.NodeID):
+	case !slices.Contains(rosters[len(rosters)-1].Nodes, self):
 		c.Err = errors.New("this node is not in the roster")
 	}
 	return c
 }
 
-func (n *Node) checkLimiter() authapi.HealthCheck {
+func checkLimiter(lim *limiter.Limiter, maxBuckets int) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "limiter"}
-	lim := n.limits.Limiter()
 	if lim == nil {
 		c.Err = errors.New("not open yet")
 		return c
@@ -139,7 +150,7 @@ func (n *Node) checkLimiter() authapi.HealthCheck {
 		c.Err = fmt.Errorf("this node's clock was ahead, and limits were counted there: it decides again at %s", time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339))
 		return c
 	}
-	c.Degraded = limiterTrouble(&stats, n.cfg.Limits.MaxBuckets)
+	c.Degraded = limiterTrouble(&stats, maxBuckets)
 	return c
 }
 
@@ -158,14 +169,14 @@ func limiterTrouble(s *limiter.Stats, maxBuckets int) string {
 	return strings.Join(trouble, "; ")
 }
 
-func (n *Node) checkClock() authapi.HealthCheck {
+func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "clock"}
-	skew, peers := n.clocks.Skew()
-	if peers == 0 || skew.Abs() <= time.Duration(n.cfg.Limits.MaxClockSkew) {
+	skew, peers := clocks.Skew()
+	if peers == 0 || skew.Abs() <= maxSkew {
 		return c
 	}
 	off := fmt.Sprintf("clock is %s off the cluster's", skew.Round(time.Millisecond))
-	if n.strict() {
+	if strict {
 		c.Err = errors.New(off)
 	} else {
 		c.Degraded = off

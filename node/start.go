@@ -258,7 +258,7 @@ func (n *Node) openStores() error {
 	if n.fsm, err = raftfsm.Open(c); err != nil {
 		return n.data.ExplainDamage(err)
 	}
-	if err := (nodeUsage{n}).open(); err != nil {
+	if err := n.openMeter(); err != nil {
 		return err
 	}
 	if err := n.openTracing(); err != nil {

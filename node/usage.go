@@ -24,10 +24,7 @@ const (
 	lastCountsLeaving  = 30 * time.Second
 )
 
-// nodeUsage connects the API's usage to the node's disk, state and peers.
-type nodeUsage struct{ *Node }
-
-func (n nodeUsage) open() error {
+func (n *Node) openMeter() error {
 	dir, err := n.data.Sub(datadir.UsageDir)
 	if err == nil {
 		n.meter, err = meter.Open(dir, n.opts.clock())
@@ -35,11 +32,12 @@ func (n nodeUsage) open() error {
 	return err
 }
 
-func (n nodeUsage) connect(s *usage.Settings) {
-	s.Meter, s.Table, s.AskOthers = n.meter, n.fsm.View(), n.askOthers
+// connectUsage connects the API's usage to the node's disk, state and peers.
+func (n *Node) connectUsage(s *usage.Settings) {
+	s.Meter, s.Table, s.AskOthers = n.meter, n.fsm.View(), n.askOthersForUsage
 }
 
-func (n nodeUsage) register(s *peer.Server) {
+func (n *Node) registerUsage(s *peer.Server) {
 	peer.Handle(s, pathUsage, peer.Members, maxUsageQuestion, func(ctx context.Context, _ string, q usage.Question) (usage.Answer, error) {
 		if n.limits.Limiter() == nil { // peers are served before the API exists
 			return usage.Answer{}, state.ErrUnavailable
@@ -48,7 +46,7 @@ func (n nodeUsage) register(s *peer.Server) {
 	})
 }
 
-func (n nodeUsage) askOthers(ctx context.Context, q usage.Question) []*usage.Answer {
+func (n *Node) askOthersForUsage(ctx context.Context, q usage.Question) []*usage.Answer {
 	others := slices.DeleteFunc(n.membership.Members(), func(m datadir.Member) bool { return m.ID == n.data.NodeID })
 	answers := make([]*usage.Answer, len(others))
 	var wg sync.WaitGroup
@@ -63,8 +61,8 @@ func (n nodeUsage) askOthers(ctx context.Context, q usage.Question) []*usage.Ans
 	return answers
 }
 
-// sendLast sends the counts of a node that has stopped serving.
-func (n nodeUsage) sendLast(ctx context.Context, timeout time.Duration) {
+// sendLastUsage sends the counts of a node that has stopped serving.
+func (n *Node) sendLastUsage(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := n.api.Usage().Flush(ctx)
@@ -78,7 +76,7 @@ func (n nodeUsage) sendLast(ctx context.Context, timeout time.Duration) {
 }
 
 // stopForGood is stopServing for a node that leaves the cluster.
-func (n nodeUsage) stopForGood(ctx context.Context) error {
-	defer n.sendLast(ctx, lastCountsLeaving)
+func (n *Node) stopForGood(ctx context.Context) error {
+	defer n.sendLastUsage(ctx, lastCountsLeaving)
 	return n.stopServing(ctx)
 }
