@@ -26,7 +26,7 @@ linters:
     - wastedassign
   settings:
     depguard:
-      # Imports point one way: cmd -> node -> {authapi, raftfsm, limiter}.
+      # Only rules for libraries. The table in cmd/sluice/layers_test.go says which of Sluice's packages may import which.
       rules:
         limiter:
           list-mode: strict
@@ -35,7 +35,7 @@ linters:
             - $gostd
             - sluice/limiter
             - github.com/cespare/xxhash/v2
-        limiter-quiet:
+        limiter-sockets:
           files: ["**/limiter/**", "!$test"]
           deny:
             - pkg: net
@@ -51,21 +51,6 @@ linters:
               desc: authapi reads through authapi.State
             - pkg: go.etcd.io
               desc: authapi reads through authapi.State
-            - pkg: sluice/raftfsm$
-              desc: only sluice/raftfsm/state, which is pure data
-            - pkg: sluice/raftfsm/logstore
-              desc: only sluice/raftfsm/state, which is pure data
-            - pkg: sluice/node
-              desc: node imports authapi
-            - pkg: sluice/cmd
-              desc: nobody imports cmd
-        authapi-rules: # the test doubles apply the real rules; nothing else here may
-          files: ["**/authapi/**", "!**/authapi/authtest/*.go"]
-          deny:
-            - pkg: sluice/raftfsm/rules
-              desc: only sluice/raftfsm/state, which is pure data
-            - pkg: sluice/raftfsm/record
-              desc: only sluice/raftfsm/state, which is pure data
         raftfsm:
           files: ["**/raftfsm/**"]
           deny:
@@ -75,44 +60,6 @@ linters:
               desc: raftfsm knows no HTTP
             - pkg: github.com/hashicorp/memberlist
               desc: raftfsm knows no gossip
-            - pkg: sluice/authapi
-              desc: authapi imports raftfsm/state
-            - pkg: sluice/limiter
-              desc: the two do not know each other
-            - pkg: sluice/node
-              desc: node imports raftfsm
-            - pkg: sluice/cmd
-              desc: nobody imports cmd
-        node:
-          files: ["**/node/**"]
-          deny:
-            - pkg: sluice/cmd
-              desc: nobody imports cmd
-        cmd:
-          files: ["**/cmd/sluice/*.go"]
-          deny: # of authapi it prints what calls answer with
-            - pkg: sluice/limiter
-              desc: cmd starts nodes and calls their listeners
-            - pkg: sluice/raftfsm
-              desc: cmd starts nodes and calls their listeners
-        nobody-imports-bench:
-          files: ["**/authapi/**", "**/limiter/**", "**/node/**", "**/raftfsm/**"]
-          deny:
-            - pkg: sluice/bench
-              desc: bench is a client
-        bench:
-          files: ["**/bench/**", "!**/bench/peers/**"] # peers measures Sluice's own log store among others
-          deny:
-            - pkg: sluice/authapi
-              desc: bench sees the public HTTP API only
-            - pkg: sluice/limiter
-              desc: bench sees the public HTTP API only
-            - pkg: sluice/node
-              desc: bench sees the public HTTP API only
-            - pkg: sluice/raftfsm
-              desc: bench sees the public HTTP API only
-            - pkg: sluice/cmd
-              desc: nobody imports cmd
         client: # services import it, and get no dependency with it
           list-mode: strict
           files: ["**/deploy/clients/go/*.go"]

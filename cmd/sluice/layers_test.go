@@ -1,0 +1,431 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// layers is the one table of which package may import which. CONTRIBUTING.md explains it.
+var layers = []area{
+	{
+		folder:   "cmd/sluice",
+		uses:     "authapi/... bench bench/floor node/...",
+		testsUse: "docs/docstest",
+		rows: []string{
+			". internal/clitest systemtest systemtest/netfault",
+			"internal/cli sluicetest",
+			"internal/clustercli",
+			"internal/nodecli",
+			"internal/accountcli internal/backupcli internal/benchcli internal/devcluster internal/keycli internal/limitcli",
+			"internal/adminclient",
+			"internal/shell",
+		},
+	},
+	{
+		folder:   "node",
+		uses:     "authapi/... limiter limiter/calendar raftfsm raftfsm/logstore raftfsm/state",
+		testsUse: "docs/docstest",
+		rows: []string{
+			"nodetest tracing/tracingtest",
+			".",
+			"metrics",
+			"admin",
+			"adminaccounts adminconsole",
+			"adminhttp backup departure recovery rotation settings",
+			"membership",
+			"config", // above consensus, gossip and peer, which have their own small Config
+			"consensus consolesession diagnosis gossip history",
+			"issuers peer privilege routes",
+			"adminapi datadir netname tomlfile",
+			"backupfile clustertime logging secret tracing wait",
+		},
+	},
+	{
+		folder:   "authapi",
+		uses:     "limiter limiter/calendar raftfsm/state",
+		testsUse: "raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
+		rows: []string{
+			"apitest",
+			"authtest authtest/idp authtest/issuertest grpcapi",
+			".",
+			"explain internal/testhook",
+			"oauth operator usage",
+			"account",
+			"organization",
+			"gateway idempotency keycheck ratelimit",
+			"edge",
+			"browser refusal",
+			"conn credential",
+			"apiconfig policy",
+			"cluster identity issuer password route traffic",
+			"console console/renew gubernatorpb hashworker histogram meter price queue router textfile tick web",
+		},
+	},
+	{
+		folder: "limiter",
+		rows: []string{
+			". internal/sim",
+			"internal/debt",
+			"internal/ledger",
+			"internal/tokenbucket internal/window",
+			"internal/table",
+			"internal/clock internal/mapped internal/roster internal/wire",
+			"internal/rule",
+			"calendar",
+		},
+	},
+	{
+		folder: "raftfsm",
+		rows: []string{
+			"fsmtest",
+			". recordtest",
+			"rules",
+			"record",
+			"logstore state state/flatgen",
+		},
+	},
+	{
+		folder: "bench", // it sees a cluster only through HTTP
+		rows: []string{
+			". floor",
+			"internal/compare",
+			"internal/capacity",
+			"internal/accuracy internal/load",
+			"internal/wire",
+			"internal/apiclient",
+			"internal/option internal/report internal/stats",
+		},
+	},
+	{
+		folder: "docs",
+		rows:   []string{"docstest shop"},
+	},
+}
+
+// aliasFiles are the files that keep a release's exported names usable, each with the number of names that it exports.
+var aliasFiles = map[string]int{
+	"authapi/authapi.go": 140,
+	"bench/aliases.go":   118,
+	"limiter/api.go":     56,
+	"node/node.go":       131,
+}
+
+const (
+	maxLines       = 4000 // of a package's source, without generated files
+	maxMethods     = 70   // of a type and its wrappers
+	maxThinPercent = 10   // of all source, in packages whose tests are under a tenth of their source
+)
+
+// area is a folder of the module with the packages below it.
+type area struct {
+	folder string
+	// uses are the packages of other areas that this area may import. A name that ends with "/..." includes all below it.
+	uses string
+	// testsUse are the packages that tests and test helpers may import in addition.
+	testsUse string
+	// rows are the area's packages from top to bottom, relative to folder. A package may import only those in lower rows.
+	rows []string
+}
+
+// position returns the area of a package and the index of its row. The area is nil if the table lacks the package.
+func position(dir string) (*area, int) {
+	for i := range layers {
+		for row, names := range layers[i].rows {
+			for name := range strings.FieldsSeq(names) {
+				if path.Join(layers[i].folder, name) == dir {
+					return &layers[i], row
+				}
+			}
+		}
+	}
+	return nil, 0
+}
+
+// matches reports whether one of the space-separated patterns names the package.
+func matches(patterns, dir string) bool {
+	return slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {
+		folder, all := strings.CutSuffix(pattern, "/...")
+		return dir == folder || all && strings.HasPrefix(dir, folder+"/")
+	})
+}
+
+func TestLayers_ListEveryPackage(t *testing.T) {
+	t.Parallel()
+	packages := modulePackages(t)
+	for dir := range packages {
+		if a, _ := position(dir); a == nil {
+			t.Errorf("%s is not in the table of layers: add it in cmd/sluice/layers_test.go, in a row above all that it imports", dir)
+		}
+	}
+	for _, a := range layers {
+		for name := range strings.FieldsSeq(strings.Join(a.rows, " ")) {
+			if dir := path.Join(a.folder, name); packages[dir] == nil {
+				t.Errorf("%s does not exist: remove it from the table of layers in cmd/sluice/layers_test.go", dir)
+			}
+		}
+	}
+}
+
+func TestLayers_ImportsPointDown(t *testing.T) {
+	t.Parallel()
+	const cure = "move the shared code down, or let the lower package declare a small interface"
+	for dir, files := range modulePackages(t) {
+		from, fromRow := position(dir)
+		for _, file := range files {
+			for _, spec := range file.syntax.Imports {
+				imported, own := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), "sluice/")
+				to, toRow := position(imported)
+				switch {
+				case !own || from == nil || to == nil: // TestLayers_ListEveryPackage reports missing packages
+				case !file.test && !isTestHelper(dir) && isTestHelper(imported):
+					t.Errorf("%s imports %s, which is only for tests", file.name, imported)
+				case to == from:
+					// A test may start the whole area around its package.
+					if !file.test && toRow <= fromRow {
+						t.Errorf("%s imports %s, which is not in a lower row of the table of layers: %s", file.name, imported, cure)
+					}
+				case !matches(from.uses, imported) && !((file.test || isTestHelper(dir)) && matches(from.testsUse, imported)):
+					t.Errorf("%s imports %s, but %s may use only %q: %s", file.name, imported, from.folder, from.uses, cure)
+				}
+			}
+		}
+	}
+}
+
+func TestPackages_StaySmall(t *testing.T) {
+	t.Parallel()
+	for dir, files := range modulePackages(t) {
+		if source, _ := countLines(files); source > maxLines {
+			t.Errorf("%s has %d source lines, want at most %d: split it by subject", dir, source, maxLines)
+		}
+		for name, methods := range methodsByType(files) {
+			if len(methods) > maxMethods {
+				t.Errorf("%s.%s and its wrappers have %d methods, want at most %d: split it by subject", dir, name, len(methods), maxMethods)
+			}
+		}
+	}
+}
+
+func TestPackages_HaveTheirOwnTests(t *testing.T) {
+	t.Parallel()
+	all, thin, thinPackages := 0, 0, map[string]int{}
+	for dir, files := range modulePackages(t) {
+		if isTestHelper(dir) {
+			continue
+		}
+		source, tests := countLines(files)
+		all += source
+		if 10*tests < source {
+			thin += source
+			thinPackages[dir] = source
+		}
+	}
+	if 100*thin > maxThinPercent*all {
+		t.Errorf("%d of %d source lines are in packages with few tests, want at most %d %%: add tests to these packages, or move theirs there: %v",
+			thin, all, maxThinPercent, thinPackages)
+	}
+}
+
+// TestAliasFiles_AreFrozen only has to count the names, because TestUpgrade_ExportedNames_Long fails if one is removed.
+func TestAliasFiles_AreFrozen(t *testing.T) {
+	t.Parallel()
+	packages := modulePackages(t)
+	for name, want := range aliasFiles {
+		got := 0
+		for _, file := range packages[path.Dir(name)] {
+			if file.name == name {
+				got = len(slices.DeleteFunc(declaredNames(file.syntax), func(id *ast.Ident) bool { return !id.IsExported() }))
+			}
+		}
+		if got != want {
+			t.Errorf("%s exports %d names, want %d: add no alias, and import the package that defines the name", name, got, want)
+		}
+	}
+}
+
+func TestMethodsByType_CountsWrappers(t *testing.T) {
+	t.Parallel()
+	syntax, err := parser.ParseFile(token.NewFileSet(), "", `package p
+		type (
+			server   struct{ a, b int }
+			embeds   struct{ *server }
+			points   struct{ s *server }
+			indirect struct{ embeds }
+			defined  server
+			hasState struct{ *server; n int }
+			list     struct{ next *list }
+		)
+		func (*server) m()  {}
+		func (embeds) m()   {}
+		func (points) m()   {}
+		func (indirect) m() {}
+		func (*defined) m() {}
+		func (hasState) m() {}
+		func (*list) m()    {}`, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	methods := methodsByType([]goFile{{lines: 1, syntax: syntax}})
+	for name, want := range map[string]int{"server": 5, "embeds": 2, "hasState": 1, "list": 1} {
+		if len(methods[name]) != want {
+			t.Errorf("%s: got %v, want %d methods", name, methods[name], want)
+		}
+	}
+}
+
+// isTestHelper reports whether only tests use the package. The name of such a package, or of its folder, ends with "test".
+// The limiter's simulator is one too.
+func isTestHelper(dir string) bool {
+	return strings.Contains(dir+"/", "test/") || dir == "limiter/internal/sim"
+}
+
+// goFile is a parsed file of the module. Of a test file only the imports are parsed.
+type goFile struct {
+	name   string // relative to the module's root
+	test   bool
+	lines  int // 0 if the file is generated
+	syntax *ast.File
+}
+
+// modulePackages returns the module's Go files by their directory, for all build tags. It leaves out nested modules.
+func modulePackages(t *testing.T) map[string][]goFile {
+	t.Helper()
+	packages, err := parseModule()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return packages
+}
+
+var parseModule = sync.OnceValues(func() (map[string][]goFile, error) {
+	packages := map[string][]goFile{}
+	return packages, fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		if entry.IsDir() {
+			_, err := fs.Stat(repository, name+"/go.mod")
+			if base := entry.Name(); err == nil || base[0] == '.' || base == "testdata" || base == "node_modules" {
+				return fs.SkipDir
+			}
+			return nil
+		}
+		if path.Ext(name) != ".go" {
+			return nil
+		}
+		text, err := fs.ReadFile(repository, name)
+		if err != nil {
+			return err
+		}
+		file, mode := goFile{name: name, test: strings.HasSuffix(name, "_test.go")}, parser.ParseComments|parser.SkipObjectResolution
+		if file.test {
+			mode |= parser.ImportsOnly
+		}
+		if file.syntax, err = parser.ParseFile(token.NewFileSet(), name, text, mode); err != nil {
+			return err
+		}
+		if !ast.IsGenerated(file.syntax) {
+			file.lines = strings.Count(string(text), "\n")
+		}
+		packages[path.Dir(name)] = append(packages[path.Dir(name)], file)
+		return nil
+	})
+})
+
+func countLines(files []goFile) (source, tests int) {
+	for _, file := range files {
+		if file.test {
+			tests += file.lines
+		} else {
+			source += file.lines
+		}
+	}
+	return source, tests
+}
+
+// declaredNames returns the types, constants, variables and functions that a file declares at its top level.
+func declaredNames(file *ast.File) (names []*ast.Ident) {
+	for _, decl := range file.Decls {
+		switch decl := decl.(type) {
+		case *ast.FuncDecl:
+			if decl.Recv == nil {
+				names = append(names, decl.Name)
+			}
+		case *ast.GenDecl:
+			for _, spec := range decl.Specs {
+				switch spec := spec.(type) {
+				case *ast.TypeSpec:
+					names = append(names, spec.Name)
+				case *ast.ValueSpec:
+					names = append(names, spec.Names...)
+				}
+			}
+		}
+	}
+	return names
+}
+
+// methodsByType returns the set of hand-written methods of each type in a package. The methods of a wrapper also count for the
+// type that it wraps, because moving methods to a wrapper does not make that type any simpler.
+func methodsByType(files []goFile) map[string]map[string]bool {
+	var declared []*ast.FuncDecl
+	wraps := map[string]string{} // has an entry for every type of the package
+	for _, file := range files {
+		if file.test || file.lines == 0 {
+			continue
+		}
+		for node := range ast.Preorder(file.syntax) {
+			switch node := node.(type) {
+			case *ast.TypeSpec:
+				wraps[node.Name.Name] = wrappedType(node.Type)
+			case *ast.FuncDecl:
+				if node.Recv != nil {
+					declared = append(declared, node)
+				}
+			}
+		}
+	}
+	methods := map[string]map[string]bool{}
+	for name := range wraps {
+		methods[name] = map[string]bool{}
+	}
+	for _, decl := range declared {
+		receiver := typeName(decl.Recv.List[0].Type)
+		method := receiver + "." + decl.Name.Name
+		for name := receiver; methods[name] != nil && !methods[name][method]; name = wraps[name] {
+			methods[name][method] = true
+		}
+	}
+	return methods
+}
+
+// wrappedType returns T for the definitions T, struct{ *T } and struct{ field *T }, with or without the pointer. Otherwise it
+// returns "".
+func wrappedType(definition ast.Expr) string {
+	if s, ok := definition.(*ast.StructType); ok && s.Fields.NumFields() == 1 {
+		definition = s.Fields.List[0].Type
+	}
+	return typeName(definition)
+}
+
+// typeName returns T for T, *T and T[P]. It returns "" for other types, and for those of other packages.
+func typeName(expr ast.Expr) string {
+	switch expr := expr.(type) {
+	case *ast.Ident:
+		return expr.Name
+	case *ast.StarExpr:
+		return typeName(expr.X)
+	case *ast.IndexExpr:
+		return typeName(expr.X)
+	case *ast.IndexListExpr:
+		return typeName(expr.X)
+	}
+	return ""
+}
