@@ -12,9 +12,9 @@ import (
 // Main runs the tests of a package that starts clusters, and fails if they leave goroutines behind. Call it from TestMain.
 func Main(m *testing.M) {
 	// More at a time than there are cores: most of the time clusters wait, for an election, a lease or a horizon.
-	if flag.Parse(); flag.Lookup("test.parallel").Value.String() == flag.Lookup("test.parallel").DefValue {
-		flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
-	}
+	// The command line may say otherwise.
+	flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
+	flag.Parse()
 	// `.ci/run long` runs those that take long.
 	if flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" {
 		flag.Set("test.skip", "_Long$")
