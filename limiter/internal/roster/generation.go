@@ -7,33 +7,37 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A reset gives a bucket a new generation, which is part of its name. No counter is set back, so no order of messages can mix
-// two generations. A node that learns of a reset late keeps spending its old share. So around a reset, at most the rest of the
-// old generation and the limit of the new one pass. Each decision looks the name up again, because callers cache the result of
-// Limiter.Bucket.
+// A reset starts a new generation of a bucket, and each generation has its own bucket ID. No counter is set back, so messages
+// cannot mix two generations, whatever their order. A node that learns of a reset late keeps spending its old share. So around
+// a reset, the cluster admits at most the rest of the old generation plus the limit of the new one. Each decision looks up the
+// current ID again, because callers cache the result of Limiter.Bucket.
 //
-// Forgetting a generation would be another reset. So old generations are handed back to the first name, from a horizon on
-// (raftfsm/rules/resets.go). For one window, a sliding window then counts the parts of both names, and an overflow cell does
-// not decide. A token bucket starts empty.
+// Simply forgetting an old generation would reset the bucket a second time. Instead, the bucket is handed back: from an agreed
+// horizon on, it counts under its original ID again (see raftfsm/rules/resets.go). For one window after that, a sliding window
+// counts the subwindows of both IDs, and cannot be decided in an overflow bucket. A token bucket that is handed back starts
+// empty.
 
-// generations are the names of the buckets that were reset, immutable.
+// generations is an immutable index of the buckets that were reset.
 type generations struct {
-	list       []rule.Reset
-	newest     uint64
-	Names      map[rule.BucketID]generation
-	OtherNames map[rule.BucketID]rule.BucketID // the other name of each name of a handed-back bucket
+	list   []rule.Reset // the resets from which the index was built
+	newest uint64       // the highest generation number in list
+	// Names maps the original ID of each reset bucket to its current generation.
+	Names map[rule.BucketID]generation
+	// OtherNames maps the original ID of a handed-back bucket to its generation's ID, and that ID to the original ID.
+	OtherNames map[rule.BucketID]rule.BucketID
 }
 
+// generation is the current generation of a reset bucket. Times are Unix milliseconds, and 0 means that there is no such time.
 type generation struct {
-	ID      rule.BucketID
-	Number  uint64
-	Until   int64
-	ended   int64 // the last end of a generation, of this one or an earlier
-	Earlier int64 // the last end of an earlier one
+	ID      rule.BucketID // the ID under which this generation counts
+	Number  uint64        // the log index of the reset
+	Until   int64         // when the bucket is handed back to its original ID
+	ended   int64         // the later of Until and Earlier
+	Earlier int64         // when an earlier generation was last handed back
 }
 
-// NewGenerations translates the resets of a State; nil for none. before is what was known so far: it is reused if nothing
-// changed, because a State comes with every horizon.
+// NewGenerations builds the index of resets, or returns nil if resets is empty. before is the previous index, or nil. If the
+// resets have not changed, before is returned. That is the usual case, because every new horizon brings a new State.
 func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	if len(resets) == 0 {
 		return nil
@@ -41,11 +45,17 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	if before != nil && slices.Equal(before.list, resets) {
 		return before
 	}
-	g := &generations{list: slices.Clone(resets), Names: make(map[rule.BucketID]generation, len(resets)), OtherNames: map[rule.BucketID]rule.BucketID{}}
+	g := &generations{
+		list:       slices.Clone(resets),
+		Names:      make(map[rule.BucketID]generation, len(resets)),
+		OtherNames: map[rule.BucketID]rule.BucketID{},
+	}
 	for _, r := range resets {
 		g.newest = max(g.newest, r.Generation)
 		id := GenerationID(r.Bucket, r.Generation)
-		g.Names[r.Bucket] = generation{ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis}
+		g.Names[r.Bucket] = generation{
+			ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis,
+		}
 		if r.UntilMillis != 0 {
 			g.OtherNames[r.Bucket], g.OtherNames[id] = id, r.Bucket
 		}
@@ -53,9 +63,9 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	return g
 }
 
-// GenerationID is the name of a bucket in a generation. It keeps the policy's byte, by which room is shared out, and the half
-// that shards, overflow cells and shares depend on: when a bucket is handed back, each node holds in the window after what it
-// held in the one before.
+// GenerationID returns the ID of the bucket id in the generation with the given number. Only bytes 1 to 7 change. Byte 0 stays,
+// because it selects the policy's memory quota. The last eight bytes stay, because they select the shard, the overflow bucket
+// and the nodes' shares. So when a bucket is handed back, each node has the same share as in the window before.
 func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 	var zero [16]byte
 	var n [8]byte
@@ -66,7 +76,8 @@ func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 	return id
 }
 
-// Name is what the bucket with the first name id is called in the window of length seconds that holds ms.
+// Name returns the ID under which a bucket counts at the time ms (Unix milliseconds). id is the bucket's original ID, and
+// seconds is its Rule.Window.
 func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	if v.Generations == nil {
 		return id
@@ -81,9 +92,9 @@ func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	return g.ID
 }
 
-// HandedBack reports whether id, a first name, counts again after a generation that counted in the window that begins at begin:
-// what was spent there stands under another name. That stays so if it was reset once more: nodes that do not know that yet
-// spend and ask under the first name.
+// HandedBack reports whether the window that begins at begin (Unix milliseconds) lies before the time at which the bucket was
+// handed back to its original ID, id. If so, that window's usage was counted under another ID. The result stays true after a
+// further reset, because nodes that have not learned of that reset still spend and ask under the original ID.
 func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
 	if v.Generations == nil {
 		return false

@@ -9,42 +9,62 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A node that leaves permanently hands what it holds to an heir: a list of the net of each bucket in each window whose counters it
-// has, and its mark. Once a log entry names the two and the list, the heir's base grows by the leaver's in the windows that the
-// list covers, and its net by what the list says; in windows that begin above the leaver's mark, in which the leaver never
-// acted, it grows by the whole base. In a window at or below the mark that the list does not cover the leaver's spending is
-// unknown, so the heir gets nothing.
+// A node that leaves permanently (the leaver) hands its shares to another node (the heir). The handoff consists of the leaver's
+// high-water mark and a list. The list has the leaver's net (used + given − received) for each bucket and window for which it
+// has counters. The handoff takes effect when a log entry names the leaver, the heir and the list. What the heir gets then
+// depends on the window:
 //
-// Lists are not merged: an heir that leaves in turn hands on the lists that it holds beside its own, because each covers other
-// windows. What came by way of several nodes counts only if each of their lists covers the window.
+//   - If the window begins after the high-water mark, the leaver never acted in it. The heir gets the leaver's whole share.
+//   - If the list covers the window, the heir adds the leaver's share to its own share, and the listed net to its own net.
+//   - Otherwise the leaver's spending is unknown, and the heir gets nothing.
 //
-// A sliding window is listed by parts. Its share counts only if the list covers every part of the runs in question.
-// Windows shorter than a minute are not listed, because they end before the list arrives.
+// Lists are never merged, because each covers different windows. An heir that leaves in turn passes on the lists that it holds,
+// together with its own. A share that has passed through several nodes counts only if the lists of all these nodes cover the
+// window.
+//
+// A sliding window is listed by subwindows. Its share counts only if the list covers every subwindow of the windows that the
+// decision looks at. Windows shorter than a minute are not listed, because they end before the list arrives.
 
-// HandoffList is one list of what a leaver spent, as its heir keeps it. It does not change except for entries, which go when
-// all their windows are gone.
+// RecordedMillis is the length of the shortest window whose counters are written to the records file. For shorter windows, a
+// restarted node has a share again in the first window that begins after its high-water mark, some seconds later.
+const RecordedMillis = int64(60_000)
+
+// HandoffList is the heir's copy of the list of what one leaver has spent. Only Entries ever changes. Times are Unix
+// milliseconds.
 type HandoffList struct {
 	Leaver string
-	// The leaver had no counters for windows that begin at or below LostThrough. ended is the greatest clock reading that it
-	// acted on, and slack is how long it kept windows. Windows that were gone by then are not covered.
-	LostThrough, Ended, Slack int64
-	Until                     int64                          // when the window after the last of the entries ends
-	Entries                   atomic.Pointer[[]HandoffEntry] // sorted by bucket and window
+	// LostThrough is the time up to which the leaver had lost its counters. Windows that begin then or earlier are not covered.
+	LostThrough int64
+	// Ended is the latest clock reading on which the leaver acted. Windows whose counters the leaver may have dropped by then
+	// are not covered.
+	Ended int64
+	// Slack is for how many milliseconds the leaver kept counters beyond the end of the following window.
+	Slack int64
+	// Until is one window length after the end of the latest entry. From then on, no entry affects a decision.
+	Until int64
+	// Entries is sorted by bucket ID and subwindow. It is set to nil after Until has passed.
+	Entries atomic.Pointer[[]HandoffEntry]
 }
 
-// HandoffEntry is what a leaver's counters say of one bucket in one window, in grains.
+// HandoffEntry holds a leaver's counters for one subwindow of one bucket.
 type HandoffEntry struct {
-	ID          rule.BucketID
-	N           int64
-	Used, Net   int64
-	Limit       int64 // units, as last asked for there
-	Span        rule.Span
-	Alg         rule.Algorithm
-	Overflow    bool // of an overflow cell: it stands for the buckets that have no entry
-	Lost        bool // the leaver could not prove what it did
-	WholeWindow bool // n names a whole sliding window (lists written below level 4)
+	ID    rule.BucketID
+	N     int64 // the subwindow's number
+	Used  int64 // the milliunits that the leaver admitted
+	Net   int64 // the leaver's used + given − received, in milliunits
+	Limit int64 // the bucket's limit in units, as the leaver last saw it
+	Span  rule.Span
+	Alg   rule.Algorithm
+	// Overflow is true for the entry of an overflow bucket. It applies to all its buckets that have no entry themselves.
+	Overflow bool
+	// Lost is true if the leaver could not prove what it had spent in the window.
+	Lost bool
+	// WholeWindow is true if N is the number of a whole sliding window, and not of a subwindow. Only old versions (below level
+	// 4) wrote such entries.
+	WholeWindow bool
 }
 
+// Grid returns the grid in which e.N is counted.
 func (e *HandoffEntry) Grid() rule.Grid {
 	if e.WholeWindow {
 		return rule.Grid{Span: e.Span, Subwindows: 1}
@@ -52,36 +72,42 @@ func (e *HandoffEntry) Grid() rule.Grid {
 	return rule.NewGrid(e.Span, e.Alg)
 }
 
+// Compare returns -1, 0 or +1 if e sorts before, at or after the entry for the bucket id and subwindow n.
 func (e *HandoffEntry) Compare(id *rule.BucketID, n int64) int {
 	return cmp.Or(bytes.Compare(e.ID[:], id[:]), cmp.Compare(e.N, n))
 }
 
-// Handoff is what one node hands over: its own list first, then those that it inherited.
+// Handoff is everything that a leaver hands to its heir: its own list first, then the lists that it had inherited.
 type Handoff struct {
 	Lists []*HandoffList
 }
 
-func (q *Handoff) of(leaver string) *HandoffList {
-	for _, i := range q.Lists {
-		if i.Leaver == leaver {
-			return i
+// of returns the list of the given leaver, or nil.
+func (h *Handoff) of(leaver string) *HandoffList {
+	for _, l := range h.Lists {
+		if l.Leaver == leaver {
+			return l
 		}
 	}
 	return nil
 }
 
-// Covers reports whether the leaver knew what it had done in a window.
-func (i *HandoffList) Covers(w rule.Grid, n int64) bool {
-	if i.OfPledges() && !w.Span.Pledged() {
+// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. Such a list has a
+// Slack of 0, which a list that a node writes itself never has. l may be nil.
+func (l *HandoffList) OfPledges() bool { return l != nil && l.Slack == 0 }
+
+// Covers reports whether the list is complete for subwindow n of the grid g, so that it shows all that the leaver spent there.
+func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
+	if l.OfPledges() && !g.Span.Pledged() {
 		return false
 	}
-	return w.Length() >= RecordedMillis && w.Aligned(n) > i.LostThrough && w.End(n)+w.Length()+i.Slack > i.Ended &&
-		(w.End(n)+w.Length() > i.Until || i.Entries.Load() != nil)
+	return g.Length() >= RecordedMillis && g.Aligned(n) > l.LostThrough && g.End(n)+g.Length()+l.Slack > l.Ended &&
+		(g.End(n)+g.Length() > l.Until || l.Entries.Load() != nil)
 }
 
-// Of returns the entries of a bucket.
-func (i *HandoffList) Of(id rule.BucketID) []HandoffEntry {
-	list := i.Entries.Load()
+// Of returns the entries of the bucket id, in the order of their subwindows.
+func (l *HandoffList) Of(id rule.BucketID) []HandoffEntry {
+	list := l.Entries.Load()
 	if list == nil {
 		return nil
 	}
@@ -93,30 +119,34 @@ func (i *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 	return (*list)[from:to]
 }
 
-// InheritedLeave is a leave whose leaver's shares have come to this node, by way of others or not.
+// InheritedLeave describes a leaver whose shares this node holds, either directly or through other heirs that have left too.
 type InheritedLeave struct {
-	Leaver    uint16
-	HighWater int64
-	List      *HandoffList // nil if this node does not have it (any more)
-	// Next is the heir's own leave if the heir has left too, or -1 if the heir is this node.
+	Leaver    uint16       // the leaver's index in the PeerTable
+	HighWater int64        // in Unix milliseconds; the leaver did not act in any window that begins later
+	List      *HandoffList // what the leaver spent, or nil if this node does not have the list
+	// Next is -1 if this node is the leaver's direct heir. Otherwise it is the index in View.InheritedLeaves of the direct
+	// heir's own leave.
 	Next int
 }
 
-// inheritedSlot is a legacy that matters in the windows of a roster, and its leaver's place there, -1 for one that only
-// others' shares came by way of.
-type inheritedSlot struct{ Leave, Slot int }
+// inheritedSlot links an inherited leave to the leaver's share under one roster.
+type inheritedSlot struct {
+	Leave int // an index in View.InheritedLeaves
+	Slot  int // the leaver's position in the roster, or -1 if the roster gives the leaver no share
+}
 
-// applyLeaves fills in what the leaves say: which legacies this node has, and who holds whose share under each roster.
+// applyLeaves fills in the parts of v that depend on leaves: whose shares this node has inherited, and which node holds which
+// share under each roster.
 func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) {
 	if len(leaves) == 0 {
 		return
 	}
 	v.Leave = leaves[len(leaves)-1].Index
-	index := map[string]int{} // leaver -> legacy
-	var mark int64
+	index := map[string]int{} // maps a leaver's ID to its index in v.InheritedLeaves
+	var highWater int64
 	for _, f := range leaves {
-		if mark = max(mark, f.MarkMillis); f.Heir == self {
-			v.InheritedTo = mark + 1 // the shares of any earlier leaver may have come along
+		if highWater = max(highWater, f.MarkMillis); f.Heir == self {
+			v.InheritedTo = highWater + 1 // this leaver may have passed on the shares of any earlier leaver
 		}
 		if _, twice := index[f.Leaver]; twice || rule.FinalHeir(leaves, f.Leaver) != self {
 			continue
@@ -136,7 +166,8 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 		if !mine {
 			continue
 		}
-		// The list is with the one that came to this node itself.
+		// The leaver's list is part of the handoff that this node received directly, which is the last one in the chain of
+		// heirs.
 		last := f
 		if next, ok := index[f.Heir]; ok {
 			v.InheritedLeaves[k].Next = next
@@ -164,7 +195,7 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 		}
 		p, ok := peers.Add(heir)
 		if !ok {
-			continue // a share whose holder cannot be asked does not count
+			continue // the peer table is full, so the heir cannot be asked and the share is left out
 		}
 		if holds == nil {
 			holds = make([][]int, len(r.Peers), len(r.Peers)+len(leaves))
@@ -186,7 +217,7 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 	}
 	r.Holds = holds
 	for k := range v.InheritedLeaves {
-		// A leaver without a place may hold what it borrowed, or a share that came by way of it.
+		// A leaver that is not in this roster still matters. It may have borrowed units, or passed on another leaver's share.
 		slot := -1
 		if pos := slices.Index(r.Peers, v.InheritedLeaves[k].Leaver); pos >= 0 && pos < r.Size {
 			slot = pos
@@ -195,10 +226,11 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 	}
 }
 
-// Left reports whether the node at pos handed its share to another.
+// Left reports whether the node at position pos has left and handed its share to an heir.
 func (r *Version) Left(pos int) bool { return r.Holds != nil && len(r.Holds[pos]) == 0 }
 
-// Holding is what the node at pos holds of limit, in units: its own share and those of the nodes that left it theirs.
+// Holding returns the units of limit that the node at position pos holds: its own share plus the shares that it has inherited.
+// low is the bucket's rule.LowHash. If r is nil or pos is negative, the result is 0.
 func (r *Version) Holding(low uint64, pos int, limit int64) (sum int64) {
 	if r == nil || pos < 0 {
 		return 0
@@ -212,16 +244,17 @@ func (r *Version) Holding(low uint64, pos int, limit int64) (sum int64) {
 	return sum
 }
 
-// setEntries sorts and sets the entries.
-func (i *HandoffList) setEntries(list []HandoffEntry) {
+// setEntries sorts list, stores it as l's entries and computes l.Until.
+func (l *HandoffList) setEntries(list []HandoffEntry) {
 	slices.SortFunc(list, func(a, b HandoffEntry) int { return a.Compare(&b.ID, b.N) })
 	for k := range list {
-		i.Until = max(i.Until, list[k].Grid().End(list[k].N)+list[k].Span.Length())
+		l.Until = max(l.Until, list[k].Grid().End(list[k].N)+list[k].Span.Length())
 	}
-	i.Entries.Store(&list)
+	l.Entries.Store(&list)
 }
 
-// AddsNode reports whether the newest roster has a node that the one before the change did not have.
+// AddsNode reports whether v's newest roster lists a node that the newest roster of old does not list. This node itself does
+// not count.
 func (v *View) AddsNode(old *View) bool {
 	if len(v.Rosters) == 0 || len(old.Rosters) == 0 {
 		return false
@@ -237,10 +270,3 @@ func (v *View) AddsNode(old *View) bool {
 	}
 	return false
 }
-
-// RecordedMillis is the shortest window that has records. After a restart shorter ones start again with the next
-// window that begins above the mark, some seconds later.
-const RecordedMillis = int64(60_000)
-
-// OfPledges reports whether the list was made of a removed node's pledges. A node's own list always has slack.
-func (i *HandoffList) OfPledges() bool { return i != nil && i.Slack == 0 }

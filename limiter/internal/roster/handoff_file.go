@@ -12,44 +12,56 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A list on its way to the heir, and in the heir's file. Integers are little endian.
+// A handoff has the same format on its way to the heir and in the heir's file. Integers are little endian, and the numbers in
+// parentheses are sizes in bytes.
 //
-//	magic (8) · number of lists (2) · for each: length of the leaver's id (1) · id · lost through (8) · ended (8) · slack (8) ·
-//	blocks: number of entries (4) · entries of 56 bytes; a block of none ends the list
-//	entry   bucket (16) · window number (8) · used (8) · net (8) · limit (8) · window length in seconds (4) · algorithm (1) ·
-//	        flags (1) · zero (2)
+//	handoff  magic (8) · number of lists (2) · lists
+//	list     length of the leaver's ID (1) · ID · lost through (8) · ended (8) · slack (8) · blocks
+//	block    number of entries (4) · entries; an empty block ends the list
+//	entry    bucket ID (16) · subwindow number (8) · used (8) · net (8) · limit (8) · window length in seconds (4) ·
+//	         algorithm (1) · flags (1) · zero (2)
 //
-// It is named by the SHA-256 of all its bytes, which the log entry of the leave repeats.
+// A handoff is identified by the SHA-256 of all its bytes. The log entry of the leave contains that hash.
+
 const (
+	// HandoffMagic is the first eight bytes of a handoff.
 	HandoffMagic = "SLLEAVE1"
-	entryLen     = 56
-	MaxLists     = 256
-	// blockEntries bounds what is in memory at a time while a list is written or read.
+	// entryLen is the size of an entry in bytes.
+	entryLen = 56
+	// MaxLists is the maximum number of lists in one handoff.
+	MaxLists = 256
+	// blockEntries is the maximum number of entries in a block. It bounds the buffer that writing a list needs.
 	blockEntries = 4096
 
+	// These are the bits of an entry's flags.
 	entryOverflow  = 1
 	entryLost      = 2
-	entrySubwindow = 4 // the number is that of a part of a sliding window
+	entrySubwindow = 4 // the entry's number counts subwindows of a sliding window, not whole windows
 )
 
-// Bequest describes a leaver's list of spending to its heir and to the log.
+// Bequest describes a handoff, a leaving node's list of what it has spent. The heir and the log entry of the leave need these
+// values.
 type Bequest struct {
-	List       [32]byte // the list's SHA-256
-	MarkMillis int64    // for Leave.MarkMillis
-	// Applied is the index of the newest leave that the list takes into account. If a later leave made this node an heir, the
-	// list is incomplete. The log must then refuse the leave, and the list must be written again.
+	List       [32]byte // the SHA-256 of the handoff
+	MarkMillis int64    // the value for Leave.MarkMillis
+	// Applied is the log index of the newest leave that the handoff takes into account. If a later leave has made this node an
+	// heir, the handoff is incomplete. The log must then refuse this node's leave, and the node must write the handoff again.
 	Applied uint64
-	Bytes   int64
+	// Bytes is the size of the handoff.
+	Bytes int64
 }
 
+// ListWriter writes a handoff to W. For each list, call Head, then Entries any number of times, then End. The caller writes the
+// magic and the number of lists first, and flushes W at the end.
 type ListWriter struct {
 	W      *bufio.Writer
-	Digest hash.Hash
-	Count  int64
-	Err    error
+	Digest hash.Hash // the hash of all bytes written so far
+	Count  int64     // the number of bytes written so far
+	Err    error     // the first error; after it, nothing more is written
 	buf    []byte
 }
 
+// Bytes writes b unchanged.
 func (o *ListWriter) Bytes(b []byte) {
 	if o.Err != nil {
 		return
@@ -59,14 +71,16 @@ func (o *ListWriter) Bytes(b []byte) {
 	_, o.Err = o.W.Write(b)
 }
 
-func (o *ListWriter) Head(i *HandoffList) {
-	b := append([]byte{byte(len(i.Leaver))}, i.Leaver...)
-	for _, v := range []int64{i.LostThrough, i.Ended, i.Slack} {
+// Head begins the list l by writing all of it except its entries.
+func (o *ListWriter) Head(l *HandoffList) {
+	b := append([]byte{byte(len(l.Leaver))}, l.Leaver...)
+	for _, v := range []int64{l.LostThrough, l.Ended, l.Slack} {
 		b = binary.LittleEndian.AppendUint64(b, uint64(v))
 	}
 	o.Bytes(b)
 }
 
+// Entries appends entries to the current list, in blocks of at most blockEntries.
 func (o *ListWriter) Entries(list []HandoffEntry) {
 	for len(list) > 0 {
 		n := min(len(list), blockEntries)
@@ -95,27 +109,29 @@ func (o *ListWriter) Entries(list []HandoffEntry) {
 	}
 }
 
+// End ends the current list with an empty block.
 func (o *ListWriter) End() { o.Bytes([]byte{0, 0, 0, 0}) }
 
-// ReadHandoff reads what WriteBequest wrote, with at most MaxEntries entries, and returns its name. Every value is checked: the
-// bytes come from another node, and from a disk.
+// ReadHandoff reads a handoff with at most maxEntries entries, and returns it with its SHA-256. It checks every value, because
+// the bytes come from another node or from a disk. If the bytes are malformed, the error wraps rule.ErrBequest.
 func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	in := listReader{r: bufio.NewReaderSize(r, 64<<10), digest: sha256.New()}
-	var name [32]byte
+	var digest [32]byte
 	if string(in.bytes(8)) != HandoffMagic {
-		return nil, name, in.fail("not a list")
+		return nil, digest, in.fail("not a list")
 	}
-	q := &Handoff{}
+	h := &Handoff{}
 	count := int(binary.LittleEndian.Uint16(in.bytes(2)))
 	if count < 1 || count > MaxLists {
-		return nil, name, in.fail("number of lists")
+		return nil, digest, in.fail("number of lists")
 	}
 	for range count {
-		i, list := &HandoffList{}, []HandoffEntry(nil)
-		i.Leaver = string(in.bytes(int(in.bytes(1)[0])))
-		i.LostThrough, i.Ended, i.Slack = in.int64(), in.int64(), in.int64()
-		if i.Leaver == "" || q.of(i.Leaver) != nil || i.Slack < 0 || i.Slack > rule.MaxWireUnit || !inRange(i.LostThrough) || !inRange(i.Ended) {
-			return nil, name, in.fail("head of a list")
+		l, entries := &HandoffList{}, []HandoffEntry(nil)
+		l.Leaver = string(in.bytes(int(in.bytes(1)[0])))
+		l.LostThrough, l.Ended, l.Slack = in.int64(), in.int64(), in.int64()
+		if l.Leaver == "" || h.of(l.Leaver) != nil || l.Slack < 0 || l.Slack > rule.MaxWireUnit ||
+			!inRange(l.LostThrough) || !inRange(l.Ended) {
+			return nil, digest, in.fail("head of a list")
 		}
 		for {
 			n := int(binary.LittleEndian.Uint32(in.bytes(4)))
@@ -123,39 +139,40 @@ func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 				break
 			}
 			if maxEntries -= n; n > blockEntries || maxEntries < 0 {
-				return nil, name, in.fail("number of entries")
+				return nil, digest, in.fail("number of entries")
 			}
 			for range n {
 				e, ok := in.entry()
 				if !ok {
-					return nil, name, in.fail("entry")
+					return nil, digest, in.fail("entry")
 				}
-				list = append(list, e)
+				entries = append(entries, e)
 			}
 		}
-		i.setEntries(list)
-		for k := 1; k < len(list); k++ {
-			if list[k-1].Compare(&list[k].ID, list[k].N) == 0 {
-				return nil, name, in.fail("two entries for one window")
+		l.setEntries(entries)
+		for k := 1; k < len(entries); k++ {
+			if entries[k-1].Compare(&entries[k].ID, entries[k].N) == 0 {
+				return nil, digest, in.fail("two entries for one window")
 			}
 		}
-		q.Lists = append(q.Lists, i)
+		h.Lists = append(h.Lists, l)
 	}
 	if in.err != nil {
-		return nil, name, in.fail("cut short")
+		return nil, digest, in.fail("cut short")
 	}
 	if _, err := in.r.ReadByte(); err == nil {
-		return nil, name, in.fail("trailing bytes")
+		return nil, digest, in.fail("trailing bytes")
 	} else if !errors.Is(err, io.EOF) {
-		return nil, name, err
+		return nil, digest, err
 	}
-	in.digest.Sum(name[:0])
-	return q, name, nil
+	in.digest.Sum(digest[:0])
+	return h, digest, nil
 }
 
 // inRange reports whether a time or a window number is small enough that arithmetic with it cannot overflow.
 func inRange(v int64) bool { return v > -rule.MaxWireUnit && v < rule.MaxWireUnit }
 
+// listReader reads the bytes of a handoff and hashes them. It remembers the first error.
 type listReader struct {
 	r      *bufio.Reader
 	digest hash.Hash
@@ -163,7 +180,7 @@ type listReader struct {
 	buf    [256]byte
 }
 
-// bytes are the next n, zeros once something went wrong.
+// bytes returns the next n bytes, or n zeros after an error. The result is valid until the next call.
 func (in *listReader) bytes(n int) []byte {
 	b := in.buf[:n]
 	if in.err == nil {
@@ -178,6 +195,8 @@ func (in *listReader) bytes(n int) []byte {
 
 func (in *listReader) int64() int64 { return int64(binary.LittleEndian.Uint64(in.bytes(8))) }
 
+// fail returns the reader's I/O error, if there was one other than the end of the input. Otherwise it returns a rule.ErrBequest
+// that names what is malformed.
 func (in *listReader) fail(what string) error {
 	if in.err != nil && !errors.Is(in.err, io.EOF) && !errors.Is(in.err, io.ErrUnexpectedEOF) {
 		return in.err
@@ -185,6 +204,7 @@ func (in *listReader) fail(what string) error {
 	return fmt.Errorf("%w: %s", rule.ErrBequest, what)
 }
 
+// entry reads the next entry, and reports whether all its values are valid.
 func (in *listReader) entry() (e HandoffEntry, ok bool) {
 	b := in.bytes(entryLen)
 	word := func(at int) int64 { return int64(binary.LittleEndian.Uint64(b[at:])) }
@@ -195,6 +215,8 @@ func (in *listReader) entry() (e HandoffEntry, ok bool) {
 	e.Overflow, e.Lost = b[53]&entryOverflow != 0, b[53]&entryLost != 0
 	e.WholeWindow = e.Alg == rule.SlidingWindow && b[53]&entrySubwindow == 0
 	rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-	return e, in.err == nil && rule.ValidRule(&rl) && b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[54] == 0 && b[55] == 0 &&
-		e.Used >= 0 && e.Used <= rule.MaxWireUnit && e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit && e.N > -(int64(1)<<60)/e.Span.Length() && e.N < (int64(1)<<60)/e.Span.Length()
+	return e, in.err == nil && rule.ValidRule(&rl) &&
+		b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[54] == 0 && b[55] == 0 &&
+		e.Used >= 0 && e.Used <= rule.MaxWireUnit && e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit &&
+		e.N > -(int64(1)<<60)/e.Span.Length() && e.N < (int64(1)<<60)/e.Span.Length()
 }

@@ -7,44 +7,64 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// MaxPeers bounds the nodes ever seen in one process's life, so that an index fits 16 bits.
-const MaxPeers = 1 << 14
+const (
+	// MaxPeers is the maximum number of nodes that one process can ever see. It keeps a peer's index within 16 bits.
+	MaxPeers = 1 << 14
 
-// Peer is another node (or this one) as far as messages go. Fields are atomic: shards share it.
+	// LongWait is the longest time, in nanoseconds, that a request waits for a loan.
+	LongWait = int64(500e6)
+	// MaxPause is the longest time, in nanoseconds, between two retries of a waiting request. If more time has passed, this
+	// node itself was stalled, and the excess does not count as waiting.
+	MaxPause = int64(50e6)
+	// AliveNanos is how long after its last packet a peer is still assumed to be running.
+	AliveNanos = int64(3e9)
+
+	// heardStep is the resolution of Peer.HeardAt in nanoseconds. It saves a write for each packet of a busy peer.
+	heardStep = int64(10e6)
+	// suspectAfter is the number of unanswered asks after which a peer is suspected to be down.
+	suspectAfter = 3
+	// suspectNanos is how long a suspected peer is not asked. Each further unanswered ask doubles the pause, up to eight times
+	// this value.
+	suspectNanos = int64(100e6)
+)
+
+// Peer is what this node knows about the reachability and the clocks of a node. The table also has a Peer for this node itself.
+// Most fields are atomic, because all shards share them. Monotonic times are in nanoseconds.
 type Peer struct {
 	ID   string
-	Hash uint64
-	// Inc is the newest incarnation heard of.
+	Hash uint64 // the rule.NodeHash of ID
+	// Inc is the peer's highest incarnation (the number of its process) seen in a packet.
 	Inc atomic.Uint64
-	// unanswered counts asks that went without an answer since the peer was last heard; suspectUntil is the monotonic
-	// time until which it is not asked, so that a dead node costs a few waits a second and not one for each request.
-	unanswered   atomic.Int32
+	// unanswered counts the asks that got no answer since the peer's last packet. Asks to a peer that may merely be busy do not
+	// count.
+	unanswered atomic.Int32
+	// suspectUntil is the monotonic time until which the peer is not asked, or 0. A dead node thus delays a few requests a
+	// second, and not every request.
 	suspectUntil atomic.Int64
-	// silence is for how long it has been asked since its last answer; silentAt is when that last grew.
-	silence, silentAt atomic.Int64
-	// Ahead is by how many milliseconds its clock was ahead of ours when it was last heard, the way of the packet left
-	// out. It decides nothing but whom to ask and when.
+	// silence is for how many nanoseconds the peer has been asked in vain since its last answer.
+	silence atomic.Int64
+	// silentAt is the monotonic time at which silence was last increased.
+	silentAt atomic.Int64
+	// Ahead is by how many milliseconds the peer's wall clock was ahead of this node's at its last packet. The packet's travel
+	// time is ignored. Only the statistics use the value.
 	Ahead atomic.Int64
-	// HeardAt is the monotonic time of the last packet, 0 for none; SentAt that of the last news to it, the gossip
-	// goroutine's own.
+	// HeardAt is the monotonic time of the peer's last packet, or 0 if no packet has arrived.
 	HeardAt atomic.Int64
-	SentAt  int64
-	// AwaitedAt is the monotonic time from which on it should be heard, as it shares by the newest rosters; 0 if it does not.
+	// SentAt is the monotonic time of the last update sent to the peer. Only the gossip goroutine uses it.
+	SentAt int64
+	// AwaitedAt is the monotonic time since which this node expects packets from the peer, because the peer is in the newest
+	// rosters. It is 0 if the peer is not in them.
 	AwaitedAt atomic.Int64
-	// Bound is what is known of its monotonic clock; WantClock says that it speaks of token buckets, ClockAskedAt when it was
-	// asked last, the gossip goroutine's own.
-	Bound        atomic.Pointer[ClockBound]
-	WantClock    atomic.Bool
+	// Bound relates the peer's monotonic clock to this node's. It is nil if the relation is unknown.
+	Bound atomic.Pointer[ClockBound]
+	// WantClock is true if the peer has reported on token buckets, so that the auditor needs a reading of the peer's clock.
+	WantClock atomic.Bool
+	// ClockAskedAt is the monotonic time at which the peer was last asked for its clock. Only the gossip goroutine uses it.
 	ClockAskedAt int64
 }
 
-const (
-	heardStep    = int64(10e6) // HeardAt is no finer, so that a stream of packets does not write it each time
-	suspectAfter = 3
-	suspectNanos = int64(100e6) // doubled by each further silence, up to eight times
-)
-
-// NoteHeard notes a sign of life.
+// NoteHeard records that a packet from the peer arrived at the monotonic time mono, and ends any suspicion. inc is the
+// incarnation in the packet, and ahead is the new value for p.Ahead.
 func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	if mono-p.HeardAt.Load() > heardStep {
 		p.HeardAt.Store(mono)
@@ -69,10 +89,11 @@ func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	}
 }
 
-// NoteAnswered notes that asks reach the peer. Other packets do not show that.
+// NoteAnswered records that the peer has answered an ask. Only an answer shows that asks reach the peer; other packets do not.
 func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 
-// NoteUnanswered notes an ask that went without an answer. It reports whether the peer may merely be busy.
+// NoteUnanswered records, at the monotonic time mono, that an ask got no answer in time. It reports whether the peer may merely
+// be busy. Otherwise the ask counts towards suspecting the peer.
 func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
 	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
@@ -84,27 +105,31 @@ func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 	return false
 }
 
+// Suspect reports whether the peer is suspected to be down at the monotonic time mono, and should not be asked.
 func (p *Peer) Suspect(mono int64) bool {
 	u := p.suspectUntil.Load()
 	return u != 0 && mono < u
 }
 
-// PeerTable gives node ids small numbers. Reads take no lock.
+// PeerTable assigns a small index to each node ID. An index never changes. Reads take no lock.
 type PeerTable struct {
-	List atomic.Pointer[[]*Peer]
+	List atomic.Pointer[[]*Peer] // all peers by index; Add replaces the slice with a longer copy
 
-	mu    sync.Mutex
-	index sync.Map // string -> uint16
+	mu    sync.Mutex // serializes Add
+	index sync.Map   // maps a node ID (string) to its index (uint16)
 }
 
+// NewPeerTable returns an empty table.
 func NewPeerTable() *PeerTable {
 	t := &PeerTable{}
 	t.List.Store(&[]*Peer{})
 	return t
 }
 
+// At returns the peer with the index i.
 func (t *PeerTable) At(i uint16) *Peer { return (*t.List.Load())[i] }
 
+// Find returns the index of the node id, and reports whether the table has that node.
 func (t *PeerTable) Find(id string) (uint16, bool) {
 	v, ok := t.index.Load(id)
 	if !ok {
@@ -113,6 +138,7 @@ func (t *PeerTable) Find(id string) (uint16, bool) {
 	return v.(uint16), true
 }
 
+// Add returns the index of the node id, and adds the node if it is new. It reports false if the table is full.
 func (t *PeerTable) Add(id string) (uint16, bool) {
 	if i, ok := t.Find(id); ok {
 		return i, true
@@ -135,27 +161,20 @@ func (t *PeerTable) Add(id string) (uint16, bool) {
 	return i, true
 }
 
-// ClockBound says that when the monotonic clock of another node's incarnation showed theirs, this node's showed mine or more: it
-// answered a question that was asked at mine.
+// ClockBound relates a peer's monotonic clock to this node's. When the peer's clock showed Theirs, this node's clock showed at
+// least Mine, because the peer read its clock to answer a question that was sent at Mine.
 type ClockBound struct {
-	Inc          uint64
-	Mine, Theirs int64
+	Inc    uint64 // the peer's incarnation; the bound is valid only for that process
+	Mine   int64  // when this node sent the question, in its monotonic nanoseconds
+	Theirs int64  // when the peer answered, in the peer's monotonic nanoseconds
 }
 
-// DriftDivisor is the part of a time by which two clocks differ at most after it.
+// DriftDivisor bounds the drift of clocks: over a duration d, two monotonic clocks drift apart by at most d/DriftDivisor.
 const DriftDivisor = 1000
 
-// At is this node's reading before which the other's did not show theirs.
+// At converts theirs, a reading of the peer's monotonic clock, to this node's clock. Allowing for drift, it returns the
+// earliest time at which the peer's clock can have shown that reading.
 func (c *ClockBound) At(theirs int64) int64 {
 	d := theirs - c.Theirs
 	return c.Mine + d - max(d, -d)/DriftDivisor
 }
-
-const (
-	LongWait = int64(500e6)
-	// MaxPause is the most time between two looks. What is beyond it was a stall of this node, and does not count.
-	MaxPause = int64(50e6)
-)
-
-// AliveNanos is how lately a node was heard that is trusted to pass something on.
-const AliveNanos = int64(3e9)

@@ -13,34 +13,38 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Version is a Roster prepared for the ledger. The first size elements of peers are the roster's nodes, each with its own
-// share. After them come heirs that the roster does not name.
+// Version is a rule.Roster in the form that decisions use. A node's position is its index in Peers. The first Size positions
+// are the roster's own nodes, each with one share. The later positions are heirs that the roster does not list.
 type Version struct {
-	Index  uint64
-	From   int64
-	Size   int
-	Peers  []uint16 // indexes in the peer table, in the roster's order
-	Hashes []uint64 // NodeHash of each
-	Self   int      // this node's place, -1 if it holds no share
-	// Holds are the places whose shares each of peers has now, its own first; nil if each has its own.
-	Holds          [][]int
-	InheritedSlots []inheritedSlot // this node's
+	Index  uint64   // the index of the roster's log entry
+	From   int64    // when the roster takes effect, in Unix milliseconds
+	Size   int      // the number of nodes that divide each limit
+	Peers  []uint16 // the nodes' indexes in the PeerTable, in the roster's order
+	Hashes []uint64 // the rule.NodeHash of each node in Peers
+	Self   int      // this node's position, or -1 if it holds no share
+	// Holds lists, for each position, the positions whose shares that node holds now. A node's own position comes first. Holds
+	// is nil if no node of the roster has left.
+	Holds [][]int
+	// InheritedSlots has one element for each leaver whose shares this node has inherited.
+	InheritedSlots []inheritedSlot
 }
 
-// View is the replicated state as the ledger sees it, immutable.
+// View is an immutable snapshot of the replicated state, in the form that decisions use.
 type View struct {
-	Horizon     int64
+	Horizon     int64        // the time up to which the rosters are final, in Unix milliseconds
 	Rosters     []Version    // oldest first
-	Generations *generations // nil for none
-	Leave       uint64       // index of the newest leave
-	// InheritedLeaves are the leaves whose shares this node has now, oldest first.
+	Generations *generations // the buckets that were reset, or nil if there are none
+	Leave       uint64       // the log index of the newest leave, or 0 if there is none
+	// InheritedLeaves lists the nodes that left and whose shares this node holds now, oldest first.
 	InheritedLeaves []InheritedLeave
-	Leavers         []uint16 // all nodes that have an heir
-	// InheritedTo is beyond the marks of the leavers whose shares this node holds or once held; 0 for none.
+	// Leavers holds the PeerTable indexes of all nodes that have left their shares to an heir.
+	Leavers []uint16
+	// InheritedTo is a time in Unix milliseconds. No leaver whose shares this node holds, or once held, has acted in a window
+	// that begins then or later. It is 0 if this node is not the heir in any known leave.
 	InheritedTo int64
 }
 
-// Governing returns the roster that governs a window beginning at begin, or nil.
+// Governing returns the roster for a window that begins at begin (Unix milliseconds), or nil if no known roster is that old.
 func (v *View) Governing(begin int64) *Version {
 	if i := v.IndexAt(begin); i >= 0 {
 		return &v.Rosters[i]
@@ -48,7 +52,8 @@ func (v *View) Governing(begin int64) *Version {
 	return nil
 }
 
-// IndexAt is where the roster that governs ms stands, -1 for none.
+// IndexAt returns the index in v.Rosters of the roster in force at ms (Unix milliseconds), or -1 if no known roster is that
+// old.
 func (v *View) IndexAt(ms int64) int {
 	for i := len(v.Rosters) - 1; i >= 0; i-- {
 		if v.Rosters[i].From <= ms {
@@ -58,8 +63,8 @@ func (v *View) IndexAt(ms int64) int {
 	return -1
 }
 
-// Rank is the place of the node at pos in the bucket's rendezvous order: how many nodes come before it. All nodes reckon
-// the same order from the roster and the bucket's name alone.
+// Rank returns how many nodes come before the node at position pos in a bucket's rendezvous order. That order sorts the nodes
+// by a hash of the node and the bucket, so all nodes compute it without a message. low is the bucket's rule.LowHash.
 func (r *Version) Rank(low uint64, pos int) int {
 	mine := rule.Mix64(low ^ r.Hashes[pos])
 	rank := 0
@@ -74,9 +79,12 @@ func (r *Version) Rank(low uint64, pos int) int {
 	return rank
 }
 
-// Share is the part of limit that the node at pos holds: ⌊L/N⌋, and one more for the first L mod N nodes by
-// the rendezvous order. It never falls as limit rises, so nodes that know different limits together hold at most the
-// highest. A pos of -1 holds nothing.
+// Share returns the units of limit that the roster assigns to the node at position pos. Each of the N nodes gets ⌊limit/N⌋, and
+// the first limit mod N nodes in the bucket's rendezvous order get one more. low is the bucket's rule.LowHash. If r is nil or
+// pos is not one of the roster's own positions, the share is 0.
+//
+// A share never falls when the limit rises. So if nodes know different limits, their shares add up to at most the highest
+// limit.
 func (r *Version) Share(low uint64, pos int, limit int64) int64 {
 	if r == nil || pos < 0 || pos >= r.Size {
 		return 0
@@ -89,7 +97,7 @@ func (r *Version) Share(low uint64, pos int, limit int64) int64 {
 	return q
 }
 
-// Position returns the peer's place in the roster, or -1.
+// Position returns the index of peer in r.Peers. It returns -1 if the peer is not listed or r is nil.
 func (r *Version) Position(peer uint16) int {
 	if r == nil {
 		return -1
@@ -97,7 +105,8 @@ func (r *Version) Position(peer uint16) int {
 	return slices.Index(r.Peers, peer)
 }
 
-// NewView checks and translates a State. Nodes named twice count once. lists finds what this node stored for leavers.
+// NewView builds the View of s for the node self, and adds all nodes to peers. A node that a roster lists twice counts once.
+// lists returns the stored handoff with the given SHA-256, or nil if this node does not have it.
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis}
 	for _, r := range s.Rosters {
@@ -105,7 +114,8 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 		for _, id := range r.Nodes {
 			p, ok := peers.Add(id)
 			if !ok {
-				// Computing with fewer nodes than the others would make shares too great: hold none.
+				// The peer table is full. Dividing by fewer nodes than the other nodes do would make the shares too large, so
+				// this node takes no share under this roster.
 				rv = Version{Index: r.Index, From: r.FromMillis, Self: -1}
 				break
 			}
@@ -134,17 +144,18 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 	return v
 }
 
-// Older reports whether v was read at an earlier log index than w. Horizon, newest roster and newest reset only ever grow: the
-// latter are never dropped.
+// Older reports whether v was read at an earlier log index than w. It relies on three values that only ever grow: the horizon,
+// the index of the newest roster and the index of the newest reset. The log never drops its newest roster or its newest reset.
 func (v *View) Older(w *View) bool {
 	if w.Generations != nil && (v.Generations == nil || v.Generations.newest < w.Generations.newest) {
 		return true
 	}
-	// In this order: leaves are dropped by an entry that sets a roster, so that the newest of a later state may be older.
+	// The leaves are compared last. A log entry that sets a roster may drop leaves, so the newest leave of a later state can
+	// have a lower index.
 	return cmp.Or(cmp.Compare(v.Horizon, w.Horizon), cmp.Compare(v.Newest(), w.Newest()), cmp.Compare(v.Leave, w.Leave)) < 0
 }
 
-// Newest is the index of the newest roster, 0 for none.
+// Newest returns the log index of the newest roster, or 0 if v has no roster.
 func (v *View) Newest() uint64 {
 	if len(v.Rosters) == 0 {
 		return 0
@@ -152,38 +163,53 @@ func (v *View) Newest() uint64 {
 	return v.Rosters[len(v.Rosters)-1].Index
 }
 
-// A token bucket has no windows that would say which roster governs. Rosters follow each other on it by the wall
-// clock, and so that clocks within the skew bound cannot make two rosters hold at once: for a while after the one that
-// is to govern has begun, a node holds the smallest part that any roster of that while gives it. Growth starts empty,
-// until a census proves more.
-//
-// A phase is a time in which this node holds its part under the same rosters. Phases are noted on the monotonic clock, when
-// they are noticed; so no step of the wall clock brings a token.
+// A token bucket has no windows that could select a roster, so its rosters follow each other by the wall clock. The nodes'
+// clocks may differ by up to the skew bound, and two rosters must still never add up to more than the limit. So for a while
+// after a new roster begins, a node holds the smallest share that any roster of that period gives it. If a node's share grows,
+// the added capacity starts empty, until a [SpendSummary] proves that it holds tokens.
+
+// Phase is a period in which the same rosters determine this node's share of the token buckets. A phase begins when the node
+// notices the change, and is timed by the monotonic clock. A jump of the wall clock therefore never adds a token.
 type Phase struct {
+	// Mono is when the phase began, in monotonic nanoseconds.
 	Mono int64
-	Full bool // buckets are full at its beginning: of the first phase alone
-	// Rosters are those whose least part is held; none: nothing is held.
-	Rosters  []Version
-	Inherits bool // what others left to this node counts
+	// Full is true if all token buckets were full when the phase began. Only the first phase can be full.
+	Full bool
+	// Rosters lists the rosters in force. The node holds the smallest of its shares under them, or nothing if the list is
+	// empty.
+	Rosters []Version
+	// Inherits is true if the node also holds the shares that it has inherited from leavers.
+	Inherits bool
 }
 
-// Phases is the node's history, immutable.
+// Phases is an immutable list of this node's recent phases, with the conditions under which the last phase continues.
 type Phases struct {
 	List []Phase // oldest first, never empty
-	// While the view is this one, nothing changes for wall-clock readings in [from, until) and monotonic readings before
-	// UntilMono.
-	View        *View
-	Newest      *Version
-	From, Until int64
-	UntilMono   int64
-	First, Last uint64 // index + 1 of the newest phase's rosters; 0 for none
-	// Leave is the newest one known. What it brought counts from HeirMono on: by then all is over that the leaver lent.
-	Leave    uint64
+	// View is the view from which the last phase was computed. Another view requires a new computation.
+	View *View
+	// Newest is the newest roster of the last phase, as View has it, or nil if the phase has no roster.
+	Newest *Version
+	// From is the earliest wall-clock reading, in Unix milliseconds, for which the last phase is valid.
+	From int64
+	// Until is the wall-clock reading, in Unix milliseconds, at which the last phase must be computed again.
+	Until int64
+	// UntilMono is the monotonic time at which the last phase must be computed again.
+	UntilMono int64
+	// First is 1 + the log index of the last phase's oldest roster, or 0 if the phase has no roster.
+	First uint64
+	// Last is 1 + the log index of the last phase's newest roster, or 0 if the phase has no roster.
+	Last uint64
+	// Leave is the log index of the newest known leave.
+	Leave uint64
+	// HeirMono is the monotonic time from which the shares inherited through Leave count. By then all leases that the leaver
+	// gave have ended.
 	HeirMono int64
-	Wall     int64 // Unix milliseconds when the monotonic clock was 0
+	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
+	Wall int64
 }
 
-// Index is the place of the phase that holds at mono.
+// Index returns the index in ps.List of the phase that contains the monotonic time mono. For a time before all phases, it
+// returns 0.
 func (ps *Phases) Index(mono int64) int {
 	i := len(ps.List) - 1
 	for i > 0 && ps.List[i].Mono > mono {
@@ -192,7 +218,8 @@ func (ps *Phases) Index(mono int64) int {
 	return i
 }
 
+// At returns the phase that contains the monotonic time mono, or the oldest phase for an earlier time.
 func (ps *Phases) At(mono int64) *Phase { return &ps.List[ps.Index(mono)] }
 
-// Roster is the newest one whose parts are held, by all that is known of it; nil for none.
+// Roster returns the newest roster of the last phase, or nil if the phase has no roster.
 func (ps *Phases) Roster() *Version { return ps.Newest }

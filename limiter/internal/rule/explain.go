@@ -1,129 +1,148 @@
 package rule
 
-// Reason is why a request was not admitted. The numbers cross the wire between nodes: never change or reuse one.
+// Reason tells why a request was not admitted. Nodes send these numbers to each other, so never change or reuse a number.
 type Reason uint8
 
-// The reasons before ReasonMark come with Refused, the others with Undecided.
+// The reasons before ReasonMark accompany the outcome Refused. ReasonMark and the later reasons accompany Undecided.
 const (
-	// ReasonUsedUp means that this node's share is used up, and other nodes are believed to have nothing to spare.
+	// ReasonUsedUp means that this node's share is used up, and the other nodes have reported nothing to spare.
 	ReasonUsedUp Reason = 1
-	// ReasonWait means that other nodes are believed to have shares, but no share arrived in time.
+	// ReasonWait means that other nodes reported spare units, but no loan arrived in time.
 	ReasonWait Reason = 2
 	// ReasonCost means that the request costs more than the limit.
 	ReasonCost Reason = 3
-	// ReasonLost means that this node has no base share in the window, because it does not know what it spent there before its
-	// last start.
+	// ReasonLost means that this node has no share in the window, because it does not know what it spent there before its last
+	// start.
 	ReasonLost Reason = 4
-	// ReasonOverflow means that the memory for counters is full. The bucket shares a counter with others, and that counter is
-	// exhausted.
+	// ReasonOverflow means that the memory for counters is full. The bucket therefore shares one counter with other buckets,
+	// and that counter has reached the limit.
 	ReasonOverflow Reason = 5
-	// ReasonQueue means that too many requests wait for shares of this bucket already.
+	// ReasonQueue means that too many requests are already waiting for loans for this bucket.
 	ReasonQueue Reason = 6
-	// ReasonSilent means that this node's share is used up, and some nodes that may have shares to spare do not answer.
+	// ReasonSilent means that this node's share is used up, and some nodes that may have spare units do not answer.
 	ReasonSilent Reason = 7
-	// ReasonDebt means that charges after the answer have to be worked off first.
+	// ReasonDebt means that the bucket must first pay off a debt. A debt arises if a request is charged after its answer
+	// (Limiter.Spend), and the bucket cannot pay in full.
 	ReasonDebt Reason = 12
 
-	// ReasonMark means that the clock is beyond the time mark that is safely on disk.
+	// ReasonMark means that the clock has passed the high-water mark. The mark is a time on disk, normally a few seconds ahead
+	// of the clock, and the node never acts at a later time.
 	ReasonMark Reason = 16
-	// ReasonRoster means that this node knows no list of the nodes that hold shares in the window.
+	// ReasonRoster means that this node does not know the window's roster, the list of the nodes that hold shares.
 	ReasonRoster Reason = 17
-	// ReasonHorizon means that the window begins beyond the horizon, because the node does not receive the cluster's log.
+	// ReasonHorizon means that the window begins beyond the horizon, the time up to which the roster is known. This happens if
+	// the node does not receive the cluster's log.
 	ReasonHorizon Reason = 18
 	// ReasonGone means that the clock stepped back into a window whose counters may have been dropped.
 	ReasonGone Reason = 19
-	// ReasonRoom means that the memory for counters is full, overflow cells included.
+	// ReasonRoom means that the memory for counters is full, and that no shared overflow bucket is available either.
 	ReasonRoom Reason = 20
-	// ReasonOpenNext comes only from nodes of earlier versions: the next window begins beyond the horizon.
+	// ReasonOpenNext means that the next window begins beyond the horizon. Only nodes of earlier versions report it.
 	ReasonOpenNext Reason = 21
 	// ReasonClosed means that the limiter is closed.
 	ReasonClosed Reason = 22
 	// ReasonLeft means that the node is leaving the cluster permanently.
 	ReasonLeft Reason = 23
-	// ReasonPledge means that the node has used what it pledged, and the log has not taken a higher pledge.
+	// ReasonPledge means that the node has used all units that it pledged, and the cluster's log has not yet committed a higher
+	// [Pledge].
 	ReasonPledge Reason = 24
 )
 
-// Milli is a number of units in thousandths: token buckets gain parts of units.
+// Milli is an amount in milliunits (thousandths of a unit). Token buckets need fractions, because they refill gradually.
 type Milli int64
 
-// Explanation is what one node holds and believes of a bucket at one instant. All times are Unix milliseconds by the
-// node's clock. The names of its fields, and of those of its parts, are on the wire between nodes: never change one.
+// Explanation is one node's view of a bucket at one instant: its own counters, and what its peers have reported. All times are
+// Unix milliseconds by the node's clock. Nodes send explanations to each other with the field names, so never rename a field of
+// this type or of the types in it.
 type Explanation struct {
-	Bucket     BucketID // the bucket's name before any reset
-	Generation uint64   // of the last reset, 0 for none
+	Bucket     BucketID // the bucket's original ID, before any reset
+	Generation uint64   // the log index of the reset in force, or 0 if there is none
 	Rule       Rule
-	AtMillis   int64
+	AtMillis   int64 // when the node made this explanation
 	// Known is true if the node has counters for the bucket. Otherwise it has spent, given and received nothing.
 	Known bool
-	// Shared is true if the counters belong to an overflow cell, which stands for many buckets.
+	// Shared is true if the counters belong to an overflow bucket, which many buckets share while memory is full.
 	Shared bool
-	// Idle is true if nodes that are gone hold a part of the limit.
+	// Idle is true if part of the limit belongs to nodes that have dropped out of the roster and do not answer.
 	Idle bool
 
-	Window                 int64 // its number: Unix time div length
-	BeginMillis, EndMillis int64
-	RosterIndex            uint64 // of the roster that governs the window
-	HorizonMillis          int64
+	Window        int64  // the number of the current window: Unix time divided by the window's length
+	BeginMillis   int64  // when the window begins
+	EndMillis     int64  // when the window ends
+	RosterIndex   uint64 // the log index of the roster that governs the window
+	HorizonMillis int64  // the time up to which the node knows that the roster does not change
 
-	// Base, Used, Given, Received, Charge and Room are the terms of the rule: Used + Given − Received + Charge may reach Base.
-	// Charge is what is left of the loans of past parts. Room is what is left. All of them include what this node has inherited; Cells
-	// does not.
-	Base, Used, Given, Received, Charge, Room Milli
-	UsedBefore                                Milli // in the fixed window before
-	// Free is what this node's share leaves in the present part of the window and in the following ones, if nothing more is spent.
+	// The next six fields are the terms of the share rule: Used + Given − Received + Charge ≤ Base. They include what this node
+	// has inherited from nodes that left.
+
+	Base       Milli // this node's share of the limit
+	Used       Milli // what this node has admitted in the window
+	Given      Milli // what this node has transferred to peers
+	Received   Milli // what peers have transferred to this node
+	Charge     Milli // units borrowed for earlier subwindows and not used, which cannot be spent now
+	Room       Milli // what this node can still spend without borrowing
+	UsedBefore Milli // what this node admitted in the previous window (fixed windows only)
+	// Free forecasts how much of this node's share is free if nothing more is spent. Free[0] is for the current subwindow (a
+	// sixteenth of a sliding window, or a whole fixed window), and the other elements are for the following subwindows.
 	Free []Milli
 	// Lost is true if Base is 0 because the node cannot prove what it did in the window.
 	Lost bool
-	// Undecided is why the node can decide nothing now, 0 if it can.
+	// Undecided is the reason why the node cannot decide requests now, or 0 if it can.
 	Undecided Reason
 
-	// Debt is the units that all nodes have yet to take for charges after the answer, as far as this node knows.
+	// Debt is the number of units that were charged after the answer and are still unpaid in the whole cluster, as far as this
+	// node knows.
 	Debt int64
 
+	// Cells lists the transfers between this node and its peers in the window. It does not include inherited transfers.
 	Cells []CellView
-	Ask   *AskView // under way
+	// Ask is a request for a loan that awaits its answer, or nil.
+	Ask *AskView
+	// Peers lists what the other nodes last reported about the bucket.
 	Peers []PeerView
-	// Refusal is this node's last refusal for the bucket, or nil. Few refusals are remembered, so another bucket's may have
-	// replaced it.
+	// Refusal is this node's last refusal for the bucket, or nil. The node remembers only a few refusals, so a refusal for
+	// another bucket may have replaced it.
 	Refusal *Refusal
-	// NextMillis is when a request of one unit would pass here as far as this node knows, if nothing else is spent.
+	// NextMillis is the earliest time at which this node expects to admit a request of one unit, if nothing else is spent.
 	NextMillis int64
 }
 
-// CellView is what was handed from one node to another in the window.
+// CellView is a transfer counter: the total that this node has transferred to one peer in the window, or received from it.
 type CellView struct {
 	Peer        string
-	Incarnation uint64 // the peer's; what was given to an earlier one is lost with it
-	Given       bool   // true: to the peer; false: by the peer
+	Incarnation uint64 // the number of the peer's process; units given to an earlier process are lost
+	Given       bool   // true if this node gave the units, false if it received them
 	Units       Milli
 }
 
-// AskView is a request for shares on its way.
+// AskView is a request for a loan that this node has sent to a peer, and that has no answer yet.
 type AskView struct {
 	Peer      string
-	AgeMillis int64
-	Waiting   int   // requests that wait for its answer
-	Units     Milli // what those requests need
+	AgeMillis int64 // how long ago the ask was sent
+	Waiting   int   // the number of requests that wait for the answer
+	Units     Milli // the total cost of the waiting requests
 }
 
-// PeerView is what a node last said of itself: knowledge, not a right.
+// PeerView is what a peer last reported about its counters. A report tells this node whom to ask, but gives no right to spend.
 type PeerView struct {
-	Peer            string
-	Window          int64 // negative if it has said nothing of the bucket
-	Base, Used, Net Milli
-	Owing           bool // an ask went unanswered: the peer may have debited units that never arrived
-	Silent          bool // it leaves asks unanswered and is not asked for now
-	QuietMillis     int64
+	Peer        string
+	Window      int64 // the number of the reported window; negative if the peer has not reported on the bucket
+	Base        Milli // the peer's share of the limit
+	Used        Milli // what the peer has admitted
+	Net         Milli // the peer's used + given − received
+	Owing       bool  // true if the last ask has had no answer, so the peer may have debited units that never arrived
+	Silent      bool  // true if the peer has left several asks unanswered, so this node does not ask it for now
+	QuietMillis int64 // how much longer this node waits before it asks the peer again, after the peer denied a loan
 }
 
-// Refusal is a decision not to admit.
+// Refusal describes a request that was not admitted.
 type Refusal struct {
 	AtMillis int64
 	Cost     int64
 	Reason   Reason
 }
 
+// ReasonTexts holds the names that [Reason.String] returns.
 var ReasonTexts = map[Reason]string{
 	ReasonUsedUp:   "used_up",
 	ReasonWait:     "waited_in_vain",
@@ -143,7 +162,8 @@ var ReasonTexts = map[Reason]string{
 	ReasonClosed:   "closed",
 }
 
-// String returns the reason in snake case, or "unknown" for a reason of a later version.
+// String returns the reason's name in snake case. It returns "unknown" for a reason without a name, such as one from a later
+// version.
 func (r Reason) String() string {
 	if text, ok := ReasonTexts[r]; ok {
 		return text

@@ -1,14 +1,15 @@
 package rule
 
-// SlidingSubwindows is how many parts a sliding window has.
+// SlidingSubwindows is the number of subwindows in a sliding window.
 const SlidingSubwindows = 16
 
-// Grid divides time into numbered parts. A fixed window has one part.
+// Grid divides Unix time into numbered subwindows. Its methods take and return times in Unix milliseconds.
 type Grid struct {
-	Span       Span
-	Subwindows int64
+	Span       Span  // the length of a whole window
+	Subwindows int64 // the number of subwindows in a window: 1 if it is fixed, SlidingSubwindows if it slides
 }
 
+// NewGrid returns the grid for windows of length s under the algorithm alg.
 func NewGrid(s Span, alg Algorithm) Grid {
 	if alg == SlidingWindow {
 		return Grid{s, SlidingSubwindows}
@@ -16,14 +17,16 @@ func NewGrid(s Span, alg Algorithm) Grid {
 	return Grid{s, 1}
 }
 
+// GridOf returns the grid of the rule's windows.
 func GridOf(r *Rule) Grid { return NewGrid(SpanOf(r.Window), r.Algorithm) }
 
-// Length is that of a window, in milliseconds.
+// Length returns the length of a whole window in milliseconds.
 func (g Grid) Length() int64 { return g.Span.Length() }
 
-// At is the number of the part that holds ms.
+// At returns the number of the subwindow that contains the time ms.
 func (g Grid) At(ms int64) int64 { return g.Span.At(ms * g.Subwindows) }
 
+// Begin returns the time at which subwindow n begins. For calendar windows, see [Span.Begin].
 func (g Grid) Begin(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
@@ -31,6 +34,7 @@ func (g Grid) Begin(n int64) int64 {
 	return g.Aligned(n) + (n&(SlidingSubwindows-1)*int64(g.Span)+SlidingSubwindows-1)/SlidingSubwindows
 }
 
+// End returns the time at which subwindow n ends. That time is not part of the subwindow.
 func (g Grid) End(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.End(n)
@@ -38,7 +42,8 @@ func (g Grid) End(n int64) int64 {
 	return g.Begin(n + 1)
 }
 
-// Aligned is the beginning of the fixed window that holds part n.
+// Aligned returns the beginning of the fixed window that contains subwindow n. For a sliding window, it rounds the beginning of
+// n down to a multiple of the window's length.
 func (g Grid) Aligned(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
@@ -46,12 +51,13 @@ func (g Grid) Aligned(n int64) int64 {
 	return n &^ (SlidingSubwindows - 1) / SlidingSubwindows * int64(g.Span)
 }
 
-// First and last are the earliest and the latest part that share a run with part n.
+// First returns the first subwindow of the window that ends with subwindow n.
 func (g Grid) First(n int64) int64 { return n - g.Subwindows + 1 }
 
+// Last returns the last subwindow of the window that begins with subwindow n.
 func (g Grid) Last(n int64) int64 { return n + g.Subwindows - 1 }
 
-// Nearest is the part of window n that is nearest to ms.
+// Nearest returns the subwindow that is nearest to the time ms, among those of the fixed window with the number n.
 func (g Grid) Nearest(n, ms int64) int64 {
 	return min(max(g.At(ms), n*g.Subwindows), g.Last(n*g.Subwindows))
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Parts follow each other without a gap, and any 16 of them last exactly one window.
+// Subwindows follow each other without a gap, and any 16 of them last exactly one window.
 func TestGrid_Parts(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(3, 4))

@@ -5,8 +5,8 @@ import (
 	"math/bits"
 )
 
-// Sip128 is SipHash-2-4 with 128 bits of output (Aumasson and Bernstein, 2012), a keyed hash made for short inputs that
-// an attacker may choose. It allocates nothing.
+// Sip128 returns the SipHash-2-4 of the concatenated parts, with 128 bits of output (Aumasson and Bernstein, 2012). SipHash is
+// a keyed hash for short inputs that an attacker may choose. Sip128 does not allocate.
 func Sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 	k0 := binary.LittleEndian.Uint64(key[:8])
 	k1 := binary.LittleEndian.Uint64(key[8:])
@@ -45,7 +45,7 @@ func Sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 
 type sipState struct{ v0, v1, v2, v3 uint64 }
 
-// word and round take and return the state by value, so that it stays in registers.
+// word mixes the message word m into the state. Like round, it passes the state by value, so that the state stays in registers.
 func (s sipState) word(m uint64) sipState {
 	s.v3 ^= m
 	s = s.round().round()
@@ -63,7 +63,7 @@ func (s sipState) round() sipState {
 	return sipState{s.v0, bits.RotateLeft64(s.v1, 17) ^ s.v2, bits.RotateLeft64(s.v2, 32), bits.RotateLeft64(s.v3, 21) ^ s.v0}
 }
 
-// Mix64 is the finalizer of SplitMix64: every bit of x reaches every bit of the result.
+// Mix64 is the finalizer of SplitMix64: every bit of x affects every bit of the result.
 func Mix64(x uint64) uint64 {
 	x ^= x >> 30
 	x *= 0xbf58476d1ce4e5b9
@@ -72,27 +72,31 @@ func Mix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// NodeHash stands for a node id in packets and in the rendezvous order. It needs no key: node ids are made by nodes.
+// NodeHash returns the hash that represents a node in packets and in rendezvous hashing. The hash needs no secret key, because
+// clients cannot choose node IDs.
 func NodeHash(id string) uint64 {
 	var zero [16]byte
 	lo, _ := Sip128(&zero, []byte(id))
 	return lo
 }
 
-// LowHash is the half of the bucket's hash that the rendezvous order and the shards depend on.
+// LowHash returns the last eight bytes of a bucket ID. They determine the bucket's shard, and its rendezvous order of the
+// nodes.
 func LowHash(id *BucketID) uint64 { return binary.LittleEndian.Uint64(id[8:]) }
 
-// Class is the byte of a bucket's name that only its policy decides, so that a cap can hold per policy.
+// Class returns the first byte of a bucket ID, which depends only on the policy. The table uses it to cap the number of buckets
+// of each policy.
 func Class(id *BucketID) uint8 { return id[0] }
 
-// NewBucketID names the bucket of a subject. The first byte is of the policy alone, the other 120 bits of everything.
+// NewBucketID returns the ID of a subject's bucket under a policy. The first byte is a hash of the policy's name alone. The
+// other 120 bits are a hash of the policy's name, the window, the algorithm and the subject.
 func NewBucketID(key *[16]byte, policy string, rule Rule, subject []byte) BucketID {
 	var fixed [17]byte
 	binary.LittleEndian.PutUint64(fixed[0:], uint64(len(policy)))
 	binary.LittleEndian.PutUint64(fixed[8:], uint64(rule.Window))
 	fixed[16] = byte(rule.Algorithm)
-	var room [96]byte // a conversion would allocate for a name longer than 32 bytes
-	name := append(room[:0], policy...)
+	var buf [96]byte // []byte(policy) would allocate for a name longer than 32 bytes
+	name := append(buf[:0], policy...)
 	lo, hi := Sip128(key, fixed[:], name, subject)
 	class, _ := Sip128(key, name)
 	var id BucketID
@@ -103,21 +107,27 @@ func NewBucketID(key *[16]byte, policy string, rule Rule, subject []byte) Bucket
 }
 
 const (
-	ShardCount = 64 // a multi-charge decision locks its shards by a 64-bit mask, in rising order
-	// ClassShare is the part of the cap that the buckets of one policy may fill, so that a flood of addresses leaves
-	// room for keys.
-	ClassShare        = 4
+	// ShardCount is the number of shards in the table of buckets. It cannot exceed 64, because a decision notes the shards of
+	// its charges in a 64-bit mask, and locks them in rising order.
+	ShardCount = 64
+	// ClassShare limits the buckets of one policy to 1/ClassShare of the table. A flood of addresses thus leaves space for the
+	// buckets of API keys.
+	ClassShare = 4
+	// overflowsPerClass is the number of overflow buckets in a shard for each combination of policy, window and algorithm.
 	overflowsPerClass = 16
 )
 
+// ShardOf returns the index of the shard that holds the bucket.
 func ShardOf(id *BucketID) int { return int(id[15] & (ShardCount - 1)) }
 
+// OverflowID returns the ID of the overflow bucket in which the bucket id is counted while memory is full. Both buckets are in
+// the same shard.
 func OverflowID(id *BucketID, s Span, alg Algorithm) BucketID {
-	var c BucketID
-	c[0] = Class(id)
-	c[1] = byte(alg)
-	c[2] = id[14] % overflowsPerClass
-	binary.LittleEndian.PutUint64(c[4:], uint64(s))
-	c[15] = id[15] & (ShardCount - 1)
-	return c
+	var overflow BucketID
+	overflow[0] = Class(id)
+	overflow[1] = byte(alg)
+	overflow[2] = id[14] % overflowsPerClass
+	binary.LittleEndian.PutUint64(overflow[4:], uint64(s))
+	overflow[15] = id[15] & (ShardCount - 1)
+	return overflow
 }

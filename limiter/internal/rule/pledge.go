@@ -2,23 +2,27 @@ package rule
 
 import "sluice/limiter/calendar"
 
+// DayMillis is the length of a day in milliseconds.
 const DayMillis = 86_400_000
 
-// Pledge is a node's promise to take no more than Units from its share of a bucket in one window.
+// Pledge is a node's promise to take no more than Units from its share of a bucket in one window. The node commits the pledge
+// to the cluster's log before it spends, so the pledge bounds its spending even if its counters are lost.
 type Pledge struct {
 	Bucket BucketID
-	Window int64 // as in Rule
-	Number int64 // of the window
+	Window int64 // the calendar window, encoded as in Rule.Window
+	Number int64 // the number of the week, month or year that the pledge is for
 	Units  int64
 }
 
-// UntilMillis returns the horizon up to which the log must keep p.
+// UntilMillis returns a time in Unix milliseconds. The log must keep p until the horizon has passed that time.
 func (p Pledge) UntilMillis() int64 { return PledgedUntil(SpanOf(p.Window), p.Number) }
 
-// PledgedUntil is the same under every time-zone table.
+// PledgedUntil returns the time, in Unix milliseconds, until which the log must keep pledges for window n. The result does not
+// depend on the node's time-zone table.
 func PledgedUntil(w Span, n int64) int64 { return w.Begin(n+1) + w.Length() + 2*DayMillis }
 
+// ValidPledge reports whether p is for a valid window that needs pledges.
 func ValidPledge(p Pledge) bool { return ValidWindow(p.Window) && SpanOf(p.Window).Pledged() }
 
-// Pledged reports whether windows of w need pledges.
+// Pledged reports whether w needs pledges, which is true for calendar windows longer than a day.
 func (w Span) Pledged() bool { return w >= calendar.Least*1000 && w.Length() > DayMillis }

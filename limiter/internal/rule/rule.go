@@ -1,61 +1,63 @@
 // Package rule has the values that all parts of the limiter share: a [Rule], the [Charge] of a request and its [Verdict], the
 // replicated [State], and the arithmetic of windows ([Span], [Grid]).
 //
-// Every function is pure and uses integers only, so all nodes compute the same bucket names and window numbers. If a rule
+// Every function is pure and uses integers only, so all nodes compute the same bucket IDs and window numbers. If a rule
 // passes [ValidRule], no sum of its counters overflows an int64.
 package rule
 
 import "sluice/limiter/calendar"
 
-// Algorithm says how a limit is spread over time. The numbers are part of a bucket's identity and of the wire format:
-// never change or reuse one.
+// Algorithm selects how a limit is spread over time. The numbers are part of bucket IDs and of the wire format, so never change
+// or reuse a number.
 type Algorithm uint8
 
 const (
-	// FixedWindow admits at most Limit units in each window [n·W, (n+1)·W) of Unix time.
+	// FixedWindow admits at most Limit units in each interval [n·Window, (n+1)·Window) of Unix time.
 	FixedWindow Algorithm = 1
 	// SlidingWindow admits at most Limit units in any 16 consecutive sixteenths of the window. It never refuses a client that
-	// sends at most Limit units in any time of one window.
+	// sends at most Limit units in every period of Window seconds.
 	SlidingWindow Algorithm = 2
-	// TokenBucket holds Burst units when full and gains Limit units in Window seconds, evenly: at most
-	// Burst + Limit · t / Window units pass in any time t.
+	// TokenBucket holds Burst units when it is full, and refills at an even rate of Limit units per Window seconds. It admits
+	// at most Burst + Limit · t / Window units in any period of t seconds.
 	TokenBucket Algorithm = 3
 )
 
-// Rule is a limit: at most Limit units in any window of Window seconds, in the sense of Algorithm.
+// Rule is a limit of Limit units per Window seconds. Algorithm defines how the units are counted.
 type Rule struct {
-	Limit     int64 // units, 0 (nothing passes) to 1e12
-	Window    int64 // seconds, 1 to 2,678,400 (31 days); with FixedWindow also a calendar.Window
+	Limit     int64 // in units, from 0 (nothing passes) to 1e12
+	Window    int64 // in seconds, from 1 to 2,678,400 (31 days); FixedWindow also accepts a calendar.Window
 	Algorithm Algorithm
-	Burst     int64 // units that a full TokenBucket holds, 1 to 1e12; 0 for other algorithms
+	Burst     int64 // the units in a full TokenBucket, from 1 to 1e12; 0 for the other algorithms
 }
 
-// BucketID names a bucket: a keyed 128-bit hash of (policy, window, algorithm, subject), the same on every node. It
-// does not depend on limit and burst, so that these may change while the bucket is in use.
+// BucketID identifies a bucket. It is a keyed 128-bit hash of the policy, window, algorithm and subject, and is the same on
+// every node. It does not depend on the limit or the burst, so both may change while the bucket is in use.
 type BucketID [16]byte
 
-// Charge is what one policy takes for one request.
+// Charge is the cost of one request under one policy, together with the bucket that pays it.
 type Charge struct {
 	Bucket BucketID
 	Rule   Rule
-	Cost   int64 // units, at least 1
+	Cost   int64 // in units, at least 1
 
 	ticket Ticket
 }
 
-// TicketOf returns what the decision noted in c.
+// TicketOf returns a pointer to c's ticket. It is not a method, so that it stays out of the public API.
 func TicketOf(c *Charge) *Ticket { return &c.ticket }
 
-// Ticket is what a decision notes in a Charge.
+// Ticket holds the notes that a decision keeps in a Charge for its later steps, and for a refund.
 type Ticket struct {
-	// ID is the bucket's name as the decision found it: a reset gives it another one.
+	// ID is the bucket's ID at the time of the decision. It differs from Charge.Bucket if the bucket was reset.
 	ID BucketID
-	// Charged is 1 + the part that Take charged, or which token bucket it was (tokens.birth); 0 for none. It tells Refund
-	// where the units belong, however late it comes, and makes a second Refund of the same Charge harmless.
+	// Charged tells where the cost was charged, or is 0 if it was not charged. For a window, it is the subwindow's number plus
+	// 1. For a token bucket, it is the bucket's table.Tokens.Birth. With it, even a late Refund returns the units to the right
+	// place. Refund clears it, so a second Refund of the same Charge does nothing.
 	Charged int64
-	// RefundUntil is the value of tokens.filled up to which a token bucket has room for what a refund gives back.
+	// RefundUntil is the value of table.Tokens.Filled at which the token bucket would be full again. A refund returns at most
+	// RefundUntil − Filled milliunits, because any more would have overflowed.
 	RefundUntil int64
-	// Spare is how many grains the rule left this node after the charge, in a bucket of windows.
+	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
 	Spare int64
 }
 
@@ -67,27 +69,33 @@ const (
 	Admitted Outcome = 1
 	// Refused means that at least one limit is exhausted. Nothing was charged.
 	Refused Outcome = 2
-	// Undecided means that this node cannot decide now without risking the limit. Nothing was charged; answer with 503.
-	// [ReasonMark] and the reasons after it list the causes.
+	// Undecided means that this node cannot decide now without the risk of exceeding the limit. Nothing was charged, and the
+	// caller should answer with 503. [ReasonMark] and the reasons after it list the causes.
 	Undecided Outcome = 3
 )
 
-// Verdict is one policy's part of a decision, and what the response's headers say.
+// Verdict is the result of a decision for one policy. It has the values for the response's rate-limit headers.
 type Verdict struct {
-	Outcome   Outcome // of this policy alone
-	Limit     int64
-	Remaining int64 // units left in the cluster as far as this node knows, at least 0; of a TokenBucket up to Burst
-	// ResetAt is in Unix seconds. For a refusal, it is when a request of this cost may pass. Otherwise it is when the whole limit is
-	// free again, if nothing more is spent.
-	ResetAt    int64
-	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 if it may pass now
-	Waited     bool  // the decision waited for a message
-	Debt       int64 // units by which the bucket is below zero; see Limiter.Spend
+	Outcome Outcome // the outcome for this policy alone
+	Limit   int64
+	// Remaining is the number of units left in the whole cluster, as far as this node knows. It is never negative. For a
+	// TokenBucket, it is at most Burst.
+	Remaining int64
+	// ResetAt is a time in Unix seconds. For a refusal, it is when a request of this cost may pass. Otherwise it is when the
+	// whole limit is free again, if nothing more is spent.
+	ResetAt int64
+	// RetryAfter is the number of seconds, rounded up, until a request of this cost may pass. It is 0 if the request may pass
+	// now.
+	RetryAfter int64
+	// Waited is true if the decision waited for a message from another node.
+	Waited bool
+	// Debt is the number of units by which the bucket is below zero. See Limiter.Spend.
+	Debt int64
 	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
 	ResetAtMillis int64
 }
 
-// resetAt sets both forms of the reset to a time in Unix milliseconds.
+// SetReset sets v.ResetAt and v.ResetAtMillis from ms, a time in Unix milliseconds.
 func SetReset(v *Verdict, ms int64) { v.ResetAt, v.ResetAtMillis = CeilDiv(ms, 1000), ms }
 
 // Calendar returns the rule's calendar window, if it has one.
@@ -95,7 +103,7 @@ func (r Rule) Calendar() (calendar.Window, bool) {
 	return calendar.Window(r.Window), r.Window > MaxWindow && calendar.Window(r.Window).Valid()
 }
 
-// Seconds returns the length of the window that holds a Unix time.
+// Seconds returns the length, in seconds, of the window that contains the given Unix time. Calendar windows vary in length.
 func (r Rule) Seconds(unix int64) int64 {
 	c, ok := r.Calendar()
 	if !ok {
@@ -105,7 +113,8 @@ func (r Rule) Seconds(unix int64) int64 {
 	return c.Begin(n+1) - c.Begin(n)
 }
 
-// Length returns the seconds by which to compare windows: Window itself, or those of a long calendar period.
+// Length returns a length in seconds by which rules can be compared. It is r.Window, except for a calendar window, which counts
+// with its longest period (31 days for a month).
 func (r Rule) Length() int64 {
 	if c, ok := r.Calendar(); ok {
 		return c.Seconds()
@@ -113,7 +122,7 @@ func (r Rule) Length() int64 {
 	return r.Window
 }
 
-// End returns the Unix time at which the fixed window that holds a Unix time ends.
+// End returns the end of the fixed window that contains the given time. Both times are Unix seconds.
 func (r Rule) End(unix int64) int64 {
 	if c, ok := r.Calendar(); ok {
 		return c.Begin(c.At(unix) + 1)
@@ -121,7 +130,7 @@ func (r Rule) End(unix int64) int64 {
 	return unix - unix%r.Window + r.Window
 }
 
-// MaxAtOnce is how many units may pass at once.
+// MaxAtOnce returns the highest cost, in units, that r can ever admit in one request.
 func MaxAtOnce(r *Rule) int64 {
 	switch {
 	case r.Algorithm != TokenBucket:
@@ -132,7 +141,8 @@ func MaxAtOnce(r *Rule) int64 {
 	return r.Burst
 }
 
-// TotalCost is what all charges together take from the i-th one's bucket, which may be named more than once.
+// TotalCost returns the units that all charges together take from the bucket of charges[i]. Several charges of one request may
+// have the same bucket.
 func TotalCost(charges []Charge, i int) int64 {
 	units := charges[i].Cost
 	for j := range charges {
@@ -143,10 +153,12 @@ func TotalCost(charges []Charge, i int) int64 {
 	return units
 }
 
+// ValidCharge reports whether c has a valid rule and a cost from 1 to MaxCost.
 func ValidCharge(c *Charge) bool {
 	return c.Cost >= 1 && c.Cost <= MaxCost && ValidRule(&c.Rule)
 }
 
+// ValidRule reports whether all fields of r are within the ranges that [Rule] documents.
 func ValidRule(r *Rule) bool {
 	if r.Limit < 0 || r.Limit > MaxLimit || !ValidWindow(r.Window) || r.Window > MaxWindow && r.Algorithm != FixedWindow {
 		return false

@@ -2,22 +2,24 @@ package rule
 
 import "sluice/limiter/calendar"
 
-// Span is a thousand times a Rule.Window: a length in milliseconds, or the name of a calendar window.
+// Span is a Rule.Window multiplied by 1000. For an ordinary window, it is the length in milliseconds. For a calendar window, it
+// is a code and not a length, so use [Span.Length].
 type Span int64
 
-// SpanOf converts a Rule.Window.
+// SpanOf converts a Rule.Window to a Span.
 func SpanOf(window int64) Span { return Span(window * 1000) }
 
 // Window returns the Rule.Window that w was made from.
 func (w Span) Window() int64 { return int64(w) / 1000 }
 
+// ValidWindow reports whether w is a valid Rule.Window: a number of seconds from 1 to MaxWindow, or a calendar window.
 func ValidWindow(w int64) bool { return w >= 1 && w <= MaxWindow || calendar.Window(w).Valid() }
 
 func (w Span) calendar() (calendar.Window, bool) {
 	return calendar.Window(w.Window()), w >= calendar.Least*1000
 }
 
-// Length is how many milliseconds a window lasts. Calendar windows differ: it is that of a long one.
+// Length returns the length of a window in milliseconds. For a calendar window, it returns the length of the longest period.
 func (w Span) Length() int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Seconds() * 1000
@@ -25,7 +27,7 @@ func (w Span) Length() int64 {
 	return int64(w)
 }
 
-// At is the number of the window that holds ms.
+// At returns the number of the window that contains ms, a time in Unix milliseconds.
 func (w Span) At(ms int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.At(Span(1000).At(ms))
@@ -37,8 +39,9 @@ func (w Span) At(ms int64) int64 {
 	return n
 }
 
-// Begin is the time that decides the roster of window n, and before which no node is in that window. For a calendar window it
-// may lie before end(n−1): nodes with different time-zone tables must still divide the limit by the same roster.
+// Begin returns the beginning of window n in Unix milliseconds. This time selects the window's roster, and no node enters the
+// window earlier. For a calendar window, Begin(n) may lie before End(n−1), because nodes with different time-zone tables must
+// still select the same roster.
 func (w Span) Begin(n int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Earliest(n) * 1000
@@ -46,7 +49,7 @@ func (w Span) Begin(n int64) int64 {
 	return n * int64(w)
 }
 
-// End is when this node goes on to window n+1.
+// End returns the time, in Unix milliseconds, at which this node moves from window n to window n+1.
 func (w Span) End(n int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Begin(n+1) * 1000
@@ -54,4 +57,5 @@ func (w Span) End(n int64) int64 {
 	return (n + 1) * int64(w)
 }
 
+// Nanos returns the length of a window in nanoseconds. w must not be a calendar window.
 func (w Span) Nanos() int64 { return int64(w) * 1e6 }

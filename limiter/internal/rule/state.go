@@ -5,76 +5,94 @@ import (
 	"time"
 )
 
-// Isolation says what a node does in windows that begin beyond its horizon.
+// Isolation selects what a node does in windows that begin beyond its horizon. The horizon is the time up to which the leader
+// has promised that the roster does not change. It stops advancing on a node that is cut off from the cluster's log.
 type Isolation uint8
 
 const (
-	// Strict answers Undecided in such windows: a node that is cut off from the cluster's log opens no new window. The limit
-	// always holds.
+	// Strict makes the node answer Undecided in windows beyond its horizon. A node that is cut off opens no new window, so the
+	// limit always holds.
 	Strict Isolation = 0
-	// Available continues with the base share of the newest roster known. The excess is at most the base shares of the nodes
-	// that are cut off.
+	// Available lets the node keep spending its share under the newest roster that it knows. The limit can then be exceeded, by
+	// at most the shares of the nodes that are cut off.
 	Available Isolation = 1
 )
 
-// Roster is one version of the list of nodes that hold shares. It governs the windows that begin at or after
-// FromMillis, up to the next roster's.
+// Roster is one version of the list of nodes that hold shares. It governs the windows that begin at or after its FromMillis,
+// and before the FromMillis of the next roster.
 type Roster struct {
-	Index      uint64 // of its log entry; a later roster's is greater
-	FromMillis int64  // Unix milliseconds: the greatest horizon before it in the log; 0 for the first of a cluster
+	// Index is the index of the log entry that set the roster. A later roster has a higher index.
+	Index uint64
+	// FromMillis is when the roster takes effect, in Unix milliseconds. It is the highest horizon in the log before the
+	// roster's entry, or 0 for a cluster's first roster.
+	FromMillis int64
 	Nodes      []string
 }
 
-// Reset is the present generation of a bucket.
+// Reset describes the current generation of a bucket that was reset. Each reset starts a new generation, which counts from zero
+// under a new bucket ID.
 type Reset struct {
-	Bucket     BucketID // as Limiter.Bucket names it
-	Generation uint64   // the index of the log entry that reset it
-	// UntilMillis, if not 0, is when that generation ends: windows that begin then or later (Unix milliseconds) count
-	// under the first name again. It must be the greatest horizon before its entry in the log.
+	Bucket     BucketID // the original ID, as Limiter.Bucket returns it
+	Generation uint64   // the index of the log entry that reset the bucket
+	// UntilMillis is when the generation ends, in Unix milliseconds, or 0 if no end is set. Windows that begin then or later
+	// count under the original ID again. The value must be the highest horizon in the log before the entry that set it.
 	UntilMillis int64
-	// EarlierMillis is the greatest UntilMillis of the previous generations, 0 for none.
+	// EarlierMillis is the highest UntilMillis of the bucket's previous generations, or 0 if none of them had an end.
 	EarlierMillis int64
 }
 
 // Leave records that a node has left permanently, and which node holds its shares now.
 type Leave struct {
-	Index      uint64 // of its log entry; a later leave's is greater
-	Leaver     string
-	Heir       string   // if the heir has left too, its own heir holds these shares
-	MarkMillis int64    // the leaver acted in no window that begins later
-	List       [32]byte // names the list that the heir stored (Bequest.List)
+	// Index is the index of the leave's log entry. A later leave has a higher index.
+	Index uint64
+	// Leaver is the ID of the node that left.
+	Leaver string
+	// Heir is the ID of the node that took over the leaver's shares. If the heir has left too, its own heir holds them.
+	Heir string
+	// MarkMillis is the leaver's high-water mark in Unix milliseconds. The leaver did not act in any window that begins later.
+	MarkMillis int64
+	// List is the SHA-256 of the leaver's list of spending, which the heir has stored (Bequest.List).
+	List [32]byte
 }
 
-// State is the part of the replicated state that the ledger uses. Horizon, rosters and leaves must be read at one log index,
-// resets at that one or a later one.
+// State is the part of the replicated state that the limiter uses. The horizon, the rosters and the leaves must be read at the
+// same log index. The resets must be read at that index or a later one.
 type State struct {
 	// Downgradable has no effect.
 	//
 	// Deprecated: Every version that a node can go back to reads the same records.
 	Downgradable bool
-	// HorizonMillis is the newest horizon applied here, in Unix milliseconds: a node has a base share only in windows
-	// that begin before it.
+	// HorizonMillis is the newest horizon that this node has applied, in Unix milliseconds. The roster does not change before
+	// that time. A node has a share only in windows that begin before it.
 	HorizonMillis int64
-	// Rosters lists, oldest first, every roster that governs a window that may be open, or the window before such a one.
+	// Rosters lists, oldest first, every roster that governs a window that may still be open, or the window before an open one.
 	Rosters []Roster
 	// Resets lists the resets in force, one per bucket, always in the same order.
 	Resets []Reset
-	// Leaves lists, oldest first, every leave whose leaver is in one of the rosters or is the heir of such a leaver.
+	// Leaves lists the leaves that still matter, oldest first. A leave matters if its leaver is in one of the rosters, or is
+	// the heir in another leave that matters.
 	Leaves []Leave
 }
 
-// Transport carries packets to other nodes: best effort, so loss, repetition and reordering are expected.
+// Transport carries packets to other nodes. Delivery is best effort: packets may be lost, repeated or reordered.
 type Transport interface {
-	// Send hands packet (at most MaxPacket bytes) to node. It must not block and must not keep packet. It is called from
-	// any goroutine, never with a lock held.
+	// Send sends packet, which has at most MaxPacket bytes, to node. Send must not block and must not retain packet. The
+	// limiter calls it from any goroutine, but never while it holds a lock.
 	Send(node string, packet []byte)
 }
 
-// MaxPacket is the greatest length of a packet that the limiter sends.
-const MaxPacket = 1200
+const (
+	// MaxPacket is the maximum length, in bytes, of a packet that the limiter sends.
+	MaxPacket = 1200
+	// DefaultGossipInterval is the default time between two rounds of updates to the peers.
+	DefaultGossipInterval = 50 * time.Millisecond
+	// DefaultGossipBytes is the default budget for a node's updates, in bytes per second.
+	DefaultGossipBytes = 3 << 18
+)
 
-// Idle returns the percentage of a limit that belongs to nodes which are in the newest roster no more, and have no heir there.
-// It also returns when that ends, in Unix milliseconds. Both are 0 if no share is idle at ms.
+// Idle returns the percentage of the rule's limit that no node can spend at the time ms. That part belongs to nodes that are no
+// longer in the newest roster and have no heir in it. Idle also returns when the whole limit is usable again. Times are Unix
+// milliseconds. If no share is idle, both results are 0.
 func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	if len(s.Rosters) == 0 || !ValidRule(&rule) || rule.Algorithm == TokenBucket {
 		return 0, 0
@@ -82,14 +100,16 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	g, present := GridOf(&rule), s.Rosters[len(s.Rosters)-1].Nodes
 	now := g.At(ms)
 	for i, r := range s.Rosters[:len(s.Rosters)-1] {
-		last := g.At(s.Rosters[i+1].FromMillis - 1) // of the parts that r governs
+		last := g.At(s.Rosters[i+1].FromMillis - 1) // the last subwindow that r governs
 		if g.Begin(last+1) < s.Rosters[i+1].FromMillis {
 			last++
 		}
 		if last < g.First(now) || g.Begin(min(last, now)) < r.FromMillis {
 			continue
 		}
-		gone := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return slices.Contains(present, FinalHeir(s.Leaves, node)) })
+		gone := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool {
+			return slices.Contains(present, FinalHeir(s.Leaves, node))
+		})
 		if len(gone) > 0 {
 			percent, untilMillis = max(percent, 100*len(gone)/len(r.Nodes), 1), g.End(g.Last(last))
 		}
@@ -97,9 +117,10 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	return percent, untilMillis
 }
 
-// FinalHeir is the node that has a node's shares now, itself if it did not leave.
+// FinalHeir returns the node that now holds the shares of node. If node has not left, the result is node itself.
 func FinalHeir(leaves []Leave, node string) string {
-	for range leaves { // heirs that left have heirs in turn; the bound is for a state that no log makes
+	// An heir may have left in turn, so follow the chain. The loop is bounded in case of a cycle, which a valid log never has.
+	for range leaves {
 		i := slices.IndexFunc(leaves, func(f Leave) bool { return f.Leaver == node })
 		if i < 0 {
 			break
@@ -108,8 +129,3 @@ func FinalHeir(leaves []Leave, node string) string {
 	}
 	return node
 }
-
-const (
-	DefaultGossipInterval = 50 * time.Millisecond
-	DefaultGossipBytes    = 3 << 18
-)

@@ -2,30 +2,42 @@ package rule
 
 import "math/bits"
 
-// Greatest values that the ledger works with. They leave room for every sum below in an int64.
+// These bounds are low enough that the limiter's sums cannot overflow an int64.
 const (
-	MaxLimit  = int64(1e12)
+	// MaxLimit is the highest limit or burst, in units.
+	MaxLimit = int64(1e12)
+	// MaxWindow is the longest ordinary window, in seconds (31 days).
 	MaxWindow = int64(2_678_400)
-	MaxCost   = MaxLimit
+	// MaxCost is the highest cost of a charge, in units.
+	MaxCost = MaxLimit
+	// MaxRefill caps the time that a token bucket is computed to need for a refill, in nanoseconds (about 31 years).
+	MaxRefill = int64(1e18)
+	// MaxWireUnit is the highest amount or time that a node accepts from a packet or a file.
+	MaxWireUnit = int64(1) << 56
+	// Forever is a time that is later than any clock reading.
+	Forever = int64(1) << 62
 )
 
-// Unit is what a unit is made of. Token buckets gain and lend grains; windows move whole units only.
+// Unit is the number of milliunits in a unit. All counters hold milliunits. Token buckets refill and lend fractions of a unit,
+// but windows move only whole units.
 const Unit = 1000
 
-// FloorToUnit rounds grains down to whole units.
-func FloorToUnit(g int64) int64 { return g - g%Unit }
+// FloorToUnit rounds an amount toward zero to a multiple of Unit. The argument and the result are both milliunits.
+func FloorToUnit(milli int64) int64 { return milli - milli%Unit }
 
-// Instant is one reading of the clocks: Unix milliseconds, for windows, and monotonic nanoseconds, for token buckets and the
-// ages of asks. The latter count while the machine is suspended.
+// Instant is a reading of the wall clock and the monotonic clock at the same moment.
 type Instant struct {
+	// Millis is the wall clock in Unix milliseconds. It selects windows.
 	Millis int64
-	Mono   int64
+	// Mono is the monotonic clock in nanoseconds. It refills token buckets and measures the age of asks. It keeps counting
+	// while the machine is suspended.
+	Mono int64
 }
 
-// CeilUnits is the number of units in g grains, rounded up.
-func CeilUnits(g int64) int64 { return g/Unit + int64(Bit(g%Unit > 0)) }
+// CeilUnits converts milliunits to units, rounding up.
+func CeilUnits(milli int64) int64 { return milli/Unit + int64(Bit(milli%Unit > 0)) }
 
-// MulFloor is ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, if the quotient fits.
+// MulFloor returns ⌊a·b/c⌋ for a, b ≥ 0 and c > 0. If the quotient does not fit an int64, MulFloor returns the largest int64.
 func MulFloor(a, b, c int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi >= uint64(c) {
@@ -35,20 +47,20 @@ func MulFloor(a, b, c int64) int64 {
 	return int64(min(q, 1<<63-1))
 }
 
-// Times of a token bucket's loans, all on clocks that count suspend.
+// These durations govern leases, the loans of token buckets. They are measured on clocks that keep counting while the machine
+// is suspended.
 const (
-	// LeaseNanos is how long after its own ask a receiver holds what it was lent.
+	// LeaseNanos is how long a borrower may hold borrowed tokens, counted from the moment at which it sent its ask.
 	LeaseNanos = int64(1e9)
-	// GraceNanos is how much later the donor takes it back: for readings of the clock that are acted on late, and clocks
-	// that do not run equally fast.
+	// GraceNanos is how much longer than LeaseNanos the donor waits before it takes the tokens back. The margin covers a
+	// borrower that acts on an old clock reading, and clocks that run at different speeds.
 	GraceNanos = int64(250e6)
 )
 
-// MaxRefill bounds the time that a verdict names: some 31 years.
-const MaxRefill = int64(1e18)
-
+// CeilDiv returns a/b rounded up, for a ≥ 0 and b > 0.
 func CeilDiv(a, b int64) int64 { return (a + b - 1) / b }
 
+// FloorDiv returns a/b rounded down, for b > 0. Unlike Go's division, it also rounds a negative quotient down.
 func FloorDiv(a, b int64) int64 {
 	q := a / b
 	if a%b < 0 {
@@ -57,13 +69,10 @@ func FloorDiv(a, b int64) int64 {
 	return q
 }
 
+// Bit returns 1 for true and 0 for false.
 func Bit(b bool) byte {
 	if b {
 		return 1
 	}
 	return 0
 }
-
-const MaxWireUnit = int64(1) << 56
-
-const Forever = int64(1) << 62

@@ -7,42 +7,48 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The rule. A window is divided into parts (window.go). A run is as many consecutive parts as make one window. For every run,
-// each node keeps
+// The share rule. Time is divided into subwindows (see rule.Grid). A window is one subwindow if it is fixed, and any 16
+// consecutive subwindows if it slides. For every window, each node keeps this sum over the window's subwindows within its
+// share:
 //
-//	Σ max(0, used + given − received) ≤ its share under the roster of the run's first part
+//	Σ max(0, used + given − received) ≤ the node's share under the roster of the window's first subwindow
 //
-// Summed over the nodes, loans cancel out, and the shares make the limit. So no run admits more than the limit. A run lasts
-// exactly one window, so a client that keeps its limit never overfills one. The maximum binds a loan to its part: what is left
-// of it makes no room in other parts.
+// Summed over all nodes, the transfers cancel out, and the shares add up to the limit. So no window admits more than the limit.
+// The 16 subwindows last exactly one window length, so a client that keeps its limit never overfills them. The max(0, …) ties a
+// loan to its subwindow: the unused rest of a loan cannot be spent in other subwindows.
 
-// allowance is what the rule says of one part, in grains.
+// allowance is the result of evaluating the share rule for one subwindow. Amounts are in milliunits.
 type allowance struct {
-	base      int64 // this node's share, as far as it can use it
-	available int64 // what may be spent or given now; if negative, so much must be borrowed first
-	// wait is after how many parts the node has its full share, if a restart or a change of the roster holds some back.
+	// base is the part of this node's share that the node can use in the subwindow.
+	base int64
+	// available is how much the node may spend or lend now. If it is negative, the node must borrow that much before it can
+	// spend.
+	available int64
+	// wait is the number of subwindows until the node has its full share again after a restart or a roster change, or 0.
 	wait int64
-	// undecided: the node cannot tell without risking the limit. room is 0 then.
-	undecided   bool
+	// undecided is true if the node cannot decide without the risk of exceeding the limit. available is then 0.
+	undecided bool
+	// undecidedBy is the reason why undecided is true.
 	undecidedBy rule.Reason
-	lost        bool // the base is 0 because the node cannot prove what it did
+	// lost is true if base is 0 because the node cannot prove what it has spent in the window.
+	lost bool
 }
 
 func undecided(why rule.Reason) allowance { return allowance{undecided: true, undecidedBy: why} }
 
-// blockedBy returns why this node may not act in part n, or 0.
+// blockedBy returns the reason why this node may not act in subwindow n, or 0 if it may.
 func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n int64, t rule.Instant) rule.Reason {
-	begin, h := b.Grid().Begin(n), ws.History.Load()
+	begin, history := b.Grid().Begin(n), ws.History.Load()
 	switch {
 	case sh.Left:
 		return rule.ReasonLeft
-	case !h.Allows(t.Millis) || begin > h.HighWater:
+	case !history.Allows(t.Millis) || begin > history.HighWater:
 		return rule.ReasonMark
 	case v.Governing(begin) == nil:
 		return rule.ReasonRoster
 	case begin >= v.Horizon && !ws.Available:
 		return rule.ReasonHorizon
-	case begin > h.Epochs[0].To:
+	case begin > history.Epochs[0].To:
 		return rule.ReasonMark
 	case b.Find(n) == nil && ws.Gone(b, n):
 		return rule.ReasonGone
@@ -50,14 +56,15 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 	return 0
 }
 
-// evaluate evaluates the rule at limit for all runs that hold part n of b.
+// evaluate returns this node's allowance in subwindow n of b. It applies the share rule to every window that contains n.
 func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) allowance {
 	if why := ws.blockedBy(sh, v, b, n, t); why != 0 {
 		return undecided(why)
 	}
 	g := b.Grid()
 	if wait := ws.LostFor(v, b, n); wait > 0 && (ws.Disabled&rule.InheritWithCounters == 0 || len(v.InheritedLeaves) == 0) {
-		// An heir does not know either how much of its inheritance it has spent.
+		// The node has lost its counters. Inherited shares do not count either, because it does not know how much of them it
+		// has spent.
 		s := allowance{lost: true, wait: wait}
 		if w := b.Find(n); w != nil {
 			s.available = -w.Net()
@@ -72,7 +79,8 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
-	// With one roster and no later part, the run that ends with n is the tightest.
+	// One roster governs, and no later subwindow has counters. So of all windows that contain n, the one that ends with n is
+	// the fullest.
 	s := allowance{base: ws.share(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
@@ -86,18 +94,20 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	return s
 }
 
-// ownCountersOnly reports whether only b's own counters count for it.
+// ownCountersOnly reports whether b's own counters are all that counts for b. That is false if this node has inherited shares,
+// or if b also has counters under another ID after a reset.
 func ownCountersOnly(v *roster.View, b *table.Bucket) bool {
 	_, renamed := table.OtherName(v, b)
 	return !renamed && len(v.InheritedLeaves) == 0
 }
 
-// evaluateAll is stand in general.
+// evaluateAll is the general case of evaluate, which checks each window that contains subwindow n. It handles roster changes,
+// counters in later subwindows, inherited shares and handed-back buckets.
 func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (s allowance) {
 	g := b.Grid()
-	var sheet usageBySubwindow
-	ws.collectUsage(&sheet, sh, v, b, n)
-	free := ws.freeByWindow(&sheet, v, b, limit)
+	var usage usageBySubwindow
+	ws.collectUsage(&usage, sh, v, b, n)
+	free := ws.freeByWindow(&usage, v, b, limit)
 	least := free[0]
 	for i := int64(1); i < g.Subwindows; i++ {
 		least = min(least, free[i])
@@ -105,22 +115,24 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 			s.wait = i
 		}
 	}
-	s.available = max(least, 0) - sheet.net[g.Subwindows-1]
-	for _, net := range sheet.net[:g.Subwindows-1] {
+	s.available = max(least, 0) - usage.net[g.Subwindows-1]
+	for _, net := range usage.net[:g.Subwindows-1] {
 		least += max(net, 0)
 	}
 	s.base = max(least, 0)
 	return s
 }
 
-// usageBySubwindow holds all that this node answers for in the runs around one part, in grains. Index 0 is the part first.
+// usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers every window that contains a
+// given subwindow: that subwindow is in the middle, with up to 15 others on either side.
 type usageBySubwindow struct {
-	first     int64
-	used, net [2*rule.SlidingSubwindows - 1]int64
-	foreign   bool // some of it was counted by a leaver, or under another name
+	first   int64                               // the number of the subwindow at index 0
+	used    [2*rule.SlidingSubwindows - 1]int64 // what was admitted in each subwindow
+	net     [2*rule.SlidingSubwindows - 1]int64 // used + given − received in each subwindow
+	foreign bool                                // true if the usage includes counters of a leaver, or of the bucket's other ID
 }
 
-// collectUsage makes the sheet around part n.
+// collectUsage fills s, which must be zero, with b's usage in all windows that contain subwindow n.
 func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	g := b.Grid()
 	s.first = g.First(n)
@@ -137,12 +149,14 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 	ws.addOtherName(s, sh, v, b, n)
 }
 
-// freeByWindow returns what each run of the sheet leaves for the sheet's middle part, the earliest run first.
+// freeByWindow returns, for each window that contains the middle subwindow of s, the milliunits that are free for that
+// subwindow. That is this node's share plus the grants it received, minus the nets of the window's other subwindows. The
+// earliest window comes first.
 func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64) (free [rule.SlidingSubwindows]int64) {
 	g := b.Grid()
 	n := g.Last(s.first)
 	var load, share int64
-	var by *roster.Version
+	var shareRoster *roster.Version
 	for _, net := range s.net[:g.Subwindows-1] {
 		load += max(net, 0)
 	}
@@ -151,8 +165,8 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 		if ws.Disabled&rule.ShareOfEachWindow != 0 {
 			r = v.Governing(g.Begin(n))
 		}
-		if r != by {
-			by, share = r, ws.share(b, r, limit)+ws.inheritedShare(v, r, b, n, limit)
+		if r != shareRoster {
+			shareRoster, share = r, ws.share(b, r, limit)+ws.inheritedShare(v, r, b, n, limit)
 		}
 		if i > 0 {
 			load += max(s.net[g.Subwindows-1+i], 0) - max(s.net[i-1], 0)
@@ -162,7 +176,8 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		for _, c := range w.Transfers {
-			if c.Kind != wire.TransferGrant || c.Out || w.N >= n || n < w.N+int64(c.After) && ws.Disabled&rule.GrantFromItsSubwindow == 0 {
+			if c.Kind != wire.TransferGrant || c.Out || w.N >= n ||
+				n < w.N+int64(c.After) && ws.Disabled&rule.GrantFromItsSubwindow == 0 {
 				continue
 			}
 			for a := s.first; a <= w.N; a++ {
@@ -173,14 +188,14 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 	return free
 }
 
-// share is this node's base share of limit under r, in grains.
+// share returns this node's own share of limit under r, in milliunits. It does not include inherited shares.
 func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 {
 	if r == nil || r.Self < 0 || r.Self >= r.Size {
 		return 0
 	}
 	n := int64(r.Size)
 	q, rest := limit/n, limit%n
-	// An overflow cell stands for many buckets, each with its own order: only what is certain counts.
+	// The buckets in an overflow bucket each give the remainder to different nodes, so an overflow bucket gets none of it.
 	if rest == 0 || b.Overflow {
 		return q * rule.Unit
 	}

@@ -7,48 +7,55 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The auditor is independent of the ledger's rules, so that a fault in them shows. It adds up what all nodes say they have
-// spent in a run of parts, and compares the sum with the limit.
-// Every node audits the buckets that it knows of, so the same excess may be found by several.
+// The auditor adds up what all nodes report as spent in a window, and compares the sum with the limit. It does not use the
+// share rule, so it can reveal a fault in that rule. Every node audits the buckets that it knows, so several nodes may find the
+// same excess.
 //
-// What a node says of itself is old, and news is lost; so each term must be such that more news only raises it. Then the
-// sum is never above the true one, and what is over is over. Terms that could fall are marked *vague* by the node that
-// says them, and a window with a vague term is left out:
+// A peer's report is always somewhat old, and updates get lost. So the auditor uses only terms that a newer update can raise
+// but never lower. The sum is then never above the true sum, and every excess that it shows is real. If a term could be too
+// high, the reporting node marks it as inexact, and the auditor skips the windows that contain it. A term is inexact in these
+// cases:
 //
-//   - a request was refunded (used fell);
-//   - the limit changed while the window was open (used was spent under one that is not named any more);
-//   - used comes from a record or an overflow cell (it counts more than this node spent on this bucket);
-//   - the node is the heir of a node that left in the window (a leaver's list does not say what was vague).
+//   - A request was refunded, so the used count fell.
+//   - The limit changed while the window was open, so some units were spent under a limit that is no longer reported.
+//   - The used count comes from a record or an overflow bucket, so it may exceed what this node spent on this bucket.
+//   - The node is the heir of a node that left during the window. A handoff list does not say which counters were inexact.
 //
-// A refunded unit may be given away and spent elsewhere while the news of the refund is lost. So units carry the mark: a
-// window that is given something out of a vague one is vague from then on.
+// A refunded unit may be lent and spent on another node while the update about the refund is lost. So inexactness travels with
+// the units: a subwindow that receives a transfer from inexact counters is inexact from then on.
 //
-// So there are no false alarms, but there are blind spots. The auditor believes what nodes say. It skips overflow cells and the
-// window of a restart or a leave, and sees only some of the windows that are shorter than one round of the sweep. A bucket has no
-// single auditor, because that node might be the one that is cut off.
+// The auditor therefore raises no false alarms, but it has blind spots. It trusts what nodes report. It skips overflow buckets,
+// and windows with a restart or a leave. It sees only some of the windows that are shorter than one round of the sweep. No
+// single node is chosen to audit a bucket, because that node might be the one that is cut off.
 
+// million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
 const million = 1_000_000
 
-// tally is what is known of a run.
+// refusedSteps is the scale of table.Subwindow.Refused, which stores in one byte how much of the limit was left at a refusal.
+const refusedSteps = 254
+
+// tally is the sum of all nodes' known usage in one window.
 type tally struct {
-	Used, limit int64
-	Inexact     bool
-	late        bool // a peer has moved on so far that what it used is not known any more
+	Used    int64 // in milliunits
+	limit   int64 // the highest limit that one of the nodes applied, in units
+	Inexact bool  // true if one of the terms is inexact
+	late    bool  // true if a peer's last update is so much newer that it no longer shows all of this window
 }
 
-func (a *tally) add(used, limit int64, vague bool) {
-	if used != 0 || vague {
-		// Whatever a member claims, sums stay far from overflowing.
-		a.Used, a.limit, a.Inexact = min(a.Used+used, table.MaxSum), max(a.limit, limit), a.Inexact || vague
+// add adds one node's usage in one subwindow to the tally.
+func (a *tally) add(used, limit int64, inexact bool) {
+	if used != 0 || inexact {
+		// The sum is capped, so that it cannot overflow whatever a peer reports.
+		a.Used, a.limit, a.Inexact = min(a.Used+used, table.MaxSum), max(a.limit, limit), a.Inexact || inexact
 	}
 }
 
-// mayBeInherited reports whether this node is or was the heir of a node that may have acted in part n or later.
+// mayBeInherited reports whether this node is or was the heir of a node that may have acted in subwindow n or later.
 func mayBeInherited(v *roster.View, g rule.Grid, n int64) bool {
 	return v.InheritedTo != 0 && g.Begin(n) < v.InheritedTo
 }
 
-// sum is what is known of the run of b that ends with part n.
+// sum returns the tally of b's window that ends with subwindow n.
 func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 	g := b.Grid()
 	a.Inexact = mayBeInherited(v, g, g.First(n))
@@ -67,7 +74,8 @@ func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 	return a
 }
 
-// Audit looks at one bucket, by the greatest clock reading acted on in its shard.
+// Audit checks that b's newest windows are within the limit, and adds the windows that have ended to the shard's audit
+// statistics. It takes sh.MaxMillis, the latest clock reading that the shard has acted on, as the current time.
 func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	if len(b.Subwindows) == 0 && len(b.Peers) == 0 {
 		return
@@ -79,7 +87,7 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		newest = max(newest, w.N)
-		// Stock is taken once in a window, at the last part that was used.
+		// The statistics count one window per window length: the one that ends with the last subwindow that has counters.
 		if w.Audited || i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
 			continue
 		}
@@ -95,10 +103,11 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	}
 }
 
-// auditDelay is how long after a window's end its news is in, and yet what was used in it is still known.
+// auditDelay returns how many milliseconds after a window's end the auditor counts the window. By then the peers' updates have
+// arrived, and the window's counters have not yet been dropped.
 func auditDelay(tb *table.Table, s rule.Span) int64 { return min(int64(s)/2, 2*tb.SkewMillis+1000) }
 
-// closeWindow takes stock of a window of this node's that has ended.
+// closeWindow adds the finished window that ends with subwindow w to the shard's audit statistics.
 func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Subwindow) {
 	st := &sh.Stats.Audit
 	a := sum(b, tb.View.Load(), w.N)
@@ -111,15 +120,13 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 		return
 	}
 	st.Contested++
-	// What slid out later was not available when the request was refused.
+	// Count at most what was left at the time of the refusal. Units that slid out of the window later were not available then.
 	left := min(int64(w.Refused-1)*million/refusedSteps, rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit))
 	st.Unused += uint64(left)
 }
 
-const refusedSteps = 254
-
-// noteRefusal notes that c was refused in window n while left units were left in the cluster, as far as this node knows. Units
-// that are fewer than c asked for are not wasted.
+// noteRefusal records for the auditor that c was refused in subwindow n. left is the number of units that the cluster still
+// had, as far as this node knows. If left is below c's cost, the refusal was right, and those units do not count as unused.
 func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	if len(b.Subwindows) == 0 || b.Overflow {
 		return
@@ -134,7 +141,8 @@ func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	}
 }
 
-// SetLimit notes the limit that applies from now on.
+// SetLimit sets the limit that applies to b from now on. If that changes an earlier limit, b's counters become inexact for the
+// auditor.
 func SetLimit(b *table.Bucket, limit int64) {
 	if b.Limit == limit {
 		return

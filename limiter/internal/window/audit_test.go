@@ -12,7 +12,7 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// aftermath lets the news of a violation get about, as it does in a cluster that lives on, and returns what the auditors found.
+// aftermath lets the updates about a violation spread, as it does in a cluster that lives on, and returns what the auditors found.
 func aftermath(s *sim.Sim) (found uint64) {
 	s.CalmNet()
 	for range 2 {
@@ -170,7 +170,7 @@ func TestAudit_LeavesOut(t *testing.T) {
 	}
 }
 
-// Units that a refund freed carry the mark along, however many nodes they pass.
+// Units that a refund freed stay inexact, however many nodes they pass.
 func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	t.Parallel()
 	rl := rule.Rule{Limit: 2, Window: 60, Algorithm: rule.FixedWindow}
@@ -185,7 +185,7 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	s.Gossip() // both units are known to be used at the first node
 	sim.Tick(s, 5)
 	s.Refund(s.Nodes[0])
-	// The news of the refund is lost, but the ask of the other node is not.
+	// The update about the refund is lost, but the ask of the other node is not.
 	s.Nodes[0].Led.Updates(s.Instant(s.Nodes[0]), 1<<20, wire.TypeUpdates, func([]byte) {})
 	id := &s.Buckets[0].ID
 	b := s.Nodes[1].Led.Shards[rule.ShardOf(id)].Get(id)
@@ -193,7 +193,7 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	s.Attempt(s.Nodes[1], s.One(0))
 	sim.Tick(s, 30)
 	b = s.Nodes[1].Led.Shards[rule.ShardOf(id)].Get(id)
-	b.Peers[0].Subwindows[0].Used, b.Peers[0].Inexact = 2*rule.Unit, 0 // as the last news said
+	b.Peers[0].Subwindows[0].Used, b.Peers[0].Inexact = 2*rule.Unit, 0 // as the last update said
 	if s.Admitted != 3 {
 		t.Fatalf("%d admitted, want the refunded unit to move", s.Admitted)
 	}
@@ -205,7 +205,7 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	}
 }
 
-// A node refunds a unit and leaves before it tells. The unit is spent again, and the leaver's last news still counts it.
+// A node refunds a unit and leaves before its next update. The unit is spent again, and the leaver's last update still counts it.
 func TestAudit_RefundBeforeALeave(t *testing.T) {
 	t.Parallel()
 	for _, alg := range []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow} {
@@ -244,7 +244,7 @@ func TestAudit_RefundBeforeALeave(t *testing.T) {
 	}
 }
 
-// An heir that has been written off holds no legacy any more, but it still audits what it has spent.
+// An heir that has been written off holds no inherited share any more, but it still audits what it has spent.
 func TestAudit_FormerHeir(t *testing.T) {
 	t.Parallel()
 	if s := sim.HeirSchedule(416).Run(false); s.Failure != "" {
@@ -252,7 +252,7 @@ func TestAudit_FormerHeir(t *testing.T) {
 	}
 }
 
-// lendUnit makes asker borrow a unit of the first bucket. If lost is set, the answer is lost and the donor repeats its cells.
+// lendUnit makes asker borrow a unit of the first bucket. If lost is set, the answer is lost and the donor resends its transfers.
 func lendUnit(s *sim.Sim, donor, asker *sim.SimNode, lost bool) {
 	id, rl := &s.Buckets[0].ID, s.Buckets[0].Rule
 	l, n := asker.Led, rule.GridOf(&rl).At(s.Now)

@@ -7,23 +7,29 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A node asks for all that its waiting requests lack, at as many peers at once as that takes. It has one ask under way to each. The
-// donor gives what is wanted, and something extra for the requests to come, up to half of what it can spare. Peers that are silent
-// (peers.go) or keep what they have are left alone for a growing time.
+// A node borrows by sending asks. It asks for everything that its waiting requests lack, and asks as many peers at once as that
+// takes. It has at most one open ask per peer and bucket. The donor gives the wanted amount if it can. It adds an extra amount
+// for future requests, as long as the total stays within half of what it can spare. If a peer does not answer (see roster.Peer)
+// or denies loans, the node stops asking it for a time that grows with each failure.
 
-// Beyond wakePeers, an answer that only brings counters wakes no request: each look goes through all peers.
+// wakePeers limits needless retries in large clusters. If a bucket has reports from more peers than this, an answer that brings
+// only counters does not wake the waiting requests, because each retry iterates over all peers.
 const wakePeers = 32
 
-// MayBorrow reports whether peers are believed to have what b lacks of cost grains. It notes in w, which may be nil, if the
-// request should wait even though peers answer promptly.
-func (ws *Windows) MayBorrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter) bool {
+// MayBorrow reports whether a request of cost milliunits should wait for a loan, because the peers' updates suggest that they
+// have what this node lacks. If the request should keep waiting even while peers answer promptly, MayBorrow sets w.NoShare. w
+// may be nil.
+func (ws *Windows) MayBorrow(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
+) bool {
 	n, limit := b.Grid().At(t.Millis), c.Rule.Limit
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	if s.undecided {
 		return false
 	}
 	r := v.Governing(b.Grid().Begin(n))
-	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) || ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
+	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) ||
+		ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
 		if !w.Probe {
 			w.NoShare = true
 		}
@@ -32,13 +38,18 @@ func (ws *Windows) MayBorrow(sh *table.Shard, v *roster.View, b *table.Bucket, c
 	all := cost + b.Ask.BySubwindow[n&1]
 	own, used := ws.usedInWindow(sh, v, b, n)
 	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
-		return false // others may have room if the limit was lowered
+		return false // this node alone has used the limit; peers can still show spare units if it was lowered
 	}
-	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available || ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
+	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available ||
+		ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
 }
 
-// Borrow asks for what a request of cost grains and those that wait already lack.
-func (ws *Windows) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
+// Borrow adds asks to out for the milliunits that this node lacks. It counts cost, the milliunits of the request w, together
+// with the requests that are already waiting. If the peers have not reported enough spare units, Borrow starts a search (see
+// stranded.go).
+func (ws *Windows) Borrow(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+) {
 	if !w.MayAsk() {
 		return
 	}
@@ -63,7 +74,8 @@ func (ws *Windows) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	} else if !b.Ask.Missed {
 		return
 	}
-	// What is known is out of date. An ask for nothing brings a peer's counters.
+	// The peers' reports are out of date, so ask them again. Even an ask for 0 units is answered with the peer's current
+	// counters.
 	b.Ask.Missed = false
 	holders(v, g, n, func(of *roster.Version, pos int) {
 		k := EnsurePeer(b, of.Peers[pos])
@@ -74,7 +86,8 @@ func (ws *Windows) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	})
 }
 
-// awaited returns what the asks under way should bring in part n. It gives up those that are too old.
+// awaited returns the milliunits that the open asks for subwindow n are expected to bring. It gives up asks that have been open
+// for table.AskAgainNanos or longer.
 func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Instant) (sum int64) {
 	for i := range b.Peers {
 		k := &b.Peers[i]
@@ -83,7 +96,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 		case age >= table.AskAgainNanos || age <= -table.AskAgainNanos:
 			k.AskSeq = 0
 			sh.Stats.AsksUnanswered++
-			if age < roster.LongWait { // an older ask says nothing of the peer now
+			if age < roster.LongWait { // an older ask says nothing about the peer's current state
 				ws.Overdue(b, k.Peer, t)
 			}
 		case k.AskSubwindow == n:
@@ -93,8 +106,9 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 	return sum
 }
 
-// expectedDemand is how many more grains part n is likely to take here. A loan in a fixed window never strands, so it may be large.
-// But what is left of it is lost with the borrower's counters, which matters in a window with pledges.
+// expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
+// to what it lacks. In a fixed window the amount may be large, because an unused loan can always be lent on. In a window with
+// pledges it is small, because the unused rest of a loan is lost if the borrower loses its counters.
 func expectedDemand(b *table.Bucket, n int64) int64 {
 	if b.Span.Pledged() {
 		return b.Limit / pledgedLoans * rule.Unit
@@ -112,18 +126,21 @@ func expectedDemand(b *table.Bucket, n int64) int64 {
 	return rule.FloorToUnit(max(before-now-rule.Unit, now/2))
 }
 
-// SendAsk completes an ask and sends it.
-func (ws *Windows) SendAsk(sh *table.Shard, v *roster.View, b *table.Bucket, peer uint16, m *wire.AskMessage, t rule.Instant, out *wire.Outbox) {
+// SendAsk completes m with the receiver and this node's counters, notes the ask as open, and adds it to out.
+func (ws *Windows) SendAsk(
+	sh *table.Shard, v *roster.View, b *table.Bucket, peer uint16, m *wire.AskMessage, t rule.Instant, out *wire.Outbox,
+) {
 	p, k := ws.Peers.At(peer), EnsurePeer(b, peer)
 	if k.AskSubwindow != m.N {
 		k.Denied, k.BackoffUntil = 0, 0
 	}
 	k.AskSeq, k.AskSubwindow, k.AskWant, k.AskSent, k.Unanswered = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
 	if m.Search {
-		k.AskWant = 0 // nothing is counted on
+		k.AskWant = 0 // a search may find nothing, so the node does not expect any units from it
 	}
 	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
-	// The donor gives up to what is known here plus what is wanted, so a repeated or replayed ask gives nothing more.
+	// The donor raises its transfer counter only to Known plus the requested amount, so a repeated or replayed ask gets nothing
+	// more.
 	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
@@ -133,7 +150,7 @@ func (ws *Windows) SendAsk(sh *table.Shard, v *roster.View, b *table.Bucket, pee
 	})
 }
 
-// askAhead asks before a large share is gone, so that no request has to wait.
+// askAhead asks for a loan shortly before a large share is used up, so that no request has to wait.
 func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	n, limit := rule.TicketOf(c).Charged-1, c.Rule.Limit
 	if b.Overflow || t.Mono < b.Ask.BackoffUntil || limit < table.AheadShare || b.Ask.Queued > 0 {
@@ -151,20 +168,23 @@ func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c 
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
 	ws.returnLoans(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
-		ws.SendAsk(sh, v, b, r.Peers[pos], &wire.AskMessage{BucketName: wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}, t, out)
+		m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}
+		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 	}
 }
 
-// evenShare is the least share that a node has of limit under r, in grains.
+// evenShare returns the smallest share of limit that any node of r has, in milliunits.
 func evenShare(r *roster.Version, limit int64) int64 {
 	return limit / int64(max(r.Size, 1)) * rule.Unit
 }
 
+// wireName returns the value that identifies subwindow n of b in packets.
 func wireName(b *table.Bucket, n int64) wire.BucketName {
 	return wire.BucketName{ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n}
 }
 
-// Receive processes an ask, an answer or gifts. It reports whether the packet was well-formed.
+// Receive processes a packet with an ask, an answer or transfers. h is the packet's header, and r reads the rest. Receive
+// reports whether the packet was well-formed.
 func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Reader, out *wire.Outbox) bool {
 	switch h.Kind {
 	case wire.TypeAsk:
@@ -197,7 +217,8 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// onAsk gives what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait.
+// onAsk lends what this node can spare, and debits the loan before it answers. It also answers if it lends nothing, so that the
+// asker does not have to wait for a timeout.
 func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, out *wire.Outbox) {
 	answer := wire.AnswerMessage{
 		Receiver: h.Sender, BucketName: m.BucketName, ReceiverInc: h.Inc, AskSeq: h.Seq, Flags: wire.FlagDenied,
@@ -225,12 +246,17 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 	ws.Trim(sh, t.Mono)
 	sh.Mu.Unlock()
 	out.Add(from, func(buf []byte) []byte {
-		return wire.AppendAnswer(buf, wire.Header{Kind: wire.TypeAnswer, Sender: ws.SelfHash, Inc: ws.Inc, Seq: seq, Clock: t.Millis}, &answer)
+		header := wire.Header{Kind: wire.TypeAnswer, Sender: ws.SelfHash, Inc: ws.Inc, Seq: seq, Clock: t.Millis}
+		return wire.AppendAnswer(buf, header, &answer)
 	})
 }
 
-// lend is the loan itself. It lies in the asker's part.
-func (ws *Windows) lend(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage) {
+// lend decides how much to lend for the ask m, debits that amount, and writes the result into answer. The loan counts in the
+// asker's subwindow m.N, even if this node's clock is in another subwindow.
+func (ws *Windows) lend(
+	sh *table.Shard, v *roster.View, b *table.Bucket,
+	t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage,
+) {
 	ws.recoverLost(sh, v, b, m.N, m.Limit, t)
 	s := ws.evaluate(sh, v, b, m.N, m.Limit, t)
 	if s.undecided {
@@ -238,15 +264,16 @@ func (ws *Windows) lend(sh *table.Shard, v *roster.View, b *table.Bucket, t rule
 	}
 	key := wire.TransferCounter{Peer: from, Inc: h.Inc, Out: true}
 	answer.Total = b.Find(m.N).Transferred(key)
-	heard := int64(0)
+	confirmed := int64(0)
 	if m.KnownInc == ws.Inc {
-		heard = min(m.Known, answer.Total)
+		confirmed = min(m.Known, answer.Total)
 	}
-	// What is on its way, or was lost on it, counts towards what is wanted.
-	need := rule.CeilUnits(m.Want-(answer.Total-heard)) * rule.Unit
+	// Units that were already lent but that the asker has not confirmed count towards the wanted amount. This answer delivers
+	// them again.
+	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
-		room, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
-		s.available = min(s.available, room)
+		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
+		s.available = min(s.available, pledged)
 	}
 	if w := b.Ask.Waiters; w != nil && (s.available >= w.Cost || ws.OutranksAsker(b, h.Sender)) {
 		s.available -= b.Ask.Waiting
@@ -256,31 +283,34 @@ func (ws *Windows) lend(sh *table.Shard, v *roster.View, b *table.Bucket, t rule
 			answer.Total += x
 		}
 	}
-	if need <= 0 || answer.Total > heard {
+	if need <= 0 || answer.Total > confirmed {
 		answer.Flags &^= wire.FlagDenied
 	}
 }
 
-// debit gives x grains of win away, and returns the cell that says so; nil if there is no room for one.
-func (ws *Windows) debit(sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, x int64) *wire.TransferCounter {
-	c := win.AddTransfer(to, x)
+// debit records that this node gives amount milliunits of the subwindow win to a peer. to selects the transfer counter. debit
+// returns the raised counter, or nil if win cannot hold another counter, in which case nothing is given.
+func (ws *Windows) debit(
+	sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, amount int64,
+) *wire.TransferCounter {
+	c := win.AddTransfer(to, amount)
 	if c == nil {
 		return nil
 	}
-	win.Given += x
+	win.Given += amount
 	if ws.Disabled&rule.DebitFirst == 0 {
 		ws.Persist(b, win)
 	}
-	sh.Stats.Given += uint64(x)
+	sh.Stats.Given += uint64(amount)
 	sh.MarkDirty(b, b.Limit, win)
 	return c
 }
 
-// onAnswer processes what a donor gave.
+// onAnswer credits the loan in a donor's answer, stores the donor's counters, and wakes the waiting requests.
 func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.AnswerMessage) {
 	ws.Peers.At(from).NoteAnswered()
 	if m.ReceiverInc != ws.Inc && ws.Disabled&rule.MatchIncarnation == 0 {
-		return // given to an incarnation that has ended
+		return // the loan was made to an earlier process of this node
 	}
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -309,7 +339,7 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	b.Ask.Missed = b.Ask.Missed || got < k.AskWant
 	v := ws.View.Load()
 	r := v.Governing(b.Grid().Begin(m.N))
-	// If newer counters have overtaken a denial, it does not show that the peer keeps what it has now.
+	// If the peer has sent newer counters since this denial, the denial says nothing about the units that the peer has now.
 	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Disabled&rule.NewestDenial != 0)
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
 		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
@@ -322,14 +352,16 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	}
 }
 
-// credit merges a cell by maximum, and returns what that brought. vague is true if the units come from vague counts, or were
-// given under another limit (audit.go).
-func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, vague bool) int64 {
+// credit raises this node's copy of a donor's transfer counter to the total in x, and returns the milliunits gained. A repeated
+// or late total gains nothing. inexact is true if the donor's counters are inexact, or if the donor applied another limit (see
+// audit.go).
+func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, inexact bool) int64 {
 	more := x.Value
 	if ws.Disabled&rule.MergeByMaximum == 0 {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
-	// A part that the clock was never in is never gone: its cells could be dropped and then count again.
+	// Accept transfers only for a subwindow in which this node's clock has been. Any other subwindow never counts as gone, so
+	// its transfer counters could be dropped, and a repeated packet would then be credited again.
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
@@ -340,7 +372,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, vag
 	if x.Kind != wire.TransferGrant {
 		win.Received += more
 	}
-	win.Inexact = win.Inexact || vague
+	win.Inexact = win.Inexact || inexact
 	if win.Slot != table.NoSlot || b.Alg == rule.SlidingWindow {
 		ws.Persist(b, win)
 	}
@@ -351,10 +383,12 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, vag
 	return more
 }
 
-// MoveOn moves a waiting request to the next part of a sliding window, if that has begun. It reports whether it did.
+// MoveOn moves the waiting request w to the next subwindow of a sliding window, if that subwindow has begun. It reports whether
+// it moved the request.
 //
-// A unit must be free at one node in all runs that hold the request's part. Later requests may have taken those units, and left only
-// units that became free afterwards. Moving is the last resort and goes part by part, because the request then counts for longer.
+// To admit a request, one node must have units that are free in every window that contains the request's subwindow. Later
+// requests may have taken those units, and left only units that became free afterwards. A moved request counts against the
+// client for longer. Moving is therefore the last resort, and advances by one subwindow at a time.
 func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter) bool {
 	if !w.Waited || w.Pause() == 0 || ws.Disabled&rule.MoveOvertaken != 0 {
 		return false

@@ -7,7 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// whyUndecided returns why try could not decide. It repeats try's work: a node in that state has the time.
+// whyUndecided returns why Try could not decide c. It repeats Try's work, which is acceptable because speed matters little on a
+// node that cannot decide.
 func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) rule.Reason {
 	if sh, b := ws.BucketOf(c); b != nil {
 		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
@@ -20,6 +21,7 @@ func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) 
 	return rule.ReasonRoom
 }
 
+// Explain fills e with b's counters, this node's allowance and the peers' reports. The caller has set e.Rule.
 func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	explainPeers(ws.Table, b, t, e)
 	g, limit := b.Grid(), e.Rule.Limit
@@ -68,14 +70,17 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	e.NextMillis = ws.retryMillis(sh, v, b, &st, limit, rule.Unit, t)
 }
 
+// explainPeers fills e.Peers with the peers' last reports on b, and e.Ask with an ask that awaits its answer.
 func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	g := b.Grid()
 	for i := range b.Peers {
 		k := &b.Peers[i]
 		p := tb.Peers.At(k.Peer)
 		if k.AskSeq != 0 {
-			// It may have been sent while this call waited for the lock.
-			e.Ask = &rule.AskView{Peer: p.ID, AgeMillis: max(t.Mono-k.AskSent, 0) / 1e6, Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
+			// The age can be negative, because the ask may have been sent while this call waited for the lock.
+			e.Ask = &rule.AskView{
+				Peer: p.ID, AgeMillis: max(t.Mono-k.AskSent, 0) / 1e6, Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting),
+			}
 		}
 		used, load, net := k.SumWindow(g, k.N)
 		e.Peers = append(e.Peers, rule.PeerView{

@@ -6,34 +6,35 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// addOtherName adds to the sheet around part n what b counted under its other name, while that name was in force.
+// addOtherName adds to s, the usage around subwindow n, what was counted under b's other ID while that ID was in force. A
+// sliding window has two IDs after it was reset and then handed back to its original ID.
 func (ws *Windows) addOtherName(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	id, ok := table.OtherName(v, b)
 	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {
 		return
 	}
-	gen, first := v.Generations.Names[b.ID]
-	if !first {
+	gen, isOriginal := v.Generations.Names[b.ID]
+	if !isOriginal {
 		gen = v.Generations.Names[id]
 	}
 	other := usageBySubwindow{first: s.first}
 	ws.addInheritedUsage(&other, v, &table.Bucket{ID: id, Span: b.Span, Alg: b.Alg}, n)
-	twin := sh.Peek(&id)
-	if twin == nil {
-		twin = sh.Overflows[rule.OverflowID(&id, b.Span, b.Alg)]
+	otherBucket := sh.Peek(&id)
+	if otherBucket == nil {
+		otherBucket = sh.Overflows[rule.OverflowID(&id, b.Span, b.Alg)]
 	}
 	for i := range s.net {
 		k := s.first + int64(i)
-		if (b.Grid().Aligned(k) < gen.Until) != first {
+		if (b.Grid().Aligned(k) < gen.Until) != isOriginal {
 			continue
 		}
-		if twin != nil && twin.Find(k) != nil {
-			other.used[i] += twin.Find(k).Used
-			other.net[i] += twin.Find(k).Net()
+		if otherBucket != nil && otherBucket.Find(k) != nil {
+			other.used[i] += otherBucket.Find(k).Used
+			other.net[i] += otherBucket.Find(k).Net()
 		}
 		s.used[i] += other.used[i]
 		if other.net[i] > 0 && ws.Disabled&rule.LoanUnderItsName == 0 {
-			s.net[i] = max(s.net[i], 0) // a loan under one name pays for nothing under the other
+			s.net[i] = max(s.net[i], 0) // an unused loan under one ID must not pay for usage under the other
 		}
 		s.net[i] += max(other.net[i], 0)
 		s.foreign = true

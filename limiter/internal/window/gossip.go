@@ -7,7 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Merge merges one bucket's counters, if their part is near enough to matter.
+// Merge stores the counters c that the peer from has gossiped for one bucket. It ignores counters for a subwindow that is more
+// than a window old, or further in the future than the skew bound.
 func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters) {
 	if g := rule.GridOf(&name.Rule); name.N < g.At(t.Millis)-g.Subwindows || g.Begin(name.N) > t.Millis+ws.SkewMillis {
 		return
@@ -16,21 +17,22 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	defer ws.Trim(sh, t.Mono)
-	var held table.Headroom
+	var headroom table.Headroom
 	if b := sh.Find(&name.ID); b != nil {
-		held = b.Headroom
+		headroom = b.Headroom
 	}
 	if b := ws.ObtainRemote(sh, name, c.Limit, t); b != nil {
-		if k := peerState(b, from); c.Limit != 0 || k == nil || k.Limit == 0 { // without its limit, a node cannot name its share
-			ws.mergeUpdate(b, held, from, h, c, t)
+		// A peer that does not know the limit cannot compute its share, so its update must not replace one that has a limit.
+		if k := peerState(b, from); c.Limit != 0 || k == nil || k.Limit == 0 {
+			ws.mergeUpdate(b, headroom, from, h, c, t)
 		}
 		sh.Stats.Merged++
 	}
 }
 
-// Encode appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
-// with it. A bucket without a request since the start has the limit 0.
-// It reports false if the packet has no room for the counters.
+// Encode appends b's counters for the current window to the update packet p. It reports false if they do not fit. If b has no
+// counters in the current window, Encode appends nothing, unless inherited counters may apply to b. If b has had no request
+// since this node started, its limit is sent as 0.
 func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	g := b.Grid()
 	n := g.At(t.Millis)

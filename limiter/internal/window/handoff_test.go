@@ -138,7 +138,7 @@ func TestHeir_ThreeReplacements(t *testing.T) {
 	}
 }
 
-// The leaver's clock is ahead, and it has spent in a window that its heir's mark does not reach yet: what the heir spends in
+// The leaver's clock is ahead, and it has spent in a window that its heir's high-water mark does not reach yet: what the heir spends in
 // the one before still counts there.
 func TestHeir_LeaverAhead(t *testing.T) {
 	t.Parallel()

@@ -9,22 +9,28 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// A node that joins in the middle of a window has no share in that window. Its requests need units that other nodes
-// hold. If most of the limit is believed to be left, the client has not asked for too much. Then a request waits for up to LongWait even
-// if peers answer promptly: the heir of a node that leaves may be about to get the units.
+// A node that joins in the middle of a window has no share in that window, so it must borrow for every request. If the peers'
+// updates show that at least half of the limit is left, the client has not asked for too much. The request then waits for up to
+// roster.LongWait, even if peers answer promptly with nothing. The reason is that the units may be passing from a leaving node
+// to its heir.
 
-// MaxHolderSilence is the longest silence, in nanoseconds, of the holder that was heard last. After it no answer is expected.
+// MaxHolderSilence is a duration in nanoseconds. If no node of the roster has sent a packet for this long, a node without a
+// share expects no answer, and does not extend the wait of its requests.
 const MaxHolderSilence = int64(time.Second)
 
-// waitsWithoutShare reports whether this node has no place in a roster of the run up to part n, while living nodes are
-// believed to hold at least half of the limit and enough for c.
-func (ws *Windows) waitsWithoutShare(sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant) bool {
+// waitsWithoutShare reports whether a request should wait longer because this node has no share. That requires two things. This
+// node is missing from the first or the last roster of the window that ends with subwindow n. And according to their updates,
+// the running nodes have at least half of the limit left, and enough for c.
+func (ws *Windows) waitsWithoutShare(
+	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,
+) bool {
 	g := b.Grid()
 	if first := v.Governing(g.Begin(g.First(n))); r.Self >= 0 && (first == nil || first.Self >= 0) || s.available < 0 {
-		return false // it has a place in the roster, or an heir's
+		return false // this node has its own or an inherited share, or it has overdrawn its allowance
 	}
 	if !slices.ContainsFunc(r.Peers, func(p uint16) bool {
-		return t.Mono-ws.Peers.At(p).HeardAt.Load() < MaxHolderSilence // HeardAt is 0 before the first packet: a node that just started waits too
+		// HeardAt is 0 before a peer's first packet, so requests also wait on a node that has only just started.
+		return t.Mono-ws.Peers.At(p).HeardAt.Load() < MaxHolderSilence
 	}) {
 		return false
 	}

@@ -7,7 +7,7 @@ import (
 	"sluice/limiter/internal/sim"
 )
 
-// While a node hands over what it holds, nobody can give. A guest's request waits for the heir.
+// While a node hands over what it holds, nobody can give. A request at a node without a share waits for the heir.
 func TestGuest_WaitsForTheHeir(t *testing.T) {
 	t.Parallel()
 	t.Run("its first", func(t *testing.T) { guestWaitsForHeir(t, rule.FixedWindow, 0) })

@@ -10,13 +10,16 @@ import (
 )
 
 const (
-	denyNanos    = int64(25e6)
+	// denyNanos is how long a peer is not asked again after it denied a loan although it reports spare units. The pause doubles
+	// with each further denial.
+	denyNanos = int64(25e6)
+	// denyMaxNanos is the longest pause after a denial.
 	denyMaxNanos = int64(800e6)
-	noUpdate     = -1 << 40
+	// noUpdate is the subwindow number in the state of a peer that has not reported yet. It is below every real number.
+	noUpdate = -1 << 40
 )
 
-// peerState is what peer said; nil for nothing. know is in the order of peers, because in large clusters one decision looks at
-// all of them.
+// peerState returns b's state for the peer, or nil if b has none.
 func peerState(b *table.Bucket, peer uint16) *table.PeerState {
 	if i := peerIndex(b, peer); i < len(b.Peers) && b.Peers[i].Peer == peer {
 		return &b.Peers[i]
@@ -24,6 +27,8 @@ func peerState(b *table.Bucket, peer uint16) *table.PeerState {
 	return nil
 }
 
+// peerIndex returns the index at which the peer is in b.Peers, or would be inserted. b.Peers is sorted for this binary search,
+// because in a large cluster one decision looks up every peer.
 func peerIndex(b *table.Bucket, peer uint16) int {
 	lo, hi := 0, len(b.Peers)
 	for lo < hi {
@@ -36,7 +41,8 @@ func peerIndex(b *table.Bucket, peer uint16) int {
 	return lo
 }
 
-// EnsurePeer makes room for what is known of peer.
+// EnsurePeer returns b's state for the peer, and creates it if necessary. Creating it invalidates pointers to b's other peer
+// states.
 func EnsurePeer(b *table.Bucket, peer uint16) *table.PeerState {
 	if k := peerState(b, peer); k != nil {
 		return k
@@ -46,19 +52,21 @@ func EnsurePeer(b *table.Bucket, peer uint16) *table.PeerState {
 	return &b.Peers[i]
 }
 
-// mergePeer takes over what a peer says, if it is news. It may change m.
+// mergePeer stores the counters m that a peer has reported, unless b already has a newer report. It returns the peer's state.
+// It may modify m.
 func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) *table.PeerState {
 	g, k := b.Grid(), EnsurePeer(b, peer)
 	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
 		return k
 	}
-	// What was said of a part that is yet to come, while one of the two clocks was ahead, gives way.
+	// Ignore a report on an earlier subwindow, unless the stored report is for a future subwindow. That happens if one of the
+	// two clocks was ahead.
 	if m.N < k.N && g.Begin(k.N) <= t.Millis+ws.SkewMillis {
 		return k
 	}
 	if shift := m.N - k.N; shift >= 0 && shift <= g.Subwindows {
 		m.Inexact |= k.Inexact << shift & (2<<g.Subwindows - 1)
-		// A restart may have forgotten what the cluster knows; what was admitted stays admitted.
+		// A peer that has restarted may report less than before. Admitted requests stay admitted, so keep the higher count.
 		for age := shift; age < min(int64(k.Ages)+shift, g.Subwindows+1); age++ {
 			if used := k.Subwindows[age-shift].Used; used > m.Subwindows[age].Used {
 				m.Set(age, used, m.Subwindows[age].Net)
@@ -67,7 +75,7 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 		}
 	}
 	if h.Inc != k.Inc || m.N != k.N || m.Base-m.Subwindows[0].Net > k.Base-k.Subwindows[0].Net {
-		k.Denied, k.BackoffUntil = 0, 0 // it may have something to spare again
+		k.Denied, k.BackoffUntil = 0, 0 // the peer may have spare units again
 	}
 	if m.Limit == 0 {
 		m.Limit = k.Limit
@@ -76,7 +84,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	return k
 }
 
-// ownCounts fills c, which must be zero, with this node's counts up to part n. They include what it has inherited.
+// ownCounts fills c, which must be zero, with this node's used and net counts for the subwindows up to n. The counts include
+// inherited usage.
 func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	g := b.Grid()
 	c.N = n
@@ -94,7 +103,7 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	}
 	var s usageBySubwindow
 	if ws.collectUsage(&s, sh, v, b, n); s.foreign {
-		c.Inexact = wire.AllInexact // other nodes may know the same units from the leaver too
+		c.Inexact = wire.AllInexact // peers may also have the same units in the leaver's last update
 		clear(c.Subwindows[:g.Subwindows])
 		for i := range g.Subwindows {
 			c.Set(g.Subwindows-1-i, s.used[i], s.net[i])
@@ -102,27 +111,31 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	}
 }
 
-// ownCounters fills c, which must be zero, with what this node says of itself.
+// ownCounters fills c, which must be zero, with this node's full report for its peers: the counts of ownCounts, the limit and
+// the node's share.
 func (ws *Windows) ownCounters(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	ws.ownCounts(c, sh, v, b, n)
 	c.Limit, c.Base, c.Wait, c.Lost = limit, s.base, uint8(s.wait), s.lost
 }
 
-// peerShare is a node's share as far as this node knows, in grains: base for the next wait parts, and full from then on.
+// peerShare is a node's share, as far as this node knows. A restart or a roster change can reduce a share for some subwindows.
 type peerShare struct {
-	Base, full, wait int64
-	lost             bool
+	Base int64 // the share during the next wait subwindows, in milliunits
+	full int64 // the share after those subwindows, in milliunits
+	wait int64 // the number of subwindows until the node has its full share
+	lost bool  // true if the node has reported that it lost its counters
 }
 
-// peerShareOf is what is believed of the share of the peer at pos of r in part n. k is what the peer said, or nil.
+// peerShareOf estimates the share, in subwindow n, of the peer at position pos of r. k is the peer's last report, or nil.
 func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k *table.PeerState, n, limit int64) (o peerShare) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	o.full = r.Holding(low, pos, limit) * rule.Unit
 	o.Base = o.full
 	switch {
 	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows:
-		// If the limit has changed since, the share has too. One that was held back stays so.
+		// Use the reported share if the limit is still the same, or if that share was reduced. A full share follows the new
+		// limit.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
@@ -134,7 +147,7 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	return o
 }
 
-// spare is the room in part n of a peer with this outlook.
+// spare returns the milliunits that a peer with the share o has free in subwindow n. k is the peer's last report, or nil.
 func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	if k == nil {
 		return o.Base
@@ -143,12 +156,14 @@ func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	return max(min(max(o.Base-load, 0), o.full)-net, 0)
 }
 
-// askable reports whether a peer may be asked for part n now.
+// askable reports whether the peer may be asked for subwindow n now. It may not if it is suspected to be down, or has recently
+// denied a loan for n. k is the peer's state, or nil.
 func (ws *Windows) askable(peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
 	return !ws.Peers.At(peer).Suspect(t.Mono) && (k == nil || t.Mono >= k.BackoffUntil || k.AskSubwindow != n)
 }
 
-// peerSpare is how much the peer at pos can spare for this node now, or 0 if asking is pointless.
+// peerSpare returns the milliunits that the peer at position pos of r can lend, according to its last update. It returns 0 if
+// the position is this node's, or if the peer has left or may not be asked now.
 func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version, pos int, n, limit int64, t rule.Instant) int64 {
 	k := peerState(b, r.Peers[pos])
 	if pos == r.Self || r.Left(pos) || !ws.askable(r.Peers[pos], k, n, t) {
@@ -158,16 +173,22 @@ func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version,
 	return o.spare(b.Grid(), k, n)
 }
 
-// spareElsewhere is how much all peers together are believed to spare, counted up to enough.
-func (ws *Windows) spareElsewhere(v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant, enough int64) (sum int64) {
+// spareElsewhere returns the milliunits that all peers together can lend, according to their last updates. It stops adding once
+// the sum reaches enough.
+func (ws *Windows) spareElsewhere(
+	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant, enough int64,
+) (sum int64) {
 	for pos := 0; pos < len(r.Peers) && sum < enough; pos++ {
 		sum += ws.peerSpare(v, b, r, pos, n, limit, t)
 	}
 	return sum
 }
 
-// chooseDonor picks the peer with the most to spare that owes no answer; between equals, by the bucket's order, turned by the asker,
-// so that not all nodes ask the same one. A peer that just failed to answer comes last. pos is -1 if no peer has anything.
+// chooseDonor returns the position in r of the peer to ask next, and the milliunits that this peer can spare. The position is
+// -1 if no peer has spare units.
+//
+// It picks the peer with the most to spare among those without an open ask. A peer that did not answer its last ask comes last.
+// Ties are broken by a hash of the bucket, the peer and this node, so that different nodes ask different peers.
 func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant) (pos int, spare int64) {
 	var best int64
 	var bestTie uint64
@@ -189,7 +210,8 @@ func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Versio
 	return pos, spare
 }
 
-// usedInWindow returns what this node, and what the whole cluster, is known to have used in the run that ends with part n.
+// usedInWindow returns the milliunits used in the window that ends with subwindow n. own is this node's usage. all is the whole
+// cluster's usage, according to the peers' last updates.
 func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket, n int64) (own, all int64) {
 	g := b.Grid()
 	if ownCountersOnly(v, b) {
@@ -205,7 +227,7 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 	}
 	all = own
 	for i := range b.Peers {
-		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) { // an heir reports a leaver's use together with its own
+		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) { // a leaver's usage is part of its heir's report
 			used, _, _ := k.SumWindow(g, n)
 			all = min(all+used, table.MaxSum)
 		}
@@ -213,16 +235,18 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 	return own, all
 }
 
-// remaining is how many units the cluster has left in part n as far as this node knows.
+// remaining returns the whole units that the cluster has left in subwindow n, according to the peers' last updates.
 func (ws *Windows) remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) int64 {
 	_, used := ws.usedInWindow(sh, v, b, n)
 	return max(limit*rule.Unit-used, 0) / rule.Unit
 }
 
-// Forecast is how many grains are free in a part and in those after it, if nothing more is spent.
+// Forecast holds the milliunits that will be free if nothing more is spent. Index 0 is the current subwindow, and the other
+// indexes are the following subwindows.
 type Forecast [rule.SlidingSubwindows]int64
 
-// add adds a node's share less its counts c, which may be nil. What is left of a loan counts as free, because it will go back.
+// add adds one node's free milliunits to the forecast that starts at subwindow n. o is the node's share, and c is its counters
+// or nil. The unused rest of a loan counts as free, because it will be returned.
 func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	var held, left int64
 	for i := g.Subwindows - 1; i >= 0; i-- {
@@ -240,7 +264,8 @@ func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	}
 }
 
-// When returns the first time from ms on at which cost grains are free. Part n holds ms.
+// When returns the earliest time, not before ms, at which cost milliunits are free. Times are Unix milliseconds. The forecast
+// must start at subwindow n, which contains ms.
 func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	i := int64(0)
 	for i < g.Subwindows && f[i] < cost {
@@ -249,7 +274,7 @@ func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	return max(g.End(n+i-1), ms)
 }
 
-// ownForecast is the forecast of this node's share from part n on.
+// ownForecast returns the forecast for this node's share, starting at subwindow n. s is the node's allowance in n.
 func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast) {
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
@@ -261,7 +286,8 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return f
 }
 
-// retryMillis is the time at which cost grains would pass, if nothing else were spent.
+// retryMillis returns the Unix time, in milliseconds, at which the cluster will have cost milliunits free if nothing else is
+// spent.
 func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, limit, cost int64, t rule.Instant) int64 {
 	g := b.Grid()
 	n := g.At(t.Millis)

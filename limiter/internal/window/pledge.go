@@ -12,30 +12,37 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// A calendar week, month or year lasts too long to lose a share with a machine. So a node pledges, in the cluster's log and ahead
-// of use, how much of its share it may take:
+// A calendar week, month or year is so long that losing a node's share together with its machine would cost too much. So before
+// a node spends, it pledges in the cluster's log how much of its share it may take:
 //
-//	used + given − received ≤ max(unpledged, its highest committed pledge)
+//	used + given − received ≤ max(unpledged, the node's highest committed pledge)
 //
-// If the node loses its counters, it goes on as if it had taken that much. If it is removed, the log takes no more pledges
-// from it, and an heir has the rest of its share, even if the node still runs.
+// If the node loses its counters, it continues as if it had taken the pledged amount. If the node is removed, the log accepts
+// no more pledges from it. An heir then gets the rest of its share, which is safe even if the removed node is still running.
+
 const (
-	// unpledged grains are pledged in every bucket without a log entry. All versions must agree on it.
+	// unpledged is the number of milliunits that a node may take from any bucket without a log entry. All versions must agree
+	// on it.
 	unpledged = 8 * rule.Unit
-	// A pledge reaches ahead by a pledgeSteps-th of the share. That doubles while pledges follow each other within pledgeHurry.
+	// pledgeSteps sets the step by which a pledge exceeds the current need: at least 1/pledgeSteps of the node's share.
 	pledgeSteps = 200
+	// pledgeHurry is a duration in nanoseconds. If the next pledge is needed within this time, the step doubles.
 	pledgeHurry = int64(100e6)
-	// A loan reaches ahead by a pledgedLoans-th of the limit.
+	// pledgedLoans sets the extra amount that an ask requests in a window with pledges: 1/pledgedLoans of the limit.
 	pledgedLoans = 1000
-	// pledgeTimeout is how long requests wait for a pledge. Then they are undecided.
+	// pledgeTimeout is how many nanoseconds requests wait for a pledge to be committed. After that, their outcome is Undecided.
 	pledgeTimeout = int64(400e6)
 )
 
+// needsPledge reports whether this node must pledge before it spends from b.
 func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
 
-// pledgedAvailable returns how many grains the node may take from window n of b by its pledge. It asks for a higher pledge if need
-// grains come close to that. room is what the rule allows. late is true if a pledge has been awaited for too long.
-func (ws *Windows) pledgedAvailable(sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant) (room int64, late bool) {
+// pledgedAvailable returns the milliunits that this node's committed pledge still lets it take from window n of b. If taking
+// need milliunits would come close to the pledge, it queues a higher pledge, up to what the allowance s permits. late is true
+// if a queued pledge has not been committed within pledgeTimeout.
+func (ws *Windows) pledgedAvailable(
+	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
+) (available int64, late bool) {
 	var net int64
 	if w := b.Find(n); w != nil {
 		net = w.Net()
@@ -65,19 +72,23 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 	sh.Pledges[key] = p
 }
 
-// tryPledged decides a cost that the rule allows.
+// tryPledged decides whether the node's pledge covers cost milliunits, which the share rule has already allowed. Refused means
+// that the request may wait for a higher pledge.
 func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
-	switch room, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
-	case cost <= room:
+	switch available, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
+	case cost <= available:
 		return rule.Admitted
-	case late || b.Overflow: // nothing waits at a cell
+	case late || b.Overflow: // requests cannot wait on an overflow bucket
 		return rule.Undecided
 	}
 	return rule.Refused
 }
 
-// awaitsPledge reports whether this node and those that answer have need grains, so that only a pledge can be missing.
-func (ws *Windows) awaitsPledge(v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant) bool {
+// awaitsPledge reports whether this node and the responsive peers together have need milliunits free. If so, only a missing
+// pledge can be holding the request back.
+func (ws *Windows) awaitsPledge(
+	v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant,
+) bool {
 	need -= s.available
 	for pos, peer := range r.Peers {
 		if need > 0 && pos != r.Self && !r.Left(pos) && !ws.Peers.At(peer).Suspect(t.Mono) {
@@ -89,16 +100,21 @@ func (ws *Windows) awaitsPledge(v *roster.View, b *table.Bucket, r *roster.Versi
 	return need <= 0
 }
 
-// recoverable returns the most grains that this node can have taken from a lost window, if its share covers them.
+// recoverable returns the most milliunits that this node can have taken from window n, whose counters it has lost. The bound
+// comes from the node's pledges. ok is false if the pledges are not known, or if the bound exceeds the node's share.
 func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
-	if known := ws.Book.Resumed.Load(); !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
+	known := ws.Book.Resumed.Load()
+	if !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
 		return 0, false
 	}
-	taken = max(unpledged, sh.Pledges[table.PledgeKey{ID: b.ID, Span: b.Span, N: n}].Held, sh.Pledges[table.PledgeKey{ID: rule.OverflowID(&b.ID, b.Span, b.Alg), Span: b.Span, N: n}].Held)
+	own := sh.Pledges[table.PledgeKey{ID: b.ID, Span: b.Span, N: n}]
+	overflow := sh.Pledges[table.PledgeKey{ID: rule.OverflowID(&b.ID, b.Span, b.Alg), Span: b.Span, N: n}]
+	taken = max(unpledged, own.Held, overflow.Held)
 	return taken, taken <= ws.share(b, v.Governing(b.Span.Begin(n)), limit)
 }
 
-// recoverLost makes a lost window count again. It must precede a spend or gift.
+// recoverLost restores this node's share in window n if the counters were lost but a pledge bounds them. It counts the pledged
+// amount as used. Call it before spending or lending.
 func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
 	if !ws.needsPledge(b) {
 		return
@@ -118,22 +134,25 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 	}
 }
 
-// NextPledges takes up to most pledges from the queue.
+// NextPledges removes up to most pledges from the queue and returns them, so that the caller can propose them to the log. About
+// once a day, it also forgets the pledges of windows that are long over.
 func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
-	k, horizon := &ws.Book, ws.View.Load().Horizon
-	k.Mu.Lock()
-	keys := k.Queue[:min(len(k.Queue), most)]
-	k.Queue = k.Queue[len(keys):]
-	sweep := horizon > k.SweptAt+rule.DayMillis && k.Resumed.Load() != 0
+	book, horizon := &ws.Book, ws.View.Load().Horizon
+	book.Mu.Lock()
+	keys := book.Queue[:min(len(book.Queue), most)]
+	book.Queue = book.Queue[len(keys):]
+	sweep := horizon > book.SweptAt+rule.DayMillis && book.Resumed.Load() != 0
 	if sweep {
-		k.SweptAt = horizon
-		k.Resumed.Store(max(horizon, k.Resumed.Load()))
+		book.SweptAt = horizon
+		book.Resumed.Store(max(horizon, book.Resumed.Load()))
 	}
-	k.Mu.Unlock()
+	book.Mu.Unlock()
 	for _, key := range keys {
 		sh := &ws.Shards[rule.ShardOf(&key.ID)]
 		sh.Mu.Lock()
-		list = append(list, rule.Pledge{Bucket: key.ID, Window: key.Span.Window(), Number: key.N, Units: sh.Pledges[key].Wanted / rule.Unit})
+		list = append(list, rule.Pledge{
+			Bucket: key.ID, Window: key.Span.Window(), Number: key.N, Units: sh.Pledges[key].Wanted / rule.Unit,
+		})
 		sh.Mu.Unlock()
 	}
 	for i := 0; sweep && i < rule.ShardCount; i++ {
@@ -145,7 +164,7 @@ func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 	return list
 }
 
-// Pledged takes over committed pledges, and wakes the requests that wait for them.
+// Pledged stores pledges that the log has committed, and wakes the requests that wait for them.
 func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 	for _, c := range list {
 		if !rule.ValidPledge(c) {
@@ -167,19 +186,22 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 	}
 }
 
+// ResumePledges stores the pledges that earlier processes of this node committed, which makes lost windows recoverable. horizon
+// is in Unix milliseconds, and must have been read after list. The log may have dropped pledges that expired before horizon.
 func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
 	ws.Pledged(t, list)
 	ws.Book.Resumed.Store(max(horizon, 1))
 	if ws.Book.Used.Load() {
-		ws.MarkAllDirty() // the peers may have heard that windows are lost
+		ws.MarkAllDirty() // earlier updates may have reported the windows as lost
 	}
 }
 
-// taken returns the most grains that the node of a list of pledges can have taken.
-func taken(i *roster.HandoffList, b *table.Bucket, n int64) int64 {
+// taken returns the most milliunits that a removed node can have taken from window n of b. list is the list of that node's
+// pledges.
+func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	most := int64(unpledged)
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
-		for _, e := range i.Of(id) {
+		for _, e := range list.Of(id) {
 			if e.N == n {
 				most = max(most, e.Net)
 			}
@@ -188,7 +210,8 @@ func taken(i *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	return most
 }
 
-// PledgeList writes pledges as a leaver's list. Its bytes stay the same for a day, so that repeated attempts store one file.
+// PledgeList encodes the pledges of a removed node as a handoff for its heir. It rounds horizon up to the next day, so that
+// repeated attempts on one day produce the same bytes, and the heir stores only one file.
 func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) {
 	var b bytes.Buffer
 	out := roster.ListWriter{W: bufio.NewWriter(&b), Digest: sha256.New()}
@@ -197,9 +220,11 @@ func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) 
 	var entries []roster.HandoffEntry
 	for _, p := range list {
 		if !rule.ValidPledge(p) {
-			return nil, rule.ErrBequest // of a later version
+			return nil, rule.ErrBequest // the pledge comes from a later version
 		}
-		entries = append(entries, roster.HandoffEntry{ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow})
+		entries = append(entries, roster.HandoffEntry{
+			ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow,
+		})
 	}
 	slices.SortFunc(entries, func(a, b roster.HandoffEntry) int { return a.Compare(&b.ID, b.N) })
 	out.Entries(entries)

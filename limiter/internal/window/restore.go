@@ -5,20 +5,22 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Restore sets l up on tb, and puts back what the records of earlier processes prove.
+// Restore initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
 func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 	ws.Table = tb
 	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
-	for _, parts := range [...]bool{true, false} { // a weighted window is added to the parts' records
+	// Records of subwindows come first, because the old records of whole sliding windows are merged into them.
+	for _, sliding := range [...]bool{true, false} {
 		for _, r := range c.Restored {
-			if r.Sliding == parts {
+			if r.Sliding == sliding {
 				restoreRecord(ws.Table, r)
 				ws.Trim(&ws.Shards[rule.ShardOf(&r.ID)], 0)
 			}
 		}
 	}
 	for _, r := range c.Restored {
-		// What a bucket took over from its cell has no separate record until the bucket spends in the same window.
+		// A count that a bucket took over from its overflow bucket has no record until the bucket spends in that window. So
+		// charge the bucket with the overflow bucket's count again.
 		sh := &ws.Shards[rule.ShardOf(&r.ID)]
 		if b := sh.Get(&r.ID); b != nil {
 			ws.ChargeOverflow(sh, b)
@@ -27,7 +29,8 @@ func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 	}
 }
 
-// restoreRecord puts back what a record proves. Records are fewer than MaxBuckets allows, or were when they were written.
+// restoreRecord rebuilds the counters of one record. It does not check Config.MaxBuckets, because the records were within that
+// limit when they were written.
 func restoreRecord(tb *table.Table, r table.Record) {
 	sh := &tb.Shards[rule.ShardOf(&r.ID)]
 	g := rule.Grid{Span: r.Span, Subwindows: 1}
@@ -44,11 +47,12 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		if b = sh.Overflows[r.ID]; b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
 		}
-		// A cell stands for buckets that may have had their own counters, which found no room in the file.
+		// Some of the overflow bucket's members may have had their own counters, whose records did not fit into the file.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
 	} else if b = sh.Get(&r.ID); b == nil {
 		if b = sh.Add(&r.ID, r.Span, r.Alg); b == nil {
-			// There is no room for names made up to collide: what the record proves cannot be kept apart.
+			// The shard's index rejects IDs that were crafted to collide. The record's counters cannot be stored, so its
+			// windows count as lost.
 			tb.LostThrough = max(tb.LostThrough, g.Begin(r.N+table.RingLen*int64(rule.Bit(r.Sliding))))
 			return
 		}
@@ -61,17 +65,20 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		restoreWholeWindow(tb, b, &r)
 		return
 	}
-	if b.Find(r.N) != nil { // the process died while it moved the record: this is a copy
+	if b.Find(r.N) != nil { // r is a duplicate, left by a process that died while it moved the record
 		if r.Slot != table.NoSlot {
 			tb.Records.Erase(r.Slot, r.N)
 		}
 		return
 	}
-	// The limit that it was spent under is not recorded.
-	*b.Open(r.N) = table.Subwindow{N: r.N, Used: r.Ceiling - r.Given, Given: r.Given, Received: r.Received, Slot: r.Slot, Lost: r.Lost, Inexact: true}
+	// The counters are inexact, because the record does not say under which limit they were spent.
+	*b.Open(r.N) = table.Subwindow{
+		N: r.N, Used: r.Ceiling - r.Given, Given: r.Given, Received: r.Received, Slot: r.Slot, Lost: r.Lost, Inexact: true,
+	}
 }
 
-// RestoreDigits adds a slot's bytes to their parts.
+// RestoreDigits adds a sliding window's record to b. The record holds one byte (a base-256 digit) of one counter, for each of
+// several consecutive subwindows. r.Lane selects the counter and the byte.
 func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 	if r.Slot != table.NoSlot {
 		b.Slots = append(b.Slots, r.Slot)
@@ -81,7 +88,7 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 			continue
 		}
 		w := b.Open(r.N + int64(i))
-		w.Inexact = true // the limit that it was spent under is not recorded
+		w.Inexact = true // the record does not say under which limit the units were spent
 		x := int64(digit) << (r.Lane & 7 * 8) * rule.Unit
 		switch r.Lane >> 3 {
 		case table.CountUsed:
@@ -96,8 +103,8 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 	}
 }
 
-// restoreWholeWindow restores a record that a node below level 4 wrote for a whole sliding window. Its units count as spent in the
-// last part in which the node can have acted.
+// restoreWholeWindow restores a record in the old format (below level 4), which has one count for a whole sliding window. Its
+// units count as spent in the last subwindow in which the node can have acted.
 func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 	g := b.Grid()
 	n := g.Nearest(r.N, tb.History.Load().LatestWindow())

@@ -9,30 +9,35 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Units are stranded if they are free by the cluster's counts, but no node has room for them:
+// Units are stranded if the cluster as a whole has not used them, but the share rule lets no node spend them. There are three
+// causes:
 //
-//   - A loan was not used up in its part. The rest has to be returned, so that it no longer weighs on the donor.
-//   - The roster changed less than a window ago. A node whose share grew has the growth only in the later runs, and a node whose
-//     share shrank has it only in the earlier ones. The latter has to grant the former what it has not spent there.
+//   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
+//     donor.
+//   - The roster changed less than a window ago. A node whose share grew has the added units only in windows that begin after
+//     the change. A node whose share shrank has those units only in windows that begin before it. The second node must grant
+//     the first node what it has not spent in those earlier windows.
 //   - The packet with a loan, a return or a grant was lost.
 //
-// No timer looks for them. A node passes them on whenever it asks or is asked. If a request needs stranded units, its node
-// searches: it asks every holder, and each holder also repeats what it has sent before. A search also finds units that have moved
-// since the last news.
+// No timer looks for stranded units. A node passes them on whenever it sends or receives an ask. If a request needs stranded
+// units, its node starts a search: it asks every node that holds a share, and each of those nodes also resends its earlier
+// transfers. A search also finds units that have moved since the last update.
 //
-// A return is a loan in the other direction, in the same part. A grant is debited in the last part under the old roster, and raises
-// the receiver's share in the runs that hold that part. The giver has checked only the runs that were not over yet. So the receiver
-// counts the grant only from the part in which it was made.
+// A return is a loan in the opposite direction, in the same subwindow. A grant is debited in the last subwindow under the old
+// roster, and raises the receiver's share in the windows that contain that subwindow. The giver checks only the windows that
+// have not ended yet. So the receiver counts a grant only from the subwindow in which the grant was made.
 
 const (
-	// searchPause is how long a node does not search after a request has waited in vain. It doubles up to maxFailedSearches times.
-	searchPause       = int64(100e6)
+	// searchPause is for how many nanoseconds a node does not search for a bucket's units after a search has failed.
+	searchPause = int64(100e6)
+	// maxFailedSearches is how often searchPause doubles if searches keep failing.
 	maxFailedSearches = 5
-	// repeatNanos is the least time between two repetitions of a bucket's cells.
+	// repeatNanos is the minimum time between two resends of a bucket's transfer counters.
 	repeatNanos = int64(4e6)
 )
 
-// holders calls visit for each other node that has a share in a run that holds part n, with the last roster that names it.
+// holders calls visit once for each other node that holds a share in a window that contains subwindow n. It passes the newest
+// of the rosters up to n that lists the node, and the node's position in that roster.
 func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version, pos int)) {
 	last := v.IndexAt(g.Begin(n))
 	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); i <= last; i++ {
@@ -49,7 +54,9 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 	}
 }
 
-// worthSearch reports whether need grains are among the left ones in part n, once the shares that are out of reach are taken off.
+// worthSearch reports whether a search could find need milliunits in subwindow n. left is what the cluster has not used, in
+// milliunits. Shares that are lost, or that belong to peers that cannot be asked, are subtracted from left. While searches are
+// paused, the result is false.
 func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
@@ -76,7 +83,8 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n,
 	return reachable && left >= need
 }
 
-// noteFailedWait pauses the searches for b.
+// noteFailedWait records that a request for b has waited in vain. If the node has just searched, it pauses further searches for
+// b.
 func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	if t.Mono >= b.Ask.SearchFrom && t.Mono < b.Ask.SearchedAt+table.StaleNanos && b.Ask.SearchedAt != 0 {
 		b.Ask.SearchFrom = t.Mono + searchPause<<b.Ask.FailedSearches
@@ -84,8 +92,12 @@ func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	}
 }
 
-// returnLoans passes on what is stranded here in part n. For a search, it also repeats the cells of the run.
-func (ws *Windows) returnLoans(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox) {
+// returnLoans passes on the units that are stranded on this node, as seen from subwindow n. It returns the unused loans of
+// earlier subwindows, and makes the grants that a roster change requires. If search is true, it also resends the window's
+// transfer counters.
+func (ws *Windows) returnLoans(
+	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox,
+) {
 	if b.Overflow || ws.blockedBy(sh, v, b, n, t) != 0 {
 		return
 	}
@@ -100,7 +112,7 @@ func (ws *Windows) returnLoans(sh *table.Shard, v *roster.View, b *table.Bucket,
 	var s usageBySubwindow
 	lost := ws.LostFor(v, b, n) > 0
 	if lost {
-		ws.collectUsage(&s, sh, &roster.View{}, b, n) // without the inheritance
+		ws.collectUsage(&s, sh, &roster.View{}, b, n) // the empty view leaves out inherited usage
 	} else {
 		ws.collectUsage(&s, sh, v, b, n)
 	}
@@ -112,15 +124,15 @@ func (ws *Windows) returnLoans(sh *table.Shard, v *roster.View, b *table.Bucket,
 	if lost || v.Governing(g.Begin(n)).From <= g.Begin(s.first) {
 		return
 	}
-	for c := s.first + 1; c <= n; c++ {
-		if before, after := v.Governing(g.Begin(c-1)), v.Governing(g.Begin(c)); before != after && before != nil {
-			ws.grant(sh, v, b, c, n, limit, t, out)
+	for change := s.first + 1; change <= n; change++ {
+		if before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change)); before != after && before != nil {
+			ws.grant(sh, v, b, change, n, limit, t, out)
 		}
 	}
 }
 
-// returnRest gives rest grains of part j back to the donors. A restart or a leave forgets who they were; in a search, the rest
-// then goes to any node that has a load in that part.
+// returnRest returns rest milliunits, the unused loans of subwindow j, to their donors. After a restart or a leave, the donors
+// are no longer known. If search is true, what remains therefore goes to any peer that has reported a positive net in j.
 func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
 	w := ws.Subwindow(b, j)
 	if w == nil {
@@ -144,7 +156,7 @@ func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, s
 	}
 }
 
-// owed is what a peer has lent in this part, less what went back.
+// owed returns the milliunits that the peer has lent to this node in subwindow w, minus those that went back to the peer.
 func owed(w *table.Subwindow, peer uint16) (sum int64) {
 	for _, c := range w.Transfers {
 		switch {
@@ -158,11 +170,15 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 	return sum
 }
 
-// grant hands over, in part n, what this node's share shrank by with the roster of part c, as far as the earlier runs leave it.
-// All losses and all gains are lined up in the rosters' order, so that each node knows whose gain its loss is.
-func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n, limit int64, t rule.Instant, out *wire.Outbox) {
+// grant gives the units that this node loses in a roster change to the nodes that gain them. change is the first subwindow
+// under the new roster, and n is the current subwindow. The node grants only what is still free in the windows that begin
+// before the change.
+//
+// The nodes' losses are laid end to end in the order of the old roster, and their gains in the order of the new roster. A node
+// grants to the nodes whose gains overlap its loss, so all nodes agree on the pairs without a message.
+func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
-	before, after := v.Governing(g.Begin(c-1)), v.Governing(g.Begin(c))
+	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
 	more := func(r, than *roster.Version, pos int) int64 {
 		return max(r.Holding(low, pos, limit)-than.Holding(low, than.Position(r.Peers[pos]), limit), 0) * rule.Unit
 	}
@@ -172,7 +188,7 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n,
 	var s usageBySubwindow
 	ws.collectUsage(&s, sh, v, b, n)
 	free := ws.freeByWindow(&s, v, b, limit)
-	spare := rule.FloorToUnit(slices.Min(free[:c-s.first]) - max(free[c-s.first], s.net[g.Subwindows-1], 0))
+	spare := rule.FloorToUnit(slices.Min(free[:change-s.first]) - max(free[change-s.first], s.net[g.Subwindows-1], 0))
 	if spare <= 0 {
 		return
 	}
@@ -181,7 +197,7 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n,
 		from += more(before, after, pos)
 	}
 	to := from + more(before, after, before.Self)
-	w := ws.Subwindow(b, c-1)
+	w := ws.Subwindow(b, change-1)
 	for pos := 0; pos < len(after.Peers) && w != nil; pos++ {
 		gain := more(after, before, pos)
 		x := min(to, gain) - max(from, 0)
@@ -196,19 +212,23 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, c, n,
 	}
 }
 
-// transfer debits x grains and sends them unasked. It reports whether it could.
-func (ws *Windows) transfer(sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, x int64, t rule.Instant, out *wire.Outbox) bool {
+// transfer debits amount milliunits from subwindow w, and sends them to a peer that has not asked for them. It reports false if
+// the peer is suspected to be down, or if w cannot hold another transfer counter.
+func (ws *Windows) transfer(
+	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64, t rule.Instant, out *wire.Outbox,
+) bool {
 	if ws.Peers.At(to.Peer).Suspect(t.Mono) {
 		return false
 	}
-	c := ws.debit(sh, b, w, to, x)
+	c := ws.debit(sh, b, w, to, amount)
 	if c != nil {
 		ws.sendTransfers(b, to.Peer, []wire.Transfer{{N: w.N, TransferCounter: *c}}, t, out)
 	}
 	return c != nil
 }
 
-// ResendTransfers sends this node's cells of the run that ends with part n once more.
+// ResendTransfers sends this node's outgoing transfer counters again, for the window that ends with subwindow n. That repairs
+// lost packets.
 func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out *wire.Outbox) {
 	var all []wire.Transfer
 	for i := range b.Subwindows {
@@ -230,8 +250,12 @@ func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out
 	}
 }
 
-func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, gifts []wire.Transfer, t rule.Instant, out *wire.Outbox) {
-	m := wire.TransferMessage{Receiver: ws.Peers.At(peer).Hash, BucketName: wireName(b, gifts[0].N), Limit: b.Limit, Transfers: gifts}
+// sendTransfers adds a packet with transfer counters for the peer to out. transfers must not be empty, and the earliest
+// subwindow must come first.
+func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox) {
+	m := wire.TransferMessage{
+		Receiver: ws.Peers.At(peer).Hash, BucketName: wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
+	}
 	m.Inexact = slices.ContainsFunc(b.Subwindows, func(w table.Subwindow) bool { return w.Inexact }) ||
 		mayBeInherited(ws.View.Load(), b.Grid(), b.Grid().First(m.N))
 	out.Add(peer, func(buf []byte) []byte {
@@ -239,7 +263,7 @@ func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, gifts []wire.Tran
 	})
 }
 
-// onTransfers processes cells that came unasked.
+// onTransfers credits transfers that a peer sent without an ask: returns, grants and resent loans.
 func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wire.TransferMessage) {
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -250,7 +274,8 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		return
 	}
 	for _, x := range m.Transfers {
-		// A grant is part of the share, so it holds for every incarnation.
+		// A loan is valid only for the process that it was made to. A grant is part of the node's share, so it is valid for
+		// every process.
 		if x.Kind == wire.TransferGrant || x.Inc == ws.Inc {
 			x.Peer, x.Inc = from, h.Inc
 			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)

@@ -6,7 +6,9 @@
 //   - A donor debits itself before it answers. A lost, repeated or late packet therefore never creates a unit.
 //   - On a connected cluster, a client that keeps its limit is not refused.
 //
-// Package ledger calls this package, with the bucket's shard locked. Functions that take no bucket or shard lock it themselves.
+// Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The
+// functions that process packets or pledges lock the shards themselves.
+//
 // Package tokenbucket has the same operations for token buckets.
 package window
 
@@ -17,19 +19,24 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Windows runs the fixed and sliding windows of a table.
+// Windows implements fixed and sliding windows on the buckets of a table.
+//
+// Throughout this package, n is the number of a subwindow, and t is the time of the operation. A limit is in units. Other
+// amounts are in milliunits unless a comment says otherwise. A node's net is used + given − received.
 type Windows struct {
 	*table.Table
-	Book       table.PledgeBook
-	NoHeadroom bool // only in tests: every decision evaluates the rule
+	Book       table.PledgeBook // the state of the pledges that all shards share
+	NoHeadroom bool             // set only by tests, to make every decision evaluate the share rule
 }
 
-// Try spends c in memory if the rule allows it.
+// Try charges c to b in memory, if this node's share allows it. After an admission, the caller must call Commit or Undo before
+// it unlocks the shard.
 func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	g := b.Grid()
 	n := g.At(t.Millis)
-	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 && v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
-		return rule.Undecided // the cell does not know what the bucket spent in the window before
+	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 &&
+		v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
+		return rule.Undecided // the overflow bucket does not know what the bucket spent under its other ID
 	}
 	SetLimit(b, c.Rule.Limit)
 	ws.recoverLost(sh, v, b, n, c.Rule.Limit, t)
@@ -54,15 +61,15 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	return rule.Admitted
 }
 
-// Undo takes back what Try spent under the same lock.
+// Undo takes back what Try charged. The shard must have stayed locked since Try.
 func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 	if win := b.Find(rule.TicketOf(c).Charged - 1); win != nil {
 		win.Used -= c.Cost * rule.Unit
 	}
 }
 
-// Commit makes the spending of Try final. The record comes first, because the answer goes out as soon as the locks
-// are released.
+// Commit makes the charge of Try final, and may ask a peer for a loan ahead of need. It writes the record at once, because the
+// response goes out as soon as the locks are released.
 func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
@@ -70,7 +77,8 @@ func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	ws.askAhead(sh, v, b, c, t, out)
 }
 
-// Refund gives c back to the part that it was charged in, and reports whether it could.
+// Refund returns c's cost to the subwindow in which it was charged. It reports false if that subwindow no longer holds the
+// cost.
 func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	if win == nil || win.Used < c.Cost*rule.Unit {
@@ -82,8 +90,9 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	return true
 }
 
-// Report fills the verdict's remaining units and times. It returns why the charge is not admitted, or 0 if it is. counted is
-// false for a peek. last is true if the request has waited without success.
+// Report fills in the verdict's remaining units, reset time and retry time. It returns why the charge was not admitted, or 0 if
+// it was. counted is false if the caller only peeks, so that the auditor does not see a refusal. last is true if the request
+// has waited for a loan without success.
 func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
@@ -95,7 +104,7 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		verdict.RetryAfter = 1
 		return ws.whyUndecided(v, c, t)
 	case b == nil:
-	// It spent nothing, and made room for another charge of this very request: all that is known is the window.
+		// The bucket had spent nothing, and was evicted for another charge of the same request. Only the window is known.
 	case verdict.Outcome == rule.Refused:
 		left := ws.remaining(sh, v, b, n, c.Rule.Limit)
 		if counted {
@@ -104,12 +113,12 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		if last {
 			noteFailedWait(b, t)
 		}
-		// Units that could not be fetched in time are not promised to this client.
+		// Remaining stays below the cost, so that the client is not promised units that this node could not borrow in time.
 		verdict.Remaining = min(left, c.Cost-1)
 		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
 		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
-			at = t.Millis + 1 // units on their way are in no node's counters
+			at = t.Millis + 1 // a loan may still be in transit, where no node's counters show it
 		}
 		why = ws.WhyRefused(v, b, c, st.lost, t, last)
 	default:
@@ -121,7 +130,7 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	return why
 }
 
-// Idle reports whether b has no counters left, and nothing current is known of its peers.
+// Idle reports whether b can be dropped: it has no counters left, and no peer has reported on a window that still matters.
 func (ws *Windows) Idle(sh *table.Shard, b *table.Bucket) bool {
 	if len(b.Subwindows) > 0 {
 		return false
