@@ -349,6 +349,18 @@ func TestIntrospection_IsBounded(t *testing.T) {
 	}
 }
 
+func TestReadObject_AllowsHalfOfASurrogatePair(t *testing.T) {
+	t.Parallel()
+	for written, want := range map[string]string{
+		`Ada \ud83d`: "Ada \ufffd", `\ude00 Ada`: "\ufffd Ada", `\ud83d\u0041`: "\ufffdA", `\ud83d\ud83d\ude00`: "\ufffd\U0001f600",
+	} {
+		claims, ok := readObject(nil, `{"name":"`+written+`","sub":"alice"}`)
+		if name, _ := claims.get("name").text(); !ok || name != want || claims.get("sub") != `"alice"` {
+			t.Errorf("%s: got %q, %v; want the name %q", written, claims, ok, want)
+		}
+	}
+}
+
 // FuzzReadObject compares with encoding/json, and gives the text to everything that reads an issuer's or a client's bytes.
 func FuzzReadObject(f *testing.F) {
 	f.Add(`{"iss":"i","aud":["a"],"sub":"\\\"\u00e9","exp":4e9,"o":{"p":[1, {"q":null}]}, "scp" : [ ]}`)

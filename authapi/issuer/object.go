@@ -50,7 +50,11 @@ type reader struct {
 	text string // the same bytes as Body
 }
 
-func newReader(text string) reader { return reader{web.Scanner{Body: []byte(text)}, text} }
+// newReader allows half of a surrogate pair. An issuer writes one if it cuts a display name in the middle of an emoji, and that
+// must not lock the user out.
+func newReader(text string) reader {
+	return reader{web.Scanner{Body: []byte(text), AllowHalfPairs: true}, text}
+}
 
 // name reads a member's name and the colon after it.
 func (r *reader) name() (string, bool) {

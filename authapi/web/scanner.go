@@ -11,6 +11,8 @@ type Scanner struct {
 	Body []byte
 	At   int    // of the next byte
 	Text []byte // room for strings with escapes
+	// AllowHalfPairs reads half of a surrogate pair as U+FFFD, as encoding/json does. Otherwise such a string is refused.
+	AllowHalfPairs bool
 }
 
 // Space skips white space.
@@ -124,10 +126,14 @@ func (r *Scanner) escape() bool {
 		r.At += 6
 		if utf16.IsSurrogate(char) {
 			low, ok := Hex4(r.Body, r.At+2)
-			if char = utf16.DecodeRune(char, low); !ok || r.Body[r.At] != '\\' || r.Body[r.At+1] != 'u' || char == utf8.RuneError {
+			switch char = utf16.DecodeRune(char, low); {
+			case ok && r.Body[r.At] == '\\' && r.Body[r.At+1] == 'u' && char != utf8.RuneError:
+				r.At += 6
+			case r.AllowHalfPairs:
+				char = utf8.RuneError
+			default:
 				return false
 			}
-			r.At += 6
 		}
 		r.Text = utf8.AppendRune(r.Text, char)
 		return true
