@@ -16,7 +16,7 @@ import (
 	"sluice/limiter"
 )
 
-// live is what edgeConfig's server runs with, changed.
+// live returns the default live settings with a change.
 func live(change func(*authapi.LiveConfig)) authapi.LiveConfig {
 	c := authapi.LiveConfig{Limit: authapi.DefaultLimits()}
 	change(&c)

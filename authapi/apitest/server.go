@@ -23,7 +23,7 @@ type API struct {
 	Cluster *authtest.Cluster
 	Limits  *authtest.Limits
 	Clock   *authtest.Clock
-	now     func() time.Time // the server's clock, which is the real one after newEdgeNow
+	now     func() time.Time // the server's clock, which may be the real one
 	Addr    string
 	Client  *http.Client
 }

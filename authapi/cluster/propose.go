@@ -83,6 +83,7 @@ const (
 	// catchUpTimeout bounds how long a request with an unknown credential waits for this node to catch up.
 	catchUpTimeout = time.Second
 	// catchUpToWriteTimeout is longer than a failover, so that a change survives the loss of the leader.
+	// The cluster may give up sooner: a node ends each probe of its freshness after three seconds.
 	catchUpToWriteTimeout = 5 * time.Second
 	// maxCatchUps bounds how many requests wait at once. They share one probe, but each takes memory.
 	maxCatchUps = 2048

@@ -117,7 +117,7 @@ func TestImport_ForeignHashes(t *testing.T) {
 	}
 }
 
-// keyWorker is a countingWorker of other programs' hashes too.
+// keyWorker is an apitest.CountingWorker of other programs' hashes too.
 type keyWorker struct {
 	apitest.CountingWorker
 	iterations [65]int64 // of PBKDF2, by the size of the digest
