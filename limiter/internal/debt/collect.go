@@ -9,33 +9,43 @@ import (
 )
 
 const (
-	// payAttempts bounds the takes of one payment.
+	// payAttempts bounds how often one payment tries to take units from the ledger.
 	payAttempts = 6
-	// MinCollectPause and MaxCollectPause bound the collector's sleep while there are debts, in milliseconds.
-	MinCollectPause, MaxCollectPause = 20, 1000
-	// notesPerSecond bounds how many unchanged notes a node repeats, to all peers together.
+	// MinCollectPause is the shortest time between two calls of [Collector.Collect], in milliseconds.
+	MinCollectPause = 20
+	// MaxCollectPause is the longest time between two calls of [Collector.Collect] while debts exist, in milliseconds.
+	MaxCollectPause = 1000
+	// notesPerSecond bounds how many unchanged notes a node repeats in a second, to all peers together.
 	notesPerSecond = 2000
-	// silentRounds is after how many missed repetitions a node asks the origin, and forgets a paid debt.
+	// silentRounds is the number of repetitions of a peer's note that a node may miss. After that, the node asks the origin
+	// for the note, or drops the debt if it is paid.
 	silentRounds = 3
 )
 
-// Collector keeps a ledger's debts. The clock, the waiting and the network are given to it, so the simulator runs it too.
+// Collector records and pays the debts of one ledger. The caller supplies the clock, the waiting and the network as functions,
+// so the simulator can run a Collector too.
 type Collector struct {
-	Ledger  *ledger.Ledger
-	Debts   Debts
-	Stop    chan struct{}
-	Now     func() rule.Instant
-	TakeOne func(rule.Charge) rule.Verdict // without regard to debts; it may wait
-	Send    func(peer uint16, packet []byte)
+	Ledger *ledger.Ledger
+	Debts  Debts
+	// Stop makes a running Collect return early when it is closed.
+	Stop chan struct{}
+	// Now reads the clocks.
+	Now func() rule.Instant
+	// TakeOne takes one charge from the ledger without checking for debts. It may wait for a loan.
+	TakeOne func(rule.Charge) rule.Verdict
+	// Send sends a packet to the node with this index in the ledger's peer table.
+	Send func(peer uint16, packet []byte)
 }
 
+// Spend charges c to its bucket, and never refuses. It pays as much as it can at once, and records the rest as a debt of this
+// node.
 func (co *Collector) Spend(c rule.Charge) {
 	if rest := c.Cost - co.pay(c.Bucket, c.Rule, c.Cost); rest > 0 {
 		co.owe(c.Bucket, c.Rule, rest)
 	}
 }
 
-// pay takes as many of units from the ledger as it can get.
+// pay takes up to units from the bucket id in the ledger, and returns the units that it got.
 func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int64) {
 	step := rule.MaxAtOnce(&rl)
 	for attempts := 0; attempts < payAttempts && min(step, units-paid) > 0; {
@@ -54,16 +64,18 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 		case v.Remaining < step-1:
 			step = v.Remaining
 		default:
-			step /= 2 // the units may be there, but out of reach
+			step /= 2 // The units may be on a peer that cannot lend them now, so try a smaller amount.
 		}
 	}
 	return paid
 }
 
-// schedule sets when d is paid next. v is the ledger's verdict on one unit at ms.
+// schedule sets d's Idle time and the time of its next payment. v is the ledger's verdict for a cost of one unit at the Unix
+// millisecond ms.
 func (d *debt) schedule(v *rule.Verdict, ms int64) {
 	s := rule.SpanOf(d.Rule.Window)
-	step := s.Length() / 64 // a later payment would stay in a sliding window for longer
+	// Pay soon after units become available. In a sliding window, a later payment would also leave the window later.
+	step := s.Length() / 64
 	switch d.Rule.Algorithm {
 	case rule.FixedWindow:
 		d.Idle = s.End(s.At(ms))
@@ -71,13 +83,14 @@ func (d *debt) schedule(v *rule.Verdict, ms int64) {
 		d.Idle = ms + v.RetryAfter*1000
 	case rule.TokenBucket:
 		d.Idle = ms + accrual(&d.Rule, d.Rule.Burst-v.Remaining)
-		step = accrual(&d.Rule, d.Rule.Burst) / 32 // long before any node's part is full
+		step = accrual(&d.Rule, d.Rule.Burst) / 32 // Pay long before any node's share is full and stops refilling.
 	}
-	// v is only a belief, and units come back by refunds too. So the collector looks often, whatever v says.
+	// The verdict is only an estimate, and refunds can free units at any time. So the collector tries often, whatever v says.
 	d.due = ms + min(step, MaxCollectPause)
 }
 
-// owe adds to this node's debt in a bucket. When it returns, the debt outlives the process and is on its way to the peers.
+// owe adds units to this node's debt in the bucket id. When owe returns, the debt has been sent to the peers and written to the
+// file, so it survives a crash of the process.
 func (co *Collector) owe(id rule.BucketID, rl rule.Rule, units int64) {
 	t, self := co.Now(), co.Ledger.SelfHash
 	v := co.Ledger.Peek(t, rule.Charge{Bucket: id, Rule: rl, Cost: 1})
@@ -96,15 +109,16 @@ func (co *Collector) owe(id rule.BucketID, rl rule.Rule, units int64) {
 	sh.changed(d)
 	packets := co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 	sh.mu.Unlock()
-	audience := co.Ledger.GossipPeers()
-	co.sendPayment(t, id, rl, audience)
-	co.sendNotes(packets, audience...)
+	peers := co.Ledger.GossipPeers()
+	co.sendPayment(t, id, rl, peers)
+	co.sendNotes(packets, peers...)
 	if co.Ledger.Disabled&rule.SaveDebts == 0 {
 		co.Debts.save(rule.ShardOf(&id))
 	}
 	co.Debts.wakeCollector()
 }
 
+// wakeCollector signals the goroutine that calls Collect. It never blocks.
 func (ds *Debts) wakeCollector() {
 	select {
 	case ds.Wake <- struct{}{}:
@@ -112,11 +126,11 @@ func (ds *Debts) wakeCollector() {
 	}
 }
 
-// Collect pays the debts that are due, and keeps the peers and the file up to date. It returns the milliseconds until it is
-// needed again.
+// Collect pays this node's debts that are due, and brings the peers and the file up to date. It returns the milliseconds until it
+// should be called again. Only one goroutine may call it.
 func (co *Collector) Collect() (sleep int64) {
-	audience := co.Ledger.GossipPeers()
-	round := int64(time.Second) * int64(1+co.Debts.Count()*len(audience)/notesPerSecond)
+	peers := co.Ledger.GossipPeers()
+	round := int64(time.Second) * int64(1+co.Debts.Count()*len(peers)/notesPerSecond)
 	next := co.Now().Millis + MaxCollectPause
 	for i := range co.Debts.Shards {
 		sh := &co.Debts.Shards[i]
@@ -128,10 +142,10 @@ func (co *Collector) Collect() (sleep int64) {
 			case <-co.Stop:
 				return 0
 			default:
-				co.collectOne(sh, d, audience)
+				co.collectOne(sh, d, peers)
 			}
 		}
-		next = min(next, co.reviewDebts(sh, audience, round))
+		next = min(next, co.reviewDebts(sh, peers, round))
 		co.Debts.save(i)
 	}
 	t := co.Now()
@@ -139,6 +153,7 @@ func (co *Collector) Collect() (sleep int64) {
 	return min(next-t.Millis, MaxCollectPause)
 }
 
+// dueAt returns the unpaid debts of the node self whose next payment is due by the Unix millisecond ms.
 func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -150,8 +165,9 @@ func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
 	return due
 }
 
-// collectOne pays what it can of d. A crash between the payment and the saving pays twice, which is the safe side.
-func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
+// collectOne pays as much of d as it can, and sends the new amount to the peers. If the process crashes after the payment but
+// before d is saved, the units are paid twice. That error is safe, because it admits less.
+func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 	t := co.Now()
 	sh.mu.Lock()
 	before := d.DebtNote
@@ -159,36 +175,41 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
 	sh.mu.Unlock()
 	paid := co.pay(before.Bucket, before.Rule, units)
 	if t = co.Now(); paid > 0 {
-		co.sendPayment(t, before.Bucket, before.Rule, audience)
+		co.sendPayment(t, before.Bucket, before.Rule, peers)
 	}
 	v := co.Ledger.Peek(t, rule.Charge{Bucket: before.Bucket, Rule: before.Rule, Cost: 1})
 	var packets [][]byte
 	sh.mu.Lock()
 	switch {
-	case sh.slots[d.slot] != d || d.Generation != before.Generation: // evicted or reset meanwhile
-	case paid == 0 && v.Outcome == rule.Undecided: // the clock may be wrong, so nothing is written off
+	case sh.slots[d.slot] != d || d.Generation != before.Generation:
+		// The debt was evicted, or its bucket was reset, during the payment.
+	case paid == 0 && v.Outcome == rule.Undecided:
+		// The ledger cannot decide, perhaps because the clock is wrong. So no units are written off as expired.
 		d.due = t.Millis + MaxCollectPause
 	default:
 		if d.Units != before.Units || d.Idle != before.Idle {
-			units = d.Units // it has changed meanwhile, and what had expired is written off
+			// The debt has changed during the payment. That change has already subtracted the expired units.
+			units = d.Units
 		}
 		d.schedule(&v, t.Millis)
 		co.postpone(sh, d, d.Idle, t.Millis)
 		d.Units = max(units-paid, 0)
 		if d.Units == before.Units && max(d.Idle-before.Idle, before.Idle-d.Idle) < 1000 && before.Idle > t.Millis {
-			d.Idle = before.Idle // only the rounding differs, which is not worth a write
-		} else { // until the peers know, they count the paid units twice
+			d.Idle = before.Idle // The times differ only by rounding, which is not worth a write.
+		} else {
+			// Send the note at once. Until the peers have it, they count the paid units both as spent and as owed.
 			sh.changed(d)
 			d.sentAt, packets = t.Mono, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 		}
 	}
 	sh.mu.Unlock()
-	co.sendNotes(packets, audience...)
+	co.sendNotes(packets, peers...)
 }
 
-// reviewDebts drops the debts that have ended, repeats this node's notes once a round, and asks for notes that are overdue.
-// round is in nanoseconds. It returns when the next payment is due.
-func (co *Collector) reviewDebts(sh *debtShard, audience []uint16, round int64) (due int64) {
+// reviewDebts drops the shard's debts that have ended, repeats this node's notes, and asks peers for notes that are overdue.
+// round is the interval between two repetitions of a note, in nanoseconds. reviewDebts returns the time of the shard's next
+// payment in Unix milliseconds, at most MaxCollectPause from now.
+func (co *Collector) reviewDebts(sh *debtShard, peers []uint16, round int64) (due int64) {
 	t, v := co.Now(), co.Ledger.View.Load()
 	due = t.Millis + MaxCollectPause
 	var own []wire.DebtNote
@@ -212,8 +233,8 @@ func (co *Collector) reviewDebts(sh *debtShard, audience []uint16, round int64) 
 	}
 	packets := co.PackNotes(t, TypeDebts, own)
 	sh.mu.Unlock()
-	co.sendNotes(packets, audience...)
-	for _, p := range audience {
+	co.sendNotes(packets, peers...)
+	for _, p := range peers {
 		co.sendNotes(co.PackNotes(t, typeDebtQuery, overdue[co.Ledger.Peers.At(p).Hash]), p)
 	}
 	return due

@@ -20,53 +20,62 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A charge after the answer cannot be refused. What the bucket cannot pay is a debt of the node that took the charge, its
-// origin. Debts lie on top of the ledger and grant nothing, so the ledger's bounds hold whatever happens to them:
+// A charge after the answer cannot be refused. The amount that the bucket cannot pay becomes a debt of the node that took the
+// charge. That node is the debt's origin. Debts are a layer above the ledger and never grant units, so the ledger's limits hold
+// whatever happens to a debt.
 //
-//   - The origin pays with ordinary takes as units come free (debt_collect.go).
-//   - It tells the other nodes (debt_wire.go). Every node admits a cost only if the bucket holds that cost and all debts.
-//   - While an origin does not pay, because it is down or gone, the units that are held back for it expire unused. They count as
-//     paid. Every node works that out alone (owed), so a debt neither ends with its origin nor lasts for ever.
-//   - Every node keeps the debts that it knows in a file (debt_file.go).
+//   - The origin pays with ordinary requests to the ledger as units become available (collect.go).
+//   - The origin reports the debt to the other nodes in a note (packets.go). Every node admits a request only if the bucket can
+//     pay both the request and all debts.
+//   - If an origin is down or removed, it does not pay, and the units that are held back for it expire unused. Those units count
+//     as paid. Every node computes this by itself (debtShard.Owed), so a debt neither ends with its origin nor lasts forever.
+//   - Every node keeps all debts that it knows in a file (file.go).
 
-// maxDebtWait bounds the wait that a verdict names, in milliseconds: some 31 years.
+// maxDebtWait bounds the retry delay in a verdict, in milliseconds. It is about 31 years.
 const maxDebtWait = int64(1e12)
 
-// debt is a note as this node keeps it. It stays for a while at 0 units, so that a late packet cannot bring it back.
+// debt is one origin's debt in one bucket, as this node knows it. A peer's debt is kept for a while after it has reached 0
+// units, so that a late packet cannot bring it back.
 type debt struct {
 	wire.DebtNote
-	Origin   uint64 // NodeHash
-	Inc, Seq uint64 // of the packet that brought the note
-	slot     int
-	due      int64 // Unix milliseconds of the next payment; only at the origin
-	sentAt   int64 // monotonic: when the note was last sent, received or asked for
-	used     int64 // monotonic: when it last counted for a request
+	Origin uint64 // the hash of the ID of the node that owes the debt
+	Inc    uint64 // the origin's incarnation in the packet that brought the note
+	Seq    uint64 // the sequence number of the packet that brought the note
+	slot   int    // the debt's index in debtShard.slots, which also determines its position in the file
+	due    int64  // the time of the next payment in Unix milliseconds; only the origin uses it
+	sentAt int64  // the monotonic time at which this node last sent, received or asked for the note
+	used   int64  // the monotonic time at which a request last looked at the debt
 }
 
+// debtShard holds the debts of the buckets that belong to one shard of the ledger.
 type debtShard struct {
-	count atomic.Int32 // of debts; requests take no lock while it is 0
+	// count is the number of debts in the shard. While it is 0, requests do not lock mu.
+	count atomic.Int32
 
-	fileMu sync.Mutex // orders the writes of this shard's slots; fileMu -> mu
+	// fileMu keeps the shard's writes to the file in order. It must be locked before mu.
+	fileMu sync.Mutex
 
-	mu      sync.Mutex
-	buckets map[rule.BucketID][]*debt
-	slots   []*debt // nil for a free one
-	unsaved map[int]struct{}
-	classes [256]int32 // debts by policy
+	mu      sync.Mutex                // guards the fields below and the debts themselves
+	buckets map[rule.BucketID][]*debt // each bucket's debts, one for each origin
+	slots   []*debt                   // the debts by slot number; a free slot is nil
+	unsaved map[int]struct{}          // the slots that have changed since they were last written to the file
+	classes [256]int32                // the number of debts of each policy, indexed by rule.Class
 }
 
-// Debts holds all debts that a node knows.
+// Debts holds all debts that a node knows: its own and those of its peers.
 type Debts struct {
-	used     atomic.Bool // there has been a debt; until then requests do not look at the shards
-	PerShard int
-	File     *DebtFile     // nil for none
-	Wake     chan struct{} // of the collector
-	Evicted  atomic.Uint64
+	used     atomic.Bool   // true once a debt has been added; until then, requests do not look at the shards
+	PerShard int           // the maximum number of debts in one shard
+	File     *DebtFile     // the file that stores the debts, or nil if the node keeps no files
+	Wake     chan struct{} // signals the collector's goroutine that a debt was added or raised
+	Evicted  atomic.Uint64 // counts the unpaid debts that were dropped for lack of space
 	Shards   [rule.ShardCount]debtShard
 }
 
+// Shard returns the shard that holds the debts of the bucket id.
 func (ds *Debts) Shard(id *rule.BucketID) *debtShard { return &ds.Shards[rule.ShardOf(id)] }
 
+// Count returns the number of stored debts, including paid debts that have not been removed yet.
 func (ds *Debts) Count() (n int) {
 	for i := range ds.Shards {
 		n += int(ds.Shards[i].count.Load())
@@ -74,7 +83,8 @@ func (ds *Debts) Count() (n int) {
 	return n
 }
 
-// MayCover reports whether one of the charges' buckets may be in debt. It clears Debt in the verdicts, which callers reuse.
+// MayCover reports whether any of the charges' buckets may be in debt. It also resets the Debt field of each verdict, because
+// callers reuse verdicts.
 func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may bool) {
 	for i := range charges {
 		verdicts[i].Debt = 0
@@ -83,7 +93,7 @@ func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may b
 	return may
 }
 
-// generation returns the number of the bucket's last reset, 0 for none.
+// generation returns the number of the bucket's last reset, or 0 if v knows of no reset.
 func generation(v *roster.View, id rule.BucketID) uint64 {
 	if v.Generations == nil {
 		return 0
@@ -91,6 +101,7 @@ func generation(v *roster.View, id rule.BucketID) uint64 {
 	return v.Generations.Names[id].Number
 }
 
+// Find returns origin's debt in the bucket id, or nil. The caller holds sh.mu.
 func (sh *debtShard) Find(id rule.BucketID, origin uint64) *debt {
 	for _, d := range sh.buckets[id] {
 		if d.Origin == origin {
@@ -100,6 +111,8 @@ func (sh *debtShard) Find(id rule.BucketID, origin uint64) *debt {
 	return nil
 }
 
+// Put stores d in the slot d.slot of its shard, without checking the shard's capacity. The caller holds the shard's lock, unless
+// ds is not in use yet.
 func (ds *Debts) Put(d *debt) {
 	ds.used.Store(true)
 	sh := ds.Shard(&d.Bucket)
@@ -115,6 +128,7 @@ func (ds *Debts) Put(d *debt) {
 	sh.count.Add(1)
 }
 
+// remove deletes d and frees its slot. The caller holds sh.mu.
 func (sh *debtShard) remove(d *debt) {
 	sh.slots[d.slot] = nil
 	sh.changed(d)
@@ -127,23 +141,27 @@ func (sh *debtShard) remove(d *debt) {
 	sh.count.Add(-1)
 }
 
+// changed marks d's slot for the next write to the file. The caller holds sh.mu.
 func (sh *debtShard) changed(d *debt) { sh.unsaved[d.slot] = struct{}{} }
 
+// classFull reports whether the policy of the bucket id has as many debts in sh as one policy may have.
 func (ds *Debts) classFull(sh *debtShard, id *rule.BucketID) bool {
 	return int(sh.classes[rule.Class(id)]) >= ds.PerShard/rule.ClassShare
 }
 
+// full reports whether a new debt in the bucket id would exceed the capacity of the shard or of the bucket's policy.
 func (ds *Debts) full(sh *debtShard, id *rule.BucketID) bool {
 	return ds.classFull(sh, id) || int(sh.count.Load()) >= ds.PerShard
 }
 
-// What is lost with a debt.
+// These values rank debts by the harm that evicting them would do. The debt with the lowest value is evicted first.
 const (
-	worthNothing = iota // it is paid
-	worthCopy           // its origin still collects it, and repeats the note
-	worthCharge
+	worthNothing = iota // The debt is already paid.
+	worthCopy           // The debt belongs to a peer, which still collects it and repeats its note.
+	worthCharge         // The debt belongs to this node, so evicting it would lose the charge.
 )
 
+// worth returns d's rank for eviction. self is the hash of this node's ID.
 func (d *debt) worth(self uint64) int {
 	switch {
 	case d.Units == 0:
@@ -154,8 +172,9 @@ func (d *debt) worth(self uint64) int {
 	return worthCharge
 }
 
-// victim returns the debt of the least worth that was not needed for the longest time. A policy that has used its room gives up
-// one of its own, so that invented keys cannot end other policies' debts.
+// victim returns the debt to evict so that the bucket id can get a new debt. It chooses the least recently used debt among those
+// of the lowest worth. If the bucket's policy has used up its capacity, the victim comes from the same policy, so that invented
+// keys cannot cancel the debts of other policies.
 func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *debt) {
 	classFull := ds.classFull(sh, id)
 	for _, d := range sh.slots {
@@ -169,8 +188,12 @@ func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *
 	return victim
 }
 
-// Add makes an empty debt. There is room for as many debts as buckets; beyond that it evicts one. To refuse instead would let
-// huge charges on invented keys shut a policy for years. A peer's note never evicts a debt of self; add then returns nil.
+// Add creates and returns an empty debt of origin in the bucket id. self is the hash of this node's ID, and mono is the monotonic
+// time. The caller holds sh.mu.
+//
+// A node can store as many debts as buckets. If there is no space left, Add evicts another debt. Refusing requests instead would
+// let huge charges on invented keys block a policy for years. A peer's debt never evicts one of this node's own unpaid debts. In
+// that case Add returns nil.
 func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono int64) *debt {
 	if ds.full(sh, &id) {
 		victim := ds.victim(sh, &id, self)
@@ -190,7 +213,9 @@ func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono 
 	return d
 }
 
-// Owed returns what is left of d at ms. The bucket's debts share the units that have expired unused.
+// Owed returns the units of d that are still unpaid at the Unix millisecond ms. Units that have expired unused count as paid, and
+// are divided among the bucket's debts in proportion to their size. generation is the number of the bucket's last reset, which
+// cancels older debts. The caller holds sh.mu.
 func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	if d.Generation < generation || d.Units == 0 {
 		return 0
@@ -215,8 +240,9 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	return d.Units - rule.MulFloor(min(expired, all), d.Units, all)
 }
 
-// postpone notes that d's origin takes the bucket's units until idle. So long, none expire for the debts of silent origins.
-// It must precede a change of d's units.
+// postpone notes that d's origin takes all of the bucket's units until the time idle. Until then, no units expire unused, so the
+// bucket's other debts must not shrink by themselves. idle and the current time ms are Unix milliseconds. The caller holds sh.mu,
+// and must call postpone before it changes d.Units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
 	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
@@ -234,10 +260,14 @@ func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	}
 }
 
-// owing is all debts of a bucket: the sum of their units, and the latest of their idle times.
-type owing struct{ units, idle int64 }
+// owing sums up all debts of one bucket.
+type owing struct {
+	units int64 // the total of the unpaid units
+	idle  int64 // the latest Idle time of the debts, in Unix milliseconds
+}
 
-// Owed returns the debts in c's bucket. They take over c's limit, which may have changed since they were made.
+// Owed returns the total of the debts in c's bucket at t. It also updates the debts to c's rule, because the limit may have
+// changed since they arose.
 func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	sh := co.Debts.Shard(&c.Bucket)
 	if sh.count.Load() == 0 || !rule.ValidCharge(c) || c.Rule.Limit == 0 {
@@ -257,14 +287,15 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	return all
 }
 
-// PeekOwing is the ledger's peek for a bucket that has to pay its debts first.
+// PeekOwing returns the verdict that c would get if its bucket had to pay the debts in all first. Like the ledger's Peek, it
+// spends nothing.
 func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Verdict {
 	owed := all.units
 	if owed == 0 {
 		return co.Ledger.Peek(t, c)
 	}
 	need, most := owed+c.Cost, rule.MaxAtOnce(&c.Rule)
-	var windows int64 // that the debt takes up entirely
+	var windows int64 // the number of whole windows that are needed to pay the debt
 	if c.Cost = min(need, most); c.Rule.Algorithm != rule.TokenBucket {
 		windows = (need - 1) / most
 		c.Cost = need - windows*most
@@ -275,7 +306,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	if v.Outcome == rule.Undecided || need <= most {
 		return v
 	}
-	// The counters of a payment may be late or lost. The idle time shows that the bucket has been emptied.
+	// The update that reports a payment may be late or lost. The debt's Idle time still shows that the bucket has been emptied.
 	wait := all.idle - t.Millis
 	switch s := rule.SpanOf(c.Rule.Window); c.Rule.Algorithm {
 	case rule.FixedWindow:
@@ -293,12 +324,13 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	return v
 }
 
-// accrual returns the milliseconds in which a token bucket gains units.
+// accrual returns the milliseconds that a token bucket with the rule r needs to gain units.
 func accrual(r *rule.Rule, units int64) int64 {
 	return min(rule.MulFloor(max(units, 0), rule.SpanOf(r.Window).Length(), r.Limit), maxDebtWait) + 1
 }
 
-// RefusedForDebt reports whether a bucket cannot pay both its debts and its charges. If so, it fills all verdicts.
+// RefusedForDebt reports whether any of the request's buckets is in debt and cannot pay both its debts and the request's charges.
+// If so, RefusedForDebt fills in all verdicts.
 func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdict) (refused bool) {
 	t := co.Now()
 	for i := range charges {
@@ -330,7 +362,7 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 	return refused
 }
 
-// DeductDebts takes the units that are held back for debts out of what the verdicts show as left.
+// DeductDebts subtracts each bucket's debts from the remaining units in its verdict.
 func (co *Collector) DeductDebts(charges []rule.Charge, verdicts []rule.Verdict) {
 	t := co.Now()
 	for i := range charges {
@@ -338,7 +370,8 @@ func (co *Collector) DeductDebts(charges []rule.Charge, verdicts []rule.Verdict)
 	}
 }
 
-// ExplainDebt adds the bucket's debts to e.
+// ExplainDebt sets e.Debt to the bucket's unpaid units. If the debts would refuse a request, it also sets e.NextMillis to the
+// time at which a request can pass again.
 func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
 	c := rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1}
 	owed := co.Owed(t, &c)
@@ -349,7 +382,7 @@ func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
 	}
 }
 
-// Rule returns the rule of a bucket in debt, or the zero value.
+// Rule returns the rule that is stored with the debts of the bucket id. It returns the zero Rule if the bucket has no debts.
 func (ds *Debts) Rule(id rule.BucketID) rule.Rule {
 	sh := ds.Shard(&id)
 	sh.mu.Lock()
@@ -360,7 +393,7 @@ func (ds *Debts) Rule(id rule.BucketID) rule.Rule {
 	return rule.Rule{}
 }
 
-// List returns the buckets in debt, sorted by name. Cost is the units that have yet to be taken.
+// List returns one charge for each bucket that is in debt, sorted by bucket ID. Each charge's Cost is the bucket's unpaid units.
 func (co *Collector) List() (list []rule.Charge) {
 	t, v := co.Now(), co.Ledger.View.Load()
 	for i := range co.Debts.Shards {

@@ -16,32 +16,41 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The file of debts is a row of slots, which the shards have in turn. A slot lies within one sector and is overwritten in place:
+// The debt file is an array of slots of equal size. Slot i of the file belongs to shard i modulo rule.ShardCount. A slot lies
+// within one disk sector and is overwritten in place. Its format is, in the notation of package wire:
 //
-//	CRC-32 of the rest (4) · version (1) · nodeHash of the origin (8) · incarnation · sequence · note · zeros
+//	CRC-32 of the rest (4) · version (1) · origin's node hash (8) · incarnation · sequence number · note · zero padding
 //
 // A slot with a wrong checksum is free.
+
 const (
-	DebtsName    = "limits.debts"
+	// DebtsName is the name of the debt file in the limiter's directory.
+	DebtsName = "limits.debts"
+	// debtsVersion is the version of a slot's format.
 	debtsVersion = 1
-	debtSlotLen  = 128
-	// debtSyncNanos is the least time between two syncs.
+	// debtSlotLen is the size of a slot in bytes.
+	debtSlotLen = 128
+	// debtSyncNanos is the shortest time between two syncs of the file.
 	debtSyncNanos = int64(1e9)
 )
 
+// slotFile has the methods of *os.File that a DebtFile needs. The simulator supplies its own implementation.
 type slotFile interface {
 	io.WriterAt
 	io.Closer
 	Sync() error
 }
 
+// DebtFile is the open file in which a node stores its debts.
 type DebtFile struct {
-	F                 slotFile
-	log               *slog.Logger
-	unsynced, failing atomic.Bool
-	syncedAt          int64 // monotonic; the collector's own
+	F        slotFile
+	log      *slog.Logger
+	unsynced atomic.Bool // true if a slot was written since the last sync
+	failing  atomic.Bool // true if the last write or sync failed
+	syncedAt int64       // the monotonic time of the last sync; only the collector's goroutine uses it
 }
 
+// encodeDebt returns the slot that stores d. If d is nil or paid, it returns a free slot, which is all zeros.
 func encodeDebt(d *debt) (slot [debtSlotLen]byte) {
 	if d == nil || d.Units == 0 {
 		return slot
@@ -53,7 +62,7 @@ func encodeDebt(d *debt) (slot [debtSlotLen]byte) {
 	return slot
 }
 
-// decodeDebt returns nil for a free slot.
+// decodeDebt returns the debt that slot stores. It returns nil if the slot is free or damaged.
 func decodeDebt(slot [debtSlotLen]byte) *debt {
 	if slot[4] != debtsVersion || binary.LittleEndian.Uint32(slot[:]) != crc32.ChecksumIEEE(slot[4:]) {
 		return nil
@@ -66,7 +75,8 @@ func decodeDebt(slot [debtSlotLen]byte) *debt {
 	return d
 }
 
-// Open prepares ds, and reads the debts of earlier starts.
+// Open initializes ds, opens or creates the debt file in dir, and loads the debts of earlier processes. If dir is empty, debts
+// are kept only in memory. maxBuckets determines how many debts ds can hold.
 func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
 	ds.PerShard, ds.Wake = max(maxBuckets/rule.ShardCount, 32), make(chan struct{}, 1)
 	if dir == "" {
@@ -85,22 +95,26 @@ func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
 	return clock.SyncDir(dir)
 }
 
+// Load adds the debts in data, the contents of a debt file, to ds. It skips damaged slots. It takes no locks, so it must be
+// called before ds is used.
 func (ds *Debts) Load(data []byte) {
 	for i := range len(data) / debtSlotLen {
 		d, sh := decodeDebt([debtSlotLen]byte(data[i*debtSlotLen:])), &ds.Shards[i%rule.ShardCount]
 		if d == nil || ds.Shard(&d.Bucket) != sh {
 			continue
 		}
-		if twin := sh.Find(d.Bucket, d.Origin); twin != nil { // its slot was not cleared before a crash
-			d.Units = max(d.Units, twin.Units)
-			sh.remove(twin)
+		// If a crash came before an old slot was cleared, the file has the same debt twice. The higher amount counts.
+		if duplicate := sh.Find(d.Bucket, d.Origin); duplicate != nil {
+			d.Units = max(d.Units, duplicate.Units)
+			sh.remove(duplicate)
 		}
 		d.slot = i / rule.ShardCount
 		ds.Put(d)
 	}
 }
 
-// save writes the changed slots of a shard. Requests do not wait for it. After an error, the next call tries again.
+// save writes the changed slots of a shard to the file. It does not hold the shard's mu while it writes, so other requests need
+// not wait for the disk. If a write fails, the next call tries again.
 func (ds *Debts) save(shard int) {
 	sh := &ds.Shards[shard]
 	sh.fileMu.Lock()
@@ -127,13 +141,15 @@ func (ds *Debts) save(shard int) {
 	}
 }
 
-// report logs the first of a series of errors.
+// report logs err, unless err is nil or the previous operation on the file failed too.
 func (f *DebtFile) report(err error) {
 	if !f.failing.Swap(err != nil) && err != nil {
 		f.log.Error("debts cannot be saved; a restart would forget the newest", "error", err)
 	}
 }
 
+// syncSometimes syncs the file if it has unsynced writes and the last sync was at least debtSyncNanos before the monotonic time
+// mono. f may be nil.
 func (f *DebtFile) syncSometimes(mono int64) {
 	if f != nil && mono-f.syncedAt >= debtSyncNanos && f.unsynced.Swap(false) {
 		f.syncedAt = mono
@@ -141,6 +157,7 @@ func (f *DebtFile) syncSometimes(mono int64) {
 	}
 }
 
+// Close writes the unsaved debts, and syncs and closes the file.
 func (ds *Debts) Close() (err error) {
 	if ds.File == nil {
 		return nil

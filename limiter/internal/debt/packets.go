@@ -9,21 +9,27 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The packets of debts, in the terms of wire.go:
+// These are the formats of the packets for debts, in the notation of package wire:
 //
-//	note   name (16) · limit · window · algorithm (1) · burst · generation · units · idle (zigzag)
-//	debts  header · the sender's own notes, to the end of the packet
-//	query  header · the receiver's notes as the sender knows them; the answer is a packet of debts
+//	note   bucket ID (16) · limit · window length in seconds · algorithm (1) · burst · generation · units · idle time (zigzag)
+//	debts  header · notes of the sender's own debts, up to the end of the packet
+//	query  header · notes of the receiver's debts, as the sender knows them
 //
-// The note with the higher incarnation and sequence wins. A query repairs the loss of the note that ended a debt.
+// Of two notes about the same debt, the note with the higher incarnation and sequence number wins. The receiver of a query
+// answers with its current notes. An origin does not repeat the note that ends a debt, so a query is needed if that note is lost.
+
 const (
-	TypeDebts     = 20
+	// TypeDebts is the type of a packet in which a node reports its own debts.
+	TypeDebts = 20
+	// typeDebtQuery is the type of a packet that asks a node for the current state of its debts.
 	typeDebtQuery = 21
 
+	// maxNoteLen bounds the bytes of an encoded note.
 	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64
 )
 
-// PackNotes returns the packets for notes. Own notes are packed under their shard's lock, so that sequences follow the changes.
+// PackNotes encodes notes into as many packets of the type kind as they need. For notes of this node's own debts, the caller must
+// hold the debt shard's lock, so that a newer note always gets a higher sequence number.
 func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote) (packets [][]byte) {
 	for some := range slices.Chunk(notes, (rule.MaxPacket-wire.HeaderLen)/maxNoteLen) {
 		b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
@@ -35,8 +41,8 @@ func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote
 	return packets
 }
 
-// sendPayment sends a bucket's counters ahead of the gossip. A peer that heard of the smaller debt first would take the paid
-// units for free ones.
+// sendPayment sends a bucket's counters to the peers in to, without waiting for the next gossip round. If a peer learned of the
+// reduced debt first, it would treat the paid units as still available.
 func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
 	led, p := co.Ledger, table.UpdatePacket{Kind: wire.TypeUpdates}
 	if rl.Algorithm == rule.TokenBucket {
@@ -57,6 +63,7 @@ func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule,
 	}
 }
 
+// sendNotes sends every packet to every peer in to.
 func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 	for _, packet := range packets {
 		for _, p := range to {
@@ -65,7 +72,8 @@ func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 	}
 }
 
-// ReceiveDebts processes a packet of debts, and reports whether it was one. The ledger counts those that are malformed.
+// ReceiveDebts processes a packet from the node named from, and reports whether it was a well-formed packet about debts. If not,
+// the caller passes the packet to the ledger, which counts malformed packets.
 func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	r := wire.Reader{B: packet}
 	h := r.Header()
@@ -91,6 +99,8 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	return true
 }
 
+// mergeNote stores a peer's note n, unless this node already has a newer note about the same debt. h is the header of the note's
+// packet.
 func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	sh := co.Debts.Shard(&n.Bucket)
 	sh.mu.Lock()
@@ -105,7 +115,7 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	}
 	co.postpone(sh, d, n.Idle, t.Millis)
 	if n.Idle < t.Millis {
-		n.Idle = max(n.Idle, d.Idle) // a late note does not undo postpone
+		n.Idle = max(n.Idle, d.Idle) // A late note must not move back an Idle time that postpone has raised.
 	}
 	if d.DebtNote != n {
 		sh.changed(d)
@@ -113,6 +123,8 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	d.DebtNote, d.Inc, d.Seq, d.sentAt = n, h.Inc, h.Seq, t.Mono
 }
 
+// answerQuery returns the packets that answer a query about the debt n. If this node no longer has that debt, the answer reports
+// 0 units.
 func (co *Collector) answerQuery(t rule.Instant, n wire.DebtNote) [][]byte {
 	sh := co.Debts.Shard(&n.Bucket)
 	sh.mu.Lock()

@@ -68,7 +68,7 @@ func unawareOfTokens(s *sim.Sim, n *sim.SimNode, b int) bool {
 	}
 	ps := n.Led.Tokens.Phases.Load()
 	own := bucketOf(s, n, b)
-	believed := own.Tokens.Content + tokenbucket.HeldElsewhere(&n.Led.Tokens, own, ps, &c.Rule, own.Tokens.At)
+	believed := own.Tokens.Content + tokenbucket.HeldElsewhere(own, ps, &c.Rule, own.Tokens.At)
 	return believed-held > rule.Unit/2 || held-believed > rule.Unit/2
 }
 

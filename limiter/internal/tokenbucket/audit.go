@@ -9,36 +9,43 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The auditor of token buckets. There are no windows to sum up, so each node counts what it admits from some moment on, and says
-// how much and how long ago that was. Then for any moment S, and any nodes that began to count after it,
+// This file is the auditor for token buckets. A token bucket has no windows whose counts could be added up. Instead, each node
+// counts the units that it admits from some moment on. Its updates carry the count and how long ago the counting began. For any
+// moment S, and any set of nodes that began to count after S,
 //
-//	what these count ≤ burst + rate · (now − S)
+//	the sum of their counts ≤ burst + rate · (now − S)
 //
-// where now is when the last of them was heard. News that is lost, late or repeated makes the left side smaller or the right
-// one greater, and so does leaving nodes out. What it takes is a moment by this node's clock before which another node did not
-// count (ClockBound): wall clocks may differ by anything, so that comes from asking for the reading of its monotonic clock.
-// What was counted and does not count after all (a refund), or was had by another rule, makes the counts of a node *blurred*:
-// it begins again once a bucket that had spent it all would be full again. Whoever borrows from it meanwhile, or gets back what
-// it lent to it, is blurred for as long.
+// Here, now is the time at which the last of their updates arrived. A lost, late or repeated update makes the left side smaller
+// or the right side greater, and so does leaving out a node. So neither can cause a false alarm.
 //
-// An excess shows only as far as it exceeds what was left unused after S. An excess caused by a restart does not show.
+// The auditor needs a time, on this node's clock, before which a peer had not begun to count. Wall clocks may differ by any
+// amount, so the node asks the peer for a reading of its monotonic clock (see roster.ClockBound).
+//
+// A refund or a change of the rule makes a node's count inexact. The node then stops counting until an empty bucket would be full
+// again. A node that borrows from it meanwhile, or gets lent tokens back from it, stops counting for the same duration.
+//
+// The auditor sees an excess only as far as it is greater than the tokens that were left unused after S. It does not see an
+// excess that a restart has caused.
 
 const (
-	// clockEvery is how often a node that speaks of token buckets is asked for its clock, clockAgain the same until it answers;
-	// maxClockAsks bounds the questions of one interval.
-	clockEvery   = int64(10e9)
-	clockAgain   = int64(1e9)
+	// clockEvery is the interval, in nanoseconds, at which a node asks for the clock of a peer that sends token bucket updates.
+	clockEvery = int64(10e9)
+	// clockAgain replaces clockEvery until the peer has answered.
+	clockAgain = int64(1e9)
+	// maxClockAsks bounds the peers that are asked for their clock in one gossip interval.
 	maxClockAsks = 16
-	// countFills is after how many times of filling the bucket a node counts again, countNanos the least time for that: what an
-	// attack leaves unused adds up, and hides as much of an excess.
+	// countFills is how long a node counts before it starts a new count, in multiples of the time that the bucket takes to fill.
+	// Counts must restart because unused tokens add up during a long attack, and they hide an excess of the same size.
 	countFills = 64
+	// countNanos is the lower bound for the period that countFills defines.
 	countNanos = int64(60e9)
-	// auditStarts bounds the moments S that are tried.
+	// auditStarts bounds the number of start times that one audit tries.
 	auditStarts = 16
 )
 
-// Bind adopts the bound that an answer received at now proves, if it is better than the known one. The known bound is wrong if
-// it places a past reading after now. Then one of the clocks stood still, as in a frozen machine.
+// Bind stores c as the relation between p's monotonic clock and this node's, unless the stored bound is tighter or belongs to a
+// newer incarnation. now is the monotonic time at which p's answer arrived. If the stored bound places the peer's reading after
+// now, that bound is wrong and is replaced. This happens if one of the clocks stood still, as in a frozen virtual machine.
 func Bind(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
@@ -50,7 +57,8 @@ func Bind(p *roster.Peer, c roster.ClockBound, now int64) {
 	p.Bound.CompareAndSwap(old, &c)
 }
 
-// AskClocks asks those whose levels were heard, now and then, what their clocks show.
+// AskClocks asks peers for a reading of their monotonic clock. Of the peers in to, it asks those that have sent token bucket
+// updates and have not been asked recently.
 func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16, packet []byte)) {
 	asked := 0
 	for _, peer := range to {
@@ -74,6 +82,7 @@ func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16,
 	}
 }
 
+// onClock answers a peer's question about this node's clock, or stores the bound that a peer's answer proves.
 func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.ClockMessage, out *wire.Outbox) {
 	if m.ReceiverInc == 0 {
 		answer := wire.ClockMessage{Receiver: h.Sender, ReceiverInc: h.Inc, Echo: m.Mono, Mono: t.Mono}
@@ -85,7 +94,8 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 	}
 }
 
-// count notes an admission. It begins again if nothing was missing.
+// count adds admitted units to the auditor's count. It starts a new count if the bucket was full, or if the current count is too
+// old. nanos is the length of the rule's window.
 func count(tk *table.Tokens, units, nanos int64) {
 	if tk.At < tk.CountFrom {
 		return
@@ -96,14 +106,15 @@ func count(tk *table.Tokens, units, nanos int64) {
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
 }
 
-// uncount takes back what was counted at this very instant.
+// uncount removes the units that count has just added. The bucket must not have been refilled in between.
 func uncount(tk *table.Tokens, units int64) {
 	if tk.At >= tk.CountFrom {
 		tk.Counted = max(tk.Counted-units, 0)
 	}
 }
 
-// fillNanos is how long it takes to fill the bucket so many times.
+// fillNanos returns the nanoseconds that the empty bucket takes to fill, multiplied by times. nanos is the length of the rule's
+// window.
 func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	if tk.Limit == 0 {
 		return rule.MaxRefill
@@ -111,19 +122,20 @@ func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos), rule.MaxRefill/times) * times
 }
 
-// markInexact ends the counting until a bucket that is empty now would be full, and all loans are over. least is the lowest limit
-// that has to do with it.
-func markInexact(tk *table.Tokens, least, nanos int64) {
+// markInexact stops the auditor's count until an empty bucket would be full again and all leases have ended. The refill time is
+// computed with lowestLimit, the lowest limit that may have applied to the tokens. nanos is the length of the rule's window.
+func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 	till := rule.MaxRefill
-	if least > 0 {
-		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, least*rule.Unit, nanos)
+	if lowestLimit > 0 {
+		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, lowestLimit*rule.Unit, nanos)
 	}
-	// Twice the lease: an answer that was lost is given again as long as its loan runs.
+	// Wait for two lease durations, because a donor repeats a lost answer for as long as the lease is active.
 	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.LevelNanos) * wire.LevelNanos
 	tk.CountFrom, tk.Counted = max(tk.CountFrom, till), 0
 }
 
-// forgetCounts drops what peers count, by the rule that was in force here before.
+// forgetCounts drops the counts that peers have reported. It is called when the rule changes, because the counts belong to the
+// old rule.
 func forgetCounts(tk *table.Tokens) {
 	if tk.Loans != nil {
 		for i := range tk.Loans.Levels {
@@ -132,13 +144,14 @@ func forgetCounts(tk *table.Tokens) {
 	}
 }
 
-// countAge is how many milliseconds before mono the node began to count, rounded up.
+// countAge returns how many milliseconds before mono this node began to count, rounded up.
 func countAge(tk *table.Tokens, mono int64) int64 {
 	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
 }
 
-// mergeCount takes over what a peer counts: age milliseconds after it began, by its clock then, which showed theirs. Counts by
-// another rule are left out: which one was in force where is not known.
+// mergeCount stores a peer's count in k. The peer has admitted counted units in the last age milliseconds, and its monotonic
+// clock showed theirs when it sent the update. A count under a different rule is ignored, because it is unknown which rule was in
+// force on which node. A count is also ignored until the peer has answered a question about its clock.
 func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
 	p := bs.Peers.At(k.Peer)
 	k.Counted = 0
@@ -150,13 +163,13 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, co
 		return
 	}
 	if c.At(theirs) > k.Heard {
-		p.Bound.CompareAndSwap(c, nil) // a clock stood still (bind)
+		p.Bound.CompareAndSwap(c, nil) // One of the clocks stood still, so the bound is wrong. See Bind.
 		return
 	}
 	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.LevelNanos), wire.LevelNanos)*wire.LevelNanos, k.Heard)
 }
 
-// Audit looks for an excess in b.
+// Audit checks whether the nodes together have admitted more than b's rule allows. It notes any excess in the shard's statistics.
 func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 	tk := b.Tokens
 	if tk == nil || tk.Limit == 0 || tk.Loans == nil {
@@ -179,7 +192,8 @@ func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 	}
 }
 
-// excess is by how many grains all that began to count at start or after it is beyond what may have passed since.
+// excess returns the milliunits by which the nodes' counts exceed burst + rate · (time since start), or 0. It includes only the
+// counts that began at or after the monotonic time start.
 func excess(b *table.Bucket, start int64) int64 {
 	tk := b.Tokens
 	sum, end := int64(0), start

@@ -139,7 +139,7 @@ func TestAudit_SumsUpTokens(t *testing.T) {
 	}
 }
 
-// Tokens that a refund freed carry the mark along, to who borrows them, and back to who lent them.
+// Tokens that a refund freed make the count inexact on the node that borrows them, and on the donor that gets them back.
 func TestAudit_RefundedTokensAreMarked(t *testing.T) {
 	t.Parallel()
 	rl := rule.Rule{Limit: 1, Window: 60, Algorithm: rule.TokenBucket, Burst: 10}

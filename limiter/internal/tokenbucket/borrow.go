@@ -9,24 +9,28 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Loans of tokens. An asker says what it lacks and what more it could hold; the donor debits itself and answers with a lease.
-// The receiver spends it, or keeps it in its own room, and then says that the lease is over, so that the donor can fill up
-// again; if that word is lost, the lease ends by itself.
+// This file decides when to borrow tokens and whom to ask. The handling of the leases is in lease.go.
 //
-// A lease never ends later for its receiver than for its donor: the receiver counts from its ask, and the donor from its
-// answer. A repeated ask keeps its name, so it gets the same lease, and the receiver takes that lease once. The rate is not
-// lent, because a client that moves to another node would leave it unused for the whole lease.
+// The borrower sends an ask that says how much it lacks and how much more it could hold. The donor debits itself and answers with
+// a lease. The borrower spends the tokens, or keeps them within its own capacity. It then tells the donor that the lease has
+// ended, so that the donor can refill. If that message is lost, the lease expires by itself.
+//
+// A lease never ends later for the borrower than for the donor: the borrower measures it from the ask, and the donor from the
+// answer. A repeated ask keeps its sequence number, so it gets the same lease, and the borrower accepts that lease only once. The
+// refill rate is not lent, because a client that moves to another node would leave the rate unused for the rest of the lease.
 
 const (
-	// maxAsks bounds the peers that are asked at once; the parts of a token may lie on many.
-	maxAsks   = 24
+	// maxAsks bounds the number of lenders that are chosen at once. The fractions of one token may be spread over many peers.
+	maxAsks = 24
+	// maxLeases bounds the active leases of one bucket, separately for lent and for borrowed leases.
 	maxLeases = 1024
-	// denyTokensNanos is how long a peer that had nothing is left alone, doubled by each further time up to the second.
-	denyTokensNanos, denyTokensMaxNanos = int64(10e6), int64(80e6)
+	// denyTokensNanos is how long a node does not ask a peer that has denied an ask. Each further denial doubles the pause.
+	denyTokensNanos = int64(10e6)
+	// denyTokensMaxNanos is the longest pause after a denial.
+	denyTokensMaxNanos = int64(80e6)
 )
 
-// level is what is known of peer; nil for nothing. levels is in the order of peers, because in large clusters one decision
-// looks at all of them.
+// level returns this node's entry about peer for one bucket, or nil if there is no entry.
 func level(tr *table.TokenLoans, peer uint16) *table.Level {
 	if i := levelAt(tr, peer); i < len(tr.Levels) && tr.Levels[i].Peer == peer {
 		return &tr.Levels[i]
@@ -34,6 +38,8 @@ func level(tr *table.TokenLoans, peer uint16) *table.Level {
 	return nil
 }
 
+// levelAt returns the index in tr.Levels at which peer's entry is, or would be inserted. The entries are sorted by peer, because
+// in a large cluster a single decision looks up every peer.
 func levelAt(tr *table.TokenLoans, peer uint16) int {
 	lo, hi := 0, len(tr.Levels)
 	for lo < hi {
@@ -46,6 +52,8 @@ func levelAt(tr *table.TokenLoans, peer uint16) int {
 	return lo
 }
 
+// EnsureLevel returns this node's entry about peer, and creates the entry if necessary. Creating an entry invalidates pointers to
+// the other entries.
 func EnsureLevel(tr *table.TokenLoans, peer uint16) *table.Level {
 	if k := level(tr, peer); k != nil {
 		return k
@@ -55,7 +63,8 @@ func EnsureLevel(tr *table.TokenLoans, peer uint16) *table.Level {
 	return &tr.Levels[i]
 }
 
-// portionOf is the part of units of the node at pos, rounded up: good enough for what others are believed to hold.
+// portionOf returns the share of units that the node at position pos of the roster holds, in milliunits. The share is rounded up,
+// which is accurate enough for estimates about peers.
 func portionOf(r *roster.Version, pos int, units int64) int64 {
 	n, slots := int64(r.Size), int64(1)
 	if r.Holds != nil {
@@ -64,22 +73,25 @@ func portionOf(r *roster.Version, pos int, units int64) int64 {
 	return (units*rule.Unit + n - 1) / n * slots
 }
 
-// expected is what the peer at pos holds by now, by what k says of it: nil for one that never spoke of the bucket, which has
-// spent nothing as far as anyone knows.
+// expected estimates the milliunits that the peer at roster position pos holds at the monotonic time mono. The estimate is the
+// content in the peer's last update, k, plus the refill since then. If the peer has sent no update for the bucket, k may be nil,
+// and the peer counts as full.
 func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
 	if rl.Limit == 0 {
 		return 0
 	}
-	most := portionOf(r, pos, rl.Burst)
+	capacity := portionOf(r, pos, rl.Burst)
 	if k == nil || k.Seq == 0 {
-		return most
+		return capacity
 	}
-	tk := table.Tokens{Content: min(k.Content, most)}
-	accrue(&tk, mono-k.Heard, portionOf(r, pos, rl.Limit), b.Span.Nanos(), most)
+	tk := table.Tokens{Content: min(k.Content, capacity)}
+	accrue(&tk, mono-k.Heard, portionOf(r, pos, rl.Limit), b.Span.Nanos(), capacity)
 	return tk.Content
 }
 
-// expectedAtMost is expected, rounded up: news leaves out the grain that is accruing, and relayed news is late.
+// expectedAtMost returns an optimistic version of the estimate of [expected]. It adds one milliunit, because an update leaves out
+// the fraction that is still accruing. In a large cluster it also adds the refill of two gossip intervals, because relayed
+// updates arrive late.
 func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
 	if len(r.Peers) > MaxDirectPeers+1 && k != nil && mono-k.Heard > table.StaleNanos {
 		mono += 2 * int64(rule.DefaultGossipInterval)
@@ -88,8 +100,8 @@ func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level,
 	return min(has+int64(rule.Bit(has > 0)), portionOf(r, pos, rl.Burst))
 }
 
-// HeldElsewhere is what all peers together are believed to hold.
-func HeldElsewhere(bs *Buckets, b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (sum int64) {
+// HeldElsewhere estimates the milliunits that all peers together hold of b at the monotonic time mono, from their last updates.
+func HeldElsewhere(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (sum int64) {
 	r := ps.Roster()
 	if r == nil || b.Overflow {
 		return 0
@@ -102,6 +114,7 @@ func HeldElsewhere(bs *Buckets, b *table.Bucket, ps *roster.Phases, rl *rule.Rul
 	return sum
 }
 
+// levelOf is like [level], but also accepts a bucket whose Loans field is nil.
 func levelOf(tk *table.Tokens, peer uint16) *table.Level {
 	if tk.Loans == nil {
 		return nil
@@ -109,8 +122,9 @@ func levelOf(tk *table.Tokens, peer uint16) *table.Level {
 	return level(tk.Loans, peer)
 }
 
-// forgettable reports whether all peers are believed to be full, so that nothing known of them is worth keeping.
-func forgettable(bs *Buckets, b *table.Bucket, ps *roster.Phases) bool {
+// forgettable reports whether b's entries about the peers can be dropped. That requires that no ask is open, that b is not on the
+// shard's list of borrowers, and that every peer is estimated to be full.
+func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 	tk := b.Tokens
 	r := ps.Roster()
 	if tk.Loans.Listed {
@@ -133,35 +147,36 @@ func forgettable(bs *Buckets, b *table.Bucket, ps *roster.Phases) bool {
 	return true
 }
 
-// lender is a peer that may be asked.
+// lender is a peer that is worth asking for tokens.
 type lender struct {
-	pos   int
-	spare int64
-	tie   uint64
+	pos   int    // the peer's position in the roster
+	spare int64  // the milliunits that the peer is estimated to hold
+	tie   uint64 // a hash that orders peers with equal estimates
 }
 
-// lenders lists those that are believed to spare most, at most maxAsks of them, and what all together spare. A peer whose
-// answer is awaited is not listed, but counts.
+// lenders fills best, up to its capacity, with the peers that are estimated to hold the most tokens, the richest first. It also
+// returns the milliunits that all available peers are estimated to hold. A peer with a pending ask counts towards that sum, but
+// is not listed.
 func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender) (_ []lender, sum int64) {
-	keeping, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
+	withinLimit, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
 	for pos, peer := range r.Peers {
 		if pos == r.Self || r.Left(pos) {
 			continue
 		}
 		k := levelOf(b.Tokens, peer)
 		spare := expected(b, r, pos, k, rl, now)
-		if keeping {
+		if withinLimit {
 			spare = expectedAtMost(b, r, pos, k, rl, now)
 		}
 		if k != nil && k.AskPending(t.Mono) {
-			sum += max(k.AskWant, spare*int64(rule.Bit(keeping)))
+			sum += max(k.AskWant, spare*int64(rule.Bit(withinLimit)))
 			continue
 		}
 		if k != nil && t.Mono < k.BackoffUntil || bs.Peers.At(peer).Suspect(t.Mono) {
 			continue
 		}
 		if k != nil && k.AskSeq != 0 && t.Mono < k.AskMono+rule.LeaseNanos/2 {
-			spare = max(spare, k.AskWant) // the answer may have been lost: it is given again
+			spare = max(spare, k.AskWant) // If the answer was lost, the donor repeats the same lease.
 		}
 		if spare == 0 {
 			continue
@@ -182,18 +197,25 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 	return best, sum
 }
 
+// before reports whether c should be asked before d.
 func (c *lender) before(d *lender) bool {
 	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
 }
 
-// MayBorrow reports whether peers are believed to hold what b lacks of cost grains. w may be nil.
-func (bs *Buckets) MayBorrow(_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter) bool {
+// MayBorrow reports whether a request that costs cost milliunits should wait for a loan. That is the case if the peers are
+// estimated to hold the tokens that b lacks. A request that has already waited also goes on waiting if its client seems to keep
+// its limit. w may be nil.
+func (bs *Buckets) MayBorrow(
+	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
+) bool {
 	begun := w != nil && w.Waited
 	return begun && b.Tokens != nil && bs.WithinLimit(b, t) || bs.tokensElsewhere(v, b, &c.Rule, cost, begun, t)
 }
 
-// Borrow asks peers for what b lacks of cost grains and of the requests that wait already.
-func (bs *Buckets) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
+// Borrow asks peers for the tokens that b lacks to pay both cost milliunits and the requests that are already waiting.
+func (bs *Buckets) Borrow(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+) {
 	if w.MayAsk() {
 		bs.askLenders(sh, v, b, &c.Rule, cost-b.Tokens.Content+b.Ask.Waiting, t, out)
 		if w.Rounds == 1 && bs.WithinLimit(b, t) {
@@ -201,25 +223,29 @@ func (bs *Buckets) Borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 		}
 	}
 	if !bs.WithinLimit(b, t) || bs.Disabled&rule.AwaitProgress != 0 {
-		w.Borrowed = 0 // only a client that keeps its limit waits on
+		w.Borrowed = 0 // Arriving loans extend the wait only for a client that keeps its limit.
 	}
 }
 
-// tokensElsewhere reports whether the peers are believed to have what b lacks of units, and of what waits for it already.
-// A request that has begun to gather does not yield: its own asks make the peers look poorer.
-func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, units int64, begun bool, t rule.Instant) bool {
+// tokensElsewhere reports whether the peers are estimated to hold enough for cost milliunits and for the requests that are
+// already waiting. It reports false while this node yields to other nodes (see contest.go). begun is true if the request has
+// already begun to borrow. Such a request does not yield, because its own asks make the peers look poorer.
+func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
 		return false
 	}
-	need := units + b.Ask.Waiting - b.Tokens.Content
-	var room [maxAsks]lender
-	_, sum := bs.lenders(b, ps.Roster(), rl, t, room[:0])
-	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, units, need, sum, b.Span.Nanos(), t.Mono))
+	need := cost + b.Ask.Waiting - b.Tokens.Content
+	var buf [maxAsks]lender
+	_, sum := bs.lenders(b, ps.Roster(), rl, t, buf[:0])
+	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono))
 }
 
-// askLenders asks for what is lacking beyond what asks that run are for.
-func (bs *Buckets) askLenders(sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, need int64, t rule.Instant, out *wire.Outbox) {
+// askLenders asks peers for need milliunits, minus the amounts that pending asks have already requested. If the estimates do not
+// add up to the need, it also polls the other known peers.
+func (bs *Buckets) askLenders(
+	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, need int64, t rule.Instant, out *wire.Outbox,
+) {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil {
 		return
@@ -231,7 +257,8 @@ func (bs *Buckets) askLenders(sh *table.Shard, v *roster.View, b *table.Bucket, 
 		case k.AskPending(t.Mono):
 			need -= k.AskWant
 		case t.Mono >= k.AskMono+rule.LeaseNanos:
-			k.AskSeq = 0 // nothing that comes of it would count any more, and it says nothing of the peer now
+			// A lease for this ask would already have expired. The ask is also too old to show whether the peer responds now.
+			k.AskSeq = 0
 		case k.AskSeq != 0 && !k.AskSilent:
 			k.AskSilent = true
 			bs.Overdue(b, k.Peer, t)
@@ -243,7 +270,7 @@ func (bs *Buckets) askLenders(sh *table.Shard, v *roster.View, b *table.Bucket, 
 	var buf [maxAsks]lender
 	best, sum := bs.lenders(b, r, rl, t, buf[:0])
 	search := sum < need
-	// Half of what a donor has may come along, as far as it finds room here.
+	// The first donor may lend more than is needed: up to half of its content, as far as this node has free capacity.
 	more := max(b.Tokens.Missing, 0)
 	for i := range best {
 		want := min(best[i].spare, need)
@@ -255,13 +282,15 @@ func (bs *Buckets) askLenders(sh *table.Shard, v *roster.View, b *table.Bucket, 
 	}
 	for pos, peer := range r.Peers {
 		k := level(tr, peer)
-		if search && k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos && !r.Left(pos) && !bs.Peers.At(peer).Suspect(t.Mono) {
+		if search && k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos &&
+			!r.Left(pos) && !bs.Peers.At(peer).Suspect(t.Mono) {
 			bs.askTokens(sh, b, r, pos, rl, need, 0, t, out)
 		}
 	}
 }
 
-// refresh asks the likely lenders for a grain each, to learn what they hold. It is for a request whose first asks did not do.
+// refresh asks each likely lender for one milliunit, in order to learn from the answer how much the lender holds. Borrow calls it
+// if a request's first asks did not bring enough.
 func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t rule.Instant, out *wire.Outbox) {
 	r := bs.Phases.Load().Roster()
 	if r == nil {
@@ -276,7 +305,11 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 	}
 }
 
-func (bs *Buckets) askTokens(sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox) {
+// askTokens queues an ask for want milliunits to the peer at roster position pos. The peer may raise the loan up to more
+// milliunits. If an earlier ask is unanswered and younger than half a lease, the new ask repeats its sequence number.
+func (bs *Buckets) askTokens(
+	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
+) {
 	peer := r.Peers[pos]
 	k := EnsureLevel(b.Tokens.EnsureLoans(), peer)
 	now := max(t.Mono, b.Tokens.At)
@@ -286,13 +319,15 @@ func (bs *Buckets) askTokens(sh *table.Shard, b *table.Bucket, r *roster.Version
 	k.AskSent, k.AskWant, k.AskSilent = t.Mono, want, false
 	sh.Stats.Asks++
 	m := wire.LeaseAsk{
-		Receiver: r.Hashes[pos], TokenName: wire.TokenName{ID: b.ID, Rule: *rl}, Ask: k.AskSeq, Want: want, More: more, Content: b.Tokens.Content,
+		Receiver: r.Hashes[pos], TokenName: wire.TokenName{ID: b.ID, Rule: *rl},
+		Ask: k.AskSeq, Want: want, More: more, Content: b.Tokens.Content,
 	}
 	h := bs.Header(wire.TypeLeaseAsk, t)
 	out.Add(peer, func(buf []byte) []byte { return wire.AppendLeaseAsk(buf, h, &m) })
 }
 
-// borrowAhead asks before a large part is gone, so that no request has to wait.
+// borrowAhead borrows tokens when less than an eighth of this node's capacity is left, so that no request has to wait. It does
+// nothing if the capacity is below table.AheadShare tokens.
 func (bs *Buckets) borrowAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	tk := b.Tokens
 	if b.Overflow || c.Rule.Limit == 0 || t.Mono < b.Ask.BackoffUntil {
@@ -302,31 +337,14 @@ func (bs *Buckets) borrowAhead(sh *table.Shard, v *roster.View, b *table.Bucket,
 	if ps == nil || ps.Roster() == nil {
 		return
 	}
-	full := tk.Content + tk.Missing
-	if full < table.AheadShare*rule.Unit || tk.Content >= full/8 {
+	capacity := tk.Content + tk.Missing
+	if capacity < table.AheadShare*rule.Unit || tk.Content >= capacity/8 {
 		return
 	}
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
-	want := full / 8
-	var room [maxAsks]lender
-	if _, sum := bs.lenders(b, ps.Roster(), &c.Rule, t, room[:0]); sum >= want {
+	want := capacity / 8
+	var buf [maxAsks]lender
+	if _, sum := bs.lenders(b, ps.Roster(), &c.Rule, t, buf[:0]); sum >= want {
 		bs.askLenders(sh, v, b, &c.Rule, want, t, out)
 	}
 }
-
-// markDirty notes that the others do not know what b holds.
-func markDirty(sh *table.Shard, b *table.Bucket) {
-	if !b.Dirty && !b.Overflow {
-		sh.ListDirty(b, table.DirtyTokens)
-	}
-}
-
-// News in large clusters. Up to MaxDirectPeers other nodes each is told directly. Beyond, the roster falls into segments of
-// about √N nodes: a node tells those of its own segment, and one node of each other segment, another one each time,
-// which passes it on to its own. So a node sends some 2·√N packets in an interval instead of N, each carries what many
-// nodes had to say, and nothing reaches a node twice. What is lost on the way is made good by the next change.
-//
-// Each group names its origin, incarnation and sequence, so the order of arrival does not matter. While the roster changes, an
-// entry may be missed or arrive twice; both are harmless. Random relays would have to deliver each entry several times to reach
-// all nodes. TestLedger_Scale_Long and TestRelay_BytesGrowLinearly_Long measure the traffic of up to 200 nodes.
-const MaxDirectPeers = 16

@@ -6,8 +6,8 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Explain is Explain and explainPeers for a token bucket. Base is this node's part of the burst; what is missing of it
-// counts as used.
+// Explain fills e with b's state on this node and with the estimates about the peers. e.Base is this node's share of the burst.
+// The capacity that is currently empty is reported as e.Used.
 func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	n := b.Span.At(t.Millis)
 	e.Window, e.BeginMillis, e.EndMillis = n, b.Span.Begin(n), b.Span.End(n)
@@ -30,7 +30,7 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	e.Base, e.Given, e.Received, e.Room = rule.Milli(own+lent), rule.Milli(lent), rule.Milli(borrowed), rule.Milli(tk.Content)
 	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
 	e.Lost = own == 0 && t.Mono < bs.HeldUntil
-	held := tk.Content + HeldElsewhere(bs, b, ps, &e.Rule, tk.At)
+	held := tk.Content + HeldElsewhere(b, ps, &e.Rule, tk.At)
 	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos()), 1e6)
 	if b.Ask.Queued > 0 {
 		e.Ask = &rule.AskView{Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
@@ -40,18 +40,25 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	}
 }
 
+// explainLoans adds b's active leases and the estimated state of each known peer to e.
 func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Instant, e *rule.Explanation) {
 	tr, r := b.Tokens.Loans, ps.Roster()
 	for _, lent := range tr.Out {
-		e.Cells = append(e.Cells, rule.CellView{Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Units)})
+		e.Cells = append(e.Cells, rule.CellView{
+			Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Units),
+		})
 	}
 	for _, in := range tr.In {
-		e.Cells = append(e.Cells, rule.CellView{Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Units)})
+		e.Cells = append(e.Cells, rule.CellView{
+			Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Units),
+		})
 	}
 	for i := range tr.Levels {
 		k := &tr.Levels[i]
 		p := bs.Peers.At(k.Peer)
-		view := rule.PeerView{Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6}
+		view := rule.PeerView{
+			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
+		}
 		if r != nil && r.Position(k.Peer) >= 0 {
 			view.Base = rule.Milli(portionOf(r, r.Position(k.Peer), e.Rule.Burst))
 			view.Used = view.Base - rule.Milli(expected(b, r, r.Position(k.Peer), k, &e.Rule, b.Tokens.At))

@@ -7,8 +7,9 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// onLeaseAsk lends what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait;
-// but not an ask that it has answered, or one from too long ago.
+// onLeaseAsk handles a peer's ask for tokens. This node lends the tokens that it can spare, and debits itself before it answers.
+// It answers even if it lends nothing, so that the asker need not wait. It ignores an ask that is older than the last one it
+// answered for this peer, and an ask whose timestamp is too far from this node's clock.
 func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAsk, out *wire.Outbox) {
 	if age := t.Millis - h.Clock; age > bs.pauseMillis() || age < -bs.pauseMillis() {
 		return
@@ -25,25 +26,26 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
 		own := bs.refill(b, ps, &m.Rule, t.Mono)
-		named := underCurrentName(bs, v, b, t)
+		current := underCurrentName(bs, v, b, t)
 		k := EnsureLevel(b.Tokens.EnsureLoans(), from)
 		if h.Inc < k.ServedInc || h.Inc == k.ServedInc && m.Ask < k.ServedSeq {
 			sh.Mu.Unlock()
 			return
 		}
 		if h.Inc == k.ServedInc && m.Ask == k.ServedSeq {
-			// The answer was lost, or this is a copy of the ask. A lease that is over is not given again.
+			// Either the answer was lost or the ask was duplicated. Repeat the lease, unless it has already ended.
 			if i := findLent(b.Tokens.Loans, from, h.Inc, m.Ask); i >= 0 {
 				answer.Lent = b.Tokens.Loans.Out[i].Units
 			}
 		} else {
 			k.ServedInc, k.ServedSeq = h.Inc, m.Ask
 			k.Merge(m.Content, h.Inc, h.Seq, t.Mono)
-			if named {
+			if current {
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
 			}
 			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
-				// It yields to the asker, who may need what others lent to this node: they must have it to lend it.
+				// This node yields to the asker, which may need the tokens that this node has borrowed. Only their donors may
+				// lend those tokens, so this node returns them.
 				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
@@ -57,10 +59,13 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	seq := bs.Seq.Add(1)
 	sh.Mu.Unlock()
 	out.Add(from, func(buf []byte) []byte {
-		return wire.AppendLeaseAnswer(buf, wire.Header{Kind: wire.TypeLeaseAnswer, Sender: bs.SelfHash, Inc: bs.Inc, Seq: seq, Clock: t.Millis}, &answer)
+		header := wire.Header{Kind: wire.TypeLeaseAnswer, Sender: bs.SelfHash, Inc: bs.Inc, Seq: seq, Clock: t.Millis}
+		return wire.AppendLeaseAnswer(buf, header, &answer)
 	})
 }
 
+// findLent returns the index in tr.Out of the lease that answered a peer's ask, or -1 if no such lease is active. inc and seq are
+// the ask's incarnation and sequence number.
 func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	for i := range tr.Out {
 		if o := &tr.Out[i]; o.Peer == peer && o.Inc == inc && o.Seq == seq {
@@ -70,7 +75,8 @@ func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	return -1
 }
 
-// lend takes content only from this node's own part. Borrowed content is due sooner than the asker would return it.
+// lend debits b for a new lease to the peer from, and returns the lent milliunits, or 0. It lends at most own, this node's own
+// capacity. Borrowed tokens are never lent on, because their lease ends before the new lease would.
 func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk) int64 {
 	tk := b.Tokens
 	have := min(tk.Content, own)
@@ -86,18 +92,18 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 		end = tk.At + 1
 	}
 	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Units: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
-	spend(tk, x) // and the cap with it: the room stays
+	spend(tk, x) // The lease lowers the capacity by the same amount, so tk.Missing does not change.
 	bs.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
 	markDirty(sh, b)
 	return x
 }
 
-// onLeaseAnswer takes what a donor lent, once.
+// onLeaseAnswer credits the lease in a donor's answer, and wakes the waiting requests. A duplicate of the answer credits nothing.
 func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAnswer, out *wire.Outbox) {
 	bs.Peers.At(from).NoteAnswered()
 	if m.ReceiverInc != bs.Inc {
-		return // lent to an incarnation that has ended
+		return // The answer is for an earlier process of this node.
 	}
 	sh := &bs.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -150,7 +156,8 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	b.Wake()
 }
 
-// giveBack ends all loans to this node, and returns what it cannot keep in its own room.
+// giveBack ends all leases that this node has borrowed for b. The node keeps up to own milliunits, its own capacity, and returns
+// the excess to the donors.
 func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.Instant, out *wire.Outbox) {
 	tk := b.Tokens
 	if tk.Loans == nil || len(tk.Loans.In) == 0 || bs.Disabled&rule.LeaseExpires != 0 {
@@ -168,7 +175,8 @@ func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.
 	markDirty(sh, b)
 }
 
-// ReturnUnused gives back what was borrowed for a request that was refused in the end.
+// ReturnUnused ends the leases that were borrowed for a request that was not admitted after all. It does nothing while other
+// requests wait for the bucket. The caller holds the lock of the bucket's shard.
 func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	sh, b := bs.BucketOf(c)
 	if b == nil || b.Tokens == nil || b.Ask.Queued > 0 || b.Tokens.Loans == nil || len(b.Tokens.Loans.In) == 0 {
@@ -177,14 +185,18 @@ func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox
 	bs.giveBack(sh, b, bs.ownCap(b, bs.Phases.Load().At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 }
 
-// sendLeaseEnd tells a donor that a lease is over, and how much of it comes back.
+// sendLeaseEnd queues a packet that tells the donor that the lease has ended. back is the number of milliunits that the donor
+// gets back.
 func (bs *Buckets) sendLeaseEnd(in *table.Lease, back int64, b *table.Bucket, t rule.Instant, out *wire.Outbox) {
-	m := wire.LeaseEnd{Receiver: bs.Peers.At(in.Peer).Hash, TokenName: tokenName(b), Ask: in.Seq, Back: back, Flags: rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact}
+	m := wire.LeaseEnd{
+		Receiver: bs.Peers.At(in.Peer).Hash, TokenName: tokenName(b), Ask: in.Seq, Back: back,
+		Flags: rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact,
+	}
 	h := bs.Header(wire.TypeLeaseEnd, t)
 	out.Add(in.Peer, func(buf []byte) []byte { return wire.AppendLeaseEnd(buf, h, &m) })
 }
 
-// onLeaseEnd takes back what was lent, sooner than the lease would end.
+// onLeaseEnd handles a borrower's message that a lease has ended early. This node gets back the capacity and the unused tokens.
 func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseEnd) {
 	sh := &bs.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -214,8 +226,9 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	}
 }
 
-// leasedBucket returns the bucket that a packet about a loan names, updated to t by the bucket's rule, and this node's own cap. It
-// returns nil if the bucket is missing or may not be used.
+// leasedBucket returns the bucket that a lease packet names, and this node's own capacity in milliunits. It first refills the
+// bucket up to t, under the bucket's rule and not the packet's. It returns nil if the bucket does not exist or may not be used
+// now.
 func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.Instant) (b *table.Bucket, own int64) {
 	bs.Advance(sh, t.Millis)
 	b = sh.Get(&name.ID)
@@ -227,8 +240,8 @@ func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.In
 	return b, bs.refill(b, ps, &rl, t.Mono)
 }
 
-// Tick is what a node does by itself, some times a second: it notices a change of rosters, and returns loans that no request
-// waits for any more.
+// Tick does the periodic work, and must be called several times a second. It notices roster changes, and ends the borrowed leases
+// that no request waits for any more.
 func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps == nil {
@@ -245,6 +258,8 @@ func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	}
 }
 
+// returnLoans ends the borrowed leases of the buckets in sh.Borrowers. A bucket with waiting requests keeps its leases and stays
+// on the list.
 func (bs *Buckets) returnLoans(sh *table.Shard, v *roster.View, t rule.Instant, out *wire.Outbox) {
 	keep := sh.Borrowers[:0]
 	for _, index := range sh.Borrowers {

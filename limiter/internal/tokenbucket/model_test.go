@@ -10,10 +10,10 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// tokenModel is a token bucket of one node in exact arithmetic, counted in parts: as many to a grain as the window has
-// nanoseconds.
+// tokenModel is a token bucket of one node in exact arithmetic. It counts in fractions of a milliunit: a milliunit has as many
+// fractions as the window has nanoseconds.
 type tokenModel struct {
-	content      *big.Int // parts; nil: as good as new
+	content      *big.Int // in fractions of a milliunit; nil for an unused bucket
 	at           int64
 	limit, burst int64
 	touched      int64 // when something was last taken, or tried to be, by what limit; and the greatest burst since it was full

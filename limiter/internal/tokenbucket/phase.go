@@ -7,14 +7,16 @@ import (
 )
 
 const (
-	// maxPhases is how many phases are remembered; before the oldest all buckets count as empty.
+	// maxPhases is the number of phases that a node remembers. All buckets count as empty at the start of the oldest phase,
+	// unless that phase is marked as full.
 	maxPhases = 8
-	// stepBack is how far a wall clock may step back without a new phase: readings that are acted on late do.
+	// stepBack is how many milliseconds a wall-clock reading may go back before the phases are recomputed. Small steps back are
+	// normal, because a goroutine may act on its reading late.
 	stepBack = int64(500)
 )
 
-// Restore is the history of a node that starts. One that ran before holds nothing until all that it may have lent is
-// over, and then only what the token file proves.
+// Restore initializes bs when the node starts. A node that has run before holds no tokens until every lease that it may have
+// given has ended. After that, it starts with only the tokens that the token file proves.
 func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Table, bs.TokenFile = tb, c.Tokens
 	mono := c.StartMono
@@ -26,11 +28,13 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
 
-// pauseMillis is how long a node obeys both the old and the new roster: as clocks may differ, and as long as loans run.
+// pauseMillis returns how many milliseconds a node obeys both the old and the new roster after a roster change. The pause covers
+// the allowed difference between clocks plus the duration of a lease.
 //
-// Proof: the last pauses of any two nodes have a moment in common, and they had one when the running loans were given. So all
-// parts together are at most those of that moment's roster. A node that does not know a roster has a horizon at or below its
-// beginning, and decides nothing after it. Unlike the bound for windows, this one fails if clocks differ by more than the skew
+// Proof that the limit holds: each node obeys all rosters that governed during its last pauseMillis. These periods of any two
+// nodes have a moment in common, and they also had one when the active leases were given. So the nodes' shares add up to at most
+// the shares of the roster of that moment. If a node does not know a roster, its horizon is at or before that roster's start, and
+// it decides nothing beyond the horizon. Unlike the proof for windows, this proof fails if clocks differ by more than the skew
 // bound.
 func (bs *Buckets) pauseMillis() int64 {
 	if bs.Disabled&rule.RostersOverlap != 0 {
@@ -39,8 +43,8 @@ func (bs *Buckets) pauseMillis() int64 {
 	return bs.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
 }
 
-// Governing returns the history up to t if the node may spend or lend tokens at t, otherwise nil. The node must know a governing
-// roster, and its horizon must not have passed.
+// Governing returns the phases up to t if the node may spend or lend tokens at t, and nil otherwise. The node must know the
+// roster that governs t. Its horizon must not have passed, unless the node is configured to stay available in isolation.
 func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !bs.Available {
 		return nil
@@ -48,7 +52,7 @@ func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	return bs.observe(v, t)
 }
 
-// observe notes a phase that has begun. From any number of goroutines.
+// observe returns the phases up to t. If a new phase has begun, observe adds it first. It is safe for concurrent use.
 func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
 		p := bs.Phases.Load()
@@ -62,10 +66,12 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	}
 }
 
+// nextPhase returns a copy of p that is up to date for the view v at t. The copy has a new phase if the governing rosters or the
+// inherited shares have changed. nextPhase does not modify p.
 func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
 	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
-		newest++ // a clock that stepped back does not bring an old roster back
+		newest++ // A clock that stepped back must not bring an old roster back.
 	}
 	oldest := v.IndexAt(t.Millis - bs.pauseMillis())
 	q := &roster.Phases{List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6}
@@ -97,10 +103,10 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	mono := max(t.Mono, list[len(list)-1].Mono)
 	switch {
 	case p.Last == 0 && len(list) == 1 && (!bs.RanBefore || bs.Disabled&rule.RestartEmpty != 0) && newest >= 0 && v.Rosters[0].From == 0:
-		// It never acted, and every roster there ever was is known.
+		// The node has never acted, and it knows every roster since the cluster began. Its buckets therefore start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
 	case p.Last != 0:
-		// In between, every roster from the last phase's to the present one may have governed.
+		// Since the previous phase was noted, any roster from that phase's oldest to the present one may have governed.
 		before := indexOfRoster(v, p.First-1)
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})
@@ -113,7 +119,7 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	return q
 }
 
-// inherits reports whether one of the rosters gives this node what another left.
+// inherits reports whether any of the rosters gives this node the share of a removed node.
 func inherits(rosters []roster.Version) bool {
 	for i := range rosters {
 		if r := &rosters[i]; r.Holds != nil && r.Self >= 0 && len(r.Holds[r.Self]) > 0 && (r.Self >= r.Size || len(r.Holds[r.Self]) > 1) {
@@ -123,7 +129,8 @@ func inherits(rosters []roster.Version) bool {
 	return false
 }
 
-// indexOfRoster is if the roster of a log index stands, -1 if it is not known any more.
+// indexOfRoster returns the position in v.Rosters of the roster with the given Raft log index. It returns -1 if v no longer has
+// that roster.
 func indexOfRoster(v *roster.View, index uint64) int {
 	for i := range v.Rosters {
 		if v.Rosters[i].Index == index {

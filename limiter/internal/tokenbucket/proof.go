@@ -7,22 +7,28 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Phases know only this process, and begin empty. The token file and the rosters prove more: what a bucket held at its last
-// record, and what it has gained since. Both are lower bounds of what the node may hold, so the greater one counts.
+// The phases cover only the life of this process, and after a restart they begin with empty buckets. The token file and the
+// rosters can prove more: a bucket holds the content of its last record plus the refill since then. Both results are lower bounds
+// for the tokens that the node may hold, so the node uses the greater result.
 
-// maxReplayed bounds the rosters that one proof goes through.
+// maxReplayed bounds the number of rosters that replay goes through.
 const maxReplayed = 32
 
-// proof is what a bucket held at a monotonic time, which may lie before this process.
+// proof is a bucket's proven content at some past time. It is the starting point of [Buckets.replay].
 type proof struct {
-	content, at  int64
-	limit, burst int64
-	roster       int // the place of a roster that had begun by then
-	// A roster that took effect between these times cost no content.
+	content int64 // the milliunits that the bucket held
+	at      int64 // the monotonic time of content, which may be before this process started
+	limit   int64 // the limit to refill with
+	burst   int64 // the burst to refill up to
+	roster  int   // the position in View.Rosters of a roster that had begun by the time at
+
+	// No node touched the bucket between the monotonic times quietFrom and quietTo. If a roster shrank this node's share in that
+	// period, the node keeps the tokens that were cut off.
 	quietFrom, quietTo int64
 }
 
-// monoAt converts a roster's beginning. The first roster of a cluster has always governed.
+// monoAt converts a roster's start from Unix milliseconds to monotonic nanoseconds. A cluster's first roster has the start 0,
+// which means that it has always governed.
 func monoAt(ps *roster.Phases, ms int64) int64 {
 	if ms == 0 {
 		return -rule.Forever
@@ -30,7 +36,8 @@ func monoAt(ps *roster.Phases, ms int64) int64 {
 	return min(max(ms-ps.Wall, -rule.Forever/1e6), rule.Forever/1e6) * 1e6
 }
 
-// raiseToProven raises b, which has just run, to what is proven.
+// raiseToProven raises b's content to the highest amount that the token file or a spend summary proves. The caller must have just
+// advanced b.
 func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
 	tk := b.Tokens
 	if !bs.recordsTokens(b) || tk.Missing == 0 || b.Overflow || limit == 0 || ps.Newest == nil || hasLoans(tk) {
@@ -38,10 +45,11 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	}
 	if gens := ps.View.Generations; gens != nil {
 		if _, reset := gens.Names[b.ID]; reset {
-			return // it has spent under another name
+			return // The bucket was reset, so some of its spending is recorded under another ID.
 		}
 	}
-	const loan = rule.LeaseNanos + rule.GraceNanos // a bucket gains nothing in room that it has lent
+	// Capacity that is lent does not refill. A proof therefore credits nothing for the duration of one lease.
+	const loan = rule.LeaseNanos + rule.GraceNanos
 	f, tag := bs.TokenFile, mapped.TokenTag(&b.ID)
 	fill := NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
 	p := proof{at: max(tk.At-2*fill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1}
@@ -64,13 +72,14 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 		}
 		content = max(content, bs.replay(b, ps, q))
 	}
-	if most := tk.Content + tk.Missing; content > tk.Content {
+	if capacity := tk.Content + tk.Missing; content > tk.Content {
 		tk.Content, tk.Frac = content, 0
-		applyCap(tk, most)
+		applyCap(tk, capacity)
 	}
 }
 
-// replay returns what b holds now if it has only gained since p. Rosters overlap as they do in phases.
+// replay returns the milliunits that b holds now if nothing was spent since the proof p. It goes through the roster changes since
+// then. As in the phases, the old and the new roster both apply for pauseMillis after each change.
 func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	rosters, now, pause := ps.View.Rosters, b.Tokens.At, bs.pauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
@@ -84,7 +93,7 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	}
 	tk := table.Tokens{Content: p.content}
 	for hi, from := lo, -rule.Forever; ; {
-		part := roster.Phase{Rosters: rosters[lo : hi+1]}
+		phase := roster.Phase{Rosters: rosters[lo : hi+1]}
 		to := rule.Forever
 		switch {
 		case hi+1 < len(rosters) && (lo == hi || begins(hi+1) <= begins(lo+1)+pause):
@@ -94,17 +103,18 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 			lo++
 			to = begins(lo) + pause
 		}
-		most := bs.minPortion(b, &part, p.burst)
-		if tk.Content < most || from < p.quietFrom || from >= p.quietTo {
-			accrue(&tk, min(to, now)-max(from, p.at), bs.minPortion(b, &part, p.limit), b.Span.Nanos(), most)
+		capacity := bs.minPortion(b, &phase, p.burst)
+		if tk.Content < capacity || from < p.quietFrom || from >= p.quietTo {
+			accrue(&tk, min(to, now)-max(from, p.at), bs.minPortion(b, &phase, p.limit), b.Span.Nanos(), capacity)
 		}
 		if from = to; to > now {
-			return min(tk.Content, most)
+			return min(tk.Content, capacity)
 		}
 	}
 }
 
-// provesMore reports whether a phase began or a census ended after from, up to now.
+// provesMore reports whether a phase began or a spend summary was completed between the monotonic times from and now. In that
+// case raiseToProven may be able to raise a bucket's content.
 func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
 	if list := bs.Summaries(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
 		return true
@@ -112,7 +122,8 @@ func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
 	return from < ps.At(now).Mono
 }
 
-// announceRestored makes the peers hear of a new bucket that an earlier process has spent from. They would believe that it is full.
+// announceRestored queues a gossip update for the new bucket b if an earlier process of this node has spent from it. Without an
+// update, the peers would assume that this node's share is full.
 func (bs *Buckets) announceRestored(b *table.Bucket) {
 	if !bs.recordsTokens(b) || b.Tokens.Missing == 0 || b.Overflow || !b.Live {
 		return
@@ -124,26 +135,27 @@ func (bs *Buckets) announceRestored(b *table.Bucket) {
 	}
 }
 
-// recordsTokens reports whether b has a record when it is in use.
+// recordsTokens reports whether b's content is written to the token file. That is the case if the node has the file and b's
+// window is a minute or longer.
 func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
 	return bs.TokenFile != nil && int64(b.Span) >= roster.RecordedMillis
 }
 
-// recordTokens notes what b holds, before a client or a peer hears of the change. If b is an overflow cell, the bucket id
-// counts as empty.
+// recordTokens writes b's content to the token file, in the record of the bucket id. It must be called before a client or a peer
+// learns of the change. If b is an overflow bucket, the bucket id is recorded as empty.
 func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	if !bs.recordsTokens(b) || bs.Disabled&rule.RecordSpentTokens != 0 {
 		return
 	}
 	tk := b.Tokens
-	clock := tk.At + bs.TokenFile.Ahead
-	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), clock)
+	fileClock := tk.At + bs.TokenFile.Ahead
+	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), fileClock)
 	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
-	if r.Within(2, clock) {
-		fill = max(fill, r.Fill.Load()-max(clock-r.At.Load(), 0))
+	if r.Within(2, fileClock) {
+		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))
 	}
 	mapped.Put(&r.Content, 0)
-	mapped.Put(&r.At, max(clock, r.At.Load()))
+	mapped.Put(&r.At, max(fileClock, r.At.Load()))
 	mapped.Put(&r.Fill, fill)
 	mapped.Put(&r.Limit, tk.Limit)
 	mapped.Put(&r.Burst, tk.Burst)
@@ -153,7 +165,8 @@ func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	}
 }
 
-// recordLoan notes that b has lent until end.
+// recordLoan writes b's content to the token file after b has lent tokens. It also records end, the monotonic time at which the
+// lease ends, so that a restarted node can wait for that time.
 func (bs *Buckets) recordLoan(b *table.Bucket, end int64) {
 	if bs.TokenFile == nil || bs.Disabled&rule.RecordLentTokens != 0 {
 		return

@@ -9,12 +9,12 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// hasLoans reports whether a loan runs.
+// hasLoans reports whether the bucket has an active lease, either lent or borrowed.
 func hasLoans(tk *table.Tokens) bool {
 	return tk.Loans != nil && len(tk.Loans.In)+len(tk.Loans.Out) > 0
 }
 
-// lent and borrowed are the sums of the loans that run.
+// lent returns the milliunits that this node has lent in active leases.
 func lent(tk *table.Tokens) (sum int64) {
 	if tk.Loans != nil {
 		for i := range tk.Loans.Out {
@@ -24,6 +24,7 @@ func lent(tk *table.Tokens) (sum int64) {
 	return sum
 }
 
+// Borrowed returns the milliunits that this node has borrowed in active leases.
 func Borrowed(tk *table.Tokens) (sum int64) {
 	if tk.Loans != nil {
 		for i := range tk.Loans.In {
@@ -33,39 +34,43 @@ func Borrowed(tk *table.Tokens) (sum int64) {
 	return sum
 }
 
-// applyCap takes account of a cap, which may have changed, after a change of the content.
-func applyCap(tk *table.Tokens, most int64) {
-	if tk.Content >= most {
-		tk.Content, tk.Frac = most, 0
+// applyCap limits the bucket's content to capacity milliunits, and recomputes Missing and Filled. Call it whenever the content or
+// the capacity has changed.
+func applyCap(tk *table.Tokens, capacity int64) {
+	if tk.Content >= capacity {
+		tk.Content, tk.Frac = capacity, 0
 	}
-	room := most - tk.Content
-	if room < tk.Missing {
-		tk.Filled += tk.Missing - room
+	free := capacity - tk.Content
+	if free < tk.Missing {
+		tk.Filled += tk.Missing - free
 	}
-	tk.Missing = room
+	tk.Missing = free
 }
 
-// accrue adds what rate grains in a window of nanos bring in elapsed nanoseconds, rounded down; what was rounded off
-// counts the next time.
-func accrue(tk *table.Tokens, elapsed, rate, nanos, most int64) {
+// accrue refills the bucket for elapsed nanoseconds, up to capacity milliunits. The bucket gains rate milliunits in every nanos
+// nanoseconds. A fraction of a milliunit is kept in tk.Frac for the next call.
+func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	if elapsed > 0 && rate > 0 {
 		hi, lo := bits.Mul64(uint64(elapsed), uint64(rate))
 		lo, carry := bits.Add64(lo, uint64(tk.Frac), 0)
 		if hi += carry; hi >= uint64(nanos) {
-			tk.Content = most
+			tk.Content = capacity
 		} else {
 			q, rest := bits.Div64(hi, lo, uint64(nanos))
-			tk.Content += int64(min(q, uint64(max(most-tk.Content, 0))))
+			tk.Content += int64(min(q, uint64(max(capacity-tk.Content, 0))))
 			tk.Frac = int64(rest)
 		}
 	}
-	applyCap(tk, most)
+	applyCap(tk, capacity)
 }
 
-// portion is this node's part of units under r, in grains: a whole number of them, so that a bucket smaller than the
-// roster is held in parts that loans put together. An overflow cell gets what is certain whatever the order, and inherits
-// nothing.
-func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (part int64) {
+// portion returns this node's share of units (a limit or a burst) under the roster r, in milliunits. Shares need not be whole
+// tokens. If the burst is smaller than the number of nodes, each node holds a fraction of a token, and loans bring the fractions
+// together.
+//
+// If heir is true, the result includes the shares that this node has inherited from removed nodes. An overflow bucket never
+// includes inherited shares.
+func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (share int64) {
 	if r.Self < 0 {
 		return 0
 	}
@@ -76,42 +81,47 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir
 		return bs.slotPortion(b, r, r.Self, units)
 	}
 	for _, slot := range r.Holds[r.Self] {
-		part += bs.slotPortion(b, r, slot, units)
+		share += bs.slotPortion(b, r, slot, units)
 	}
-	return part
+	return share
 }
 
+// slotPortion returns the share of units that belongs to the position slot of the roster r, in milliunits. The remainder of the
+// division goes to the nodes that rank first for this bucket, one milliunit each. An overflow bucket stands for buckets with
+// different rankings, so it gets nothing of the remainder.
 func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
 	n := int64(r.Size)
 	q, rest := units*rule.Unit/n, units*rule.Unit%n
 	if rest == 0 || b.Overflow {
 		return q
 	}
-	var place int
+	var rank int
 	if slot == r.Self {
-		place = int(table.OwnRank(bs.Table, b, r))
+		rank = int(table.OwnRank(bs.Table, b, r))
 	} else {
-		place = r.Rank(rule.LowHash(&b.ID), slot)
+		rank = r.Rank(rule.LowHash(&b.ID), slot)
 	}
-	if int64(place) < rest {
+	if int64(rank) < rest {
 		q++
 	}
 	return q
 }
 
-// minPortion is the smallest part of units that any of the phase's rosters gives this node: 0 without a roster.
+// minPortion returns the smallest share of units that any of the phase's rosters gives this node, in milliunits. It returns 0 if
+// the phase has no roster.
 func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
 	if len(p.Rosters) == 0 {
 		return 0
 	}
-	part := bs.portion(b, &p.Rosters[0], units, p.Inherits)
+	share := bs.portion(b, &p.Rosters[0], units, p.Inherits)
 	for i := 1; i < len(p.Rosters); i++ {
-		part = min(part, bs.portion(b, &p.Rosters[i], units, p.Inherits))
+		share = min(share, bs.portion(b, &p.Rosters[i], units, p.Inherits))
 	}
-	return part
+	return share
 }
 
-// ownCap is what this node may hold in a phase, apart from what it borrowed: its part of the burst less what it lent.
+// ownCap returns this node's own capacity in the phase p, in milliunits: its share of the burst minus the tokens that it has
+// lent. Borrowed tokens are not included.
 func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
@@ -119,13 +129,15 @@ func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) 
 	return max(bs.minPortion(b, p, burst)-lent(b.Tokens), 0)
 }
 
-// refill brings b up to the instant by rule, and returns this node's own cap. A reading of the clock that is older than what
-// was acted on counts as that: no time is lived through twice.
+// refill brings b up to the monotonic time mono under the rule rl, and returns this node's own capacity in milliunits. It creates
+// b's token state if b is new. If b was already refilled up to a later time, refill uses that time, so no period is credited
+// twice.
 func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
 	if b.Tokens == nil {
 		tk := b.MakeTokens()
 		tk.Birth, tk.Limit, tk.Burst, tk.Highest = bs.births.Add(1), rl.Limit, rl.Burst, rl.Burst
-		// It may have been here before: a reading of the clock from then must not find it full.
+		// The bucket may have existed before and been dropped once it was full. An older clock reading must not find it full too
+		// early.
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
@@ -136,10 +148,12 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	now := max(mono, tk.At)
 	limit, burst := rl.Limit, rl.Burst
 	if b.Overflow {
-		// Its buckets' rules may differ. By the lowest it holds no more than each of them alone would.
+		// The buckets that share an overflow bucket may have different rules. Under the lowest limit and burst, the overflow
+		// bucket holds no more than any of those buckets would hold alone.
 		limit, burst = min(limit, tk.Limit), min(burst, tk.Burst)
 	}
-	// If the rule changed, the time of the change is unknown, so the content does not jump.
+	// If the rule has changed, the time of the change is unknown. The elapsed time therefore counts at the lower limit and burst,
+	// so the content does not jump.
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if limit != tk.Limit || burst != tk.Burst {
 		if burst >= tk.Burst {
@@ -148,10 +162,10 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		if refilledByNow(tk, b.Span.Nanos()) {
 			tk.Spent = false
 		}
-		least := min(limit, tk.Limit)
+		lowestLimit := min(limit, tk.Limit)
 		tk.Limit, tk.Burst = limit, burst
 		tk.Highest = max(tk.Highest, burst)
-		markInexact(tk, least, b.Span.Nanos())
+		markInexact(tk, lowestLimit, b.Span.Nanos())
 		forgetCounts(tk)
 		if !tk.Spent && !hasLoans(tk) {
 			tk.Highest = burst
@@ -163,8 +177,9 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	return bs.ownCap(b, ps.At(now), limit, burst)
 }
 
-// underCurrentName reports whether b, just updated, counts under its name at t. After a reset it does not. If it has its first name back,
-// it is empty: the spending in between stands under the other name.
+// underCurrentName reports whether requests at t are still counted under b's ID. After a reset they are counted under another ID
+// for a while. When the original ID comes back into use, underCurrentName empties b once, because the spending in between was
+// counted under the other ID. The caller must have just refilled b.
 func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
 	if v.Generations == nil {
 		return true
@@ -185,29 +200,31 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 	return true
 }
 
-// clearIfFull forgets that something was spent once it has all come back, by the greatest burst that there was.
+// clearIfFull clears tk.Spent if the bucket is full again and has no active lease. If the burst has been lowered since the bucket
+// was last full, the flag stays set, because the higher burst may not have been refilled yet.
 func clearIfFull(tk *table.Tokens) {
 	if tk.Spent && tk.Missing == 0 && tk.Limit > 0 && tk.Burst == tk.Highest && !hasLoans(tk) {
 		tk.Spent = false
 	}
 }
 
-// spend takes grains out.
-func spend(tk *table.Tokens, grains int64) {
-	tk.Content -= grains
+// spend removes milliunits from the bucket's content.
+func spend(tk *table.Tokens, milliunits int64) {
+	tk.Content -= milliunits
 	noteSpent(tk)
 }
 
-// noteSpent notes that something is missing now, because it was spent, or because a cap came back without what it had held.
+// noteSpent notes that the bucket may lack tokens as of tk.At. Either tokens were spent or lent, or a lease has ended and its
+// capacity came back without the tokens.
 func noteSpent(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
 
-// advance lets b live from its last instant to now by limit and burst: through the ends of its loans, and through the phases
-// of the rosters.
+// advance refills b from its last refill up to the monotonic time now, using limit and burst. It proceeds in steps, because the
+// capacity or the rate changes whenever a lease ends or a new phase begins.
 func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
 	tk := b.Tokens
 	from := tk.At
 	if tk.At < ps.List[0].Mono {
-		// What held then is forgotten: it may have been nothing.
+		// The phases of that time have been dropped. The node may have had no share then, so the bucket restarts empty.
 		tk.Content, tk.Frac, tk.At = 0, 0, min(ps.List[0].Mono, now)
 	}
 	i := ps.Index(tk.At)
@@ -223,7 +240,7 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		p := &ps.List[i]
 		own, rate := bs.ownCap(b, p, limit, burst), bs.minPortion(b, p, limit)
 		if next != nil {
-			// When between the two the rosters changed is not known.
+			// The exact time of the roster change is unknown, so the lower capacity and rate of the two phases apply.
 			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
 		}
 		accrue(tk, to-tk.At, rate, b.Span.Nanos(), own+Borrowed(tk))
@@ -245,7 +262,8 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 	}
 }
 
-// nextEnd is the first end of a loan between at and to.
+// nextEnd returns the earliest monotonic time between at and to at which a lease ends. If no lease ends in between, it returns
+// to.
 func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	for _, list := range [2][]table.Lease{tr.In, tr.Out} {
 		for i := range list {
@@ -257,9 +275,10 @@ func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	return to
 }
 
-// expireLoans drops the loans that are over at now, and reports whether one of them was this node's.
-func expireLoans(tr *table.TokenLoans, now int64, noClip bool) (back bool) {
-	if !noClip {
+// expireLoans drops the leases that have ended by the monotonic time now. It reports whether it dropped a lease that this node
+// had lent. keepBorrowed is true only in tests that switch off the safeguard LeaseExpires.
+func expireLoans(tr *table.TokenLoans, now int64, keepBorrowed bool) (back bool) {
+	if !keepBorrowed {
 		tr.In = dropEnded(tr.In, now)
 	}
 	out := len(tr.Out)
@@ -267,6 +286,7 @@ func expireLoans(tr *table.TokenLoans, now int64, noClip bool) (back bool) {
 	return len(tr.Out) < out
 }
 
+// dropEnded removes the leases that have ended by now from list, in place.
 func dropEnded(list []table.Lease, now int64) []table.Lease {
 	keep := list[:0]
 	for i := range list {
@@ -277,8 +297,9 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 	return keep
 }
 
-// fillUntouched sets what b holds if nothing was spent of it since this node's start: it is full if the node has held its part
-// since the cluster began, and otherwise as full as it has become since the node has held one.
+// fillUntouched sets the content that b has at the monotonic time mono if this process has spent nothing from it. If the node has
+// held its share since the cluster began, b is full. Otherwise b holds the tokens that have accrued since the node got its share,
+// or more if the token file or a spend summary proves more.
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
@@ -289,13 +310,13 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	}
 	tk.Missing = own - tk.Content
 	bs.advance(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
-	if !bs.provesMore(ps, first.Mono, tk.At) { // otherwise run has done it
+	if !bs.provesMore(ps, first.Mono, tk.At) { // Otherwise advance has already called raiseToProven.
 		bs.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
 }
 
-// refilledByNow reports whether nothing was spent for long enough to refill the greatest recent burst. Less may have accrued in fact,
-// if lower rules were in force for a while.
+// refilledByNow reports whether the last spending is so long ago that the highest recent burst could have been refilled since. If
+// lower limits were in force for a while, fewer tokens may actually have accrued. nanos is the length of the rule's window.
 func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
@@ -303,25 +324,26 @@ func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	return tk.Spent && !hasLoans(tk) && tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
 }
 
-// chargeOverflow charges a new bucket with what its overflow cell has spent.
+// chargeOverflow lowers the content of the new bucket b to that of its overflow bucket. While memory was full, b's requests may
+// have been charged to the overflow bucket.
 func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
-	c := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
-	if b.Overflow || c == nil || c.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
+	overflow := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
+	if b.Overflow || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
-	bs.advance(c, ps, max(b.Tokens.At, c.Tokens.At), c.Tokens.Limit, c.Tokens.Burst)
-	if tk := b.Tokens; c.Tokens.Spent && !refilledByNow(c.Tokens, b.Span.Nanos()) {
-		tk.Spent, tk.SpentAt, tk.SpentLimit = true, c.Tokens.SpentAt, c.Tokens.SpentLimit
-		tk.Highest = max(tk.Highest, c.Tokens.Highest)
-		if gone := tk.Content - c.Tokens.Content; gone > 0 {
-			tk.Content -= gone
-			tk.Missing += gone
+	bs.advance(overflow, ps, max(b.Tokens.At, overflow.Tokens.At), overflow.Tokens.Limit, overflow.Tokens.Burst)
+	if tk := b.Tokens; overflow.Tokens.Spent && !refilledByNow(overflow.Tokens, b.Span.Nanos()) {
+		tk.Spent, tk.SpentAt, tk.SpentLimit = true, overflow.Tokens.SpentAt, overflow.Tokens.SpentLimit
+		tk.Highest = max(tk.Highest, overflow.Tokens.Highest)
+		if spent := tk.Content - overflow.Tokens.Content; spent > 0 {
+			tk.Content -= spent
+			tk.Missing += spent
 		}
 	}
 }
 
-// NanosUntil is how long rate grains in a window of nanos take to bring want grains, of the first of which frac parts are
-// there already.
+// NanosUntil returns the nanoseconds that a bucket needs to gain want milliunits, rounded up and at most rule.MaxRefill. The
+// bucket gains rate milliunits in every nanos nanoseconds. It has already gained frac/nanos of the first milliunit.
 func NanosUntil(want, frac, rate, nanos int64) int64 {
 	if want <= 0 {
 		return 0

@@ -13,38 +13,48 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// When the roster changes, a node's new part of a token bucket begins empty, because the previous holder may have spent it. A
-// census finds out what was spent: a node asks all others when they last touched each bucket.
+// When the roster changes, a node's new share of a token bucket starts empty, because the previous holder may have spent the
+// tokens. A spend summary shows which tokens were really spent: the node asks all other nodes when they last touched each bucket.
 //
-// Proof: the limit holds while the nodes together hold no more than one exact bucket would. If no node has touched a bucket for
-// as long as it takes to fill, the exact bucket is full, and every node may fill its part. If no node has touched it since a
-// part shrank, the exact bucket still has what was cut off, and the node may take that back. Nodes need not agree on a census.
+// Proof that this is safe: the limit holds as long as the nodes together hold no more than a single exact bucket would. If no
+// node has touched a bucket for as long as it takes to fill, the exact bucket is full, and every node may fill its share. If no
+// node has touched the bucket since a share shrank, the exact bucket still has the tokens that were cut off, and the node may
+// take them back. The nodes need not agree on a summary.
 //
-//	magic (8) · known · due · taken · length of the nodes' ids · the ids, one on each line · cells
+// An encoded summary has this format. The numbers are unsigned varints, and each age is one byte (see ageCode).
+//
+//	magic (8 bytes) · Known · Due · Taken · length of the node IDs · the node IDs, one on each line · Ages
+
 const (
-	summaryMagic    = "SLCENSU1"
-	SummaryName     = "limits.census"
+	summaryMagic = "SLCENSU1"
+	// SummaryName is the name of the file in which a node keeps the summary that it has inherited from removed nodes.
+	SummaryName = "limits.census"
+	// maxSummaryNames bounds the total bytes of the node IDs in an encoded summary.
 	maxSummaryNames = 1 << 16
-	// MaxSummary bounds the bytes that [Limiter.Census] returns.
+	// MaxSummary bounds the bytes that [EncodeSummary] returns.
 	MaxSummary = mapped.MaxSummarySlots + maxSummaryNames + 64
-	// maxSummaries are kept: an older one may know more, if a node has died since.
+	// maxSummaries is the number of completed summaries that a node keeps. If a node has died in between, an older summary may
+	// reach further back than a newer one.
 	maxSummaries = 3
+	// ageUntouched is the age code for buckets that have no recent spending.
 	ageUntouched = 255
 )
 
-// ageCode rounds nanoseconds down to seconds with four significant bits.
+// ageCode encodes a duration in one byte. It rounds the duration down to whole seconds with four significant bits.
 func ageCode(nanos int64) byte {
 	s := uint64(min(max(nanos, 0), rule.MaxRefill) / 1e9)
 	e := max(bits.Len64(s)-4, 0)
 	return byte(uint64(e)<<3 + s>>e)
 }
 
+// ageOf returns the nanoseconds that a result of ageCode stands for.
 func ageOf(code byte) int64 {
 	e := max(int64(code>>3)-1, 0)
 	return min((int64(code)-e<<3)<<e, rule.MaxRefill/1e9) * 1e9
 }
 
-// idleFor returns for how long before c.at a bucket was left alone, and whether all its known spending has come back.
+// idleFor returns for how many nanoseconds before c.At no node touched the bucket with this tag. untouched is true if all known
+// spending from the bucket has been refilled.
 func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
 	if nanos = c.Known; code != ageUntouched {
@@ -53,7 +63,8 @@ func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
 }
 
-// later returns the census of nodes that have left as of ms. Its cells keep their ages until they are all due.
+// later returns a copy of c, a summary of removed nodes, as it would be at the Unix millisecond ms. The ages do not grow. Once
+// all buckets have had the time to refill, the copy shows all of them as untouched.
 func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d := *c
 	passed := min(max(ms-c.Taken, 0), rule.MaxRefill/1e6) * 1e6
@@ -63,9 +74,11 @@ func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	return &d
 }
 
+// EncodeSummary returns c in the format that is sent to other nodes and stored on disk.
 func EncodeSummary(c *roster.SpendSummary) []byte {
 	names := strings.Join(c.Nodes, "\n")
-	for len(names) > maxSummaryNames { // the oldest leavers count as dead
+	// If the list is too long, drop the nodes that were removed first. They then count as nodes that died without a summary.
+	for len(names) > maxSummaryNames {
 		names = names[:max(strings.LastIndexByte(names, '\n'), 0)]
 	}
 	b := []byte(summaryMagic)
@@ -75,7 +88,7 @@ func EncodeSummary(c *roster.SpendSummary) []byte {
 	return append(append(b, names...), c.Ages...)
 }
 
-// DecodeSummary returns nil for bytes that encode did not write.
+// DecodeSummary decodes the result of [EncodeSummary]. It returns nil if b is malformed.
 func DecodeSummary(b []byte) *roster.SpendSummary {
 	b, ok := bytes.CutPrefix(b, []byte(summaryMagic))
 	r := wire.Reader{B: b}
@@ -88,7 +101,8 @@ func DecodeSummary(b []byte) *roster.SpendSummary {
 	return c
 }
 
-// OwnSummary returns what this node has spent, and those that left it their census. It returns nil without a token file.
+// OwnSummary returns the spend summary of this node, merged with the summaries that removed nodes have handed to it. It returns
+// nil if the node has no token file or is closed.
 func (bs *Buckets) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	if bs.TokenFile == nil {
 		return nil
@@ -105,21 +119,23 @@ func (bs *Buckets) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	return c
 }
 
-func (bs *Buckets) summarizeShard(shard int, clock int64, c *roster.SpendSummary) bool {
+// summarizeShard adds one shard's records in the token file to c. fileClock is the current time on the token file's clock.
+// summarizeShard reports false if the shard is closed.
+func (bs *Buckets) summarizeShard(shard int, fileClock int64, c *roster.SpendSummary) bool {
 	sh, f := &bs.Shards[shard], bs.TokenFile
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	if sh.Closed {
 		return false
 	}
-	c.Known = min(clock-f.Since, 2*rule.MaxRefill)
+	c.Known = min(fileClock-f.Since, 2*rule.MaxRefill)
 	for i := shard; i < len(f.Sets) && f.Used.Load(); i += rule.ShardCount {
 		f.Sets[i].Each(func(tag uint64, r *mapped.TokenRecord) {
-			if !r.Within(1, clock) {
+			if !r.Within(1, fileClock) {
 				return
 			}
 			c.Widen(min(8*mapped.TokenWays*len(f.Sets), mapped.MaxSummarySlots))
-			age := max(clock-r.At.Load(), 0)
+			age := max(fileClock-r.At.Load(), 0)
 			c.Due = max(c.Due, r.Fill.Load()+mapped.RecordMargin-age)
 			at, step := int(tag&uint64(len(c.Ages)-1)), len(c.Ages)
 			if tag == 0 {
@@ -133,7 +149,7 @@ func (bs *Buckets) summarizeShard(shard int, clock int64, c *roster.SpendSummary
 	return true
 }
 
-// Summaries returns those that were taken, the newest first.
+// Summaries returns the cluster's completed spend summaries, the newest first. The caller must not modify them.
 func (bs *Buckets) Summaries() []*roster.SpendSummary {
 	if list := bs.summaries.Load(); list != nil {
 		return *list
@@ -141,7 +157,9 @@ func (bs *Buckets) Summaries() []*roster.SpendSummary {
 	return nil
 }
 
-// BeginSummary returns this node's own census if one roster alone governs and no other is announced, otherwise nil.
+// BeginSummary starts a spend summary of the whole cluster, and returns this node's contribution. It returns nil unless the
+// newest known roster is the only roster in force. The caller merges the other nodes' summaries into the result, and then calls
+// EndSummary.
 func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps == nil || ps.First != v.Newest()+1 {
@@ -154,15 +172,20 @@ func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 	return c
 }
 
-// EndSummary puts c into force. It has merged the answers of the running nodes, which were asked after it began. A node that it
-// does not cover may have spent anything for as long as it was in a roster.
+// EndSummary puts c into force, and reports whether it did. running lists the nodes whose summaries the caller has merged into c.
+// They must have been asked after BeginSummary. EndSummary refuses c if the roster has changed, if collecting took too long, or
+// if a node of the roster has not answered.
+//
+// If c does not cover a node of an earlier roster, that node may have spent any amount. The summary then reaches back only to the
+// time at which that node's share ended.
 func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []string) bool {
 	v := bs.View.Load()
 	if v.Newest() != c.Roster || t.Mono-c.At > mapped.RecordMargin/2 {
 		return false
 	}
 	lacks := func(r *roster.Version, nodes []string) bool {
-		return bs.Disabled&rule.SummaryOfAll == 0 && slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, bs.Peers.At(p).ID) })
+		return bs.Disabled&rule.SummaryOfAll == 0 &&
+			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, bs.Peers.At(p).ID) })
 	}
 	i := len(v.Rosters) - 1
 	if lacks(&v.Rosters[i], running) {
@@ -183,11 +206,13 @@ func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []
 	}
 	bs.summaries.Store(&list)
 	if len(c.Ages) > 1 {
-		bs.MarkAllDirty() // the peers believe that this node holds less
+		bs.MarkAllDirty() // This node may now hold more than its last updates said.
 	}
 	return true
 }
 
+// InheritSummary takes over the spend summary c of a node that is being removed. It merges the previously inherited summary into
+// c, and keeps c. From then on, OwnSummary covers the removed node too.
 func (bs *Buckets) InheritSummary(t rule.Instant, c *roster.SpendSummary) {
 	c.Taken = max(c.Taken, t.Millis)
 	if left := bs.InheritedSummary.Load(); left != nil {

@@ -8,8 +8,8 @@
 //     therefore never creates a token.
 //   - After a restart or a change of the roster, a node holds only the tokens that it can prove are unspent.
 //
-// Package ledger calls this package, with the bucket's shard locked. Functions that take no bucket or shard lock it themselves.
-// Package window has the same operations for windows.
+// Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The
+// other functions lock the shards that they need. Package window has the same operations for windows.
 package tokenbucket
 
 import (
@@ -22,19 +22,28 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Buckets runs the token buckets of a table.
+// Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Restore] before any other method.
 type Buckets struct {
 	*table.Table
-	HeldUntil        int64                         // until when this node holds nothing, on the monotonic clock
-	Phases           atomic.Pointer[roster.Phases] // which rosters it used
-	ticked           atomic.Int64                  // when tick last ran
-	births           atomic.Int64                  // how many token buckets there ever were
-	TokenFile        *mapped.TokenFile             // nil for none
-	summaries        atomic.Pointer[[]*roster.SpendSummary]
-	InheritedSummary atomic.Pointer[roster.SpendSummary] // of the nodes that left it to this one
+	// HeldUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. Until then, leases that
+	// its previous process gave may still be active.
+	HeldUntil int64
+	// Phases is the history of the rosters that have divided this node's token buckets.
+	Phases atomic.Pointer[roster.Phases]
+	// ticked is the monotonic time, in nanoseconds, of the last Tick at which the node was allowed to spend.
+	ticked atomic.Int64
+	// births counts the token buckets that this process has created. It gives each bucket a unique Birth number.
+	births atomic.Int64
+	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
+	TokenFile *mapped.TokenFile
+	// summaries holds the cluster's completed spend summaries, the newest first.
+	summaries atomic.Pointer[[]*roster.SpendSummary]
+	// InheritedSummary is the merged spend summary that removed nodes have handed to this node. It is nil if no node has done so.
+	InheritedSummary atomic.Pointer[roster.SpendSummary]
 }
 
-// Try is try for a token bucket.
+// Try spends c's cost from b if this node holds enough tokens. It changes only memory. If Try admits the charge, the caller must
+// call Commit or Undo before it unlocks the shard.
 func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	ps := bs.Governing(v, t)
 	if ps == nil || sh.Left {
@@ -58,7 +67,8 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	return rule.Admitted
 }
 
-// Commit makes what Try spent known, and sees that more comes before it is needed.
+// Commit makes the spending of Try final: it marks b for the next gossip update and writes b's record. It also ends leases that
+// are no longer needed, and borrows in advance if b is running low.
 func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	markDirty(sh, b)
 	ps := bs.Phases.Load()
@@ -71,7 +81,7 @@ func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	bs.borrowAhead(sh, v, b, c, t, out)
 }
 
-// Undo takes back what Try spent at this very instant.
+// Undo puts back the tokens that Try spent for c. The shard must have stayed locked since Try.
 func (bs *Buckets) Undo(b *table.Bucket, c *rule.Charge) {
 	if tk := b.Tokens; tk != nil && tk.Birth == rule.TicketOf(c).Charged {
 		tk.Content += c.Cost * rule.Unit
@@ -81,8 +91,8 @@ func (bs *Buckets) Undo(b *table.Bucket, c *rule.Charge) {
 	}
 }
 
-// Refund gives back what c took, as far as the bucket had room for it all the time: it must not hold more than if
-// nothing had been spent.
+// Refund returns c's cost to b, and reports whether b gained any tokens. The bucket must not end up with more than it would hold
+// had c never been charged. Refund therefore leaves out the tokens that would have overflowed in the meantime.
 func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
 	tk := b.Tokens
 	if tk == nil || tk.Birth != rule.TicketOf(c).Charged {
@@ -103,7 +113,9 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	return true
 }
 
-// Report is report for a token bucket, without the statistics.
+// Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason why c was not admitted, or 0
+// if c was admitted. last is true if the request has waited for a loan without success. The unnamed parameter exists so that the
+// signature matches that of package window.
 func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, last bool) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {
@@ -122,7 +134,7 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		return 0
 	}
 	own := bs.refill(b, ps, &c.Rule, t.Mono)
-	held := min(b.Tokens.Content+HeldElsewhere(bs, b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
+	held := min(b.Tokens.Content+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
 	verdict.Remaining = held / rule.Unit
 	after := func(units int64) int64 {
 		return NanosUntil(units*rule.Unit-held, b.Tokens.Frac, c.Rule.Limit*rule.Unit, b.Span.Nanos())
@@ -132,14 +144,14 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		return 0
 	}
 	verdict.Remaining = min(verdict.Remaining, c.Cost-1)
-	// What costs more than the burst never passes: it may at least be told when the bucket is full.
+	// A request that costs more than the burst never passes. Its verdict names the time at which the bucket is full.
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	return bs.WhyRefused(v, b, c, own == 0 && t.Mono < bs.HeldUntil, t, last)
 }
 
-// whyNoTokens says why nothing could be decided about a token bucket.
+// whyNoTokens returns the reason why a charge to a token bucket was undecided.
 func (bs *Buckets) whyNoTokens(sh *table.Shard, v *roster.View, t rule.Instant) rule.Reason {
 	switch {
 	case sh.Left:
@@ -152,8 +164,8 @@ func (bs *Buckets) whyNoTokens(sh *table.Shard, v *roster.View, t rule.Instant) 
 	return rule.ReasonRoom
 }
 
-// Idle reports whether a token bucket may be forgotten: nothing is missing here, no loan runs, and what is missing
-// elsewhere has come back by what was heard.
+// Idle reports whether b can be dropped from memory. That requires that this node's spending has been refilled and that no lease
+// is active. The peers must have refilled too, judging by their last updates.
 func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
 	tk := b.Tokens
 	if tk == nil {
@@ -167,7 +179,7 @@ func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
 	if hasLoans(tk) || tk.Spent && !refilledByNow(tk, b.Span.Nanos()) {
 		return false
 	}
-	if tk.Loans != nil && !forgettable(bs, b, ps) {
+	if tk.Loans != nil && !forgettable(b, ps) {
 		return false
 	}
 	sh.ForgotMono = max(sh.ForgotMono, tk.At)

@@ -6,33 +6,42 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// SentSubwindows is how many parts a node tells of: one more than a run, for a receiver whose clock is still in the part before.
+// SentSubwindows is the number of subwindows that an update covers. It is one more than a sliding window has, because the
+// receiver's clock may still be in the previous subwindow.
 const SentSubwindows = rule.SlidingSubwindows + 1
 
-// Counters is what a node says of itself for one bucket: knowledge, never a right. It tells whom to ask, what Remaining is, and
-// when asking is pointless. All but the limit is in grains.
+// Counters is a node's report about its own use of one bucket. Peers use the report to choose a donor, to compute the remaining
+// units, and to see when asking is pointless. The report never gives a right to spend.
 type Counters struct {
-	N       int64 // the newest part
-	Limit   int64
-	Base    int64 // base, wait and lost are those of its standing in part n
-	Wait    uint8
-	Lost    bool
-	Inexact uint32 // a bit for each of the parts: see audit.go
-	Ages    int    // parts[ages:] are zero
-	// parts[i] is part n−i.
+	N     int64 // the number of the newest subwindow in the report
+	Limit int64 // the rule's limit in units, as the node knows it
+	Base  int64 // the share, in milliunits, that the node can use in subwindow N
+	// Wait is the number of subwindows after N until the node has its full share. It is 0 unless a restart or a roster change
+	// holds back some of the share.
+	Wait uint8
+	// Lost is true if the node has no share in subwindow N because it cannot prove how much it has spent.
+	Lost bool
+	// Inexact has bit i set if the auditor must skip subwindow N−i, for example after a refund.
+	Inexact uint32
+	// Ages is the number of elements of Subwindows that are in use. The later elements are zero.
+	Ages int
+	// Subwindows[i] holds the counts of subwindow N−i, in milliunits. Net is used + given − received.
 	Subwindows [SentSubwindows]struct{ Used, Net int64 }
 }
 
+// AllInexact is the value of Counters.Inexact in which every subwindow's bit is set. It is also the highest valid value of any
+// set of subwindows in a packet.
 const AllInexact = 1<<SentSubwindows - 1
 
-// Set notes the counts of a part.
+// Set stores the counts of subwindow c.N−age, in milliunits. It does nothing if both counts are 0.
 func (c *Counters) Set(age, used, net int64) {
 	if used != 0 || net != 0 {
 		c.Subwindows[age].Used, c.Subwindows[age].Net, c.Ages = used, net, max(c.Ages, int(age)+1)
 	}
 }
 
-// SumWindow returns, for the run that ends with part n, what was used, the load of the parts before n, and the net of n.
+// SumWindow adds up the window that ends with subwindow n, in milliunits. used is the amount spent in the whole window. load is
+// the sum of the positive nets of the subwindows before n. net is the net of subwindow n itself.
 func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	for age := max(c.N-n, 0); age < min(c.N-n+g.Subwindows, int64(c.Ages)); age++ {
 		p := &c.Subwindows[age]
@@ -45,23 +54,26 @@ func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	return used, load, net
 }
 
-// TransferCounter is the cumulative number of grains that one incarnation of a donor has given to one incarnation of a receiver, in
-// one part of one bucket. Only the donor raises it; the receiver merges by maximum, so that lost, repeated and
-// reordered messages do no harm. The node's own present incarnation is the other end.
+// TransferCounter is the total that one incarnation of a donor has given to one incarnation of a receiver, in one subwindow of
+// one bucket. Only the donor raises the total. The receiver keeps the highest value that it has seen, so lost, repeated and
+// reordered packets do no harm. One of the two nodes is always this node, in its current incarnation.
 type TransferCounter struct {
-	Value int64
-	Inc   uint64 // the other end's incarnation
-	Peer  uint16 // the other end
-	Out   bool   // given by this node
+	Value int64  // the total in milliunits
+	Inc   uint64 // the other node's incarnation
+	Peer  uint16 // the other node's index in the peer table
+	Out   bool   // true if this node is the donor
 	Kind  TransferKind
-	After uint8 // a grant counts from so many parts after its own
+	After uint8 // A grant starts to count this many subwindows after its own subwindow. For a loan, After is 0.
 }
 
+// TransferKind tells loans from grants. The zero value is a loan, or the return of a loan.
 type TransferKind uint8
 
-const TransferGrant TransferKind = 1 // see stranded.go
+// TransferGrant is the kind of a transfer that passes on units after a roster change. See stranded.go in package window.
+const TransferGrant TransferKind = 1
 
-// DenseWidth returns the bits that each part takes in the dense form, or 0 if that form does not fit c or saves nothing.
+// DenseWidth returns the number of bits that each subwindow's used count needs in the dense form, a compact encoding for idle
+// buckets (see packed_dense.go in package table). It returns 0 if that form cannot hold c or would save no space.
 func (c *Counters) DenseWidth() int {
 	var all int64
 	inUse := 0

@@ -6,6 +6,23 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
+// MaxDebt bounds one node's debt in a bucket, in units. With this bound, the sum over all nodes fits in an int64.
+const MaxDebt = 100 * rule.MaxCost
+
+// DebtNote is a node's report of its own debt in one bucket. The node that owes the debt is called its origin.
+type DebtNote struct {
+	Bucket rule.BucketID // the bucket's original ID, which a reset does not change
+	Rule   rule.Rule
+	// Generation is the number of the bucket's last reset when the debt arose. A later reset cancels the debt.
+	Generation uint64
+	// Units is the unpaid amount in whole units. It is 0 if the debt is paid.
+	Units int64
+	// Idle is the time, in Unix milliseconds, from which the bucket's units go unused unless the origin takes them. Units that
+	// expire unused after this time count as payment of the debt.
+	Idle int64
+}
+
+// AppendNote appends n to b. The format is described in packets.go of package debt.
 func AppendNote(b []byte, n *DebtNote) []byte {
 	b = append(b, n.Bucket[:]...)
 	b = binary.AppendUvarint(b, uint64(n.Rule.Limit))
@@ -17,24 +34,15 @@ func AppendNote(b []byte, n *DebtNote) []byte {
 	return binary.AppendVarint(b, n.Idle)
 }
 
+// Note reads a note that [AppendNote] wrote. A note with an invalid rule or a limit of 0 sets r.Bad.
 func (r *Reader) Note() DebtNote {
-	n := DebtNote{Bucket: r.name()}
-	n.Rule = rule.Rule{Limit: r.Units(rule.MaxLimit), Window: r.Units(rule.MaxLimit), Algorithm: rule.Algorithm(r.Byte()), Burst: r.Units(rule.MaxLimit)}
+	n := DebtNote{Bucket: r.bucketID()}
+	n.Rule = rule.Rule{
+		Limit: r.Units(rule.MaxLimit), Window: r.Units(rule.MaxLimit), Algorithm: rule.Algorithm(r.Byte()), Burst: r.Units(rule.MaxLimit),
+	}
 	n.Generation, n.Units, n.Idle = r.Uvarint(), r.Units(MaxDebt), r.signed(rule.MaxWireUnit)
 	if !rule.ValidRule(&n.Rule) || n.Rule.Limit == 0 {
 		r.fail()
 	}
 	return n
-}
-
-// MaxDebt bounds one origin's debt in a bucket, in units. The sum over all peers fits an int64.
-const MaxDebt = 100 * rule.MaxCost
-
-// DebtNote is what an origin says of its debt in a bucket.
-type DebtNote struct {
-	Bucket     rule.BucketID // the first name
-	Rule       rule.Rule
-	Generation uint64 // a later reset ends the debt
-	Units      int64
-	Idle       int64 // Unix milliseconds from which units stand idle unless the origin takes them
 }

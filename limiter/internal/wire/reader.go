@@ -8,14 +8,17 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Reader takes a packet apart. After any value that is short or out of range, bad stays set and values are 0.
+// Reader decodes a packet field by field. If a value is truncated or out of range, the Reader sets Bad, and all further reads
+// return 0. The caller therefore needs to check only once, at the end.
 type Reader struct {
-	B   []byte
-	Bad bool
+	B   []byte // the bytes that have not been read yet
+	Bad bool   // true once a read has failed
 }
 
+// fail marks the packet as malformed and discards its remaining bytes.
 func (r *Reader) fail() { r.Bad, r.B = true, nil }
 
+// Byte reads one byte.
 func (r *Reader) Byte() uint8 {
 	if len(r.B) < 1 {
 		r.fail()
@@ -26,6 +29,7 @@ func (r *Reader) Byte() uint8 {
 	return v
 }
 
+// Fixed64 reads a little-endian integer of 8 bytes.
 func (r *Reader) Fixed64() uint64 {
 	if len(r.B) < 8 {
 		r.fail()
@@ -36,6 +40,7 @@ func (r *Reader) Fixed64() uint64 {
 	return v
 }
 
+// Uvarint reads an unsigned varint.
 func (r *Reader) Uvarint() uint64 {
 	if len(r.B) > 0 && r.B[0] < 0x80 {
 		return uint64(r.Byte())
@@ -49,7 +54,7 @@ func (r *Reader) Uvarint() uint64 {
 	return v
 }
 
-// Units is a count from 0 to limit.
+// Units reads an unsigned varint that must be between 0 and limit.
 func (r *Reader) Units(limit int64) int64 {
 	v := r.Uvarint()
 	if v > uint64(limit) {
@@ -59,6 +64,7 @@ func (r *Reader) Units(limit int64) int64 {
 	return int64(v)
 }
 
+// signed reads a signed varint that must be between −limit and limit.
 func (r *Reader) signed(limit int64) int64 {
 	v, n := binary.Varint(r.B)
 	if n <= 0 || v > limit || v < -limit {
@@ -69,6 +75,7 @@ func (r *Reader) signed(limit int64) int64 {
 	return v
 }
 
+// Header reads a packet's header. A packet of another format version sets r.Bad.
 func (r *Reader) Header() Header {
 	if r.Byte() != wireVersion {
 		r.fail()
@@ -76,7 +83,8 @@ func (r *Reader) Header() Header {
 	return Header{Kind: r.Byte(), Sender: r.Fixed64(), Inc: r.Fixed64(), Seq: r.Fixed64(), Clock: int64(r.Fixed64())}
 }
 
-func (r *Reader) name() (id rule.BucketID) {
+// bucketID reads the 16 bytes of a bucket's ID.
+func (r *Reader) bucketID() (id rule.BucketID) {
 	if len(r.B) < len(id) {
 		r.fail()
 		return id
@@ -85,25 +93,27 @@ func (r *Reader) name() (id rule.BucketID) {
 	return id
 }
 
+// Bucket reads the fields that [AppendBucket] wrote.
 func (r *Reader) Bucket() BucketName {
-	m := BucketName{ID: r.name()}
+	m := BucketName{ID: r.bucketID()}
 	m.Rule.Window = r.Units(math.MaxInt32)
 	m.Rule.Algorithm = rule.Algorithm(r.Byte())
 	if !rule.ValidRule(&m.Rule) {
 		r.fail()
 		return m
 	}
-	// Windows of times within what milliseconds can say, with room for the next ones.
+	// The bound ensures that the times of this subwindow and the following ones fit in an int64 of milliseconds.
 	m.N = r.signed((int64(1) << 60) / rule.SpanOf(m.Rule.Window).Length())
 	return m
 }
 
-// Counters reads into c, which must be zero, the counters up to part n.
+// Counters reads the fields that [AppendCounters] wrote into c, which must be zero. n is the number of their newest subwindow.
 func (r *Reader) Counters(c *Counters, n int64) {
 	c.N, c.Limit = n, r.Units(rule.MaxLimit)
 	r.Counts(c)
 }
 
+// Counts reads the fields that [AppendCounts] wrote into c, whose counts must be zero.
 func (r *Reader) Counts(c *Counters) {
 	flags := r.Units(countsFlags)
 	c.Base, c.Lost = r.Units(maxCount)*rule.Unit, flags&countsLost != 0
@@ -130,13 +140,14 @@ func (r *Reader) Counts(c *Counters) {
 	}
 }
 
-// Entry reads one bucket and its counters.
+// Entry reads one entry of an update. It returns the bucket's name, and overwrites c with the counters.
 func (r *Reader) Entry(c *Counters) (m BucketName) {
 	m, *c = r.Bucket(), Counters{}
 	r.Counters(c, m.N)
 	return m
 }
 
+// Transfers reads the body of a TypeTransfers packet.
 func (r *Reader) Transfers() TransferMessage {
 	m := TransferMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
 	m.Limit, m.Inexact = r.Units(rule.MaxLimit), r.Units(1) == 1
@@ -151,6 +162,7 @@ func (r *Reader) Transfers() TransferMessage {
 	return m
 }
 
+// Ask reads the body of a TypeAsk packet.
 func (r *Reader) Ask() AskMessage {
 	m := AskMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
 	m.Limit = r.Units(rule.MaxLimit)
@@ -162,6 +174,7 @@ func (r *Reader) Ask() AskMessage {
 	return m
 }
 
+// Answer reads the body of a TypeAnswer packet.
 func (r *Reader) Answer() AnswerMessage {
 	m := AnswerMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
 	m.ReceiverInc = r.Uvarint()
@@ -175,7 +188,8 @@ func (r *Reader) Answer() AnswerMessage {
 	return m
 }
 
-// Group reads a group and hands its entries to visit.
+// Group reads one group of a relay packet, and calls visit for each entry. g is the header of the node that the updates come
+// from. visit must not keep c, which is reused for the next entry.
 func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
 	g := Header{Kind: TypeUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {
@@ -191,5 +205,5 @@ func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
 	}
 }
 
-// Done reports whether the packet was read to its end without a fault.
+// Done reports whether the whole packet was read without an error.
 func (r *Reader) Done() bool { return !r.Bad && len(r.B) == 0 }

@@ -7,74 +7,93 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The packets of token buckets, in the terms of wire.go.
+// These are the formats of the packets for token buckets, in the notation of wire.go. Amounts are in milliunits, except for the
+// limit, the burst and the counted units.
 //
-//	token     name (16) · window length in seconds · limit · burst
+//	token   ID (16) · window length in seconds · limit · burst
 //
-//	ask       header · nodeHash of the receiver (8) · token · sequence of the ask · wanted · what more would find room ·
-//	          content of the sender
-//	answer    header · nodeHash of the receiver (8) · token · the asker's incarnation · the ask's sequence · flags (1) ·
-//	          what is lent · content of the sender
-//	over      header · nodeHash of the receiver (8) · token · the ask's sequence · what comes back · flags (1)
-//	levels    header · 1 to be passed on, otherwise 0 (1) · number of groups (1) · groups
-//	group     as of a relay packet, with the origin's monotonic clock (8) before the number of entries, and of entries
-//	          (token · content · units counted · milliseconds since counting began) each
-//	clock     header · nodeHash of the receiver (8) · 0 in a question, otherwise the asker's incarnation · 0, or the asker's
-//	          monotonic clock when it asked (8) · the sender's monotonic clock (8)
+//	ask     header · receiver's node hash (8) · token · ask's sequence number · wanted amount · sender's free capacity ·
+//	        sender's content
+//	answer  header · receiver's node hash (8) · token · asker's incarnation · ask's sequence number · flags (1) ·
+//	        lent amount · sender's content
+//	end     header · receiver's node hash (8) · token · ask's sequence number · returned amount · flags (1)
+//	levels  header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
+//	group   origin's node hash (8) · origin's incarnation · sequence number · origin's clock (zigzag) ·
+//	        origin's monotonic clock (8) · number of entries (1) · each entry
+//	entry   token · content · counted units · milliseconds since the counting began
+//	clock   header · receiver's node hash (8) · 0 in a question, otherwise the asker's incarnation ·
+//	        0 in a question, otherwise the asker's monotonic clock when it asked (8) · sender's monotonic clock (8)
 //
-// The ask's sequence is that of its first packet: one that is sent again is still the same.
-const (
-	TypeLeaseAsk    = 5
-	TypeLeaseAnswer = 6
-	TypeLeaseEnd    = 7
-	TypeLevels      = 8
-	TypeClock       = 9
+// An ask keeps its sequence number when it is sent again, so the donor recognizes the repetition.
 
-	// FlagInexact, of an answer and of an over: what is lent, or comes back, may have been counted twice (token_audit.go).
-	FlagInexact = 2
+// These are the packet types for token buckets.
+const (
+	TypeLeaseAsk    = 5 // a [LeaseAsk]
+	TypeLeaseAnswer = 6 // a [LeaseAnswer]
+	TypeLeaseEnd    = 7 // a [LeaseEnd]
+	TypeLevels      = 8 // groups of [LevelEntry] updates
+	TypeClock       = 9 // a [ClockMessage]
 )
 
+// FlagInexact is set in a [LeaseAnswer] or a [LeaseEnd] if the auditor may already have counted the tokens, for example because
+// they were refunded. See audit.go in package tokenbucket.
+const FlagInexact = 2
+
+// LevelNanos is the resolution, in nanoseconds, of the times that are kept with a token bucket's updates. A finer resolution
+// would make packed buckets larger.
+const LevelNanos = int64(1e6)
+
+// TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
 type TokenName struct {
 	ID   rule.BucketID
 	Rule rule.Rule
 }
 
+// LeaseAsk asks a peer to lend tokens.
 type LeaseAsk struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the donor's node ID
 	TokenName
-	Ask        uint64
-	Want, More int64
-	Content    int64
+	Ask     uint64 // the ask's sequence number, which is never 0
+	Want    int64  // the milliunits that the asker needs
+	More    int64  // the asker's free capacity in milliunits; the donor may raise the loan up to this amount
+	Content int64  // the milliunits that the asker holds
 }
 
+// LeaseAnswer is a donor's answer to a [LeaseAsk].
 type LeaseAnswer struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the asker's node ID
 	TokenName
-	ReceiverInc uint64
-	Ask         uint64
-	Flags       uint8
-	Lent        int64
-	Content     int64
+	ReceiverInc uint64 // the incarnation that sent the ask
+	Ask         uint64 // the sequence number of the ask
+	Flags       uint8  // FlagDenied, FlagInexact or 0
+	Lent        int64  // the milliunits of the lease, or 0 if the ask is denied
+	Content     int64  // the milliunits that the donor still holds
 }
 
+// LeaseEnd tells a donor that the borrower has ended a lease early.
 type LeaseEnd struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the donor's node ID
 	TokenName
-	Ask   uint64
-	Back  int64
-	Flags uint8
+	Ask   uint64 // the sequence number of the ask that got the lease
+	Back  int64  // the unused milliunits that the donor gets back
+	Flags uint8  // FlagInexact or 0
 }
 
+// ClockMessage asks a peer for a reading of its monotonic clock, or answers that question. The auditor uses the answers to
+// compare times between nodes.
 type ClockMessage struct {
-	Receiver    uint64
-	ReceiverInc uint64 // 0: a question
-	Echo, Mono  int64
+	Receiver    uint64 // the hash of the receiver's node ID
+	ReceiverInc uint64 // 0 in a question; in an answer, the incarnation that asked
+	Echo        int64  // 0 in a question; in an answer, the question's Mono
+	Mono        int64  // the sender's monotonic clock in nanoseconds
 }
 
-// LevelEntry is what a node says of a token bucket: what it holds, and how many units it counted since age milliseconds ago.
+// LevelEntry is a node's update about its own share of one token bucket.
 type LevelEntry struct {
 	TokenName
-	Content, Counted, Age int64
+	Content int64 // the milliunits that the node holds
+	Counted int64 // the units that the node has admitted in the last Age milliseconds, or 0 if it has no exact count
+	Age     int64 // the milliseconds since the node began to count for the auditor
 }
 
 func appendToken(b []byte, m *TokenName) []byte {
@@ -84,6 +103,7 @@ func appendToken(b []byte, m *TokenName) []byte {
 	return binary.AppendUvarint(b, uint64(m.Rule.Burst))
 }
 
+// AppendLeaseAsk appends a whole packet of type TypeLeaseAsk to b.
 func AppendLeaseAsk(b []byte, h Header, m *LeaseAsk) []byte {
 	b = binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver)
 	b = appendToken(b, &m.TokenName)
@@ -93,6 +113,7 @@ func AppendLeaseAsk(b []byte, h Header, m *LeaseAsk) []byte {
 	return binary.AppendUvarint(b, uint64(m.Content))
 }
 
+// AppendLeaseAnswer appends a whole packet of type TypeLeaseAnswer to b.
 func AppendLeaseAnswer(b []byte, h Header, m *LeaseAnswer) []byte {
 	b = binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver)
 	b = appendToken(b, &m.TokenName)
@@ -103,6 +124,7 @@ func AppendLeaseAnswer(b []byte, h Header, m *LeaseAnswer) []byte {
 	return binary.AppendUvarint(b, uint64(m.Content))
 }
 
+// AppendLeaseEnd appends a whole packet of type TypeLeaseEnd to b.
 func AppendLeaseEnd(b []byte, h Header, m *LeaseEnd) []byte {
 	b = binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver)
 	b = appendToken(b, &m.TokenName)
@@ -110,6 +132,7 @@ func AppendLeaseEnd(b []byte, h Header, m *LeaseEnd) []byte {
 	return append(binary.AppendUvarint(b, uint64(m.Back)), m.Flags)
 }
 
+// AppendClock appends a whole packet of type TypeClock to b.
 func AppendClock(b []byte, h Header, m *ClockMessage) []byte {
 	b = binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver)
 	b = binary.AppendUvarint(b, m.ReceiverInc)
@@ -117,22 +140,26 @@ func AppendClock(b []byte, h Header, m *ClockMessage) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(m.Mono))
 }
 
+// AppendLevelEntry appends one entry of a group in a TypeLevels packet to b.
 func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
 	b = binary.AppendUvarint(appendToken(b, &e.TokenName), uint64(e.Content))
 	b = binary.AppendUvarint(b, uint64(e.Counted))
 	return binary.AppendUvarint(b, uint64(e.Age))
 }
 
+// token reads the fields that appendToken wrote.
 func (r *Reader) token() TokenName {
-	m := TokenName{ID: r.name()}
-	m.Rule = rule.Rule{Algorithm: rule.TokenBucket, Window: r.Units(rule.MaxWindow), Limit: r.Units(rule.MaxLimit), Burst: r.Units(rule.MaxLimit)}
+	m := TokenName{ID: r.bucketID()}
+	m.Rule = rule.Rule{
+		Algorithm: rule.TokenBucket, Window: r.Units(rule.MaxWindow), Limit: r.Units(rule.MaxLimit), Burst: r.Units(rule.MaxLimit),
+	}
 	if !rule.ValidRule(&m.Rule) {
 		r.fail()
 	}
 	return m
 }
 
-// sequence is one that a packet can have: 0 stands for none.
+// sequence reads an ask's sequence number. It rejects 0, because nodes use 0 to mean that no ask is open.
 func (r *Reader) sequence() uint64 {
 	v := r.Uvarint()
 	if v == 0 {
@@ -141,6 +168,7 @@ func (r *Reader) sequence() uint64 {
 	return v
 }
 
+// LeaseAsk reads the body of a TypeLeaseAsk packet.
 func (r *Reader) LeaseAsk() LeaseAsk {
 	return LeaseAsk{
 		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Want: r.Units(rule.MaxWireUnit), More: r.Units(rule.MaxWireUnit),
@@ -148,18 +176,20 @@ func (r *Reader) LeaseAsk() LeaseAsk {
 	}
 }
 
+// LeaseAnswer reads the body of a TypeLeaseAnswer packet.
 func (r *Reader) LeaseAnswer() LeaseAnswer {
 	m := LeaseAnswer{
 		Receiver: r.Fixed64(), TokenName: r.token(), ReceiverInc: r.Uvarint(), Ask: r.sequence(), Flags: r.Byte(),
 		Lent: r.Units(rule.MaxWireUnit), Content: r.Units(rule.MaxWireUnit),
 	}
-	// Denied or something lent, one of the two, and no more than there is.
+	// An answer must either deny the ask or lend tokens, and it cannot lend more than the burst.
 	if m.Flags > FlagInexact || (m.Flags == FlagDenied) != (m.Lent == 0) || m.Lent > m.Rule.Burst*rule.Unit {
 		r.fail()
 	}
 	return m
 }
 
+// LeaseEnd reads the body of a TypeLeaseEnd packet.
 func (r *Reader) LeaseEnd() LeaseEnd {
 	m := LeaseEnd{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Units(rule.MaxWireUnit), Flags: r.Byte()}
 	if m.Flags&^FlagInexact != 0 {
@@ -168,8 +198,7 @@ func (r *Reader) LeaseEnd() LeaseEnd {
 	return m
 }
 
-// Clock is a question or an answer. Readings of monotonic clocks are sums and differences of each other: none is so great
-// that these overflow.
+// Clock reads the body of a TypeClock packet, which is either a question or an answer.
 func (r *Reader) Clock() ClockMessage {
 	m := ClockMessage{Receiver: r.Fixed64(), ReceiverInc: r.Uvarint(), Echo: r.reading(), Mono: r.reading()}
 	if m.ReceiverInc == 0 && m.Echo != 0 {
@@ -178,6 +207,8 @@ func (r *Reader) Clock() ClockMessage {
 	return m
 }
 
+// reading reads a monotonic time in nanoseconds. It rejects values that are negative or above maxReading, so that sums and
+// differences of readings cannot overflow.
 func (r *Reader) reading() int64 {
 	v := int64(r.Fixed64())
 	if v < 0 || v > maxReading {
@@ -187,7 +218,8 @@ func (r *Reader) reading() int64 {
 	return v
 }
 
-// LevelGroup reads a group of levels and hands its entries to visit.
+// LevelGroup reads one group of a TypeLevels packet, calls visit for each entry, and returns the group's header. g is the header
+// of the node that the updates come from, and mono is the reading of that node's monotonic clock.
 func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Header {
 	g := Header{Kind: TypeLevels, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {
@@ -195,7 +227,10 @@ func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Head
 	}
 	mono := r.reading()
 	for range r.Byte() {
-		e := LevelEntry{TokenName: r.token(), Content: r.Units(rule.MaxWireUnit), Counted: r.Units(rule.MaxWireUnit), Age: r.Units(maxReading / LevelNanos)}
+		e := LevelEntry{
+			TokenName: r.token(), Content: r.Units(rule.MaxWireUnit), Counted: r.Units(rule.MaxWireUnit),
+			Age: r.Units(maxReading / LevelNanos),
+		}
 		if r.Bad {
 			break
 		}
@@ -203,6 +238,3 @@ func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Head
 	}
 	return g
 }
-
-// LevelNanos is how exactly it is noted when a level was heard: the finer, the longer its packed form.
-const LevelNanos = int64(1e6)

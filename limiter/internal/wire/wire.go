@@ -12,113 +12,141 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The packets. All integers are unsigned varints unless said otherwise; fixed ones are little endian.
+// These are the formats of the packets for windows. A number in parentheses is a fixed size in bytes, and such integers are
+// little endian. Other integers are unsigned varints, or signed varints if they are marked "zigzag". A node hash is the
+// rule.NodeHash of a node's ID.
 //
-//	header    version (1 byte) · type (1) · nodeHash of the sender (8) · its incarnation (8) · sequence (8) ·
-//	          its clock in Unix milliseconds (8)
-//	bucket    name (16) · window length in seconds · algorithm (1) · part number (zigzag)
-//	counters  limit · counts
-//	counts    flags (1) · base · wait (1) · vague parts · parts in use · used in each · parts with loans · net less used in each
-//	          (zigzag), as far as the flags want them; sets of parts have a bit for each, the newest part's first
+//	header     version (1) · type (1) · sender's node hash (8) · sender's incarnation (8) · sequence number (8) ·
+//	           sender's clock in Unix milliseconds (8)
+//	bucket     ID (16) · window length in seconds · algorithm (1) · subwindow number (zigzag)
+//	counters   limit · counts
+//	counts     flags (1) · base · wait (1) · set of inexact subwindows · set of used subwindows · used amount of each ·
+//	           set of subwindows with transfers · net minus used of each (zigzag)
 //
-//	ask       header · nodeHash of the receiver (8) · bucket · limit · wanted · extra · 1 for a search (1) · receiver's
-//	          incarnation as last heard, 0 for none · the cell's value as known · counters
-//	answer    header · nodeHash of the receiver (8) · bucket · the asker's incarnation · the ask's sequence ·
-//	          flags (1) · the cell's value · by how many parts the counters are newer · counters
-//	gifts     header · nodeHash of the receiver (8) · bucket · limit · 1 if vague (1) · number of cells · for each: its part less
-//	          the bucket's · 0 for a loan, or after how many parts a grant counts · receiver's incarnation · value
-//	news      header · number of entries (1) · (bucket · counters) each
-//	relay     header · 1 to be passed on, otherwise 0 (1) · number of groups (1) · groups
-//	group     nodeHash of the origin (8) · its incarnation · its sequence · its clock (zigzag) · number of entries (1) ·
-//	          (bucket · counters) each
+//	ask        header · receiver's node hash (8) · bucket · limit · wanted amount · extra amount · 1 for a search (1) ·
+//	           receiver's last known incarnation, or 0 · last known value of the transfer counter · counters
+//	answer     header · receiver's node hash (8) · bucket · asker's incarnation · ask's sequence number · flags (1) ·
+//	           value of the transfer counter · counters' subwindow minus the bucket's subwindow · counters
+//	transfers  header · receiver's node hash (8) · bucket · limit · 1 if inexact (1) · number of transfers · each transfer
+//	transfer   its subwindow minus the bucket's subwindow · 0 for a loan, or the subwindows after which a grant counts ·
+//	           receiver's incarnation · value of the transfer counter
+//	updates    header · number of entries (1) · bucket and counters of each entry
+//	relay      header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
+//	group      origin's node hash (8) · origin's incarnation · sequence number · origin's clock (zigzag) ·
+//	           number of entries (1) · bucket and counters of each entry
 //
-// Limits and counts are in units, the rest in grains. A packet that does not decode to its last byte is refused as a whole and counted.
+// In counts, the flags say which of the fields after base are present. A set has one bit for each subwindow, and the lowest bit
+// stands for the newest subwindow. Limits and counts are in units, and all other amounts are in milliunits. If a packet does not
+// decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed.
 //
-// The limiter trusts every sender that the transport lets in: a member could claim gifts that it never debited. The transport
-// must authenticate members and encrypt packets.
+// The limiter trusts every sender that the transport lets in. A member could, for example, claim transfers that it never debited.
+// The transport must therefore authenticate members and encrypt packets.
+
+// wireVersion is the first byte of every packet.
+const wireVersion = 1
+
+// These are the packet types for windows. Old releases (nodes below level 4) used the types 1 to 4. Never reuse those numbers.
 const (
-	wireVersion = 1
-
-	// Types 1 to 4 were those of nodes below level 4. Never reuse them.
-	TypeAsk       = 14
-	TypeAnswer    = 15
-	TypeUpdates   = 16
-	TypeRelay     = 17
-	TypeTransfers = 18
-
-	// Flags of an answer. FlagDenied: nothing was given though more was wanted.
-	FlagDenied = 1
-
-	// Flags of counts.
-	countsWait    = 1 << 0
-	countsLost    = 1 << 1
-	countsInexact = 1 << 2
-	countsLoans   = 1 << 3
-	countsNewest  = 1 << 5 // only the newest part is in use; bit 4 is not reused
-	countsFlags   = 1<<6 - 1
-
-	maxCount     = 4 * rule.MaxLimit
-	MaxTransfers = 32
-
-	HeaderLen  = 34
-	RelayLead  = HeaderLen + 2
-	maxReading = int64(1) << 61 // of a monotonic clock, in nanoseconds
-	MaxEntries = 255
-	// MaxEntry bounds the bytes of one bucket's news, unless it has many parts.
-	MaxEntry = 16 + 5 + 1 + 10 + 6*10 + 1
+	TypeAsk       = 14 // an [AskMessage]
+	TypeAnswer    = 15 // an [AnswerMessage]
+	TypeUpdates   = 16 // the sender's counters for several buckets
+	TypeRelay     = 17 // groups of updates, which may come from several nodes
+	TypeTransfers = 18 // a [TransferMessage]
 )
 
+// FlagDenied is set in an answer if the donor gave nothing although the asker wanted more.
+const FlagDenied = 1
+
+// These are the flags in the first byte of encoded counts. Bit 4 is retired and must not be reused.
+const (
+	countsWait    = 1 << 0   // The wait field is present.
+	countsLost    = 1 << 1   // Counters.Lost is true.
+	countsInexact = 1 << 2   // The set of inexact subwindows is present.
+	countsLoans   = 1 << 3   // The set of subwindows with transfers is present.
+	countsNewest  = 1 << 5   // Only the newest subwindow is used, so the set of used subwindows is left out.
+	countsFlags   = 1<<6 - 1 // This is the highest valid value of the byte.
+)
+
+const (
+	// HeaderLen is the size of an encoded [Header] in bytes.
+	HeaderLen = 34
+	// RelayLead is the number of bytes before the first group of a relay packet.
+	RelayLead = HeaderLen + 2
+	// MaxEntries bounds the entries of a packet or a group, and the groups of a packet. Each number is stored in one byte.
+	MaxEntries = 255
+	// MaxEntry bounds the bytes of one bucket's update. The update of a sliding window with many used subwindows can be longer.
+	MaxEntry = 16 + 5 + 1 + 10 + 6*10 + 1
+	// MaxTransfers bounds the transfers in one [TransferMessage].
+	MaxTransfers = 32
+
+	// maxCount is the highest count, in units, that a packet can carry. The encoder lowers higher counts to this value.
+	maxCount = 4 * rule.MaxLimit
+	// maxReading is the highest reading of a monotonic clock, in nanoseconds, that a packet can carry.
+	maxReading = int64(1) << 61
+)
+
+// Header is the start of every packet.
 type Header struct {
-	Kind   uint8
-	Sender uint64
-	Inc    uint64
-	Seq    uint64
-	Clock  int64
+	Kind   uint8  // the packet type, such as TypeAsk
+	Sender uint64 // the hash of the sender's node ID
+	Inc    uint64 // the sender's incarnation, which rises with each start of its process
+	Seq    uint64 // the packet's sequence number, which rises within an incarnation
+	Clock  int64  // the sender's wall clock in Unix milliseconds
 }
 
+// BucketName identifies one subwindow of a bucket in a packet.
 type BucketName struct {
 	ID   rule.BucketID
-	Rule rule.Rule // Limit 0
-	N    int64
+	Rule rule.Rule // Only Window and Algorithm are set. The limit is sent separately.
+	N    int64     // the number of the subwindow
 }
 
+// AskMessage asks a peer to lend units in one subwindow of a bucket.
 type AskMessage struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the donor's node ID
 	BucketName
-	Limit    int64
-	Want     int64
-	Extra    int64 // welcome beyond want
-	Search   bool
+	Limit int64 // the rule's limit in units, as the asker knows it
+	Want  int64 // the milliunits that the asker needs
+	Extra int64 // further milliunits that the asker could use, if the donor can spare them
+	// Search is true if the peers' updates do not show enough spare units, and the asker is looking for units that are
+	// stranded on other nodes. See stranded.go in package window.
+	Search bool
+	// KnownInc is the donor's incarnation as the asker last saw it, or 0 if the asker has seen none.
 	KnownInc uint64
+	// Known is the total, in milliunits, that the asker has received from that incarnation in this subwindow. The donor counts
+	// anything that it has lent beyond Known towards Want, so a repeated ask gets no second loan.
 	Known    int64
-	Counters Counters
+	Counters Counters // the asker's own counters
 }
 
+// AnswerMessage is a donor's answer to an [AskMessage].
 type AnswerMessage struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the asker's node ID
 	BucketName
-	ReceiverInc uint64
-	AskSeq      uint64
-	Flags       uint8
-	Total       int64
-	Counters    Counters
+	ReceiverInc uint64   // the incarnation that sent the ask
+	AskSeq      uint64   // the sequence number of the ask
+	Flags       uint8    // FlagDenied or 0
+	Total       int64    // the milliunits that the donor has transferred to the asker in this subwindow so far
+	Counters    Counters // the donor's own counters after the loan
 }
 
-// Transfer is a cell of part n.
+// Transfer is a transfer counter together with the number N of its subwindow.
 type Transfer struct {
 	N int64
 	TransferCounter
 }
 
+// TransferMessage carries transfers that do not answer an ask: returns of unused loans, and grants after a roster change.
 type TransferMessage struct {
-	Receiver uint64
+	Receiver uint64 // the hash of the receiver's node ID
 	BucketName
-	Limit     int64
-	Inexact   bool
+	Limit     int64 // the rule's limit in units, as the sender knows it
+	Inexact   bool  // true if the sender's counters are inexact, so that the auditor must skip them
 	Transfers []Transfer
 }
 
-// AppendGroup begins what one node said at once, as others pass it on: of its header all but the kind.
+// AppendGroup appends the start of a group to b. A group holds the updates that one node sent together, in the form in which
+// other nodes forward them. The start has all fields of the origin's header g except Kind.
 func AppendGroup(b []byte, g Header) []byte {
 	b = binary.LittleEndian.AppendUint64(b, g.Sender)
 	b = binary.AppendUvarint(b, g.Inc)
@@ -126,6 +154,7 @@ func AppendGroup(b []byte, g Header) []byte {
 	return binary.AppendVarint(b, g.Clock)
 }
 
+// AppendHeader appends the format's version and h to b.
 func AppendHeader(b []byte, h Header) []byte {
 	b = append(b, wireVersion, h.Kind)
 	b = binary.LittleEndian.AppendUint64(b, h.Sender)
@@ -134,6 +163,7 @@ func AppendHeader(b []byte, h Header) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(h.Clock))
 }
 
+// AppendBucket appends the bucket's ID, window length, algorithm and subwindow number to b.
 func AppendBucket(b []byte, m *BucketName) []byte {
 	b = append(b, m.ID[:]...)
 	b = binary.AppendUvarint(b, uint64(m.Rule.Window))
@@ -141,10 +171,13 @@ func AppendBucket(b []byte, m *BucketName) []byte {
 	return binary.AppendVarint(b, m.N)
 }
 
+// AppendCounters appends c's limit and counts to b. It does not write c.N, which the packet carries elsewhere.
 func AppendCounters(b []byte, c *Counters) []byte {
 	return AppendCounts(binary.AppendUvarint(b, uint64(c.Limit)), c)
 }
 
+// AppendCounts is like [AppendCounters], but leaves out the limit. It converts milliunits to whole units, rounding the used
+// amounts down and the net amounts up.
 func AppendCounts(b []byte, c *Counters) []byte {
 	var inUse, loans uint64
 	for age, p := range c.Subwindows[:c.Ages] {
@@ -176,6 +209,7 @@ func AppendCounts(b []byte, c *Counters) []byte {
 	return b
 }
 
+// AppendTransfers appends a whole packet of type TypeTransfers to b.
 func AppendTransfers(b []byte, h Header, m *TransferMessage) []byte {
 	b = AppendBucket(binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver), &m.BucketName)
 	b = append(binary.AppendUvarint(b, uint64(m.Limit)), rule.Bit(m.Inexact), byte(len(m.Transfers)))
@@ -186,6 +220,7 @@ func AppendTransfers(b []byte, h Header, m *TransferMessage) []byte {
 	return b
 }
 
+// AppendAsk appends a whole packet of type TypeAsk to b.
 func AppendAsk(b []byte, h Header, m *AskMessage) []byte {
 	b = AppendHeader(b, h)
 	b = binary.LittleEndian.AppendUint64(b, m.Receiver)
@@ -198,6 +233,7 @@ func AppendAsk(b []byte, h Header, m *AskMessage) []byte {
 	return AppendCounters(b, &m.Counters)
 }
 
+// AppendAnswer appends a whole packet of type TypeAnswer to b.
 func AppendAnswer(b []byte, h Header, m *AnswerMessage) []byte {
 	b = AppendHeader(b, h)
 	b = binary.LittleEndian.AppendUint64(b, m.Receiver)
@@ -209,9 +245,9 @@ func AppendAnswer(b []byte, h Header, m *AnswerMessage) []byte {
 	return AppendCounters(b, &m.Counters)
 }
 
-// PacketNumber returns a packet's incarnation and sequence. The pair is unique per sender, and both only rise. ok is false if
-// the bytes are not a packet of this version. A transport can use the numbers to detect replays; the limiter itself tolerates
-// them.
+// PacketNumber returns a packet's incarnation and sequence number. A sender never uses the same pair twice, and its pairs only
+// rise. ok is false if the bytes are not a packet of this version. A transport can use the numbers to detect replays. The limiter
+// itself tolerates replays.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	if len(packet) < HeaderLen || packet[0] != wireVersion {
 		return 0, 0, false
@@ -219,17 +255,19 @@ func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	return binary.LittleEndian.Uint64(packet[10:]), binary.LittleEndian.Uint64(packet[18:]), true
 }
 
-// Outbox collects packets to be sent once no lock is held.
+// Outbox collects packets while locks are held, so that the caller can send them afterwards. The zero value is an empty outbox.
 type Outbox struct {
-	Data []byte
-	To   []outPacket
+	Data []byte      // the bytes of all packets, one after another
+	To   []outPacket // one element for each packet in Data
 }
 
+// outPacket says that the bytes Data[Start:End] of an Outbox are a packet for Peer.
 type outPacket struct {
-	Peer       uint16
+	Peer       uint16 // the receiver's index in the peer table
 	Start, End int
 }
 
+// Add queues a packet for peer. It calls encode at once, which must append the packet to its argument and return the result.
 func (o *Outbox) Add(peer uint16, encode func([]byte) []byte) {
 	start := len(o.Data)
 	o.Data = encode(o.Data)
