@@ -38,7 +38,9 @@ func TestSlowClients_Long(t *testing.T) {
 	})
 	ended := func() int64 { return attack.Cut() + attack.Answered() }
 	var took []time.Duration
-	for begun := time.Now(); time.Since(begun) < 2*readTimeout || ended() < connections && time.Since(begun) < 15*readTimeout; {
+	// With enough requests, one stall of the machine does not decide the p99.
+	enough := func() bool { return len(took) >= 1000 && ended() >= connections }
+	for begun := time.Now(); time.Since(begun) < 2*readTimeout || !enough() && time.Since(begun) < 30*readTimeout; {
 		took = append(took, ask())
 	}
 	slices.Sort(took)
