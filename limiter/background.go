@@ -10,23 +10,25 @@ import (
 )
 
 const (
-	// sweepRounds is how many gossip intervals share one sweep. If they pass without work, the limiter rests.
+	// sweepRounds is the number of gossip rounds between two sweeps. If that many rounds pass without work, the gossip goroutine
+	// becomes idle.
 	sweepRounds = 4
-	// idleRounds is how many gossip intervals a resting limiter sleeps at a time. maxIdleSleep bounds that sleep, so that signs of
-	// life arrive well within GuestHeard.
-	idleRounds   = 10
+	// idleRounds is the number of gossip intervals for which the idle gossip goroutine sleeps at a time.
+	idleRounds = 10
+	// maxIdleSleep is the longest sleep of the idle gossip goroutine. It ensures that heartbeats reach the peers well within
+	// window.MaxHolderSilence.
 	maxIdleSleep = time.Duration(window.MaxHolderSilence / 2)
 )
 
-// gossipSignal tells the gossip goroutine whether there is work. Rounds only spread knowledge and free memory, so no limit depends on
-// their pace.
+// gossipSignal tells the gossip goroutine whether there is work. Gossip rounds only send updates and free memory, so slower
+// rounds never let a limit be exceeded.
 type gossipSignal struct {
-	pending atomic.Bool   // something has happened since the last sweep
-	wake    chan struct{} // buffered 1: stirred was set
+	pending atomic.Bool   // true if wakeGossip was called since the current series of sweepRounds rounds began
+	wake    chan struct{} // receives a signal when pending becomes true; its capacity is 1
 }
 
-// wakeGossip makes sure that a round follows within a gossip interval. Call it after a change to a bucket. Nearly all calls only read
-// a flag.
+// wakeGossip ensures that a gossip round follows within one gossip interval. Call it after each change to a bucket. It is cheap,
+// because nearly all calls only read a flag.
 func (l *Limiter) wakeGossip() {
 	if l.signal.pending.Load() || l.signal.pending.Swap(true) {
 		return
@@ -37,7 +39,7 @@ func (l *Limiter) wakeGossip() {
 	}
 }
 
-// gossipLoop is the goroutine that sends counters and sweeps; Close ends it.
+// gossipLoop is the goroutine that sends updates to the peers and sweeps the buckets. It runs until Close.
 func (l *Limiter) gossipLoop() {
 	defer l.done.Done()
 	every := l.cfg.GossipInterval
@@ -60,8 +62,8 @@ func (l *Limiter) gossipLoop() {
 	}
 }
 
-// sleepWhileIdle makes a round whenever the clock reaches a multiple of every, as a node's other periodic work does. It returns when there
-// is work or the limiter closes.
+// sleepWhileIdle runs gossip rounds at a slower pace, and returns when there is work or the limiter closes. It runs a round
+// whenever the clock reaches a multiple of every, so that it wakes together with the node's other periodic work.
 func (l *Limiter) sleepWhileIdle(every time.Duration) {
 	timer := stoppedTimer()
 	defer timer.Stop()
@@ -81,14 +83,14 @@ func (l *Limiter) sleepWhileIdle(every time.Duration) {
 	}
 }
 
-// untilMultiple is the time until the clock next reaches a multiple of every.
+// untilMultiple returns the time until the wall clock next reaches a multiple of every.
 func untilMultiple(every time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(every).Add(every).Sub(now)
 }
 
-// repeat calls work at each multiple of every and at each kick, until stop is closed. If work runs past a multiple, the next call
-// follows at once.
+// repeat calls work whenever the clock reaches a multiple of every, and whenever kick receives a signal. It returns when stop is
+// closed. If work runs past a multiple, the next call follows at once.
 func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
 	due := time.NewTimer(untilMultiple(every))
 	defer due.Stop()
@@ -104,14 +106,17 @@ func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
 	}
 }
 
-// tidy sweeps for so many gossip intervals. It reports whether the next interval has work even if nothing stirs the limiter.
+// tidy does the sweeping that is due after the given number of gossip intervals. It reports whether the next interval has work
+// even if wakeGossip is not called.
 func (l *Limiter) tidy(intervals int) (busy bool) {
 	return l.sweep(intervals) || !l.ledger.Steady(l.instant())
 }
 
-// isHeartbeat reports whether a packet is news without entries.
+// isHeartbeat reports whether packet is a heartbeat, which is an update packet without entries.
 func isHeartbeat(packet []byte) bool { return len(packet) == wire.HeaderLen+1 }
 
+// gossip runs one gossip round. It sends the changed counters within the budget of Config.GossipBytes, and then the heartbeats
+// that are due.
 func (l *Limiter) gossip() {
 	t := l.instant()
 	if !l.ledger.History.Load().Allows(t.Millis) {
@@ -125,21 +130,23 @@ func (l *Limiter) gossip() {
 	l.ledger.SendHeartbeats(t, send)
 }
 
+// sendGossip sends a packet to a peer, and counts it as gossip in the statistics.
 func (l *Limiter) sendGossip(peer uint16, packet []byte) {
 	l.gossipBytes.Add(uint64(len(packet)))
 	l.gossipPackets.Add(1)
 	l.cfg.Transport.Send(l.ledger.Peers.At(peer).ID, packet)
 }
 
-// tick does what token buckets need.
+// tick does the periodic work of the token buckets. They notice a change of the roster, and return unused loans.
 func (l *Limiter) tick() {
 	var out wire.Outbox
 	l.ledger.Tokens.Tick(l.instant(), &out)
 	l.flush(&out)
 }
 
-// sweep looks at a few buckets of each shard, so that all are seen every minute or so and no lock is held long. It does
-// the work of so many gossip intervals, and reports whether anything waits to be sent to another node.
+// sweep audits, frees and packs a few buckets of each shard, and logs any excess that the auditor has found. intervals is the
+// number of gossip intervals since the last sweep. It scales the work, so that every bucket is examined about once a minute and
+// no lock is held for long. sweep reports whether any update still waits to be sent to a peer.
 func (l *Limiter) sweep(intervals int) (unsent bool) {
 	now := l.instant()
 	var over uint64

@@ -66,7 +66,7 @@ func TestLimiter_RestDelaysNoNews(t *testing.T) {
 	})
 }
 
-// The mark would lapse on a slow disk if the next write waited for another multiple.
+// The high-water mark would lapse on a slow disk if the next write waited for another multiple.
 func TestRepeat_CatchesUpAfterSlowWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, stop := time.Now(), make(chan struct{})

@@ -32,7 +32,7 @@ func TestTake_AllocatesNothing(t *testing.T) {
 	t.Run("heir", func(t *testing.T) { allocatesNothing(t, benchHeir(t)) })
 }
 
-// benchHeir is a limiter that inherited the share and the list of another one.
+// benchHeir is a limiter that inherited the share and the handoff of another node.
 func benchHeir(tb testing.TB) *Limiter {
 	tb.Helper()
 	l := benchLimiter(tb)

@@ -10,53 +10,61 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// Census returns what this node has spent of token buckets, for another node's TakeCensus or StoreCensus. It returns nil if
-// the node keeps no files.
+// MaxCensus is the maximum length in bytes of the result of [Limiter.Census].
+const MaxCensus = tokenbucket.MaxSummary
+
+// Census returns this node's spend summary, which says when the node last spent from its token buckets. The summary is the input
+// for another node's TakeCensus or StoreCensus. Census returns nil if the node keeps no files.
 func (l *Limiter) Census() []byte {
-	if c := l.ledger.Tokens.OwnSummary(l.instant()); c != nil {
-		return tokenbucket.EncodeSummary(c)
+	if summary := l.ledger.Tokens.OwnSummary(l.instant()); summary != nil {
+		return tokenbucket.EncodeSummary(summary)
 	}
 	return nil
 }
 
-// TakeCensus gives token buckets back what changes of the roster have cost them. Call it about once a second, from one
-// goroutine. It reports whether nothing is left to do. If a census is due, ask must call Census on all other nodes, and pass the
-// answers to add one at a time, within ten seconds.
+// TakeCensus restores the tokens that token buckets have lost through changes of the roster. It does so by collecting the spend
+// summaries of all nodes, which prove which buckets are full. It reports whether nothing is left to do. Call it about once a
+// second, from one goroutine.
+//
+// If summaries are needed, TakeCensus calls ask. Within ten seconds, ask must call Census on all other nodes and pass their
+// answers to add, one at a time.
 func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) bool {
-	if v, list := l.ledger.View.Load(), l.ledger.Tokens.Summaries(); len(v.Rosters) < 2 || len(list) > 0 && list[0].Roster == v.Newest() {
+	v, summaries := l.ledger.View.Load(), l.ledger.Tokens.Summaries()
+	if len(v.Rosters) < 2 || len(summaries) > 0 && summaries[0].Roster == v.Newest() {
 		return true
 	}
-	c := l.ledger.Tokens.BeginSummary(l.instant())
-	if c == nil {
+	summary := l.ledger.Tokens.BeginSummary(l.instant())
+	if summary == nil {
 		return false
 	}
 	running := []string{l.cfg.NodeID}
 	ask(func(node string, b []byte) {
-		if d := tokenbucket.DecodeSummary(b); d != nil && d.Nodes[0] == node {
-			c.Merge(d)
+		if answer := tokenbucket.DecodeSummary(b); answer != nil && answer.Nodes[0] == node {
+			summary.Merge(answer)
 			running = append(running, node)
 		}
 	})
 	defer l.wakeGossip()
-	return l.ledger.Tokens.EndSummary(l.instant(), c, running)
+	return l.ledger.Tokens.EndSummary(l.instant(), summary, running)
 }
 
-// StoreCensus keeps the Census that leaver made after its Leave. This node then answers for it. Errors: ErrBequest, ErrLeaving,
-// and file errors.
+// StoreCensus durably stores b, the Census that the node leaver made after its Leave. From then on, this node's own Census also
+// covers the leaver's spending. StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
 func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
-	c := tokenbucket.DecodeSummary(b)
+	summary := tokenbucket.DecodeSummary(b)
 	switch {
 	case l.left.Load() || l.cfg.Dir == "":
 		return ErrLeaving
-	case c == nil || c.Nodes[0] != leaver:
+	case summary == nil || summary.Nodes[0] != leaver:
 		return ErrBequest
 	}
-	l.ledger.Tokens.InheritSummary(l.instant(), c)
-	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(c))
+	l.ledger.Tokens.InheritSummary(l.instant(), summary)
+	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(summary))
 }
 
+// loadSummary reads the spend summary that StoreCensus stored in an earlier process, if there is one.
 func (l *Limiter) loadSummary() error {
 	if l.cfg.Dir == "" {
 		return nil
@@ -68,6 +76,3 @@ func (l *Limiter) loadSummary() error {
 	l.ledger.Tokens.InheritedSummary.Store(tokenbucket.DecodeSummary(b))
 	return nil
 }
-
-// MaxCensus bounds the bytes that [Limiter.Census] returns.
-const MaxCensus = tokenbucket.MaxSummary

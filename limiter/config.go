@@ -1,26 +1,3 @@
-// Package limiter enforces rate limits over a whole cluster, and decides on the node that took the request.
-//
-// Start with [Open] and [Limiter.Take]. Every node holds a share of each limit and spends only that share. Messages move shares
-// between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never admits a request
-// too many; at worst a share stays idle until its window ends. DESIGN.md is the guide to the code.
-//
-// The package knows nothing of consensus or HTTP. The caller supplies the replicated state and carries the packets.
-//
-// # Contents
-//
-//   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
-//   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
-//   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
-//     [Limiter.Spend], [Limiter.Debts].
-//   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
-//   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
-//   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
-//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
-//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit], [Limiter.StorePledges].
-//   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
-//     [Total].
-//   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
-//   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrBequest].
 package limiter
 
 import (
@@ -31,7 +8,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Defaults of Config.
+// The defaults for the fields of Config.
 const (
 	DefaultMaxClockSkew   = time.Second
 	DefaultGossipInterval = rule.DefaultGossipInterval
@@ -39,43 +16,49 @@ const (
 	DefaultMaxBuckets     = 200_000
 )
 
-// Config is what Open needs.
+// Config holds the settings for Open.
 type Config struct {
-	// NodeID is this node's id as rosters name it.
+	// NodeID is this node's ID, as it appears in the rosters.
 	NodeID string
-	// Incarnation must be greater at each start. With 0, the limiter counts it in Dir, which is then required.
+	// Incarnation is the number of this process, and must be greater at each start of the node. If it is 0, the limiter counts
+	// the starts itself, which requires Dir.
 	Incarnation uint64
-	// BucketKey is the same on every node, made once for a cluster and never changed.
+	// BucketKey is the key of the hash that computes bucket IDs. It must be the same on every node, and must never change.
 	BucketKey [16]byte
-	// Dir holds the mark and the records of spending. It must exist; without these files, this is a first start. With "",
-	// nothing is stored: Incarnation 1 is then a first start, and a later incarnation has no share in open windows.
+	// Dir is the directory for the limiter's files, such as the records of spending. The directory must exist. If it has no such
+	// files, the limiter assumes a first start, unless Incarnation is above 1.
+	//
+	// If Dir is "", nothing is stored. Incarnation 1 is then a first start, and a later incarnation has no share in the windows
+	// that are already open.
 	Dir string
-	// BootID changes with each boot of the machine. Records of another boot count only after Close. With "", it is read
-	// from the system.
+	// BootID identifies the current boot of the machine. The limiter trusts records from another boot only if Close has synced
+	// them. If BootID is "", the limiter reads it from the operating system.
 	BootID string
-	// Clock returns the time. The default is time.Now.
+	// Clock returns the wall-clock time. The default is time.Now.
 	Clock func() time.Time
 	// Transport sends packets to other nodes. It may be nil for a single node.
 	Transport Transport
-	// Pledges lets calendar weeks, months and years outlive this machine. The caller must then serve NextPledges. It must be
-	// the same on all nodes, at every start.
+	// Pledges makes the node commit an upper bound on its spending in calendar weeks, months and years to the cluster's log. The
+	// rest of its share then survives the loss of this machine. If Pledges is true, the caller must commit the results of
+	// NextPledges. The value must be the same on all nodes and at every start.
 	Pledges bool
-	// Isolation is Strict by default.
+	// Isolation says what the node does while it is cut off from the cluster's log. The default is Strict.
 	Isolation Isolation
-	// MaxClockSkew bounds how far the nodes' clocks are believed to differ. 0 means DefaultMaxClockSkew.
+	// MaxClockSkew is the most that the nodes' clocks are assumed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
-	// MaxBuckets bounds the number of buckets. One policy can use a quarter of it. A bucket takes about 50 bytes of memory (a
-	// token bucket about 100) and 72 bytes in the records file. 0 means DefaultMaxBuckets.
+	// MaxBuckets is the maximum number of buckets. One policy can use a quarter of them. A bucket takes about 50 bytes of memory
+	// (a token bucket about 100) and 72 bytes in the records file. 0 means DefaultMaxBuckets.
 	MaxBuckets int
-	// GossipInterval is how often counters are sent. 0 means DefaultGossipInterval.
+	// GossipInterval is how often the node sends changed counters to its peers. 0 means DefaultGossipInterval.
 	GossipInterval time.Duration
-	// GossipBytes bounds the traffic for counters, in bytes per second to all nodes together, without the transport's overhead.
-	// 0 means DefaultGossipBytes.
+	// GossipBytes limits the traffic for sending counters, in bytes per second to all peers together. The transport's overhead is
+	// not counted. 0 means DefaultGossipBytes.
 	GossipBytes int
-	// Logger receives state changes. With nil, nothing is logged.
+	// Logger receives messages about changes of the limiter's state. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
+// fill validates c, and replaces zero values with their defaults.
 func (c *Config) fill() error {
 	switch {
 	case c.NodeID == "":
@@ -111,6 +94,7 @@ func (c *Config) fill() error {
 	return nil
 }
 
+// nowhere is a Transport that drops every packet.
 type nowhere struct{}
 
 func (nowhere) Send(string, []byte) {}

@@ -8,11 +8,14 @@ import (
 )
 
 // Spend charges units that have been used already, such as the tokens of a language model's answer. The cost may exceed the
-// limit. What the bucket cannot pay now is a debt: all nodes refuse the bucket's requests until it is worked off or the bucket
-// is reset. A limit of 0 keeps no debt. Spend cannot be refunded. It may wait for shares, several times as long as Take.
+// limit. If the bucket cannot pay the whole cost now, the rest becomes a debt. All nodes then refuse the bucket's requests until
+// the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt.
 //
-// The verdict describes the bucket afterwards. It is Admitted if the cost was covered. Otherwise it is Refused, with the time
-// when one unit passes. It is Undecided, and nothing was charged, only after Close.
+// The charge cannot be refunded. Spend may wait for loans from peers, several times as long as Take.
+//
+// The verdict describes the bucket after the charge. Its outcome is Admitted if the cost was paid in full. Otherwise the outcome
+// is Refused, and the verdict says when a request of one unit will pass. After Close, the outcome is Undecided and nothing is
+// charged.
 func (l *Limiter) Spend(c Charge) Verdict {
 	select {
 	case <-l.stop:
@@ -33,13 +36,14 @@ func (l *Limiter) Spend(c Charge) Verdict {
 	return v
 }
 
-// debtLoop is the goroutine that collects; Close ends it. It sleeps while there are no debts.
+// debtLoop is the goroutine that pays debts as units become free. It sleeps while there are no debts, and runs until Close.
 func (l *Limiter) debtLoop() {
 	for {
 		sleep := l.collector.Collect()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
-			select { // a pause, however often it is woken
+			// Always pause for the minimum time, however often the goroutine is woken.
+			select {
 			case <-l.stop:
 			case <-time.After(debt.MinCollectPause * time.Millisecond):
 			}
@@ -54,5 +58,5 @@ func (l *Limiter) debtLoop() {
 	}
 }
 
-// Debts returns the buckets in debt that this node knows. Cost is the units that have yet to be taken.
+// Debts returns one charge for each bucket that this node knows to be in debt. The charge's Cost is the unpaid units.
 func (l *Limiter) Debts() (list []Charge) { return l.collector.List() }

@@ -1,26 +1,3 @@
-// Package limiter enforces rate limits over a whole cluster, and decides on the node that took the request.
-//
-// Start with [Open] and [Limiter.Take]. Every node holds a share of each limit and spends only that share. Messages move shares
-// between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never admits a request
-// too many; at worst a share stays idle until its window ends. DESIGN.md is the guide to the code.
-//
-// The package knows nothing of consensus or HTTP. The caller supplies the replicated state and carries the packets.
-//
-// # Contents
-//
-//   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
-//   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
-//   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
-//     [Limiter.Spend], [Limiter.Debts].
-//   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
-//   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
-//   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
-//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
-//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit], [Limiter.StorePledges].
-//   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
-//     [Total].
-//   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
-//   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrBequest].
 package limiter
 
 import (
@@ -33,7 +10,8 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// bootID names this boot of the machine; if the system does not tell, every start counts as a boot.
+// bootID returns the ID of the machine's current boot. If the operating system provides no ID, bootID returns a new one, so that
+// every start counts as a reboot.
 func bootID() string {
 	id, err := clock.ReadBootID()
 	if err != nil || id == "" {
@@ -42,78 +20,88 @@ func bootID() string {
 	return id
 }
 
-// load reads what earlier starts left.
+// load opens the files in Config.Dir, and adds the state that earlier processes left there to lc.
 func (l *Limiter) load(lc *table.Config) error {
 	if l.cfg.Dir == "" {
 		if lc.Inc > 1 {
-			// Nothing tells what the earlier incarnations did, nor by which clock.
+			// Without files, it is unknown what the earlier incarnations spent, and what their clocks showed.
 			lc.Past = l.unknownPast()
 		}
 		return nil
 	}
-	m, fresh, err := clock.OpenHighWater(l.cfg.Dir)
+	highWater, fresh, err := clock.OpenHighWater(l.cfg.Dir)
 	if err != nil {
 		return err
 	}
-	l.highWater = m
-	if err := table.TakeBackRecords(l.cfg.Dir, m.Inc); err != nil {
-		return errors.Join(fmt.Errorf("open records: %w", err), m.Close())
+	l.highWater = highWater
+	if err := table.TakeBackRecords(l.cfg.Dir, highWater.Inc); err != nil {
+		return errors.Join(fmt.Errorf("open records: %w", err), highWater.Close())
 	}
 	if err := l.loadFiles(lc, fresh); err != nil {
-		return errors.Join(err, m.Close())
+		return errors.Join(err, highWater.Close())
 	}
 	return nil
 }
 
+// loadFiles chooses the incarnation, makes it durable, and maps the records file and the token file. The high-water file must be
+// open. fresh is true if that file did not exist before this start.
 func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
-	m := l.highWater
+	highWater := l.highWater
 	switch {
 	case lc.Inc == 0:
-		lc.Inc = m.Inc + 1
-	case lc.Inc <= m.Inc:
-		return fmt.Errorf("%w: incarnation %d is not above %d", ErrConfig, lc.Inc, m.Inc)
+		lc.Inc = highWater.Inc + 1
+	case lc.Inc <= highWater.Inc:
+		return fmt.Errorf("%w: incarnation %d is not above %d", ErrConfig, lc.Inc, highWater.Inc)
 	}
-	if lc.Past = m.Past; fresh && lc.Inc > 1 {
+	if lc.Past = highWater.Past; fresh && lc.Inc > 1 {
 		lc.Past = l.unknownPast()
 	}
-	before := m.Inc
-	l.shutdown = clock.OpenCleanShutdown(l.cfg.Dir, l.cfg.BootID, before, lc.Inc)
+	previousInc := highWater.Inc
+	l.shutdown = clock.OpenCleanShutdown(l.cfg.Dir, l.cfg.BootID, previousInc, lc.Inc)
 	lc.Boot, _ = table.BootWords(l.shutdown.Name)
 	var err error
-	lc.Records, lc.Restored, lc.LostThrough, err = table.LoadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.shutdown.Name, clock.Unproven(lc.Past, lc.Boot))
+	unproven := clock.Unproven(lc.Past, lc.Boot)
+	lc.Records, lc.Restored, lc.LostThrough, err = table.LoadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.shutdown.Name, unproven)
 	if err != nil {
 		return err
 	}
 	for i := range lc.Past {
-		if s := &lc.Past[i]; s.Boot == clock.BootUnnamed && lc.LostThrough < s.To {
-			s.Boot = lc.Boot // written by a version that did not name it; the records are of this boot
+		if epoch := &lc.Past[i]; epoch.Boot == clock.BootUnnamed && lc.LostThrough < epoch.To {
+			// An older version wrote this epoch without a boot ID. The records cover the epoch, so it belongs to this boot.
+			epoch.Boot = lc.Boot
 		}
 	}
 	if fresh && len(lc.Restored) > 0 {
-		// Only the mark was removed. The incarnation would restart at 1, and old loans to it would count again.
+		// The high-water file was removed, but the records were not. The incarnation would restart at 1, and old loans to that
+		// incarnation would count again.
 		return errors.Join(ErrDamaged, lc.Records.Unmap())
 	}
-	// The incarnation is durable before anything is done under it.
-	if err := m.Write(lc.Inc, &clock.History{Epochs: lc.Past}); err != nil {
+	// The incarnation must be durable before the node acts under it.
+	if err := highWater.Write(lc.Inc, &clock.History{Epochs: lc.Past}); err != nil {
 		return errors.Join(err, lc.Records.Unmap())
 	}
-	if err := l.shutdown.Write(l.cfg.Dir); err != nil { // this syncs the directory too
+	// This write also syncs the directory.
+	if err := l.shutdown.Write(l.cfg.Dir); err != nil {
 		return errors.Join(fmt.Errorf("write seal: %w", err), lc.Records.Unmap())
 	}
-	start := mapped.TokenStart{Instant: l.instant(), Uptime: clock.SinceBoot(), Boot: lc.Boot, Before: before, Inc: lc.Inc, First: len(lc.Past) == 0}
+	start := mapped.TokenStart{
+		Instant: l.instant(), Uptime: clock.SinceBoot(), Boot: lc.Boot, Before: previousInc, Inc: lc.Inc, First: len(lc.Past) == 0,
+	}
 	if lc.Tokens, err = mapped.LoadTokens(l.cfg.Dir, l.cfg.MaxBuckets, start); err != nil {
 		return errors.Join(err, lc.Records.Unmap())
 	}
 	return nil
 }
 
-// unknownPast is what a node that ran before and has no files may have done: anything, up to now.
+// unknownPast returns the clock history for a node that has run before but has no files. Such a node may have acted at any time
+// up to now, plus a margin for the high-water mark's lead and for clock skew.
 func (l *Limiter) unknownPast() []clock.Epoch {
 	now := l.clock().Add(table.HighWaterLead + 2*l.cfg.MaxClockSkew).UnixMilli()
 	return []clock.Epoch{{From: clock.LongAgo, To: now, Ended: now, Boot: clock.BootUnknown}}
 }
 
-// raiseHighWater makes a mark ahead of the clock durable, then lets decisions go on up to it.
+// raiseHighWater writes a new high-water mark to disk, a few seconds ahead of the clock. After the write has succeeded, the
+// ledger may decide requests up to that time.
 func (l *Limiter) raiseHighWater() error {
 	l.highWaterMu.Lock()
 	defer l.highWaterMu.Unlock()
@@ -127,11 +115,12 @@ func (l *Limiter) raiseHighWater() error {
 	return nil
 }
 
-// highWaterLoop is the goroutine that raises the mark, and forgets what has ended; Close ends it.
+// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also drops the clock epochs that no
+// longer matter. The goroutine runs until Close.
 func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
 	failing := false
-	// A kick means that the clock ran past the mark, or jumped.
+	// A signal on l.kick means that the clock has passed the high-water mark or has jumped, or that the horizon has advanced.
 	repeat(highWaterEvery, l.kick, l.stop, func() {
 		err := l.raiseHighWater()
 		if (err != nil) != failing {
@@ -146,6 +135,7 @@ func (l *Limiter) highWaterLoop() {
 	})
 }
 
+// wakeHighWater makes highWaterLoop raise the high-water mark at once. It never blocks.
 func (l *Limiter) wakeHighWater() {
 	select {
 	case l.kick <- struct{}{}:
@@ -164,7 +154,8 @@ func (l *Limiter) closeFiles() error {
 	return errors.Join(errs...)
 }
 
-// noteCleanShutdown runs after the last store to the mapped files.
+// noteCleanShutdown syncs the mapped files, and then writes the note that lets the next process trust them after a reboot. It
+// must run after the last store to the mapped files.
 func (l *Limiter) noteCleanShutdown() error {
 	if l.highWater == nil {
 		return nil

@@ -17,20 +17,22 @@ import (
 )
 
 const (
+	// handoffPrefix begins the name of a handoff's file. The handoff's SHA-256 follows in hexadecimal.
 	handoffPrefix = "limits.list-"
-	// maxStored bounds the lists that wait for the log to say what becomes of them.
+	// maxStored is the maximum number of stored handoffs that no Leave in the log has confirmed yet.
 	maxStored = 16
-	// handoffKeepMillis is how long a list's file is kept by the leaver's clock: no window that it speaks of, nor the one
-	// after it, is open any more.
+	// handoffKeepMillis is how long a handoff's file is kept after the last time at which the leaver acted. By then, every window
+	// in the handoff has ended, and so has the window after it.
 	handoffKeepMillis = 2 * calendar.MaxSeconds * 1000
-	// entriesPerBucket is how many entries a list may have for each bucket that this node has room for.
+	// entriesPerBucket, multiplied by Config.MaxBuckets, is the maximum number of entries in a handoff that this node accepts.
 	entriesPerBucket = 2 * table.RingLen
 )
 
-// Leave begins this node's permanent departure, which cannot be undone. When it returns nil, the departure is on disk. The node
-// then spends and gives nothing, even after a restart, and every Take is Undecided. Its shares go to an heir: see WriteBequest.
+// Leave begins this node's permanent departure, which cannot be undone. If Leave returns nil, the departure is on disk. The node
+// then neither spends nor lends, even after a restart, and every Take is Undecided. Use WriteBequest to hand its shares to an
+// heir.
 //
-// Errors: ErrConfig if there is no directory; errors of the mark's file, after which a retry is safe.
+// Leave returns ErrConfig if Config.Dir is empty. If it returns a file error, it is safe to call Leave again.
 func (l *Limiter) Leave() error {
 	l.highWaterMu.Lock()
 	defer l.highWaterMu.Unlock()
@@ -49,8 +51,11 @@ func (l *Limiter) Leave() error {
 // Leaving reports whether Leave was called, in this process or an earlier one.
 func (l *Limiter) Leaving() bool { return l.left.Load() }
 
-// WriteBequest writes the list that an heir must store, and returns its description for the log. It holds only a small part in
-// memory at a time. After a newer SetState, it may write a different list. Errors: ErrNotLeaving, and errors of w.
+// WriteBequest writes this node's handoff to w. The handoff lists what the node has spent, and the heir must store it with
+// StoreBequest. The result describes the handoff, for the Leave entry in the log.
+//
+// WriteBequest holds only a small part of the handoff in memory at a time. After SetState has passed a newer state, a second call
+// may write a different handoff. WriteBequest returns ErrNotLeaving before Leave was called, and any error from w.
 func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	if !l.left.Load() {
 		return Bequest{}, ErrNotLeaving
@@ -58,8 +63,11 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	return ledger.WriteHandoff(w, l.ledger)
 }
 
-// StoreBequest durably stores the list that leaver wrote. The list counts once SetState brings a Leave that names it and this
-// node. Storing a list twice is harmless. Errors: ErrLeaving, ErrBequest, and file errors.
+// StoreBequest reads the handoff of the node leaver from r, and stores it durably. list is the handoff's SHA-256, from
+// Bequest.List. The handoff takes effect once SetState passes a Leave that names it, with this node as the heir. Storing a
+// handoff twice is harmless.
+//
+// StoreBequest returns ErrLeaving, ErrBequest or a file error if it fails, and ErrConfig if Config.Dir is empty.
 func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -76,8 +84,8 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 	if err != nil {
 		return fmt.Errorf("store list: %w", err)
 	}
-	q, name, err := roster.ReadHandoff(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
-	if err == nil && (name != list || q.Lists[0].Leaver != leaver) {
+	handoff, sum, err := roster.ReadHandoff(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
+	if err == nil && (sum != list || handoff.Lists[0].Leaver != leaver) {
 		err = fmt.Errorf("%w: another list than was named, or of another node", ErrBequest)
 	}
 	if err == nil {
@@ -93,16 +101,17 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 	if err != nil {
 		return errors.Join(fmt.Errorf("store list: %w", err), clock.RemoveFile(path+".new"))
 	}
-	l.ledger.AddHandoff(list, q)
+	l.ledger.AddHandoff(list, handoff)
 	return nil
 }
 
-func (l *Limiter) handoffPath(list [32]byte) string {
-	return filepath.Join(l.cfg.Dir, handoffPrefix+hex.EncodeToString(list[:]))
+// handoffPath returns the path of the file for the handoff whose SHA-256 is sum.
+func (l *Limiter) handoffPath(sum [32]byte) string {
+	return filepath.Join(l.cfg.Dir, handoffPrefix+hex.EncodeToString(sum[:]))
 }
 
-// loadHandoffs reads the lists that were stored before. One that cannot be read is lost: in windows that it covered its
-// leaver's share stands idle.
+// loadHandoffs reads the handoffs that earlier processes stored. It logs and skips a handoff that cannot be read. The leaver's
+// share then stays unused in the windows that the handoff covered.
 func (l *Limiter) loadHandoffs() error {
 	if l.cfg.Dir == "" {
 		return nil
@@ -118,54 +127,55 @@ func (l *Limiter) loadHandoffs() error {
 			}
 			continue
 		}
-		var list [32]byte
-		if n, err := hex.Decode(list[:], []byte(strings.TrimPrefix(filepath.Base(path), handoffPrefix))); n != len(list) || err != nil {
-			continue // nothing that this package wrote
+		var sum [32]byte
+		if n, err := hex.Decode(sum[:], []byte(strings.TrimPrefix(filepath.Base(path), handoffPrefix))); n != len(sum) || err != nil {
+			continue // This package did not write the file.
 		}
-		q, err := l.loadHandoff(path, list)
+		handoff, err := l.loadHandoff(path, sum)
 		if err != nil {
 			l.log.Error("a leaver's list cannot be read: its share stands idle in windows that are open", "file", path, "error", err)
 			continue
 		}
-		l.ledger.AddHandoff(list, q)
+		l.ledger.AddHandoff(sum, handoff)
 	}
 	return nil
 }
 
-func (l *Limiter) loadHandoff(path string, list [32]byte) (*roster.Handoff, error) {
+// loadHandoff reads the handoff at path. It returns ErrBequest if the handoff's SHA-256 is not want.
+func (l *Limiter) loadHandoff(path string, want [32]byte) (*roster.Handoff, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	q, name, err := roster.ReadHandoff(f, 1<<30)
-	if err == nil && name != list {
+	handoff, sum, err := roster.ReadHandoff(f, 1<<30)
+	if err == nil && sum != want {
 		err = ErrBequest
 	}
-	return q, err
+	return handoff, err
 }
 
-// pruneHandoffs removes the files of lists that will never count (their leaver has another heir, or handed over another
-// list) or count no more.
+// pruneHandoffs removes the obsolete handoffs and their files. A handoff is obsolete if all its windows have ended, or if the log
+// has confirmed a different heir or a different handoff for its leaver. now is in Unix milliseconds.
 func (l *Limiter) pruneHandoffs(leaves []Leave, now int64) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
-	for _, list := range l.ledger.HandoffNames() {
-		q := l.ledger.Handoff(list)
-		if q == nil {
+	for _, sum := range l.ledger.HandoffNames() {
+		handoff := l.ledger.Handoff(sum)
+		if handoff == nil {
 			continue
 		}
-		over := q.Lists[0].Ended+handoffKeepMillis < now
-		for _, f := range leaves {
-			over = over || f.Leaver == q.Lists[0].Leaver && (f.List != list || f.Heir != l.cfg.NodeID)
+		obsolete := handoff.Lists[0].Ended+handoffKeepMillis < now
+		for _, leave := range leaves {
+			obsolete = obsolete || leave.Leaver == handoff.Lists[0].Leaver && (leave.List != sum || leave.Heir != l.cfg.NodeID)
 		}
-		if !over {
+		if !obsolete {
 			continue
 		}
-		if err := clock.RemoveFile(l.handoffPath(list)); err != nil {
+		if err := clock.RemoveFile(l.handoffPath(sum)); err != nil {
 			l.log.Warn("a list that counts no more cannot be removed", "error", err)
 			continue
 		}
-		l.ledger.DropHandoff(list)
+		l.ledger.DropHandoff(sum)
 	}
 }

@@ -100,7 +100,7 @@ func TestLimiter_LeaveAndInherit(t *testing.T) {
 		if untouched != 100 {
 			t.Errorf("algorithm %d: %d admitted of a bucket that nobody touched, want 100", alg, untouched)
 		}
-		// Without the lists it has its own share alone, of which it has spent more already.
+		// Without the handoffs it has its own share alone, of which it has spent more already.
 		c.kill(t, 2)
 		for _, path := range lists(t, dir.Dir) {
 			if err := os.Remove(path); err != nil {

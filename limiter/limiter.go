@@ -16,7 +16,8 @@
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
-//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit], [Limiter.StorePledges].
+//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
+//     [Limiter.StorePledges].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
@@ -39,32 +40,33 @@ import (
 )
 
 const (
+	// highWaterEvery is how often the high-water mark is raised.
 	highWaterEvery = 2 * time.Second
-	// packEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
-	// A turn through a full shard takes four seconds, so a client that calls every second or two is not unpacked each time.
+	// packEach is how many unpacked buckets each shard examines in a gossip interval, to pack the idle ones. At this rate, a pass
+	// through a full shard takes four seconds. So the bucket of a client that calls every second or two stays unpacked.
 	packEach = 2
 )
 
-// Limiter decides for one node. All methods are safe for concurrent use.
+// Limiter decides the requests that reach one node. All methods are safe for concurrent use.
 type Limiter struct {
 	ledger    *ledger.Ledger
 	collector debt.Collector
-	stop      chan struct{} // closed by Close
+	stop      chan struct{} // Close closes this channel to stop the goroutines
 
 	cfg       Config
 	clock     func() time.Time
 	monotonic *clock.Monotonic
-	waiters   sync.Pool
+	waiters   sync.Pool // holds unused *waitSlot values
 	log       *slog.Logger
 	signal    gossipSignal
 
 	highWaterMu      sync.Mutex
-	highWater        *clock.HighWaterFile // guarded by highWaterMu once Open is done
-	highWaterFailing atomic.Bool          // the mark could not be raised in time
+	highWater        *clock.HighWaterFile // nil if the node keeps no files; highWaterMu guards it once Open has returned
+	highWaterFailing atomic.Bool          // true if the last write of the high-water mark failed
 	shutdown         clock.CleanShutdown
-	kick             chan struct{}
-	left             atomic.Bool // Leave was called
-	handoffMu        sync.Mutex  // one list is stored or removed at a time
+	kick             chan struct{} // wakes highWaterLoop
+	left             atomic.Bool   // true if Leave was called, in this process or an earlier one
+	handoffMu        sync.Mutex    // serializes storing and removing handoffs and inherited spend summaries
 
 	stopped  sync.Once
 	done     sync.WaitGroup
@@ -76,12 +78,15 @@ type Limiter struct {
 	transferBytes, transferPackets atomic.Uint64
 	bytesIn, packetsIn             atomic.Uint64
 	recent                         recent
-	overadmitted                   uint64 // grains, as last logged; the gossip goroutine's own
-	overLogged                     int64  // monotonic; as above
+	// overadmitted is the auditor's total excess in milliunits when it was last logged. Only gossipLoop uses it.
+	overadmitted uint64
+	// overLogged is when the excess was last logged, in monotonic nanoseconds. Only gossipLoop uses it.
+	overLogged int64
 }
 
-// Open starts a limiter. It knows no roster until SetState: until then every Take is Undecided. Errors: ErrConfig,
-// ErrInUse, ErrDamaged, and those of the files in Dir, a full disk among them.
+// Open starts a limiter. Every Take is Undecided until SetState has passed a roster.
+//
+// Open returns ErrConfig, ErrInUse, ErrDamaged or a file error if it fails. A full disk causes a file error.
 func Open(cfg Config) (*Limiter, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, err
@@ -106,14 +111,15 @@ func Open(cfg Config) (*Limiter, error) {
 	l.ledger = ledger.New(lc)
 	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip}
 	if lc.Tokens != nil && lc.Tokens.Continued {
-		// Until the loans of the previous process are over, every token bucket would look empty.
+		// Every token bucket would look empty until the leases of the previous process have ended, so wait for that.
 		time.Sleep(time.Duration(l.ledger.Tokens.HeldUntil - l.instant().Mono))
 	}
 	if l.highWater != nil && l.highWater.Leaving {
 		l.ledger.Depart()
 		l.left.Store(true)
 	}
-	if err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.raiseHighWater()); err != nil {
+	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.raiseHighWater())
+	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
 	l.done.Add(2)
@@ -123,7 +129,8 @@ func Open(cfg Config) (*Limiter, error) {
 	return l, nil
 }
 
-// instant reads the clock, once: time.Now carries both readings. A clock of the caller's may not be monotonic at all.
+// instant returns the current wall-clock and monotonic times. One call of time.Now provides both. Config.Clock replaces only the
+// wall-clock time, because that clock may not be monotonic.
 func (l *Limiter) instant() rule.Instant {
 	now := time.Now()
 	mono := l.monotonic.At(l.monotonic.Split(now))
@@ -133,16 +140,19 @@ func (l *Limiter) instant() rule.Instant {
 	return rule.Instant{Millis: now.UnixMilli(), Mono: mono}
 }
 
-// Bucket names the bucket of a subject under a policy. It does not depend on the limit, nor on resets: the name may be kept.
+// Bucket returns the ID of a subject's bucket under a policy. The ID depends neither on the limit nor on resets, so the caller
+// may cache it.
 func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 	return rule.NewBucketID(&l.cfg.BucketKey, policy, rl, subject)
 }
 
-// Take charges every charge or none and fills verdicts, which must be as long as charges. It returns the worst outcome: Undecided over
-// Refused over Admitted. It notes in charges what Refund needs.
+// Take decides one request. It charges either all of the charges or none, and fills verdicts, which must be as long as charges.
+// It returns the worst of the verdicts' outcomes: Undecided is worse than Refused, and Refused is worse than Admitted. Take also
+// stores in charges the data that Refund needs.
 //
-// Take waits only if other nodes are believed to hold enough for the request to pass: for 18 ms or nine round trips, or for up to
-// half a second while a living node's answer is overdue, tokens keep coming, or this node has no share in the window.
+// Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms or
+// nine round trips. It waits for up to half a second while a live peer's answer is overdue, while borrowed tokens keep arriving,
+// or if this node has no share in the window.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.collector.Debts.MayCover(charges, verdicts) {
 		if l.collector.RefusedForDebt(charges, verdicts) {
@@ -153,7 +163,7 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	return l.take(charges, verdicts)
 }
 
-// take is Take without regard to debts.
+// take is like Take, but ignores debts.
 func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	if len(charges) == 0 {
 		return Admitted
@@ -175,17 +185,19 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	return outcome
 }
 
+// takeCharge is like take for a single charge. The debt collector pays debts with it.
 func (l *Limiter) takeCharge(c Charge) Verdict {
 	var verdicts [1]Verdict
 	l.take([]Charge{c}, verdicts[:])
 	return verdicts[0]
 }
 
-// probe stands for a request that does not wait.
+// probe is the waiter that TryTake passes to the ledger. It is never queued, so all requests can share it.
 var probe = table.Waiter{Probe: true}
 
-// TryTake is Take for a caller that must not wait. wouldWait is true if the request needs shares that other nodes are believed
-// to hold. In that case nothing was charged or asked for, the verdicts are meaningless, and Take can decide.
+// TryTake is like Take, but never waits. wouldWait is true if the request needs a loan, and the peers have reported enough spare
+// units. In that case TryTake has neither charged nor asked for anything, and the verdicts are meaningless. The caller can then
+// call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
@@ -207,6 +219,7 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 	return outcome, wouldWait
 }
 
+// flush sends the packets in out, and counts them as transfer traffic. The caller must not hold a shard's lock.
 func (l *Limiter) flush(out *wire.Outbox) {
 	if len(out.To) == 0 {
 		return
@@ -218,22 +231,22 @@ func (l *Limiter) flush(out *wire.Outbox) {
 	}
 }
 
-// Peek returns Take's verdict for one charge, without charging or waiting. If Take would wait for shares, the outcome is
-// Admitted.
+// Peek returns the verdict that Take would give for one charge, but neither charges nor waits. If Take would wait for a loan, the
+// outcome is Admitted.
 func (l *Limiter) Peek(charge Charge) Verdict {
 	t := l.instant()
 	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
 }
 
-// Refund gives back what Take charged for a request that was then answered with 503. charges must be the same slice, or copies
-// of its elements made after Take; a second Refund of the same elements does nothing.
+// Refund gives back the units that Take charged for a request that was then answered with 503. charges must be the slice that was
+// passed to Take, or hold copies of its elements that were made after Take. A second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.Refund(charges)
 	l.wakeGossip()
 }
 
-// SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
-// ignored.
+// SetState passes the replicated state to the limiter. Call it after each change of the state. SetState ignores a state that is
+// older than the current one.
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
@@ -247,7 +260,8 @@ func (l *Limiter) SetState(s State) {
 	l.pruneHandoffs(s.Leaves, min(l.instant().Millis, s.HorizonMillis))
 }
 
-// Receive processes a packet that the node named from sent. It does not keep packet and does not block on the network.
+// Receive processes a packet from a peer. from is the peer's node ID. Receive does not retain packet, and does not block on the
+// network.
 func (l *Limiter) Receive(from string, packet []byte) {
 	l.packetsIn.Add(1)
 	l.bytesIn.Add(uint64(len(packet)))
@@ -262,7 +276,7 @@ func (l *Limiter) Receive(from string, packet []byte) {
 	}
 }
 
-// Close stops the limiter and releases its files; what it spent stays recorded. Every later Take is Undecided.
+// Close stops the limiter and closes its files. The records of spending stay on disk. Every later Take is Undecided.
 func (l *Limiter) Close() error {
 	l.stopped.Do(func() {
 		close(l.stop)
@@ -276,8 +290,8 @@ func (l *Limiter) Close() error {
 	return l.closeErr
 }
 
-// Explain returns the state of a bucket on this node. It changes nothing. If the rule has no window, Explain takes the rule
-// that this node last used for the bucket. ok is false if that rule is unknown, or if the rule is invalid.
+// Explain returns the state of a bucket on this node, and changes nothing. If rule.Window is 0, Explain uses the rule that this
+// node last used for the bucket. ok is false if that rule is unknown, or if the rule is invalid.
 func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
 	if rule.Window == 0 {
 		rule = l.collector.Debts.Rule(bucket)

@@ -95,7 +95,7 @@ func (c *testCluster) open(t testing.TB, i int, change func(i int, c *Config)) *
 	return l
 }
 
-// move sets the clock, and lets every mark follow.
+// move sets the clock, and raises every high-water mark accordingly.
 func (c *testCluster) move(t testing.TB, ms int64) {
 	t.Helper()
 	c.clock.ms.Store(ms)
@@ -329,7 +329,7 @@ func TestLimiter_Headers(t *testing.T) {
 		last = v.Remaining
 	}
 	o, v := take(c.node(0), rule, "s", 1)
-	// All ten were spent at 10 s, in the part that began at 7.5 s.
+	// All ten were spent at 10 s, in the subwindow that began at 7.5 s.
 	if o != Refused || v.Remaining != 0 || v.RetryAfter != 58 || v.ResetAt != 28_333_335*60+8 {
 		t.Fatalf("refused: %v %+v", o, v)
 	}

@@ -370,7 +370,8 @@ func TestRecords_SetAsideAreTakenBack(t *testing.T) {
 	}
 }
 
-// A mark without stretches, as earlier versions wrote, says that the node may have acted at any time up to it. What was spent is still known.
+// Earlier versions wrote a high-water mark without clock epochs. It says that the node may have acted at any time up to it.
+// What was spent is still known.
 func TestMark_OfAnEarlierVersion(t *testing.T) {
 	t.Parallel()
 	dirs := inDirs(t, 1)

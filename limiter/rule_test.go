@@ -72,7 +72,7 @@ func TestLimiter_Flood(t *testing.T) {
 			t.Fatalf("an address in a cell got %d of 3", n)
 		}
 	}
-	// A restart in the flood keeps what was spent, though the cells stood for many.
+	// A restart in the flood keeps what was spent, though each overflow bucket stood for many clients.
 	c.kill(t, 0)
 	l = c.open(t, 0, open)
 	for i := range 1000 {

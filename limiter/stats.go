@@ -9,71 +9,74 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Stats is what the limiter counted since it was opened, for metrics.
+// Stats holds the limiter's metrics. The counters begin at 0 when the limiter is opened.
 type Stats struct {
-	Admitted, Refused, Undecided uint64                      // charges decided
-	Waits, WaitTimeouts          uint64                      // requests that waited for shares; of these, to the end of the time allowed
-	WaitsSkipped                 uint64                      // always 0
-	WaitTimes                    [len(WaitBounds) + 1]uint64 // of these, how many waited up to each of WaitBounds, and longer
-	WaitTime                     time.Duration               // of all together
-	Asks                         uint64                      // sent
-	AsksUnanswered               uint64                      // of these, not answered in time
-	AsksAnswered                 uint64                      // of other nodes, answered by this one
-	Answers                      uint64                      // received, late ones too
-	UnitsGiven, UnitsReceived    uint64
-	PacketsReceived              uint64
-	BytesReceived                uint64
-	PacketsRefused               uint64 // not understood: unknown version, wrong length, values out of range
-	PacketsForeign               uint64 // understood, but for another node, or not from the node it came from
-	GossipPackets, GossipBytes   uint64 // counters sent
-	TransferPackets              uint64 // asks and answers sent
-	TransferBytes                uint64
-	OverflowDecisions            uint64 // made in an overflow cell, because the room for buckets was used up
-	OverflowFull                 uint64 // decisions without even such a cell
-	DebtsEvicted                 uint64 // unpaid debts that found no room
-	Debts                        int    // known here, one for each bucket and node that owes
-	Buckets                      int
-	OverflowCells                int
-	RecordsUsed, Records         int   // slots of the records file
-	MarkMillis                   int64 // Unix milliseconds that no decision may pass
-	MarkFailing                  bool  // the mark cannot be written: decisions stop when the clock reaches it
+	Admitted, Refused, Undecided uint64 // the number of charges, by the outcome of their request
+	Waits                        uint64 // requests that waited for a loan or a pledge
+	WaitTimeouts                 uint64 // requests that waited until their time was up
+	WaitsSkipped                 uint64 // always 0; the field remains for compatibility
+	// WaitTimes is a histogram of the waits. Element i counts the waits that were longer than the previous bound and at most
+	// WaitBounds[i]. The last element counts all longer waits.
+	WaitTimes                  [len(WaitBounds) + 1]uint64
+	WaitTime                   time.Duration // the total duration of all waits
+	Asks                       uint64        // asks (requests for a loan) that this node sent
+	AsksUnanswered             uint64        // asks of this node that were not answered in time
+	AsksAnswered               uint64        // asks from peers that this node answered
+	Answers                    uint64        // answers that this node received, including late ones
+	UnitsGiven, UnitsReceived  uint64        // whole units that this node transferred to peers, and received from peers
+	PacketsReceived            uint64
+	BytesReceived              uint64
+	PacketsRefused             uint64 // packets dropped for an unknown version, a wrong length or values out of range
+	PacketsForeign             uint64 // well-formed packets dropped because they named a wrong sender or receiver
+	GossipPackets, GossipBytes uint64 // traffic sent for counter updates, heartbeats and debts
+	TransferPackets            uint64 // packets sent for loans, such as asks and answers
+	TransferBytes              uint64 // the total length of the TransferPackets
+	OverflowDecisions          uint64 // decisions that used a shared overflow bucket, because memory was full
+	OverflowFull               uint64 // decisions for which not even an overflow bucket was available
+	DebtsEvicted               uint64 // unpaid debts that were dropped because the table of debts was full
+	Debts                      int    // debts that this node knows of, one for each bucket and owing node
+	Buckets                    int    // buckets in memory, not counting overflow buckets
+	OverflowCells              int    // overflow buckets in memory
+	RecordsUsed, Records       int    // the used slots and all slots of the records file
+	MarkMillis                 int64  // the high-water mark in Unix milliseconds; the node decides nothing after it
+	MarkFailing                bool   // true if the high-water mark cannot be written, so that decisions will stop
 	// GoneUntilMillis is normally 0. Otherwise this node's clock has stepped back, and the node cannot decide in one-minute
-	// windows until this Unix time.
+	// windows until this time in Unix milliseconds.
 	GoneUntilMillis int64
-	// Held is true if the clock is beyond the mark, or if a jump of the clock is not on disk yet. The node decides nothing
-	// meanwhile.
+	// Held is true if the clock has passed the high-water mark, or if a jump of the clock is not on disk yet. The node decides
+	// nothing while Held is true.
 	Held          bool
-	HorizonMillis int64 // as last given by SetState
-	RosterIndex   uint64
-	RosterNodes   int
+	HorizonMillis int64  // the newest State.HorizonMillis that SetState has passed
+	RosterIndex   uint64 // the log index of the newest roster
+	RosterNodes   int    // the number of nodes in the newest roster
 	Incarnation   uint64
-	Leaving       bool // this node is leaving permanently and no longer decides
-	Inherited     int  // nodes whose shares this one has now, in windows that may be open
+	Leaving       bool // true if this node is leaving permanently and no longer decides
+	Inherited     int  // the number of departed nodes whose shares this node holds in windows that may be open
 	Audit         AuditStats
 }
 
-// AuditStats is what this node's auditor found out about windows that this node knows of (audit.go). Several nodes may find
-// the same.
+// AuditStats holds the findings of this node's auditor, which adds up what all nodes have spent in each window that this node
+// knows of. Several nodes may audit the same window, so their findings can overlap.
 type AuditStats struct {
-	Overadmitted uint64 // units spent beyond limits
-	Windows      uint64 // windows that ended and were summed up
-	Skipped      uint64 // windows that ended and could not be summed up
-	Contested    uint64 // of Windows, those in which this node refused a request
-	Unused       uint64 // millionths of their limits that these left unused, summed up
-	// RecentContested and RecentUnused cover only the last five to ten minutes.
+	Overadmitted uint64 // units that the cluster admitted beyond the limits
+	Windows      uint64 // ended windows that the auditor added up
+	Skipped      uint64 // ended windows that the auditor skipped because their counters were inexact
+	Contested    uint64 // audited windows in which this node refused a request
+	Unused       uint64 // the sum of the unused fractions of the contested windows' limits, in millionths
+	// RecentContested and RecentUnused are like Contested and Unused, but cover only the last five to ten minutes.
 	RecentContested, RecentUnused uint64
 }
 
-// WaitBounds are the upper bounds of Stats.WaitTimes.
+// WaitBounds are the upper bounds of the histogram Stats.WaitTimes.
 var WaitBounds = [...]time.Duration{
 	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2 * time.Millisecond, 4 * time.Millisecond,
 	6 * time.Millisecond, 10 * time.Millisecond, 15 * time.Millisecond, 20 * time.Millisecond, 30 * time.Millisecond,
 }
 
-// waitTimes is a histogram of waits.
+// waitTimes is a histogram of how long requests waited. Its bounds are WaitBounds.
 type waitTimes struct {
 	counts [len(WaitBounds) + 1]atomic.Uint64
-	nanos  atomic.Int64
+	nanos  atomic.Int64 // the total duration of all waits
 }
 
 func (w *waitTimes) observe(d time.Duration) {
@@ -85,32 +88,34 @@ func (w *waitTimes) observe(d time.Duration) {
 	w.nanos.Add(int64(d))
 }
 
-// recent tells what was added of late: since it was last turned, or the time before.
+// recent keeps two snapshots of the auditor's counters, from which Stats computes the increase in the last five to ten minutes.
 type recent struct {
 	mu             sync.Mutex
-	turned         int64 // monotonic
-	last, previous AuditStats
+	turned         int64      // when the last snapshot was taken, in monotonic nanoseconds
+	last, previous AuditStats // the newest snapshot, and the one before it
 }
 
-// recentNanos is how often recent is turned.
+// recentNanos is the time between two snapshots of the auditor's counters.
 const recentNanos = int64(300e9)
 
-func (r *recent) turn(mono int64, now func() AuditStats) {
+// turn takes a new snapshot by calling current, if the last snapshot is at least recentNanos old at the monotonic time mono.
+func (r *recent) turn(mono int64, current func() AuditStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if mono-r.turned < recentNanos {
 		return
 	}
-	r.turned, r.previous, r.last = mono, r.last, now()
+	r.turned, r.previous, r.last = mono, r.last, current()
 }
 
+// since sets a.RecentContested and a.RecentUnused to the increase since the older snapshot.
 func (r *recent) since(a *AuditStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a.RecentContested, a.RecentUnused = a.Contested-r.previous.Contested, a.Unused-r.previous.Unused
 }
 
-// Stats sums up the counters. It locks every shard in turn.
+// Stats returns the current metrics. It locks each shard in turn.
 func (l *Limiter) Stats() Stats {
 	led := l.ledger
 	s := Stats{
@@ -169,7 +174,7 @@ func (a *AuditStats) add(s *table.AuditStats) {
 	a.Unused += s.Unused
 }
 
-// audited is what the auditor found so far.
+// audited returns the auditor's findings so far, summed over all shards.
 func (l *Limiter) audited() (a AuditStats) {
 	for i := range l.ledger.Shards {
 		sh := &l.ledger.Shards[i]
@@ -180,18 +185,23 @@ func (l *Limiter) audited() (a AuditStats) {
 	return a
 }
 
-// PeerStats is what is known of another node from its packets.
+// PeerStats holds what this node has learned about a peer from the peer's packets.
 type PeerStats struct {
-	Node             string
-	Incarnation      uint64 // 0: never heard
-	ClockAheadMillis int64  // how far its clock was ahead of this node's when last heard, minus the packet's travel time
-	Silent           bool   // it left asks unanswered and is not asked for now
-	// Unheard is the time since the peer's last packet, or since it got a share if that was later. Every node sends something
-	// at least every 200 ms, or every second if it has more than 16 peers.
+	Node string
+	// Incarnation is the number of the peer's process, or 0 if no packet has arrived from the peer.
+	Incarnation uint64
+	// ClockAheadMillis is how far the peer's clock was ahead of this node's clock at the last packet, minus the packet's travel
+	// time.
+	ClockAheadMillis int64
+	// Silent is true if the peer has left asks unanswered, so that this node does not borrow from it for now.
+	Silent bool
+	// Unheard is the time since the peer's last packet, or since the peer got a share if that was later. A busy node sends a
+	// packet to each peer about every 200 ms, and an idle node at least every 500 ms. A node with more than 16 peers does so
+	// every second.
 	Unheard time.Duration
 }
 
-// Peers lists the other nodes that hold shares under the newest rosters.
+// Peers returns the other nodes that hold shares under the two newest rosters.
 func (l *Limiter) Peers() []PeerStats {
 	to := l.ledger.GossipPeers()
 	out := make([]PeerStats, len(to))

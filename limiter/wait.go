@@ -7,19 +7,22 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// waitSlot is a waiter with what the shell needs to wait.
+// waitSlot is a waiter together with the timer for its retries. Limiter.waiters pools the slots, so a request allocates none.
 type waitSlot struct {
 	table.Waiter
 	timer *time.Timer
 }
 
+// stoppedTimer returns a timer that does not fire until it is reset.
 func stoppedTimer() *time.Timer {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
 	return t
 }
 
-// wait looks again whenever something came in, and after each pause for what was lost, until the time is up.
+// wait retries a pending request until it is decided, and returns the outcome. It retries whenever the ledger wakes the request.
+// It also retries after each pause, because a packet may have been lost. When the time is up, a last try without a waiter decides
+// the request.
 func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Outcome {
 	l.waits.Add(1)
 	began := time.Now()

@@ -9,18 +9,22 @@ import (
 	"time"
 )
 
-// zonesText has one line for each zone: its name, its bound, its rule as in the variable TZ, and pairs of a Unix time and the
-// offset that holds before it. The rule holds after the last of these times. A zone never changes its line or its bound.
-// TestZones says how to update the rest.
+// zonesText has one line for each time zone. A line holds the zone's name, its bound (see zone.bound), and its rule in the format
+// of the TZ environment variable. Pairs of a Unix time and the UTC offset that applies before that time may follow. The rule
+// applies after the last of these times.
+//
+// Stored windows depend on each zone's line number and bound, so these must never change. The comment of TestZones says how to
+// update the rest.
 //
 //go:embed zones.txt
 var zonesText string
 
 type zoneTable struct {
 	zones []*zone
-	lines map[string]int
+	lines map[string]int // maps a zone's name to its index in zones
 }
 
+// table returns the time zones. It parses zonesText at the first call.
 var table = sync.OnceValue(func() *zoneTable {
 	t := &zoneTable{lines: map[string]int{}}
 	for line := range strings.Lines(zonesText) {
@@ -35,11 +39,14 @@ var table = sync.OnceValue(func() *zoneTable {
 
 type zone struct {
 	name string
-	// bound is the greatest offset that counts, in seconds east of UTC. It leaves room for a government to add an hour.
-	bound  int64
-	before []int64 // pairs of a time and an offset
-	rule   func() *time.Location
-	// known caches midnight: day<<8 | 1 + the quarters of an hour by which the day begins later than the bound allows.
+	// bound is a fixed upper bound on the zone's offset, in seconds east of UTC. It allows for a government to add an hour.
+	bound int64
+	// before holds pairs of a Unix time and the offset in seconds that applies before that time.
+	before []int64
+	// rule returns the location that gives the offsets after the last time in before.
+	rule func() *time.Location
+	// known caches the results of midnight. An entry is day<<8 | (1 + q), where q is the number of quarter hours by which the day
+	// begins later than it would at the offset bound. An empty entry is 0.
 	known [17]atomic.Int64
 }
 
@@ -50,14 +57,15 @@ func parseZone(line string) *zone {
 		z.before = append(z.before, must(strconv.ParseInt(s, 10, 64)))
 	}
 	z.rule = sync.OnceValue(func() *time.Location {
-		// A TZif file (RFC 8536) with one type and no transitions: its footer decides everything.
+		// Build a TZif file (RFC 8536) with one time type and no transitions, so that the rule in its footer decides every
+		// offset.
 		block := "TZif2" + strings.Repeat("\x00", 31) + "\x00\x00\x00\x01\x00\x00\x00\x01" + strings.Repeat("\x00", 7)
 		return must(time.LoadLocationFromTZData(z.name, []byte(block+block+"\n"+f[2]+"\n")))
 	})
 	return z
 }
 
-// must is for the compiled-in table, all of which a test reads.
+// must returns v, and panics if err is not nil. It is used only for the compiled-in zones, and a test parses all of them.
 func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -65,6 +73,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+// offset returns the zone's offset at a Unix time, in seconds east of UTC.
 func (z *zone) offset(unix int64) int64 {
 	for p := z.before; len(p) > 0; p = p[2:] {
 		if unix < p[0] {
@@ -75,10 +84,11 @@ func (z *zone) offset(unix int64) int64 {
 	return int64(offset)
 }
 
-// quarter divides every offset and every time at which one changes.
+// quarter is a quarter of an hour in seconds. Every offset is a multiple of it, and so is every time at which an offset changes.
 const quarter = 900
 
-// midnight returns the first Unix time at which the zone's clocks show that day. Clocks may skip 00:00, or show it twice.
+// midnight returns the first Unix time at which the zone's clocks show the given day, counted from 1 January 1970. It searches
+// for that time, because clocks may skip 00:00 or show it twice.
 func (z *zone) midnight(day int64) int64 {
 	earliest := day*daySeconds - z.bound
 	slot := &z.known[uint64(day)%uint64(len(z.known))]
@@ -93,6 +103,7 @@ func (z *zone) midnight(day int64) int64 {
 	return t
 }
 
+// dayAt returns the zone's local date at a Unix time, in days since 1 January 1970.
 func (z *zone) dayAt(unix int64) int64 {
 	day := floorDiv(unix+z.bound, daySeconds)
 	for z.midnight(day) > unix {

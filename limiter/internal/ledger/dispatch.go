@@ -8,10 +8,11 @@ import (
 )
 
 // This file passes each operation on to the bucket's algorithm. Every switch names all algorithms and has no default, so the
-// linter finds the places that a new algorithm must be added to. The caller holds the lock of the bucket's shard, except in receive.
+// linter finds the places where a new algorithm must be added. The caller of each function except Receive holds the lock of the
+// bucket's shard.
 
-// try spends c in memory if the limit allows it, so that a bucket named twice counts twice. Either undo or settle follows under
-// the same lock.
+// try spends c in memory if the limit allows it. So if a request names a bucket twice, the second charge sees the first. The
+// caller must call undo or commit before it releases the lock.
 func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcome {
 	if !rule.ValidCharge(c) {
 		return rule.Refused
@@ -30,7 +31,7 @@ func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcom
 	return rule.Undecided
 }
 
-// undo takes back what try spent.
+// undo takes back the units that try spent for c, if any.
 func (l *Ledger) undo(c *rule.Charge) {
 	if rule.TicketOf(c).Charged == 0 {
 		return
@@ -46,7 +47,7 @@ func (l *Ledger) undo(c *rule.Charge) {
 	rule.TicketOf(c).Charged = 0
 }
 
-// commit makes the spending of try final.
+// commit makes the spending of try final. The algorithm records it and marks the bucket dirty, and may add packets to out.
 func (l *Ledger) commit(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	sh, b := l.BucketOf(c)
 	switch b.Alg {
@@ -57,7 +58,7 @@ func (l *Ledger) commit(v *roster.View, c *rule.Charge, t rule.Instant, out *wir
 	}
 }
 
-// refundCharge gives c back to b, and wakes the requests that wait for b.
+// refundCharge gives the cost of c back to b, and wakes the requests that wait for b.
 func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) {
 	refunded := false
 	switch b.Alg {
@@ -71,14 +72,18 @@ func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) 
 	}
 }
 
-// report fills all of the verdict except its outcome. It returns why the charge is not admitted, or 0 if it is. all is the
-// outcome of all charges together; it is 0 for a peek, which is not counted. last is true if the request has waited without
-// success.
-func (l *Ledger) report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, all rule.Outcome, last bool) rule.Reason {
+// report fills all fields of the verdict except its outcome, and counts the decision in the statistics. It returns the reason why
+// the charge is not admitted, or 0 if it is admitted.
+//
+// overall is the outcome of the whole request. It is 0 for a Peek, which is not counted. last is true if the request has waited
+// without success.
+func (l *Ledger) report(
+	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, overall rule.Outcome, last bool,
+) rule.Reason {
 	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 	verdict.Limit = c.Rule.Limit
 	verdict.Remaining, verdict.RetryAfter, verdict.Waited = 0, 0, false
-	switch all {
+	switch overall {
 	case rule.Admitted:
 		sh.Stats.Admitted++
 	case rule.Refused:
@@ -89,9 +94,9 @@ func (l *Ledger) report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t
 	if rule.ValidCharge(c) {
 		switch c.Rule.Algorithm {
 		case rule.FixedWindow, rule.SlidingWindow:
-			return l.Windows.Report(v, c, verdict, t, all != 0, last)
+			return l.Windows.Report(v, c, verdict, t, overall != 0, last)
 		case rule.TokenBucket:
-			return l.Tokens.Report(v, c, verdict, t, all != 0, last)
+			return l.Tokens.Report(v, c, verdict, t, overall != 0, last)
 		}
 	}
 	rule.SetReset(verdict, t.Millis+1)
@@ -99,8 +104,8 @@ func (l *Ledger) report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t
 	return 0
 }
 
-// mayBorrow reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
-// request should wait even though peers answer promptly.
+// mayBorrow reports whether the peers, according to their last updates, can lend what this node lacks for charges[i]. If the
+// request should wait even though the peers answer promptly, mayBorrow sets w.NoShare. w may be nil.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
 	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {
@@ -119,8 +124,10 @@ func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.
 	return false
 }
 
-// borrow asks peers for what b lacks of cost grains.
-func (l *Ledger) borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
+// borrow asks peers for the units that b lacks to pay cost, which is in milliunits. It adds the asks to out.
+func (l *Ledger) borrow(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+) {
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
 		l.Windows.Borrow(sh, v, b, c, cost, t, w, out)
@@ -129,7 +136,8 @@ func (l *Ledger) borrow(sh *table.Shard, v *roster.View, b *table.Bucket, c *rul
 	}
 }
 
-// Receive processes one packet of the node named from. It counts a packet that it does not understand.
+// Receive processes one packet from a peer, and adds any replies to out. from is the peer's node ID. If the packet cannot be
+// parsed, Receive counts it in l.Malformed.
 func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.Outbox) {
 	r := wire.Reader{B: packet}
 	understood := false
@@ -150,7 +158,7 @@ func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.O
 	}
 }
 
-// Encode appends b's counters to p. It reports false if the packet is too full for them.
+// Encode appends an update with b's counters to p. It returns false if the packet has no space for the update.
 func (l *Ledger) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
@@ -161,7 +169,8 @@ func (l *Ledger) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule
 	return true
 }
 
-// idle reports whether b has nothing left to remember. Unsent news does not keep a bucket alive.
+// idle reports whether b holds no state that still matters, so that it can be freed. An unsent update does not keep a bucket
+// alive.
 func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 	if b.Ask.Waiters != nil {
 		return false
@@ -175,7 +184,8 @@ func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 	return true
 }
 
-// Audit checks that the cluster has admitted no more than b's limit. It skips overflow cells.
+// Audit checks that the cluster has admitted no more than b's limit, and counts the findings in sh.Stats. It skips overflow
+// buckets.
 func (l *Ledger) Audit(sh *table.Shard, b *table.Bucket) {
 	if b.Overflow {
 		return

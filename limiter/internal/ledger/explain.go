@@ -7,19 +7,19 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// NoteRefusal remembers a refusal.
+// NoteRefusal remembers for Explain that the charge c was not admitted at the time ms, in Unix milliseconds.
 func NoteRefusal(sh *table.Shard, c *rule.Charge, ms int64, why rule.Reason) {
 	*sh.RefusalSlot(&c.Bucket) = table.RefusalNote{ID: c.Bucket, Millis: ms, Cost: c.Cost, Why: why}
 }
 
-// NewBucket returns a scratch bucket that belongs to no shard.
+// NewBucket returns an empty, temporary bucket that belongs to no shard.
 func NewBucket(id rule.BucketID, rl rule.Rule) *table.Bucket {
 	b := &table.Bucket{ID: id, Span: rule.SpanOf(rl.Window), Alg: rl.Algorithm, Limit: rl.Limit}
 	b.Subwindows = b.First[:0]
 	return b
 }
 
-// Explain implements Limiter.Explain for the bucket with the first name id.
+// Explain implements limiter.Limiter.Explain, apart from debts. id is the bucket's original ID, from before any reset.
 func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule.Explanation, ok bool) {
 	v := l.View.Load()
 	sh := &l.Shards[rule.ShardOf(&id)]
@@ -55,16 +55,17 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	return e, true
 }
 
-// ruleInMemory is the rule by which the bucket counts here, in its present generation or the first.
+// ruleInMemory returns the rule that this node last used for the bucket id. It looks for the bucket's current generation first,
+// and then for its original ID. It returns false if neither is in memory.
 func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule, bool) {
-	names := []rule.BucketID{*id}
+	ids := []rule.BucketID{*id}
 	if v.Generations != nil {
 		if g, ok := v.Generations.Names[*id]; ok {
-			names = []rule.BucketID{g.ID, *id}
+			ids = []rule.BucketID{g.ID, *id}
 		}
 	}
-	for i := range names {
-		if b := sh.Get(&names[i]); b != nil {
+	for i := range ids {
+		if b := sh.Get(&ids[i]); b != nil {
 			rl := rule.Rule{Limit: b.Limit, Window: b.Span.Window(), Algorithm: b.Alg}
 			if b.Tokens != nil {
 				rl.Limit, rl.Burst = b.Tokens.Limit, b.Tokens.Burst
@@ -77,28 +78,30 @@ func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule
 
 // Total is the state of a bucket in the whole cluster.
 type Total struct {
-	Used, UsedBefore rule.Milli // in the window, and in the one before
-	Remaining        int64      // whole units
-	Debt             int64      // whole units by which the bucket is below zero
-	// NextMillis is when a request would pass at the earliest, in Unix milliseconds, if nothing else is spent. It is 0 if no
-	// request can ever pass, or if no node can decide.
+	Used       rule.Milli // the amount that all nodes have spent in the current window
+	UsedBefore rule.Milli // the amount that all nodes spent in the previous fixed window
+	Remaining  int64      // the whole units that can still be spent
+	Debt       int64      // the whole units by which the bucket is below zero
+	// NextMillis is the earliest time at which the next request would pass if nothing else is spent, in Unix milliseconds. It is
+	// 0 if the request can never pass, or if no node can decide.
 	NextMillis int64
 }
 
-// Sum combines explanations that the nodes gave at about the same time. The result is exact if every node gave one. Fixed
-// windows other than that of the first part are left out. cost is the cost of the next request.
-func Sum(parts []rule.Explanation, cost int64) (total Total) {
-	defer deductDebt(&total, parts)
-	if len(parts) == 0 || !rule.ValidRule(&parts[0].Rule) {
+// Sum combines the explanations of one bucket that the nodes gave at about the same time. The result is exact if every node gave
+// an explanation. If the nodes are in different fixed windows, only the window of the first explanation counts. cost is the cost
+// of the next request, in units.
+func Sum(explanations []rule.Explanation, cost int64) (total Total) {
+	defer deductDebt(&total, explanations)
+	if len(explanations) == 0 || !rule.ValidRule(&explanations[0].Rule) {
 		return total
 	}
-	first := &parts[0]
+	first := &explanations[0]
 	g, now := rule.GridOf(&first.Rule), first.AtMillis
-	var f window.Forecast
-	var room int64
+	var forecast window.Forecast
+	var available int64
 	decided, idle := false, false
-	for i := range parts {
-		e := &parts[i]
+	for i := range explanations {
+		e := &explanations[i]
 		if e.Window != first.Window && g.Subwindows == 1 {
 			continue
 		}
@@ -107,31 +110,31 @@ func Sum(parts []rule.Explanation, cost int64) (total Total) {
 			continue
 		}
 		decided, idle = true, idle || e.Idle || e.Lost
-		room += max(int64(e.Room), 0)
-		for k := range f {
+		available += max(int64(e.Room), 0)
+		for k := range forecast {
 			if k < len(e.Free) {
-				f[k] += int64(e.Free[k])
+				forecast[k] += int64(e.Free[k])
 			} else {
-				f[k] += max(int64(e.Room), 0)
+				forecast[k] += max(int64(e.Room), 0)
 			}
 		}
 	}
 	windows := first.Rule.Algorithm != rule.TokenBucket
-	if total.Remaining = room / rule.Unit; windows {
+	if total.Remaining = available / rule.Unit; windows {
 		total.Remaining = max(first.Rule.Limit*rule.Unit-int64(total.Used), 0) / rule.Unit
 		if idle {
-			total.Remaining = min(total.Remaining, f[0]/rule.Unit)
+			total.Remaining = min(total.Remaining, forecast[0]/rule.Unit)
 		}
 	}
 	switch {
 	case !decided || cost > rule.MaxAtOnce(&first.Rule):
 	case windows:
-		total.NextMillis = f.When(g, g.At(now), cost*rule.Unit, now)
-	case room >= cost*rule.Unit:
+		total.NextMillis = forecast.When(g, g.At(now), cost*rule.Unit, now)
+	case available >= cost*rule.Unit:
 		total.NextMillis = now
 	default:
-		for i := range parts {
-			if at := parts[i].NextMillis; at != 0 && (total.NextMillis == 0 || at < total.NextMillis) {
+		for i := range explanations {
+			if at := explanations[i].NextMillis; at != 0 && (total.NextMillis == 0 || at < total.NextMillis) {
 				total.NextMillis = at
 			}
 		}
@@ -139,11 +142,11 @@ func Sum(parts []rule.Explanation, cost int64) (total Total) {
 	return total
 }
 
-// deductDebt corrects a total by the greatest debt that a node knows.
-func deductDebt(total *Total, parts []rule.Explanation) {
+// deductDebt subtracts from total the greatest debt that any of the explanations reports.
+func deductDebt(total *Total, explanations []rule.Explanation) {
 	var owed, next int64
-	for i := range parts {
-		if e := &parts[i]; e.Debt > owed {
+	for i := range explanations {
+		if e := &explanations[i]; e.Debt > owed {
 			owed, next = e.Debt, e.NextMillis
 		}
 	}

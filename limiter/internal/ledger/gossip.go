@@ -11,12 +11,24 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// News never grants a right. Every change in a current window is sent, however small: the client's next request may reach any
-// node, and Remaining must be right there. Overflow cells are not sent, because they stand for different buckets on each node.
-// DefaultGossipBytes keeps a node below 1 MiB a second, transfers and overhead included (TestGossip_HundredThousandBuckets).
+// An update tells the peers a bucket's counters, but never gives them a right to spend. Every change in a current window is sent,
+// however small. The client's next request may reach any node, and Verdict.Remaining must be right there. Overflow buckets are
+// not sent, because they stand for different buckets on each node.
+//
+// rule.DefaultGossipBytes keeps a node's traffic below 1 MiB a second, including transfers and overhead (see
+// TestGossip_HundredThousandBuckets).
 
-// onUpdates processes what a node says of its buckets. It reports whether the packet was well-formed; entries before a
-// fault are not taken in either.
+const (
+	// heartbeatEvery is the time without gossip to a peer after which this node sends it a heartbeat. Heartbeats ensure that a
+	// few lost asks do not make this node look dead for long. An idle node sends them less often (see maxIdleSleep in package
+	// limiter).
+	heartbeatEvery = 200 * time.Millisecond
+	// heartbeatEveryLarge replaces heartbeatEvery if this node has more than tokenbucket.MaxDirectPeers peers.
+	heartbeatEveryLarge = time.Second
+)
+
+// onUpdates merges a packet with a peer's counters. It reports whether the packet was well-formed. If any entry is malformed,
+// onUpdates merges none of the entries.
 func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
 	count := int(r.Byte())
 	check := r
@@ -38,9 +50,11 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// Updates writes packets of a type with the counters that changed since they were last sent, buckets near their limit first:
-// no new one once budget bytes are used up. What does not fit waits for the next call. It returns the bytes. emit gets each
-// packet, with no lock held, and must not keep it.
+// Updates encodes the window counters that have changed since they were last sent, and returns the number of bytes that it
+// emitted. kind is the packet type. Buckets near their limit come first. Once budget bytes are used up, Updates starts no new
+// packet, and the remaining buckets wait for the next call.
+//
+// Updates calls emit for each packet, with no lock held. emit must not retain the packet.
 func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
 	passes := table.DirtyNormal + 1
@@ -48,33 +62,59 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 		passes = table.DirtyUrgent + 1
 	}
 	p := table.UpdatePacket{Kind: kind, Buf: make([]byte, 0, rule.MaxPacket)}
-	out := func() {
+	flush := func() {
 		bytes += len(p.Buf)
 		emit(p.Buf)
 		p.Buf, p.Count = p.Buf[:0], 0
 	}
-	// Begin elsewhere each time, so that a budget that does not reach around starves no shard.
+	// Start at a different shard each time, so that no shard starves if the budget is too small for all of them.
 	first := int(l.nextShard.Add(1))
 	for pass := range passes {
 		for i := range l.Shards {
 			sh := &l.Shards[(first+i)%rule.ShardCount]
 			for bytes < budget && l.encodeShard(sh, v, t, pass, &p) {
-				out()
+				flush()
 			}
 		}
 	}
 	if p.Count > 0 {
-		out()
+		flush()
 	}
 	return bytes
 }
 
-// Heartbeat is a packet that only says that this node lives.
+// TokenUpdates is like Updates, but encodes the levels of the token buckets that have changed. mustForward is 1 if the receiver
+// must forward the updates to other nodes, and 0 otherwise.
+func (l *Ledger) TokenUpdates(t rule.Instant, budget int, mustForward uint8, emit func(packet []byte)) (bytes int) {
+	v := l.View.Load()
+	p := table.UpdatePacket{Kind: wire.TypeLevels, Pass: mustForward}
+	flush := func() {
+		if p.Count == 0 {
+			return
+		}
+		bytes += len(p.Buf)
+		emit(p.Buf)
+		p.Buf, p.Count = p.Buf[:0], 0
+	}
+	first := int(l.nextShard.Load())
+	for i := range l.Shards {
+		sh := &l.Shards[(first+i)%rule.ShardCount]
+		for bytes < budget && l.encodeShard(sh, v, t, table.DirtyTokens, &p) {
+			flush()
+		}
+	}
+	flush()
+	return bytes
+}
+
+// Heartbeat returns an update packet without entries. It only tells a peer that this node is alive.
 func (l *Ledger) Heartbeat(t rule.Instant) []byte {
 	return append(wire.AppendHeader(nil, l.Header(wire.TypeUpdates, t)), 0)
 }
 
-// encodeShard appends entries of one shard until it has no more of that kind of news, or reports that the packet is full.
+// encodeShard appends updates for the shard's dirty buckets to p, and marks those buckets clean. kind selects the dirty list,
+// such as table.DirtyUrgent. encodeShard reports whether dirty buckets remain because the packet is full. It locks the shard
+// itself.
 func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, kind int, p *table.UpdatePacket) bool {
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -82,22 +122,23 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 		return false
 	}
 	list := sh.Dirty[kind]
-	told := 0
-	for ; told < len(list) && p.HasSpace(); told++ {
-		b := sh.Slab[list[told]]
+	encoded := 0
+	for ; encoded < len(list) && p.HasSpace(); encoded++ {
+		b := sh.Slab[list[encoded]]
 		if !l.Encode(sh, v, b, t, p) {
 			break
 		}
 		b.Dirty = false
 	}
-	list = append(list[:0], list[told:]...)
+	list = append(list[:0], list[encoded:]...)
 	for i, index := range list {
 		sh.Slab[index].ListAt = int32(i)
 	}
 	sh.Dirty[kind] = list
 	for sh.Arena.Dirty[kind] > 0 && p.HasSpace() {
 		at := sh.Arena.NextDirty(sh.DirtyBlock[kind], kind)
-		if at == 0 { // begin again where the last packets left off, so that none waits for ever
+		// The search continues where the previous packet ended, so that no bucket starves. At the arena's end, it wraps around.
+		if at == 0 {
 			sh.DirtyBlock[kind] = 0
 			continue
 		}
@@ -110,7 +151,7 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 	return len(list) > 0 || sh.Arena.Dirty[kind] > 0
 }
 
-// GossipPeers is whom news goes to: every node that holds shares by the newest rosters.
+// GossipPeers returns the peers that receive this node's updates. These are all other nodes in the two newest rosters.
 func (l *Ledger) GossipPeers() []uint16 {
 	v := l.View.Load()
 	var to []uint16
@@ -132,7 +173,8 @@ func (l *Ledger) GossipPeers() []uint16 {
 	return to
 }
 
-// ExpectPeers notes since when each node of the audience belongs to it.
+// ExpectPeers records the monotonic time mono in Peer.AwaitedAt for each node that has become a gossip peer. It clears that field
+// for the nodes that are not gossip peers.
 func (l *Ledger) ExpectPeers(mono int64) {
 	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {
@@ -144,39 +186,10 @@ func (l *Ledger) ExpectPeers(mono int64) {
 	}
 }
 
-// TokenUpdates writes packets with what the token buckets hold that changed: no new one once budget bytes are used up. What
-// does not fit waits for the next call. pass is 1 if it is to be passed on. It returns the bytes.
-func (l *Ledger) TokenUpdates(t rule.Instant, budget int, pass uint8, emit func(packet []byte)) (bytes int) {
-	v := l.View.Load()
-	p := table.UpdatePacket{Kind: wire.TypeLevels, Pass: pass}
-	out := func() {
-		if p.Count == 0 {
-			return
-		}
-		bytes += len(p.Buf)
-		emit(p.Buf)
-		p.Buf, p.Count = p.Buf[:0], 0
-	}
-	first := int(l.nextShard.Load())
-	for i := range l.Shards {
-		sh := &l.Shards[(first+i)%rule.ShardCount]
-		for bytes < budget && l.encodeShard(sh, v, t, table.DirtyTokens, &p) {
-			out()
-		}
-	}
-	out()
-	return bytes
-}
-
-// Steady reports whether time alone brings no work: no change of the roster is under way, and nothing is relayed.
+// Steady reports whether the ledger needs no gossip rounds until a request or a packet arrives. This is so if no change of the
+// roster is in progress, and the cluster is too small to use relays.
 func (l *Ledger) Steady(t rule.Instant) bool {
-	ps := l.Tokens.Governing(l.View.Load(), t)
-	return ps != nil && ps.Until == rule.Forever && ps.UntilMono == rule.Forever && len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
+	phases := l.Tokens.Governing(l.View.Load(), t)
+	return phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever &&
+		len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
 }
-
-const (
-	// heartbeatEvery is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
-	// long; heartbeatEveryLarge the same if there are many. A resting node is quiet for up to restMost.
-	heartbeatEvery      = 200 * time.Millisecond
-	heartbeatEveryLarge = time.Second
-)

@@ -17,7 +17,7 @@ type tellers struct {
 	now     rule.Instant
 	ledgers []*ledger.Ledger
 	sent    []int
-	order   func(entry rule.BucketID) // called for each entry of news that the first sends
+	order   func(entry rule.BucketID) // called for each update that the first node sends
 }
 
 func newTellers(names ...string) *tellers {

@@ -14,7 +14,8 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// Depart ends this node's spending and giving permanently. When it returns no counter of a share changes any more.
+// Depart permanently stops this node from spending and lending. After Depart has returned, the counters of the node's shares no
+// longer change.
 func (l *Ledger) Depart() {
 	for i := range l.Shards {
 		sh := &l.Shards[i]
@@ -24,20 +25,22 @@ func (l *Ledger) Depart() {
 	}
 }
 
-// handoffLists returns what depart leaves, without the entries. applied is the newest leave that it takes into account. The lists
-// know nothing of a later leave that makes this node an heir.
+// handoffLists returns the lists that make up this node's handoff. own is the node's own list, still without its entries. others
+// are the lists that the node has inherited. applied is the log index of the newest leave that the lists take into account. If a
+// later leave makes this node an heir, the lists are incomplete.
 func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
-	for _, s := range list {
+	for _, epoch := range list {
 		switch {
-		case s.EarlierProcess && s.Boot != l.Boot:
-			own.LostThrough = max(own.LostThrough, s.To)
-		case s.EarlierProcess:
-			own.LostThrough = max(own.LostThrough, min(s.To, l.LostThrough))
+		case epoch.EarlierProcess && epoch.Boot != l.Boot:
+			own.LostThrough = max(own.LostThrough, epoch.To)
+		case epoch.EarlierProcess:
+			own.LostThrough = max(own.LostThrough, min(epoch.To, l.LostThrough))
 		}
-		if s.Ended-s.From > roster.RecordedMillis { // a shorter stretch saw no window end that has records
-			own.Ended = max(own.Ended, s.Ended)
+		// Only windows of at least roster.RecordedMillis have records. A shorter epoch cannot have lasted through such a window.
+		if epoch.Ended-epoch.From > roster.RecordedMillis {
+			own.Ended = max(own.Ended, epoch.Ended)
 		}
 	}
 	v := l.View.Load()
@@ -49,13 +52,14 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 	return own, others, v.Leave
 }
 
-// handoffEntries appends what one shard has to tell.
+// handoffEntries appends the handoff entries of one shard to out, and returns the result. It adds an entry for each subwindow
+// that the list own covers, if the subwindow is lost or has counters other than 0.
 func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster.HandoffEntry) []roster.HandoffEntry {
 	sh := &l.Shards[shard]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	if sh.Closed {
-		return out // nothing is written any more: whoever asked has gone
+		return out // The limiter is closed, so the caller no longer needs the handoff.
 	}
 	add := func(b *table.Bucket) {
 		if b.Alg != rule.FixedWindow && b.Alg != rule.SlidingWindow {
@@ -66,48 +70,55 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 {
 				continue
 			}
-			out = append(out, roster.HandoffEntry{ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: w.Lost})
+			out = append(out, roster.HandoffEntry{
+				ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: w.Lost,
+			})
 		}
 	}
-	sh.All(add) // the order decides nothing: entries are sorted by their receiver
+	sh.All(add) // The order does not matter, because the heir sorts the entries.
 	return out
 }
 
-// AddHandoff makes a list known to the next SetState.
-func (l *Ledger) AddHandoff(list [32]byte, q *roster.Handoff) {
+// AddHandoff stores a leaver's handoff under its SHA-256. The handoff takes effect when SetState passes a leave that names it.
+func (l *Ledger) AddHandoff(sum [32]byte, handoff *roster.Handoff) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
 	if l.handoffs == nil {
 		l.handoffs = make(map[[32]byte]*roster.Handoff)
 	}
-	l.handoffs[list] = q
+	l.handoffs[sum] = handoff
 }
 
-func (l *Ledger) DropHandoff(list [32]byte) {
+// DropHandoff removes the stored handoff whose SHA-256 is sum.
+func (l *Ledger) DropHandoff(sum [32]byte) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
-	delete(l.handoffs, list)
+	delete(l.handoffs, sum)
 }
 
+// HandoffCount returns the number of stored handoffs.
 func (l *Ledger) HandoffCount() int {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
 	return len(l.handoffs)
 }
 
+// HandoffNames returns the SHA-256 of each stored handoff, in no particular order.
 func (l *Ledger) HandoffNames() [][32]byte {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
-	return slices.Collect(maps.Keys(l.handoffs)) // the order decides nothing
+	return slices.Collect(maps.Keys(l.handoffs))
 }
 
-func (l *Ledger) Handoff(list [32]byte) *roster.Handoff {
+// Handoff returns the stored handoff whose SHA-256 is sum, or nil if there is no such handoff.
+func (l *Ledger) Handoff(sum [32]byte) *roster.Handoff {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
-	return l.handoffs[list]
+	return l.handoffs[sum]
 }
 
-// ExpireHandoffs drops the entries of lists whose windows are all over, by this node's clock and by the cluster's.
+// ExpireHandoffs frees the entries of each inherited handoff list whose windows have all ended. The windows must have ended both
+// by this node's clock and by the cluster's horizon.
 func (l *Ledger) ExpireHandoffs() {
 	v := l.View.Load()
 	now := min(l.History.Load().Millis, v.Horizon)
@@ -122,16 +133,21 @@ func (l *Ledger) ExpireHandoffs() {
 	}
 }
 
-// announce lets the others hear what this node inherited: they know the leavers' counters, and not those that are asked
-// from now on. Nodes that are new to the roster have heard nothing yet of what was spent before: they hear all of it.
+// announce marks buckets dirty after the view has changed from old to v, so that gossip sends the peers what they lack:
+//   - If this node has inherited a handoff list, announce marks the list's buckets. The peers know the leaver's counters, but
+//     from now on they borrow from this node.
+//   - If the roster has a new node, announce marks all buckets, because the new node has received no updates yet. It does the
+//     same if the inherited list was built from pledges.
 func (l *Ledger) announce(old, v *roster.View) {
 	for k := range v.InheritedLeaves {
 		list := v.InheritedLeaves[k].List
-		if list == nil || list.Entries.Load() == nil || slices.ContainsFunc(old.InheritedLeaves, func(g roster.InheritedLeave) bool { return g.List == list }) {
+		if list == nil || list.Entries.Load() == nil ||
+			slices.ContainsFunc(old.InheritedLeaves, func(g roster.InheritedLeave) bool { return g.List == list }) {
 			continue
 		}
 		for _, e := range *list.Entries.Load() {
-			if e.Overflow || list.OfPledges() { // pledges do not name their limits
+			// Overflow buckets are never gossiped. An entry built from a pledge has no limit, so it cannot create a bucket.
+			if e.Overflow || list.OfPledges() {
 				continue
 			}
 			sh := &l.Shards[rule.ShardOf(&e.ID)]
@@ -151,12 +167,14 @@ func (l *Ledger) announce(old, v *roster.View) {
 	}
 }
 
-// WriteHandoff writes the list of a ledger that departed.
-func WriteHandoff(w io.Writer, l *Ledger) (q roster.Bequest, err error) {
+// WriteHandoff writes l's handoff to w, and returns its description. The handoff holds l's own list of spending, followed by the
+// lists that l has inherited. The caller must have called l.Depart.
+func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
 	own, others, applied := l.handoffLists()
 	if len(others) >= roster.MaxLists {
-		others = others[len(others)-roster.MaxLists+1:] // what is left out gives nothing
+		// Drop the oldest lists. This is safe, because the heir gets no share from a list that it does not receive.
+		others = others[len(others)-roster.MaxLists+1:]
 	}
 	out.Bytes([]byte(roster.HandoffMagic))
 	out.Bytes(binary.LittleEndian.AppendUint16(nil, uint16(1+len(others))))
@@ -177,7 +195,7 @@ func WriteHandoff(w io.Writer, l *Ledger) (q roster.Bequest, err error) {
 	if out.Err == nil {
 		out.Err = out.W.Flush()
 	}
-	q = roster.Bequest{MarkMillis: l.History.Load().LatestWindow(), Applied: applied, Bytes: out.Count}
-	out.Digest.Sum(q.List[:0])
-	return q, out.Err
+	bequest = roster.Bequest{MarkMillis: l.History.Load().LatestWindow(), Applied: applied, Bytes: out.Count}
+	out.Digest.Sum(bequest.List[:0])
+	return bequest, out.Err
 }

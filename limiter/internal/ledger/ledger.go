@@ -22,21 +22,24 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Ledger is the deterministic part: every step takes the instant and gives back what to send. Given the same calls in
-// the same order it does the same. Shards are locked one by one in rising order; nothing here waits.
+// Ledger is the deterministic core of the limiter. Its methods take the current time as an argument, and hand the packets to send
+// back to the caller. The same calls in the same order give the same results. The ledger locks shards in rising order, and never
+// waits.
 type Ledger struct {
 	*table.Table
 	Windows window.Windows
 	Tokens  tokenbucket.Buckets
 
-	nextShard atomic.Uint32
+	nextShard atomic.Uint32 // selects the shard at which a gossip round starts
 	Relay     relay
-	Malformed atomic.Uint64 // packets not understood
+	Malformed atomic.Uint64 // counts the received packets that could not be parsed
 
 	handoffMu sync.Mutex
-	handoffs  map[[32]byte]*roster.Handoff // what leavers handed over
+	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leavers sent to this node, by SHA-256; guarded by handoffMu
 }
 
+// New returns a ledger with the buckets that it has restored from the files in c. The ledger cannot decide until the caller has
+// called SetState and has stored a clock history.
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
 	l.Relay.Updates.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
@@ -46,12 +49,19 @@ func New(c table.Config) *Ledger {
 	return l
 }
 
+// HighWaterMillis returns the high-water mark, which is the latest time at which the node may act, in Unix milliseconds.
 func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
-// Take charges all or none and fills verdicts. If shares that others are believed to hold would let the request pass, and w is
-// not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the caller takes again when w
-// is woken, or after a while, and at last, after leave, with a nil w. w must be one that no other call uses.
-func (l *Ledger) Take(t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox) (outcome rule.Outcome, pending bool) {
+// Take charges either all of the charges or none, and fills verdicts. It adds the packets to send to out.
+//
+// If w is not nil and the peers have reported enough spare units for the request, Take asks them for a loan. It then queues w at
+// the first bucket that lacks units, and returns with pending set to true. The caller must call Take again when w is woken, or
+// after w.Pause. To give up, the caller calls CancelWait, and then calls Take a last time with a nil w.
+//
+// Concurrent calls must not share w, unless w.Probe is true.
+func (l *Ledger) Take(
+	t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox,
+) (outcome rule.Outcome, pending bool) {
 	var mask uint64
 	for i := range charges {
 		mask |= 1 << rule.ShardOf(&charges[i].Bucket)
@@ -59,8 +69,11 @@ func (l *Ledger) Take(t rule.Instant, charges []rule.Charge, verdicts []rule.Ver
 	return l.takeLocked(t, charges, verdicts, w, out, mask)
 }
 
-func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox, mask uint64) (rule.Outcome, bool) {
-	v, h := l.View.Load(), l.History.Load()
+// takeLocked does the work of Take. It locks the shards whose bits are set in mask, and unlocks them before it returns.
+func (l *Ledger) takeLocked(
+	t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox, mask uint64,
+) (rule.Outcome, bool) {
+	v, history := l.View.Load(), l.History.Load()
 	closed := false
 	for m := mask; m != 0; m &= m - 1 {
 		sh := &l.Shards[bits.TrailingZeros64(m)]
@@ -68,7 +81,8 @@ func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []ru
 		l.Advance(sh, t.Millis)
 		closed = closed || sh.Closed
 	}
-	if w != nil && w.On != nil { // only now, or what came for it could be given away first
+	// Dequeue w only now that the shards are locked. Otherwise the units that arrived for it could be lent away first.
+	if w != nil && w.On != nil {
 		w.On.DropWaiter(w)
 	}
 	if closed {
@@ -84,8 +98,8 @@ func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []ru
 		rule.TicketOf(c).Charged, rule.TicketOf(c).ID = 0, v.Name(c.Bucket, c.Rule.Window, t.Millis)
 	}
 	outcome, pending := rule.Admitted, false
-	if !l.Windows.TakeHeadroom(v, h, charges, verdicts, t) {
-		outcome, pending = l.decide(v, h, charges, verdicts, t, w, out)
+	if !l.Windows.TakeHeadroom(v, history, charges, verdicts, t) {
+		outcome, pending = l.decide(v, history, charges, verdicts, t, w, out)
 	}
 	for m := mask; m != 0; m &= m - 1 {
 		l.Trim(&l.Shards[bits.TrailingZeros64(m)], t.Mono)
@@ -94,8 +108,12 @@ func (l *Ledger) takeLocked(t rule.Instant, charges []rule.Charge, verdicts []ru
 	return outcome, pending
 }
 
-// decide evaluates the rule for all charges and fills verdicts. The caller holds the shards' locks.
-func (l *Ledger) decide(v *roster.View, h *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) (rule.Outcome, bool) {
+// decide evaluates all charges without using cached headroom, and fills verdicts. It returns the same results as Take. The caller
+// holds the locks of the charges' shards.
+func (l *Ledger) decide(
+	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter,
+	out *wire.Outbox,
+) (rule.Outcome, bool) {
 	outcome := rule.Admitted
 	for i := range charges {
 		verdicts[i].Outcome = l.try(v, &charges[i], t)
@@ -130,14 +148,16 @@ func (l *Ledger) decide(v *roster.View, h *clock.History, charges []rule.Charge,
 			}
 		}
 	}
-	// If settle sent a packet, it may have given units away. Then what try found is out of date.
+	// If commit sent a packet, it may have given units away. The spare units that try found are then out of date, and must not be
+	// cached as headroom.
 	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
-		l.Windows.SaveHeadroom(v, h, &charges[i], &verdicts[i], t)
+		l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
 	}
 	return outcome, pending
 }
 
-// Peek is take without the charge, the waiting and the asking. What peers are believed to have counts as there.
+// Peek returns the verdict that Take would give for one charge, but does not charge, wait or borrow. It counts the spare units
+// that the peers have reported as available.
 func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	var verdict rule.Verdict
 	charges := [1]rule.Charge{charge}
@@ -163,7 +183,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	return verdict
 }
 
-// Refund gives back what take charged, in the window that it charged.
+// Refund gives back the units that Take charged, to the window in which they were charged.
 func (l *Ledger) Refund(charges []rule.Charge) {
 	for i := range charges {
 		c := &charges[i]
@@ -172,8 +192,9 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		}
 		sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
-		// A bucket that moved between its own counters and an overflow cell meanwhile is left alone: units stay spent.
-		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed { // closed: at looks into no record
+		// If the charge was counted in an overflow bucket, or its bucket has been replaced by one, the units stay spent. In a
+		// closed shard, BucketOf does not read the records file, so the call is safe.
+		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
 		}
 		sh.Mu.Unlock()
@@ -181,7 +202,7 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 	}
 }
 
-// Close ends all deciding and recording: when it returns, nothing touches the records any more.
+// Close stops the ledger from deciding and recording. After Close has returned, the ledger no longer accesses the mapped files.
 func (l *Ledger) Close() {
 	for i := range l.Shards {
 		sh := &l.Shards[i]
@@ -191,7 +212,7 @@ func (l *Ledger) Close() {
 	}
 }
 
-// SetState takes over a newer replicated state; one that is older than what is known changes nothing.
+// SetState applies a new replicated state. It ignores a state that is older than the current one.
 func (l *Ledger) SetState(s rule.State) {
 	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
 	v.Generations = roster.NewGenerations(s.Resets, l.View.Load().Generations)

@@ -91,7 +91,7 @@ func TestLedger_BucketNamedTwice(t *testing.T) {
 }
 
 // No packet panics, and none makes this node hold more than the limit: whatever comes in, what it admits in one
-// window stays within its base share and what cells brought, which only donors can make.
+// window stays within its base share and what transfers brought, which only donors can make.
 func FuzzReceive(f *testing.F) {
 	for _, p := range sim.SamplePackets() {
 		f.Add(p)

@@ -34,7 +34,7 @@ func modelParts(rl rule.Rule) int64 {
 
 func modelPart(rl rule.Rule, ms int64) int64 { return ms * modelParts(rl) / (rl.Window * 1000) }
 
-// passes reports whether cost more units fit every run that holds part n. A clock that stepped back has used later parts.
+// passes reports whether cost more units fit every window that holds subwindow n. A clock that stepped back has used later subwindows.
 func (m *model) passes(b int, rl rule.Rule, n, cost int64) bool {
 	left := m.left(b, rl, n)
 	for end := n + 1; end < n+modelParts(rl) && left >= cost; end++ {
@@ -43,7 +43,7 @@ func (m *model) passes(b int, rl rule.Rule, n, cost int64) bool {
 	return left >= cost
 }
 
-// left is the limit less what the run up to part n holds.
+// left is the limit less what the window up to subwindow n holds.
 func (m *model) left(b int, rl rule.Rule, n int64) int64 {
 	left := rl.Limit
 	for i := range modelParts(rl) {
@@ -52,7 +52,7 @@ func (m *model) left(b int, rl rule.Rule, n int64) int64 {
 	return left
 }
 
-// keeps reports whether the bucket's client keeps its limit with cost more units at ms, the latest time so far. It knows no parts.
+// keeps reports whether the bucket's client keeps its limit with cost more units at ms, the latest time so far. It ignores subwindows.
 func (m *model) keeps(b int, rl rule.Rule, ms, cost int64) bool {
 	for _, s := range m.sent {
 		if s.bucket == b && s.ms > ms-rl.Window*1000 {

@@ -9,44 +9,57 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// maxQueuedBytes bounds what waits to be passed on, in bytes.
+// maxQueuedBytes is the maximum size of each of the two buffers in a relayQueue.
 const maxQueuedBytes = 1 << 16
 
-// relay holds what others gave to pass on: counters, and levels of token buckets.
+// relay holds the state of the gossip rounds, including the updates that this node must forward for its peers.
+//
+// A node with more than tokenbucket.MaxDirectPeers peers does not send its updates to every peer. Instead, it divides the roster
+// into segments of about √n nodes. It sends its updates to its "mates", which are the other nodes of its own segment, and to one
+// "relay" in each other segment. Each relay forwards the updates to its own mates.
 type relay struct {
-	Updates, levels relayQueue
+	Updates relayQueue // window counters to forward
+	levels  relayQueue // token bucket levels to forward
 
-	// Only the goroutine that calls gossip uses the fields below.
-	turn   uint64
-	credit int // bytes that may still be sent to all together, and
-	own    int // of own news to each; both may be in debt by a packet
+	// Only the goroutine that calls Gossip uses the fields below.
+
+	// turn counts the gossip rounds. It rotates the choice of relays.
+	turn uint64
+	// credit is how many bytes this node may still send to all peers together, if it uses relays. The last packet of a round can
+	// make it negative.
+	credit int
+	// own is how many bytes of its own updates this node may still send to each peer. It can become negative like credit.
+	own int
+	// packet is a reusable buffer for forward.
 	packet []byte
-	// batching means that buckets far from their limit wait for the next round. A busy node tells them in every second round,
-	// which halves its packets. If the budget does not reach around, no round is left out.
+	// batching is true if the buckets that are far from their limit must wait for the next round. A busy node sends their updates
+	// only in every second round, which halves its packets. If the budget is too small for all updates, the node skips no round.
 	batching bool
 }
 
-// relayQueue holds groups of packets of a type, in the order in which they came.
+// relayQueue holds the groups that wait to be forwarded, oldest first. A group is a series of updates from one node, with a
+// header that names the node.
 type relayQueue struct {
-	kind   uint8
-	mu     sync.Mutex
-	groups []byte
-	Ends   []int // of each group in groups
+	kind   uint8      // the type of the packets that carry the groups
+	mu     sync.Mutex // guards groups and Ends
+	groups []byte     // the groups that have arrived since the last gossip round, concatenated
+	Ends   []int      // the offset in groups at which each group ends
 
-	// As above.
+	// Sending holds the groups that are ready to be sent, concatenated. Only the goroutine that calls Gossip uses it.
 	Sending []byte
-	cuts    []int
+	// cuts holds the offset in Sending at which each group ends.
+	cuts []int
 }
 
-// Gossip sends news and passes on what others told, at most budget bytes in the long run if called once an interval. send
-// must not keep packet; no lock is held.
+// Gossip runs one gossip round. It sends this node's updates, and forwards the updates that it relays for its peers. On average,
+// a call sends at most budget bytes to all peers together. Gossip calls send with no lock held. send must not retain the packet.
 func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packet []byte)) {
 	if l.Restarted.Swap(false) {
 		l.MarkAllDirty()
 	}
 	to := l.GossipPeers()
 	if len(to) == 0 {
-		return // the news waits until another node joins
+		return // The buckets stay dirty until another node joins.
 	}
 	l.Relay.turn++
 	l.Tokens.AskClocks(t, to, send)
@@ -54,28 +67,28 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	if len(to) <= tokenbucket.MaxDirectPeers {
 		each := max(budget/len(to), 1)
 		l.Relay.own = min(l.Relay.own+each, each)
-		tell := func(packet []byte) {
+		emit := func(packet []byte) {
 			for _, p := range to {
 				send(p, packet)
 			}
 		}
-		l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 0, tell)
-		told := l.Updates(t, l.Relay.own, wire.TypeUpdates, tell)
-		l.Relay.own -= told
-		l.Relay.batching = !l.Relay.batching && told > rule.MaxPacket && l.Relay.own > 0
+		l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 0, emit)
+		sent := l.Updates(t, l.Relay.own, wire.TypeUpdates, emit)
+		l.Relay.own -= sent
+		l.Relay.batching = !l.Relay.batching && sent > rule.MaxPacket && l.Relay.own > 0
 		return
 	}
-	l.Relay.batching = false // relays take a round already
+	l.Relay.batching = false // Relaying already delays each update by one round.
 	r := &v.Rosters[len(v.Rosters)-1]
 	mates, relays := l.routes(r, to, t.Mono)
-	// Of each byte of own news mates and relays get a copy from here, and all others one from the relays: as much as this
-	// node has to pass on for them.
+	// This node sends each byte of its own updates to its mates and to the relays, and the relays send it to all other nodes. In
+	// return, this node forwards about as much for its peers. So each byte costs about len(to)+len(relays) bytes of budget.
 	each := max(budget/(len(to)+len(relays)), 1)
 	l.Relay.own = min(l.Relay.own+each, each)
 	l.Relay.credit = min(l.Relay.credit+max(budget, 1), max(budget, 1))
 	l.Relay.Updates.take()
 	l.Relay.levels.take()
-	tell := func(q *relayQueue) func(packet []byte) {
+	emit := func(q *relayQueue) func(packet []byte) {
 		return func(packet []byte) {
 			for _, p := range relays {
 				send(p, packet)
@@ -85,9 +98,10 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 			q.cuts = append(q.cuts, len(q.Sending))
 		}
 	}
-	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, tell(&l.Relay.levels))
-	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, tell(&l.Relay.Updates))
-	// Neither kind keeps the other from being passed on: levels get half, and what counters leave.
+	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, emit(&l.Relay.levels))
+	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, emit(&l.Relay.Updates))
+	// Neither queue may starve the other. Levels get half of the credit first. Window counters get the rest, and levels then get
+	// whatever is still left.
 	rest := l.Relay.credit / 2
 	l.Relay.credit -= rest
 	l.forward(t, &l.Relay.levels, mates, send)
@@ -98,8 +112,8 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	l.Relay.levels.shed()
 }
 
-// SendHeartbeats tells those that were told nothing lately that this node lives. In large clusters each hears most nodes
-// through others, so every one would be due all the time.
+// SendHeartbeats sends a heartbeat to each gossip peer to which this node has sent no gossip recently. In a large cluster, most
+// updates travel through relays, so nearly every peer would be due all the time. The interval is therefore longer there.
 func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []byte)) {
 	to := l.GossipPeers()
 	quiet := int64(heartbeatEvery)
@@ -118,8 +132,9 @@ func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []
 	}
 }
 
-// routes are the nodes of this node's own segment of r, and one of each other segment. Nodes of to that r does not list
-// are told like mates.
+// routes returns the peers to which this node sends updates in a large cluster. mates are the other nodes in this node's segment
+// of the roster r, and the peers in to that r does not list. relays has one node of each other segment. routes prefers a relay
+// that has sent a packet shortly before the monotonic time mono.
 func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
 	size := segmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
@@ -132,7 +147,7 @@ func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, rela
 			}
 			continue
 		}
-		// Nodes begin at different places, so that they do not all pick the same relay.
+		// Each node starts at a different position in the segment, so that the nodes do not all pick the same relay.
 		start := int((l.Relay.turn + uint64(max(r.Self, 0))) % uint64(len(segment)))
 		pick := segment[start]
 		for i := range segment {
@@ -152,7 +167,7 @@ func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, rela
 	return mates, relays
 }
 
-// segmentSize is ⌈√n⌉.
+// segmentSize returns the number of nodes in each segment of a roster of n nodes, which is ⌈√n⌉.
 func segmentSize(n int) int {
 	size := 1
 	for size*size < n {
@@ -161,7 +176,7 @@ func segmentSize(n int) int {
 	return size
 }
 
-// take moves what was given to pass on to where the caller of gossip finds it.
+// take moves the newly arrived groups to r.Sending, where Gossip can use them without the lock.
 func (r *relayQueue) take() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +188,7 @@ func (r *relayQueue) take() {
 	r.groups, r.Ends = r.groups[:0], r.Ends[:0]
 }
 
-// push queues one group to pass on; one too many is dropped, like a packet lost.
+// push queues one group for forwarding. If the queue is full, push drops the group, which has the same effect as a lost packet.
 func (r *relayQueue) push(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -184,7 +199,7 @@ func (r *relayQueue) push(group []byte) {
 	r.Ends = append(r.Ends, len(r.groups))
 }
 
-// forward sends as many groups to the mates as the credit allows.
+// forward sends the groups in r.Sending to all mates, until no group is left or l.Relay.credit is used up.
 func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
 	for done < len(r.cuts) && l.Relay.credit > 0 {
@@ -204,7 +219,7 @@ func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send fun
 	r.drop(from, done)
 }
 
-// shed drops what waits beyond maxQueuedBytes bytes, the oldest first.
+// shed drops the oldest groups from r.Sending until at most maxQueuedBytes remain.
 func (r *relayQueue) shed() {
 	from, done := 0, 0
 	for done < len(r.cuts) && len(r.Sending)-from > maxQueuedBytes {
@@ -216,26 +231,27 @@ func (r *relayQueue) shed() {
 	}
 }
 
-// drop takes off the first done groups, of from bytes.
-func (r *relayQueue) drop(from, done int) {
-	r.Sending = append(r.Sending[:0], r.Sending[from:]...)
+// drop removes the given number of groups from the front of r.Sending. bytes is their total length.
+func (r *relayQueue) drop(bytes, groups int) {
+	r.Sending = append(r.Sending[:0], r.Sending[bytes:]...)
 	left := r.cuts[:0]
-	for _, cut := range r.cuts[done:] {
-		left = append(left, cut-from)
+	for _, cut := range r.cuts[groups:] {
+		left = append(left, cut-bytes)
 	}
 	r.cuts = left
 }
 
-// onRelay processes a packet of groups: counters or levels, of the sender or of other nodes. It reports whether the packet was
+// onRelay merges a packet of groups, which hold window counters or token bucket levels. The groups may come from the sender or
+// from other nodes. If the sender asks for it, onRelay also queues the groups for forwarding. It reports whether the packet was
 // well-formed. A malformed packet has no effect.
 func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
-	pass := r.Byte()
+	mustForward := r.Byte()
 	count := int(r.Byte())
 	check := r
 	for range count {
-		l.mergeGroup(t, h.Kind, &check, &roster.View{}) // an empty view knows no sender, so this only reads
+		l.mergeGroup(t, h.Kind, &check, &roster.View{}) // An empty view knows no sender, so this call only parses the group.
 	}
-	if !check.Done() || pass > 1 {
+	if !check.Done() || mustForward > 1 {
 		return false
 	}
 	if _, ok := l.Sender(t, from, h, l.SelfHash); !ok {
@@ -247,35 +263,36 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	}
 	for range count {
 		rest := r.B
-		if l.mergeGroup(t, h.Kind, &r, v) && pass == 1 {
+		if l.mergeGroup(t, h.Kind, &r, v) && mustForward == 1 {
 			queue.push(rest[:len(rest)-len(r.B)])
 		}
 	}
 	return true
 }
 
-// mergeGroup reads one group of counters or levels. If the group comes from another node that v knows, it merges the entries.
-// It reports whether there were such entries.
-func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (heard bool) {
+// mergeGroup reads one group of window counters or token bucket levels from r. If the group comes from a peer that v knows,
+// mergeGroup merges its entries. It reports whether it merged any entry.
+func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (merged bool) {
 	if kind == wire.TypeLevels {
 		r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {
 			if peer, known := find(v, g.Sender); known && g.Sender != l.SelfHash {
 				l.Tokens.Merge(t, peer, g, mono, &e)
-				heard = true
+				merged = true
 			}
 		})
-		return heard
+		return merged
 	}
 	r.Group(func(g wire.Header, name *wire.BucketName, c *wire.Counters) {
 		if peer, known := find(v, g.Sender); known && g.Sender != l.SelfHash {
 			l.Windows.Merge(t, peer, g, name, c)
-			heard = true
+			merged = true
 		}
 	})
-	return heard
+	return merged
 }
 
-// find is the peer with a hash by the newest rosters.
+// find returns the number of the peer whose node ID has the given hash. It returns false if neither of the two newest rosters has
+// such a node.
 func find(v *roster.View, hash uint64) (uint16, bool) {
 	for i := len(v.Rosters) - 1; i >= max(len(v.Rosters)-2, 0); i-- {
 		for pos, h := range v.Rosters[i].Hashes {

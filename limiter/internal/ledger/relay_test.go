@@ -76,7 +76,7 @@ func bucketOf(s *sim.Sim, n *sim.SimNode, b int) *table.Bucket {
 	return n.Led.Shards[rule.ShardOf(&s.Buckets[b].ID)].Get(&s.Buckets[b].ID)
 }
 
-// rounds lets every node send its news, count times; packets arrive in between.
+// rounds lets every node send its updates, count times; packets arrive in between.
 func rounds(s *sim.Sim, count int) {
 	for range count {
 		s.Gossip()
@@ -125,7 +125,7 @@ func TestRelay_LevelsReachEveryone_Long(t *testing.T) {
 	}
 }
 
-// entriesHeard is how many entries of news all nodes took in so far.
+// entriesHeard is how many updates all nodes have merged so far.
 func entriesHeard(s *sim.Sim) (entries int) {
 	for _, n := range s.Nodes {
 		for i := range n.Led.Shards {
@@ -288,7 +288,7 @@ func bytesGrowLinearly(t *testing.T, rl rule.Rule) {
 	}
 }
 
-// Each other node is told at least so often that this one lives, whoever passes its news on.
+// Each other node is told at least so often that this one lives, whoever relays its updates.
 func TestRelay_SignsOfLife(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -2,8 +2,8 @@ package ledger
 
 import "sluice/limiter/internal/table"
 
-// sweepPacked looks at up to n packed buckets, drops windows that are gone and forgets buckets with nothing left to
-// remember. It moves the others together.
+// sweepPacked examines up to n packed buckets. It audits them, drops their expired subwindows, and frees the buckets whose state
+// no longer matters. It moves the unchanged buckets to fuller pages of the arena, so that nearly empty pages can be released.
 func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 	for ; n > 0; n-- {
 		at := sh.Arena.Next(sh.SweepBlock)
@@ -23,11 +23,12 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 			}
 			continue
 		}
-		// Its record may be another's from here on: nothing may read the old block.
-		h := table.IndexHash(&b.ID)
+		// The bucket's record may now be reused by another bucket. The old block may refer to that record, so it must not be read
+		// again.
+		hash := table.IndexHash(&b.ID)
 		if idle {
 			sh.Arena.Free(at)
-			sh.Index.Change(h, at, table.Tombstone)
+			sh.Index.Change(hash, at, table.Tombstone)
 			sh.Forget(b)
 			continue
 		}
@@ -35,28 +36,31 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 		sh.Arena.Free(at)
 		sh.Buf = l.Records.AppendPacked(sh.Buf[:0], b)
 		to := sh.Arena.Alloc(len(sh.Buf))
-		if to == 0 { // it got its name back from the record, and the arena is full
-			full := sh.Alloc()
-			i := full.Index
-			*full = *b
-			full.Index = i
-			full.Subwindows = append(full.First[:0], b.Subwindows...)
+		// The packed form has grown, because it now holds the ID that was in the record. If the arena has no space for it, the
+		// bucket stays unpacked.
+		if to == 0 {
+			unpacked := sh.Alloc()
+			i := unpacked.Index
+			*unpacked = *b
+			unpacked.Index = i
+			unpacked.Subwindows = append(unpacked.First[:0], b.Subwindows...)
 			sh.Scratch = nil
 			if kind >= 0 {
-				sh.ListDirty(full, kind)
+				sh.ListDirty(unpacked, kind)
 			}
-			sh.Index.Change(h, at, table.EntryFull|table.Entry(i))
+			sh.Index.Change(hash, at, table.EntryFull|table.Entry(i))
 			continue
 		}
 		copy(sh.Arena.Bytes(to), sh.Buf)
 		if kind >= 0 {
 			sh.Arena.SetDirty(to, kind)
 		}
-		sh.Index.Change(h, at, to)
+		sh.Index.Change(hash, at, to)
 	}
 }
 
-// SweepShard looks at up to n buckets of either form and frees those with nothing left to remember.
+// SweepShard examines up to n packed and n unpacked buckets. It audits them, and frees the buckets whose state no longer matters.
+// The caller holds the shard's lock.
 func (l *Ledger) SweepShard(sh *table.Shard, n int) {
 	if sh.Closed {
 		return
@@ -79,14 +83,15 @@ func (l *Ledger) SweepShard(sh *table.Shard, n int) {
 	}
 }
 
-// SweepOverflows frees overflow cells whose windows are gone. They are few.
+// SweepOverflows frees the overflow buckets whose windows have expired. A shard has few overflow buckets, so each call examines
+// all of them. The caller holds the shard's lock.
 func (l *Ledger) SweepOverflows(sh *table.Shard) {
 	if sh.Closed {
 		return
 	}
-	for id, c := range sh.Overflows { // the order decides nothing
-		l.DropExpired(c)
-		if l.idle(sh, c) {
+	for id, b := range sh.Overflows { // The random order does not affect the result.
+		l.DropExpired(b)
+		if l.idle(sh, b) {
 			delete(sh.Overflows, id)
 		}
 	}

@@ -10,28 +10,35 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// borrowOrRefuse asks for what the refused charges lack. If the peers are not believed to have enough for this request and for those
-// already waiting, the request is refused at once. Only the hopeless charges then stay refused, because the other policies do
-// not object.
-func (l *Ledger) borrowOrRefuse(v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox) bool {
-	if !w.Probe { // all requests share the probe
+// borrowOrRefuse asks the peers for the units that the refused charges lack, and queues w. It reports whether the request is
+// pending. If w is a probe, borrowOrRefuse neither asks nor queues.
+//
+// The peers must have reported enough spare units for this request and for the requests that already wait. Otherwise the request
+// is refused at once, unless it can move on to the next subwindow. The verdict of each charge that a loan could have covered then
+// becomes Admitted, because its policy is not the reason for the refusal.
+func (l *Ledger) borrowOrRefuse(
+	v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+) bool {
+	if !w.Probe { // All requests share one probe, so it must not be modified.
 		w.NoShare = false
 	}
-	var hopeful uint64 // by index; a request of more charges than bits is refused by all of those beyond
-	hopeless := false
+	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit, so they stay refused
+	// if the request is refused.
+	var borrowable uint64
+	exhausted := false
 	for i := range charges {
 		if verdicts[i].Outcome != rule.Refused {
 			continue
 		}
 		if l.mayBorrow(v, charges, i, t, w) {
-			hopeful |= 1 << i
+			borrowable |= 1 << i
 		} else {
-			hopeless = true
+			exhausted = true
 		}
 	}
-	if hopeless {
+	if exhausted {
 		for i := range charges {
-			if hopeful&(1<<i) != 0 {
+			if borrowable&(1<<i) != 0 {
 				verdicts[i].Outcome = rule.Admitted
 			}
 		}
@@ -41,7 +48,7 @@ func (l *Ledger) borrowOrRefuse(v *roster.View, charges []rule.Charge, verdicts 
 		return true
 	}
 	var on *table.Bucket
-	var units, overdueAt int64
+	var cost, overdueAt int64
 	sent := len(out.To)
 	if !w.Waited {
 		w.Rounds = 0
@@ -55,7 +62,7 @@ func (l *Ledger) borrowOrRefuse(v *roster.View, charges []rule.Charge, verdicts 
 		l.borrow(sh, v, b, c, rule.TotalCost(charges, i)*rule.Unit, t, w, out)
 		overdueAt = max(overdueAt, b.Ask.OverdueAt)
 		if on == nil {
-			on, units = b, rule.TotalCost(charges, i)*rule.Unit
+			on, cost = b, rule.TotalCost(charges, i)*rule.Unit
 		}
 	}
 	if on == nil {
@@ -65,12 +72,13 @@ func (l *Ledger) borrowOrRefuse(v *roster.View, charges []rule.Charge, verdicts 
 	w.Millis, w.Subwindow = t.Millis, on.Grid().At(t.Millis)
 	w.Retried(t.Mono, overdueAt)
 	if !w.Stuck() || !l.Windows.MoveOn(charges, verdicts, t, w) {
-		on.AddWaiter(w, units)
+		on.AddWaiter(w, cost)
 	}
 	return true
 }
 
-// CancelWait takes w off the bucket it waits on. charges are those it was left with.
+// CancelWait removes w from the queue of the bucket that it waits for. charges must be the charges that were passed to Take with
+// w.
 func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	var mask uint64
 	for i := range charges {
@@ -85,15 +93,19 @@ func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	l.Unlock(mask)
 }
 
-// Arrival returns t with the wall clock's time at which the request arrived, or to which MoveOn moved it. Its loans are for that part.
-// Counted in a later one, the request would also be in the way when its client comes back after one window.
+// Arrival returns the instant at which to retry the waiting request w, given the current instant t. It sets the wall-clock time
+// back to when the request arrived, or to where window.Windows.MoveOn has moved it. If that time is too long ago, Arrival returns
+// t unchanged.
+//
+// There are two reasons for this. The request's loans belong to the subwindow of its arrival. And if the request counted in a
+// later subwindow, it would still count when its client returns one window later.
 func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant) rule.Instant {
 	w.NowMillis = t.Millis
-	most := min(l.SkewMillis, 2*roster.LongWait/1e6) // donors serve no older part
+	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6) // Peers do not lend in an older subwindow.
 	if slices.ContainsFunc(charges, func(c rule.Charge) bool { return c.Rule.Algorithm == rule.TokenBucket }) {
-		most = roster.MaxPause / 1e6 // their rosters go by the clock
+		maxAge = roster.MaxPause / 1e6 // The wall clock selects a token bucket's roster, so the time must stay nearly current.
 	}
-	if t.Millis > w.Millis && t.Millis <= w.Millis+most {
+	if t.Millis > w.Millis && t.Millis <= w.Millis+maxAge {
 		t.Millis = w.Millis
 	}
 	return t

@@ -6,7 +6,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// finish notes an end of a decision and checks the limit.
+// finish counts the final outcome of the request r at node n, and checks its verdicts. If the request was admitted, finish also
+// records the spending and checks the limit.
 func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 	for i := range r.Charges {
 		s.checkVerdict(n, r, i, outcome)
@@ -23,7 +24,8 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 			s.At(k).Used += c.Cost
 			s.logf("%s admits %d of %d, %+v", n.ID, c.Cost, c.Rule.Limit, k)
 			if rule.TicketOf(c).Charged != k.N+1 || s.names[rule.TicketOf(c).ID] != k.SimName {
-				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v", s.names[rule.TicketOf(c).ID], rule.TicketOf(c).Charged-1, k)
+				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v",
+					s.names[rule.TicketOf(c).ID], rule.TicketOf(c).Charged-1, k)
 			}
 		}
 		for i, k := range r.windows {
@@ -47,31 +49,33 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 	}
 }
 
-// checkVerdict holds what the headers say against what was decided.
-func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, whole rule.Outcome) {
+// checkVerdict checks that the verdict for the i-th charge of r is consistent with the charge. overall is the outcome of the
+// whole request. In a calm schedule, checkVerdict also checks that Remaining does not rise without cause (I4).
+func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcome) {
 	c, v := &r.Charges[i], &r.Verdicts[i]
-	most, patience := c.Rule.Limit, c.Rule.Seconds((s.Clock(n)-r.stale)/1000)
+	most, maxRetryAfter := c.Rule.Limit, c.Rule.Seconds((s.Clock(n)-r.stale)/1000)
 	if c.Rule.Algorithm == rule.TokenBucket {
-		most, patience = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
+		most, maxRetryAfter = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
 	}
-	bad := v.Remaining < 0 || v.Remaining > most || v.Limit != c.Rule.Limit || v.Outcome > whole
+	bad := v.Remaining < 0 || v.Remaining > most || v.Limit != c.Rule.Limit || v.Outcome > overall
 	switch v.Outcome {
 	case rule.Admitted:
 		bad = bad || v.RetryAfter != 0
 	case rule.Refused:
-		bad = bad || v.RetryAfter < 1 || v.RetryAfter > patience || v.Remaining >= c.Cost
+		bad = bad || v.RetryAfter < 1 || v.RetryAfter > maxRetryAfter || v.Remaining >= c.Cost
 	case rule.Undecided:
 		bad = bad || v.RetryAfter < 1
 	default:
 		bad = true
 	}
 	if bad {
-		s.fail("verdict: outcome %d of %+v with %+v", whole, *c, *v)
+		s.fail("verdict: outcome %d of %+v with %+v", overall, *c, *v)
 	}
 	if !s.opt.Calm || v.Outcome != rule.Admitted || c.Rule.Algorithm == rule.TokenBucket {
 		return
 	}
-	// I4: inside a part Remaining rises only by what slid out for the clock furthest ahead.
+	// I4: within one subwindow, Remaining may rise only by the units that have slid out of the window according to the clock that
+	// is furthest ahead.
 	b := r.on[i]
 	now := simSaid{r.windows[i].N, v.Remaining, s.Clock(n) - r.stale, c.Rule.Limit}
 	if old, ok := n.said[b]; ok && old.n == now.n && old.limit == now.limit && now.ms >= old.ms {
@@ -92,17 +96,17 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, whole rule.Outcome)
 	n.said[b] = now
 }
 
-// check is I1 for the runs that hold part k.
+// check checks that no window that contains the subwindow k has admitted more than its limit (I1).
 func (s *Sim) check(k SimKey) {
 	rl := s.Buckets[k.Bucket].Rule
 	g := rule.GridOf(&rl)
 	for end := k; end.N <= g.Last(k.N); end.N++ {
 		if t := s.tally[end]; t == nil || t.Used <= 0 {
-			continue // an earlier run holds as much
+			continue // An earlier window holds at least as much.
 		}
 		var used, limit int64
 		for n := g.First(end.N); n <= end.N; n++ {
-			if t := s.tally[s.earlierPart(end, n)]; t != nil {
+			if t := s.tally[s.earlierSubwindow(end, n)]; t != nil {
 				used, limit = used+t.Used, max(limit, t.limit)
 			}
 		}
@@ -112,7 +116,8 @@ func (s *Sim) check(k SimKey) {
 	}
 }
 
-// Audit lets a node's auditor look at all buckets, and holds that it finds no excess where there is none.
+// Audit runs n's auditor on all buckets, and returns the excess that it has found, in milliunits. The simulator checks the limit
+// itself, so any excess is a false alarm and fails the simulation.
 func (s *Sim) Audit(n *SimNode) (over uint64) {
 	for i := range s.Buckets {
 		id := &s.Buckets[i].ID

@@ -9,7 +9,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// simDisk is a file that outlives its process.
+// simDisk is an in-memory file that survives a restart of its simulated node.
 type simDisk struct{ data []byte }
 
 func (d *simDisk) WriteAt(p []byte, at int64) (int, error) {
@@ -21,19 +21,23 @@ func (*simDisk) Sync() error { return nil }
 
 func (*simDisk) Close() error { return nil }
 
-// debtSim adds charges after the answer to a simulation of one bucket. Payments are checked like all admissions (I1). Nothing is
-// lost: whenever a node that has heard its peers admits a request, the limit has had the time to cover all that was charged.
+// debtSim is a simulation of one bucket with debts, which arise from charges after the answer. Payments of debts are checked
+// against the limit like all admissions (I1).
+//
+// debtSim also checks that no charge is lost. Whenever a node that has heard from its peers admits a request, enough time must
+// have passed for the limit to cover all charges so far.
 type debtSim struct {
 	*Sim
-	off            rule.Safeguards
-	began, charged int64
+	off     rule.Safeguards // the safeguards that are switched off
+	began   int64           // the time at which the simulation began, in Unix milliseconds
+	charged int64           // the units charged so far, including admitted requests
 }
 
 func (s *debtSim) charge(cost int64) rule.Charge {
 	return rule.Charge{Bucket: s.Buckets[0].ID, Rule: s.Buckets[0].Rule, Cost: cost}
 }
 
-// attach gives a node that has started its collector.
+// attach gives a newly started node its debt collector, and loads the debts from the node's disk.
 func (s *debtSim) attach(n *SimNode) {
 	SwitchOff(s.off)(n.Led)
 	n.debts = &debt.Collector{
@@ -61,6 +65,7 @@ func (s *debtSim) anyNode() *SimNode {
 	return up[s.Rng.IntN(len(up))]
 }
 
+// collect lets each running node pay its debts and gossip once.
 func (s *debtSim) collect() {
 	for _, n := range s.running() {
 		n.debts.Collect()
@@ -69,13 +74,13 @@ func (s *debtSim) collect() {
 	}
 }
 
-// request is Take for one unit. It reports whether the request passed.
+// request simulates Limiter.Take for one unit at node n. It reports whether the request was admitted.
 func (s *debtSim) request(n *SimNode) bool {
 	c := s.charge(1)
 	if n.debts.RefusedForDebt([]rule.Charge{c}, make([]rule.Verdict, 1)) || n.debts.TakeOne(c).Outcome != rule.Admitted {
 		return false
 	}
-	// One more limit is the margin for beliefs: a node may count on units that a silent peer has spent.
+	// The check allows one additional limit as a margin, because a node may count on units that a silent peer has already spent.
 	g := rule.GridOf(&c.Rule)
 	covered := c.Rule.Limit * (2 + (g.At(s.Now)-g.At(s.began))/g.Subwindows)
 	if c.Rule.Algorithm == rule.TokenBucket {
@@ -87,11 +92,16 @@ func (s *debtSim) request(n *SimNode) bool {
 	return true
 }
 
-// DebtSchedule makes charges while packets are lost and nodes are killed. Then the network heals, but packets are replayed, and
-// nodes die for a while or for good.
+// DebtSchedule runs the debt simulation for a seed with the safeguards in off switched off. It returns the failure, or "".
+//
+// First, the simulation creates debts while packets are lost and nodes are killed. Then packets are no longer lost, but old
+// packets are replayed, and nodes restart or stay down.
 func DebtSchedule(seed uint64, off rule.Safeguards) string {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 9))}
-	rl := rule.Rule{Limit: int64(g.pick(6, 100, 1e6)), Window: int64(g.pick(10, 10, 60)), Algorithm: []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.TokenBucket}[seed%3]}
+	rl := rule.Rule{
+		Limit: int64(g.pick(6, 100, 1e6)), Window: int64(g.pick(10, 10, 60)),
+		Algorithm: []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.TokenBucket}[seed%3],
+	}
 	rl.Burst = rl.Limit * int64(Btoi(rl.Algorithm == rule.TokenBucket))
 	s := &debtSim{Sim: RestingSim(seed, g.pick(1, 2, 3, 3, 5), rl), off: off}
 	s.began, s.loss, s.repeat = s.Now, g.pick(0, 30, 100), g.pick(0, 30)
@@ -116,7 +126,7 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 		s.Advance(debt.MaxCollectPause)
 		s.collect()
 	}
-	// Even one node alone works the debts off by then.
+	// By the time end, even a single node would have paid all debts.
 	end := s.Now + int64(len(s.Nodes)+2)*(s.charged/rl.Limit+3)*rl.Window*1000
 	for round, owed := 0, s.charged; s.Failure == ""; round++ {
 		switch n := s.Nodes[g.rng.IntN(len(s.Nodes))]; {
@@ -126,12 +136,14 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 		default:
 			restart(n)
 		}
-		if len(s.old) > 0 && s.charged == owed { // until a request has passed
+		if len(s.old) > 0 && s.charged == owed { // Replay packets only until the first request is admitted.
 			s.post(s.old[g.rng.IntN(len(s.old))], 0)
 		}
 		s.Advance(debt.MaxCollectPause)
-		// A request may come before the collectors, but not each time: a dead node's share would stand for a small debt for ever.
-		if g.rng.IntN(4) > 0 && s.request(s.anyNode()) && !slices.ContainsFunc(s.running(), func(n *SimNode) bool { return n.debts.Debts.Count() > 0 }) {
+		// In most rounds, a request arrives before the collectors run. Some rounds have no request. Otherwise a small debt might
+		// never be paid, because a dead node's share would always seem to cover it.
+		if g.rng.IntN(4) > 0 && s.request(s.anyNode()) &&
+			!slices.ContainsFunc(s.running(), func(n *SimNode) bool { return n.debts.Debts.Count() > 0 }) {
 			break
 		}
 		if s.collect(); s.Now > end {

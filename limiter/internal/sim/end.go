@@ -7,24 +7,28 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// end checks what holds of a cluster at rest: all members run and hear each other, their clocks agree, all have applied
-// the whole log. In a window that begins after all that, one bucket is used in full (I2), Remaining is what
-// the cluster has left (I4), and then refusals ask nobody (I3). A client that keeps the limit is not refused (I6).
-// Long afterwards everything is forgotten (I5).
+// end brings the cluster to rest, and then checks the invariants that hold only there. At rest, all members run and reach each
+// other, their clocks agree, and they have applied the whole log. end checks one bucket, in a window that begins after that:
+//   - A client can use the whole limit (I2).
+//   - Remaining equals what the cluster has left (I4).
+//   - Once the limit is used up, refused requests no longer wait for peers (I3).
+//   - A client that stays within the limit is not refused (I6).
+//
+// Finally, end checks that the nodes free all buckets long after their windows have ended (I5).
 func end(s *Sim) {
 	finishLeaves(s)
 	if len(s.Members) == 0 {
 		return
 	}
 	if longest(s) > rule.MaxRefill/1e6/4 {
-		return // a token bucket that is not full again before the simulator's clock ends
+		return // A token bucket would not be full again before the simulator's clock overflows.
 	}
 	calmDown(s)
-	room := s.opt.perShard == 0
+	enoughMemory := s.opt.perShard == 0
 	b := s.Rng.IntN(len(s.Buckets))
 	rl := s.Buckets[b].Rule
 	switch {
-	case !room || rule.MaxAtOnce(&rl) > 1000:
+	case !enoughMemory || rule.MaxAtOnce(&rl) > 1000:
 	case rl.Algorithm == rule.TokenBucket:
 		pourTokens(s, b, rl)
 	default:
@@ -39,6 +43,8 @@ func end(s *Sim) {
 	}
 }
 
+// calmDown brings the cluster to rest. It repairs the network and the clocks, starts all members, and advances the time until no
+// earlier fault can affect a window.
 func calmDown(s *Sim) {
 	clear(s.Cut)
 	s.net, s.loss, s.repeat, s.delay = nil, 0, 0, 1
@@ -50,17 +56,18 @@ func calmDown(s *Sim) {
 			s.Start(n, StartKeep)
 		}
 	}
-	endWaits(s) // of requests by an earlier rule
+	endWaits(s) // The waiting requests may still use an earlier rule.
 	for i := range s.Buckets {
 		s.earlier[i] = s.Buckets[i].Rule
 		inForce(s, i)
 	}
-	// Beyond every mark, horizon and clock reading there ever was: then no window that counts began before.
+	// Move the time past every high-water mark, horizon and clock reading so far. Then every window that still counts begins
+	// after the faults.
 	for _, n := range s.Nodes {
 		s.Now = max(s.Now, n.Led.History.Load().MaxMillis(), s.Horizon)
 	}
 	s.HorizonAt(s.Now + 15*longest + 200_000)
-	for range 3 { // what the nodes notice of rosters they notice by and by
+	for range 3 { // The nodes need several gossip rounds to notice changes of the roster.
 		s.Advance(5000)
 		for _, i := range s.Members {
 			s.News(s.Nodes[i])
@@ -70,8 +77,8 @@ func calmDown(s *Sim) {
 	Tick(s, 30)
 }
 
-// longest is how many milliseconds the longest window takes, or the token bucket that takes longest to fill by the rules that
-// it ever had.
+// longest returns the longest time in milliseconds that any bucket needs to recover. For a window, this is its length. For a
+// token bucket, it is the time to fill under the lowest limit and the largest burst that the bucket ever had.
 func longest(s *Sim) (longest int64) {
 	for i := range s.Buckets {
 		r, k := s.Buckets[i].Rule, &s.force[i]
@@ -87,21 +94,21 @@ func longest(s *Sim) (longest int64) {
 	return longest
 }
 
-// Tick lets time pass in steps no longer than packets take.
+// Tick advances the time by ms milliseconds. It takes steps of one millisecond, so that packets arrive and are answered on time.
 func Tick(s *Sim, ms int) {
 	for range ms {
 		s.Advance(1)
 	}
 }
 
-// endWaits lets time pass until no request waits.
+// endWaits advances the time until no request waits, except at paused nodes.
 func endWaits(s *Sim) {
 	for Tick(s, 25); slices.ContainsFunc(s.Nodes, func(n *SimNode) bool { return !n.paused && len(n.Waiting) > 0 }); {
 		s.Advance(25)
 	}
 }
 
-// staying are the members that hold shares: what one that has left holds its heir has.
+// staying returns the indexes of the members that have not left. The shares of a member that has left belong to its heir.
 func staying(s *Sim) (stay []int) {
 	for _, i := range s.Members {
 		if !s.Nodes[i].left {
@@ -111,6 +118,8 @@ func staying(s *Sim) (stay []int) {
 	return stay
 }
 
+// pourInto sends requests for the window bucket b to a cluster at rest, until the limit is used up. It checks that nearly the
+// whole limit is admitted (I2), that Remaining is exact (I4), and that later refusals do not wait (I3).
 func pourInto(s *Sim, b int, rl rule.Rule) {
 	w := rl.Window * 1000
 	begin := s.Now - s.Now%w + 3*w
@@ -124,8 +133,9 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 		}
 		return sum
 	}
-	quiet := func() {
-		for range 2 { // in large clusters others pass it on, those that have left and still run among them
+	gossip := func() {
+		// Large clusters need a second round for the relays. A node that has left but still runs may be a relay.
+		for range 2 {
 			for _, i := range s.Members {
 				s.News(s.Nodes[i])
 			}
@@ -141,13 +151,13 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 		case 1:
 			return i
 		case 2:
-			return s.victim // moves on at a refusal
+			return s.victim // This client moves to the next node after each refusal.
 		}
 		return s.Rng.IntN(len(stay))
 	}
-	patience := min(w/3, 400)
-	looked := false
-	for i := 0; used() < rl.Limit && s.Now-begin < patience && s.Failure == ""; {
+	maxMillis := min(w/3, 400)
+	checked := false
+	for i := 0; used() < rl.Limit && s.Now-begin < maxMillis && s.Failure == ""; {
 		for range 1 + rl.Limit/50 {
 			before := s.Admitted
 			ask(pick(i))
@@ -158,17 +168,18 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 		}
 		s.Advance(1)
 		if s.Now%50 == 0 {
-			quiet()
+			gossip()
 		}
-		if !looked && used() >= rl.Limit/2 {
-			looked = true
+		if !checked && used() >= rl.Limit/2 {
+			checked = true
 			Tick(s, 25)
-			quiet()
+			gossip()
 			for _, i := range stay {
 				m := s.Nodes[i]
 				c := s.One(b).Charges[0]
 				if v := m.Led.Peek(s.Instant(m), c); v.Remaining != rl.Limit-used() && v.Outcome == rule.Admitted {
-					s.fail("I4: Remaining of bucket %d at %s is %d after the news, %d of %d are used", b, m.ID, v.Remaining, used(), rl.Limit)
+					s.fail("I4: Remaining of bucket %d at %s is %d after the news, %d of %d are used",
+						b, m.ID, v.Remaining, used(), rl.Limit)
 				}
 			}
 		}
@@ -179,11 +190,12 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 	if used() < rl.Limit || s.Now-begin > w/2 {
 		return
 	}
-	// An ask that was never answered, in whatever window, is made good first: one for each pair of nodes at most.
+	// A node first repeats any ask that was never answered, even one from another window. So a request may wait once for each
+	// pair of nodes.
 	waits := make([]int, len(stay))
 	for range 2 * len(stay) {
 		if s.Now-begin > w-int64(2*len(stay)+100) {
-			return // what slides out in the next window is worth waiting for
+			return // Units will soon slide out of the window, so a request has reason to wait.
 		}
 		for i := range stay {
 			m := members(i)
@@ -197,7 +209,8 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 	}
 }
 
-// forget lets all windows end long ago: then nothing is in memory and every record is free.
+// forget advances the time until long after all windows have ended. It checks that each node has then freed all buckets and all
+// records (I5).
 func forget(s *Sim) {
 	Tick(s, 30)
 	s.Advance(3*longest(s) + 10_000)
@@ -209,14 +222,14 @@ func forget(s *Sim) {
 		for range 3 {
 			s.sweep(n)
 		}
-		live, cells := 0, 0
+		live, overflows := 0, 0
 		for i := range n.Led.Shards {
 			live += n.Led.Shards[i].Live
-			cells += len(n.Led.Shards[i].Overflows)
+			overflows += len(n.Led.Shards[i].Overflows)
 		}
 		used, _ := n.Led.Records.Usage()
-		if live+cells+used > 0 {
-			s.fail("I5: long after all windows ended %s holds %d buckets, %d cells, %d records", n.ID, live, cells, used)
+		if live+overflows+used > 0 {
+			s.fail("I5: long after all windows ended %s holds %d buckets, %d cells, %d records", n.ID, live, overflows, used)
 		}
 	}
 }

@@ -9,16 +9,17 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// keeper is a client that sends its whole limit in every window, and never more in any time of one window.
+// keeper describes a client that stays exactly within its limit. It sends the whole limit in every window, but never more than
+// the limit in any period of one window's length.
 type keeper struct {
-	bursts  int64 // evenly spaced in a window
-	windows int64
-	slack   int64 // milliseconds by which it stretches each window
-	atOnce  bool  // a burst is one request
-	pick    func(s *Sim, i int) int
+	bursts  int64                   // the number of evenly spaced bursts in each window
+	windows int64                   // the number of windows for which the client runs
+	slack   int64                   // the milliseconds that the client adds to each window as a margin
+	atOnce  bool                    // true if each burst is a single request with a high cost
+	pick    func(s *Sim, i int) int // returns the node for the i-th request
 }
 
-// keepLimit is I6: no request of such a client is refused.
+// keepLimit runs the client c against bucket b, and checks that none of its requests is refused (I6).
 func (s *Sim) keepLimit(b int, c keeper) {
 	rl, stay := s.Buckets[b].Rule, staying(s)
 	begin, before, sent := s.Now, s.Refused+s.Undecided, 0
@@ -34,11 +35,13 @@ func (s *Sim) keepLimit(b int, c keeper) {
 	}
 	s.RunUntil(s.Now + 600)
 	if refused := s.Refused + s.Undecided - before; refused > 0 {
-		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused (%d after a wait)", refused, sent, rl, c.bursts, len(stay), s.RefusedLate)
+		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused (%d after a wait)",
+			refused, sent, rl, c.bursts, len(stay), s.RefusedLate)
 	}
 }
 
-// RunUntil lets time pass with gossip, and skips the times in which nothing happens.
+// RunUntil advances the time to the Unix millisecond to, with a gossip round every 50 ms. After two rounds, it skips ahead as
+// soon as no packet is in flight and no request waits.
 func (s *Sim) RunUntil(to int64) {
 	for rounds := 0; s.Now < to; {
 		switch {
@@ -58,7 +61,7 @@ func (s *Sim) RunUntil(to int64) {
 	}
 }
 
-// SignsOfLife stands for those that RunUntil skips.
+// SignsOfLife delivers a heartbeat between every pair of running nodes. It makes up for the heartbeats that RunUntil skips.
 func (s *Sim) SignsOfLife() {
 	for _, n := range s.Nodes {
 		for _, from := range s.Nodes {
@@ -69,7 +72,7 @@ func (s *Sim) SignsOfLife() {
 	}
 }
 
-// RestingSim is a connected cluster with one bucket.
+// RestingSim returns a cluster without faults that has one bucket with the rule rl.
 func RestingSim(seed uint64, nodes int, rl rule.Rule) *Sim {
 	s := New(seed, SimOptions{Nodes: nodes, Slots: 64, Delay: 1, Full: int(seed % 2),
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, fmt.Append(nil, seed)), rl}}})
@@ -78,21 +81,28 @@ func RestingSim(seed uint64, nodes int, rl rule.Rule) *Sim {
 	return s
 }
 
-// BusySchedule is fairSchedule on busy machines: a packet takes up to 30 ms.
+// BusySchedule runs keeperSchedule on busy machines, where a packet takes up to 30 ms.
 func BusySchedule(seed uint64, alg rule.Algorithm, off rule.Safeguards) string {
 	return keeperSchedule(seed, alg, 30, []int{2, 3, 3, 5}, off)
 }
 
+// keeperSchedule runs a random client that stays within its limit. It returns the failure, or "" if no request was refused. delay
+// is the maximum delay of a packet in milliseconds, and sizes lists the cluster sizes to choose from.
 func keeperSchedule(seed uint64, alg rule.Algorithm, delay int64, sizes []int, off rule.Safeguards) string {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 8))}
-	rl := rule.Rule{Limit: int64(g.pick(1, 1, 2, 3, 5, 10, 20, 100, 1000)), Window: int64(g.pick(1, 1, 10, 60, 3600, 86_400)), Algorithm: alg}
+	rl := rule.Rule{
+		Limit: int64(g.pick(1, 1, 2, 3, 5, 10, 20, 100, 1000)), Window: int64(g.pick(1, 1, 10, 60, 3600, 86_400)), Algorithm: alg,
+	}
 	c := keeper{bursts: min(int64(g.pick(1, 1, 2, 7, 100)), rl.Limit), windows: 3, atOnce: g.rng.IntN(5) == 0}
 	if alg == rule.TokenBucket {
 		rl.Burst = rl.Limit
-		c.slack = min(25*delay, roster.LongWait/1e6) // a bucket that is full gains nothing while a request waits for it
+		// The client needs a margin, because a full bucket gains no tokens while a request waits for a loan.
+		c.slack = min(25*delay, roster.LongWait/1e6)
 	}
 	if alg == rule.SlidingWindow && delay > 1 {
-		c.slack = 5 * delay // a later request may overtake one that waits, and take the units that are free first
+		// The client needs a margin, because a later request may overtake a waiting one and take the units that become free
+		// first.
+		c.slack = 5 * delay
 	}
 	name := [...]string{"one node", "round robin", "random", "two nodes", "in turn", "hopping"}[g.rng.IntN(6)]
 	if c.pick = LoadPatterns[name]; c.pick == nil {
@@ -109,8 +119,9 @@ func keeperSchedule(seed uint64, alg rule.Algorithm, delay int64, sizes []int, o
 	return fmt.Sprintf("%s; client %d, %s, delay %d", s.Failure, seed, name, delay)
 }
 
-// partScenes keeps a sliding window near its limit, part after part, while rosters change and clocks step back by some parts.
-func (g *planner) partScenes() *schedule {
+// subwindowScenes returns a schedule that keeps a sliding window near its limit in every subwindow. Meanwhile, rosters change and
+// clocks step back by a few subwindows.
+func (g *planner) subwindowScenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 1 + g.rng.IntN(3)
 	g.total = o.Nodes
@@ -118,11 +129,11 @@ func (g *planner) partScenes() *schedule {
 	r.crash, r.reboot, r.rosters, r.leaves, r.replays = g.pick(0, 0, 60), g.pick(0, 30), g.pick(0, 100), g.pick(0, 0, 40), g.pick(0, 100)
 	rl := rule.Rule{Limit: int64(g.pick(2, 6, 12, 40, 3000)), Window: int64(g.pick(2, 10, 60, 60, 3600)), Algorithm: rule.SlidingWindow}
 	o.Buckets = []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{0}), rl}}
-	part := rl.Window * 1000 / rule.SlidingSubwindows
+	subwindow := rl.Window * 1000 / rule.SlidingSubwindows
 	for range 30 {
 		node := g.rng.IntN(g.total)
 		g.faults()
-		g.add(Step{Op: opAdvance, a: g.rng.Int64N(4 * part)})
+		g.add(Step{Op: opAdvance, a: g.rng.Int64N(4 * subwindow)})
 		g.add(Step{Op: opHorizon, a: 100})
 		for range g.pick(1, 1, 6) {
 			g.add(Step{Op: opAdvance, a: 2})
@@ -132,7 +143,7 @@ func (g *planner) partScenes() *schedule {
 		g.add(Step{Op: opAdvance, a: 2})
 		if g.rng.IntN(3) == 0 {
 			node = g.rng.IntN(g.total)
-			g.add(Step{Op: opClock, Node: node, a: -g.rng.Int64N(4 * part)})
+			g.add(Step{Op: opClock, Node: node, a: -g.rng.Int64N(4 * subwindow)})
 			g.add(Step{Op: opAdvance, a: 1})
 			g.add(Step{Op: opDrain})
 			g.add(Step{Op: opClock, Node: node})

@@ -98,10 +98,10 @@ func TestLedger_SmallLimitsAreUsed(t *testing.T) {
 
 // partSchedule makes the scenes of a seed for a sliding window.
 func partSchedule(seed uint64) *schedule {
-	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{Seed: seed}}).partScenes()
+	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{Seed: seed}}).subwindowScenes()
 }
 
-// All nodes are replaced, each in another part of the window: exactly the rest of the limit is left.
+// All nodes are replaced, each in another subwindow: exactly the rest of the limit is left.
 func TestLedger_FairWhileNodesAreReplaced(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
@@ -119,7 +119,7 @@ func TestLedger_FairWhileNodesAreReplaced(t *testing.T) {
 	}
 }
 
-// A node that was out of the roster for some parts gets its share back at once.
+// A node that was out of the roster for some subwindows gets its share back at once.
 func TestLedger_FairAfterAnAbsence(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12) {
@@ -138,7 +138,7 @@ func TestLedger_FairAfterAnAbsence(t *testing.T) {
 	}
 }
 
-// slideSchedule keeps a sliding window full whose parts are shorter than the time that a request waits.
+// slideSchedule keeps a sliding window full whose subwindows are shorter than the time that a request waits.
 func slideSchedule(seed uint64, off rule.Safeguards) string {
 	s := RestingSim(seed, 5, rule.Rule{Limit: []int64{35, 100}[seed%2], Window: 1, Algorithm: rule.SlidingWindow})
 	s.delay = 30
@@ -151,9 +151,9 @@ func slideSchedule(seed uint64, off rule.Safeguards) string {
 
 // Seeds of slideSchedule with rare events.
 const (
-	outdatedClient  = 21  // the peers' counters no longer hold the first parts of a waiting request's run
+	outdatedClient  = 21  // the peers' counters no longer hold the first subwindows of a waiting request's window
 	deniedClient    = 236 // newer counters overtake a denial
-	overtakenClient = 377 // later requests take all units that are free in a waiting request's part
+	overtakenClient = 377 // later requests take all units that are free in a waiting request's subwindow
 )
 
 func TestLedger_FairWhilePartsPass(t *testing.T) {

@@ -14,10 +14,18 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
+// TestStart is the Unix millisecond at which tests start their clocks. It is 10 seconds after a full minute.
+const TestStart = 28_333_334*60_000 + 10_000
+
+// SampleName returns the ID, rule and subwindow of the sliding-window bucket that SamplePackets uses.
 func SampleName() wire.BucketName {
-	return wire.BucketName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow}, N: 28_333_334 * rule.SlidingSubwindows}
+	return wire.BucketName{
+		ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow},
+		N: 28_333_334 * rule.SlidingSubwindows,
+	}
 }
 
+// SampleCounters returns example counters for the bucket of SampleName.
 func SampleCounters() wire.Counters {
 	c := wire.Counters{N: SampleName().N, Limit: 100, Base: 34 * rule.Unit, Wait: 3, Inexact: 2}
 	c.Set(0, 33*rule.Unit, -5*rule.Unit)
@@ -25,33 +33,53 @@ func SampleCounters() wire.Counters {
 	return c
 }
 
+// SamplePackets returns well-formed examples of every packet type that the ledger handles, from node "a" to node "b".
 func SamplePackets() [][]byte {
 	a, b := rule.NodeHash("a"), rule.NodeHash("b")
 	ask := wire.AskMessage{Receiver: b, BucketName: SampleName(), Limit: 100, Want: 12, Counters: SampleCounters()}
 	answer := wire.AnswerMessage{Receiver: b, BucketName: SampleName(), ReceiverInc: 1, Total: 4, Counters: SampleCounters()}
 	name, c := SampleName(), SampleCounters()
-	news := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 3, Clock: 0}), 2)
+	updates := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 3, Clock: 0}), 2)
 	for range 2 {
-		news = wire.AppendCounters(wire.AppendBucket(news, &name), &c)
+		updates = wire.AppendCounters(wire.AppendBucket(updates, &name), &c)
 	}
 	relay := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeRelay, Sender: a, Inc: 1, Seq: 4, Clock: 0}), 1, 2)
-	for _, g := range []wire.Header{{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 4, Clock: 0}, {Kind: wire.TypeUpdates, Sender: rule.NodeHash("c"), Inc: 1 << 40, Seq: 7, Clock: -1}} {
+	for _, g := range []wire.Header{
+		{Kind: wire.TypeUpdates, Sender: a, Inc: 1, Seq: 4, Clock: 0},
+		{Kind: wire.TypeUpdates, Sender: rule.NodeHash("c"), Inc: 1 << 40, Seq: 7, Clock: -1},
+	} {
 		relay = wire.AppendCounters(wire.AppendBucket(append(wire.AppendGroup(relay, g), 1), &name), &c)
 	}
-	lease := wire.TokenName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
-	tokens := [][]byte{
-		wire.AppendLeaseAsk(nil, wire.Header{Kind: wire.TypeLeaseAsk, Sender: a, Inc: 1, Seq: 5, Clock: 28_333_334 * 60_000}, &wire.LeaseAsk{Receiver: b, TokenName: lease, Ask: 5, Want: 1200, More: 7, Content: 300}),
-		wire.AppendLeaseAnswer(nil, wire.Header{Kind: wire.TypeLeaseAnswer, Sender: a, Inc: 1, Seq: 6, Clock: 0}, &wire.LeaseAnswer{Receiver: b, TokenName: lease, ReceiverInc: 1, Ask: 9, Lent: 900, Content: 33}),
-		wire.AppendLeaseEnd(nil, wire.Header{Kind: wire.TypeLeaseEnd, Sender: a, Inc: 1, Seq: 7, Clock: 0}, &wire.LeaseEnd{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
-		AppendLevels(nil, wire.Header{Kind: wire.TypeLevels, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9, &wire.LevelEntry{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.LevelEntry{TokenName: lease}),
-		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, Mono: 1e9}),
-		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, ReceiverInc: 1, Echo: 0, Mono: 1e9}),
+	lease := wire.TokenName{
+		ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20},
 	}
-	gifts := wire.TransferMessage{Receiver: b, BucketName: name, Limit: 100, Transfers: []wire.Transfer{{N: name.N, TransferCounter: wire.TransferCounter{Inc: 1, Value: 3000}}, {N: name.N, TransferCounter: wire.TransferCounter{After: 1, Value: 1000}}}}
-	tokens = append(tokens, wire.AppendTransfers(nil, wire.Header{Kind: wire.TypeTransfers, Sender: a, Inc: 1, Seq: 10, Clock: 0}, &gifts))
-	return append(tokens, relay, wire.AppendAsk(nil, wire.Header{Kind: wire.TypeAsk, Sender: a, Inc: 1, Seq: 1, Clock: 0}, &ask), wire.AppendAnswer(nil, wire.Header{Kind: wire.TypeAnswer, Sender: a, Inc: 1, Seq: 2, Clock: 0}, &answer), news)
+	tokens := [][]byte{
+		wire.AppendLeaseAsk(nil, wire.Header{Kind: wire.TypeLeaseAsk, Sender: a, Inc: 1, Seq: 5, Clock: 28_333_334 * 60_000},
+			&wire.LeaseAsk{Receiver: b, TokenName: lease, Ask: 5, Want: 1200, More: 7, Content: 300}),
+		wire.AppendLeaseAnswer(nil, wire.Header{Kind: wire.TypeLeaseAnswer, Sender: a, Inc: 1, Seq: 6, Clock: 0},
+			&wire.LeaseAnswer{Receiver: b, TokenName: lease, ReceiverInc: 1, Ask: 9, Lent: 900, Content: 33}),
+		wire.AppendLeaseEnd(nil, wire.Header{Kind: wire.TypeLeaseEnd, Sender: a, Inc: 1, Seq: 7, Clock: 0},
+			&wire.LeaseEnd{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
+		AppendLevels(nil, wire.Header{Kind: wire.TypeLevels, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9,
+			&wire.LevelEntry{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.LevelEntry{TokenName: lease}),
+		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0},
+			&wire.ClockMessage{Receiver: b, Mono: 1e9}),
+		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0},
+			&wire.ClockMessage{Receiver: b, ReceiverInc: 1, Echo: 0, Mono: 1e9}),
+	}
+	transfers := wire.TransferMessage{
+		Receiver: b, BucketName: name, Limit: 100,
+		Transfers: []wire.Transfer{{N: name.N, TransferCounter: wire.TransferCounter{Inc: 1, Value: 3000}},
+			{N: name.N, TransferCounter: wire.TransferCounter{After: 1, Value: 1000}}},
+	}
+	tokens = append(tokens, wire.AppendTransfers(nil, wire.Header{Kind: wire.TypeTransfers, Sender: a, Inc: 1, Seq: 10, Clock: 0},
+		&transfers))
+	return append(tokens, relay, wire.AppendAsk(nil, wire.Header{Kind: wire.TypeAsk, Sender: a, Inc: 1, Seq: 1, Clock: 0}, &ask),
+		wire.AppendAnswer(nil, wire.Header{Kind: wire.TypeAnswer, Sender: a, Inc: 1, Seq: 2, Clock: 0}, &answer), updates)
 }
 
+// NewTestLedger returns a ledger without files for the node self, in a roster of "a", "b" and "c". inc is the node's incarnation.
+// The ledger can decide at the time TestStart.
 func NewTestLedger(self string, inc uint64) *ledger.Ledger {
 	l := ledger.New(table.Config{Self: self, Inc: inc, SkewMillis: 1000, MaxBuckets: 6400})
 	Allow(l, rule.Instant{Millis: TestStart})
@@ -59,13 +87,17 @@ func NewTestLedger(self string, inc uint64) *ledger.Ledger {
 	return l
 }
 
-// BusyBuckets keeps three buckets busy up to their limit, with a mark that seldom moves. It returns every verdict and packet
-// with the failure as the last line, and how many requests were admitted from headroom.
+// BusyBuckets sends requests to three buckets up to their limits, and seldom raises the high-water mark, so that cached headroom
+// stays valid. change may modify each ledger. seen lists every verdict and packet, and its last line is the failure or "".
+// covered is the number of requests that were admitted from cached headroom.
 func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, covered int) {
 	rng := rand.New(rand.NewPCG(seed, 9))
 	opt := SimOptions{Nodes: 1 + int(seed%3), Slots: 64, Delay: 1, Full: 8, Unsafely: change}
 	for i := range 3 {
-		rl := rule.Rule{Limit: []int64{40, 700, 3000}[rng.IntN(3)], Window: []int64{1, 1, 60}[i], Algorithm: []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.SlidingWindow}[i]}
+		rl := rule.Rule{
+			Limit: []int64{40, 700, 3000}[rng.IntN(3)], Window: []int64{1, 1, 60}[i],
+			Algorithm: []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.SlidingWindow}[i],
+		}
 		opt.Buckets = append(opt.Buckets, SimBucket{rule.NewBucketID(&[16]byte{}, "p", rl, fmt.Append(nil, seed, i)), rl})
 	}
 	s := New(seed, opt)
@@ -90,7 +122,8 @@ func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, cover
 			on := []int{rng.IntN(3), rng.IntN(3)}[:1+rng.IntN(2)]
 			r := s.NewRequest(on, func(int64) int64 { return 1 + rng.Int64N(4) }, false)
 			r.stale = rng.Int64N(3) * rng.Int64N(2)
-			covered += Btoi(s.Attempt(n, r) == rule.Admitted && rule.TicketOf(&r.Charges[0]).Spare == 0 && r.Verdicts[0].Remaining > r.Charges[0].Rule.Limit*3/4)
+			covered += Btoi(s.Attempt(n, r) == rule.Admitted && rule.TicketOf(&r.Charges[0]).Spare == 0 &&
+				r.Verdicts[0].Remaining > r.Charges[0].Rule.Limit*3/4)
 			seen = append(seen, fmt.Sprintf("%+v", r.Verdicts))
 		}
 		for _, p := range s.old {
@@ -101,7 +134,7 @@ func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, cover
 	return append(seen, s.Failure), covered
 }
 
-// LeaveSim is a cluster at rest with one bucket, in the middle of a window of an hour.
+// LeaveSim returns a cluster without faults that has one bucket with the rule rl. The clock is in the middle of a window.
 func LeaveSim(nodes int, rl rule.Rule) *Sim {
 	s := New(uint64(nodes), SimOptions{Nodes: nodes, Slots: 64, Delay: 1,
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), rl}}})
@@ -111,7 +144,8 @@ func LeaveSim(nodes int, rl rule.Rule) *Sim {
 	return s
 }
 
-// Replace lets a new node join, and node leave its shares to it or to another.
+// Replace adds a new node to the cluster and returns it. The member with the index node then leaves, and is removed. The function
+// heir gets the new node, and returns the node that inherits the shares.
 func (s *Sim) Replace(t *testing.T, node int, heir func(joined *SimNode) *SimNode) *SimNode {
 	t.Helper()
 	joined := s.AddNode()
@@ -137,7 +171,7 @@ func (s *Sim) Replace(t *testing.T, node int, heir func(joined *SimNode) *SimNod
 	return joined
 }
 
-// Spend asks for n units, spread over the nodes that run, and says how many were admitted.
+// Spend sends n requests of one unit for bucket 0, spread over the running nodes. It returns how many were admitted.
 func (s *Sim) Spend(n int) int {
 	before := s.Admitted
 	for i := range n {
@@ -152,10 +186,12 @@ func (s *Sim) Spend(n int) int {
 	return s.Admitted - before
 }
 
-// Allow lets the ledger act by the clocks of t, as the mark's goroutine does.
+// Allow raises the ledger's high-water mark, so that the ledger may act at the instant t. In production, a goroutine of package
+// limiter does this.
 func Allow(l *ledger.Ledger, t rule.Instant) { l.History.Store(l.NextHistory(t)) }
 
-// ClockSim is a cluster at rest with one bucket of ten, in the first quarter of a window.
+// ClockSim returns a cluster without faults that has one bucket with the rule rl. The clock is a quarter of the way into a
+// window.
 func ClockSim(nodes int, rl rule.Rule) *Sim {
 	s := New(uint64(nodes), SimOptions{Nodes: nodes, Slots: 64, Delay: 1,
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), rl}}})
@@ -166,7 +202,7 @@ func ClockSim(nodes int, rl rule.Rule) *Sim {
 	return s
 }
 
-// Live lets time pass as in a cluster that lives: the leader raises the horizon, and nodes sweep.
+// Live advances the time by about ms milliseconds. Every 50 ms, the leader raises the horizon and the nodes sweep their buckets.
 func (s *Sim) Live(ms int) {
 	for range max(ms/50, 1) {
 		s.CommitHorizon(4000)
@@ -179,7 +215,7 @@ func (s *Sim) Live(ms int) {
 	}
 }
 
-// Ask sends requests to one node, and says how many were admitted and undecided.
+// Ask sends count requests of one unit for bucket 0 to node n. It returns how many were admitted and how many were undecided.
 func (s *Sim) Ask(n *SimNode, count int) (admitted, undecided int) {
 	a, u := s.Admitted, s.Undecided
 	for range count {
@@ -189,7 +225,8 @@ func (s *Sim) Ask(n *SimNode, count int) (admitted, undecided int) {
 	return s.Admitted - a, s.Undecided - u
 }
 
-// LoadPatterns are how a client's requests are spread over the nodes.
+// LoadPatterns are the ways in which a client can spread its requests over the nodes. Each function returns the index of the node
+// for the i-th request.
 var LoadPatterns = map[string]func(s *Sim, i int) int{
 	"one node":    func(*Sim, int) int { return 0 },
 	"round robin": func(s *Sim, i int) int { return i % len(s.Nodes) },
@@ -199,7 +236,8 @@ var LoadPatterns = map[string]func(s *Sim, i int) int{
 	"in turn":     func(s *Sim, i int) int { return i / 40 % len(s.Nodes) },
 }
 
-// AppendLevels writes a packet of what a node says of its token buckets.
+// AppendLevels appends a packet to b in which a node reports the levels of its token buckets. mono is the sender's monotonic
+// time.
 func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntry) []byte {
 	b = wire.AppendGroup(append(wire.AppendHeader(b, h), 0, 1), h)
 	b = append(binary.LittleEndian.AppendUint64(b, uint64(mono)), byte(len(levels)))
@@ -209,7 +247,7 @@ func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntr
 	return b
 }
 
-// Each visits the buckets of either form.
+// Each calls visit for every packed and unpacked bucket of the shard, except overflow buckets.
 func Each(sh *table.Shard, visit func(b *table.Bucket)) {
 	for _, b := range sh.Slab {
 		if b != nil && b.Live {
@@ -221,7 +259,7 @@ func Each(sh *table.Shard, visit func(b *table.Bucket)) {
 	}
 }
 
-// WaitOf sends a request to node 0 and returns how many milliseconds it waits.
+// WaitOf sends a request to node 0, and returns how many milliseconds the request waited.
 func (s *Sim) WaitOf() int64 {
 	began := s.Now
 	for s.Attempt(s.Nodes[0], s.One(0)); len(s.Nodes[0].Waiting) > 0; {
@@ -230,6 +268,7 @@ func (s *Sim) WaitOf() int64 {
 	return s.Now - began
 }
 
+// Scribble damages the file at path by overwriting eight bytes at the offset at.
 func Scribble(path string, at int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -239,7 +278,7 @@ func Scribble(path string, at int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// CalmNet lets all nodes run and hear each other.
+// CalmNet ends all network faults, and resumes all paused nodes.
 func (s *Sim) CalmNet() {
 	clear(s.Cut)
 	s.loss, s.repeat, s.delay = 0, 0, 1
@@ -248,9 +287,7 @@ func (s *Sim) CalmNet() {
 	}
 }
 
-// SwitchOff returns a function that switches safeguards off in a ledger.
+// SwitchOff returns a function that switches off the safeguards s in a ledger.
 func SwitchOff(s rule.Safeguards) func(*ledger.Ledger) {
 	return func(l *ledger.Ledger) { l.Disabled |= s }
 }
-
-const TestStart = 28_333_334*60_000 + 10_000

@@ -1,6 +1,6 @@
 package sim
 
-// packetHeap is a binary heap, the earliest packet first.
+// packetHeap is a binary heap of the packets in flight. Its first element is the packet that arrives next.
 type packetHeap []simPacket
 
 func (h packetHeap) before(i, j int) bool {

@@ -9,13 +9,13 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// simOffer is a list that a leaver handed to an heir, who acknowledged it.
+// simOffer is a handoff that a leaving node has sent to an heir, and that the heir has acknowledged.
 type simOffer struct {
 	heir    int
 	bequest roster.Bequest
 }
 
-// Depart persists that n leaves, then stops it for good.
+// Depart simulates Limiter.Leave. The node n stops spending and lending, even after a restart.
 func Depart(s *Sim, n *SimNode) {
 	if !n.Leaving {
 		n.Leaving = true
@@ -24,51 +24,52 @@ func Depart(s *Sim, n *SimNode) {
 	n.Led.Depart()
 }
 
-// restoreLeaves brings back what n's files say at a start.
+// restoreLeaves restores n's departure and its stored handoffs when n starts.
 func restoreLeaves(s *Sim, n *SimNode) {
 	if n.Leaving {
 		n.Led.Depart()
 	}
-	for list, data := range n.lists { // the order decides nothing
-		q, name, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
-		if err != nil || name != list {
+	for want, data := range n.handoffs { // The random order does not affect the result.
+		handoff, sum, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
+		if err != nil || sum != want {
 			s.fail("list: %s reads %v", n.ID, err)
 			return
 		}
-		n.Led.AddHandoff(list, q)
+		n.Led.AddHandoff(want, handoff)
 	}
 }
 
-// Bequeath hands n's list to the heir, which stores it and acknowledges; lost says that it gets there and the
-// acknowledgement does not.
+// Bequeath sends the handoff of the leaving node n to heir, which stores and acknowledges it. If lost is true, the heir stores
+// the handoff but the acknowledgement is lost. Bequeath does nothing if either node cannot take part.
 func Bequeath(s *Sim, n, heir *SimNode, lost bool) {
 	if !n.Leaving || !n.Up || n.paused || n == heir || !heir.Up || heir.paused || heir.Leaving || heir.left {
 		return
 	}
 	var data bytes.Buffer
-	q, err := ledger.WriteHandoff(&data, n.Led)
+	bequest, err := ledger.WriteHandoff(&data, n.Led)
 	if err == nil {
 		var stored *roster.Handoff
 		stored, _, err = roster.ReadHandoff(bytes.NewReader(data.Bytes()), 1<<20)
 		if err == nil {
-			heir.Led.AddHandoff(q.List, stored)
-			if heir.lists == nil {
-				heir.lists = map[[32]byte][]byte{}
+			heir.Led.AddHandoff(bequest.List, stored)
+			if heir.handoffs == nil {
+				heir.handoffs = map[[32]byte][]byte{}
 			}
-			heir.lists[q.List] = data.Bytes()
+			heir.handoffs[bequest.List] = data.Bytes()
 		}
 	}
 	if err != nil {
 		s.fail("list: %s hands over to %s: %v", n.ID, heir.ID, err)
 		return
 	}
-	s.logf("%s hands a list of %d bytes to %s, mark %d, lost %t", n.ID, q.Bytes, heir.ID, q.MarkMillis, lost)
+	s.logf("%s hands a list of %d bytes to %s, mark %d, lost %t", n.ID, bequest.Bytes, heir.ID, bequest.MarkMillis, lost)
 	if !lost {
-		n.offers = append(n.offers, simOffer{heir.Index, q})
+		n.offers = append(n.offers, simOffer{heir.Index, bequest})
 	}
 }
 
-// CommitLeave commits the leave with one of the lists that were handed over, as the replicated state's rules allow.
+// CommitLeave appends n's leave to the log, if the rules of the replicated state allow it. back selects one of n's acknowledged
+// handoffs: 0 is the newest, 1 the one before it, and so on.
 func CommitLeave(s *Sim, n *SimNode, back int) {
 	i := len(n.offers) - 1 - back
 	if i < 0 {
@@ -92,8 +93,9 @@ func CommitLeave(s *Sim, n *SimNode, back int) {
 	s.logf("%s left its shares to %s", n.ID, heir.ID)
 }
 
-// finishLeaves takes those out of the roster that leave or have left; of the latter some are left in whose heirs run, so that
-// these hold their shares for good. Where nobody would be left there are no members any more.
+// finishLeaves removes the nodes that are leaving or have left from the roster. In half of the schedules, it keeps a node that
+// has left if its heir is a member that stays. That heir then holds the node's shares permanently. If every member is leaving,
+// finishLeaves sets s.Members to nil.
 func finishLeaves(s *Sim) {
 	st := s.Log[len(s.Log)-1]
 	keep := s.Rng.IntN(2) == 0
@@ -117,8 +119,8 @@ func finishLeaves(s *Sim) {
 	}
 }
 
-// leave lets node leave, with all that can go wrong on the way; now and then a new one takes its place, or the heir
-// follows.
+// leave adds the steps in which node leaves the cluster, with random faults between them. Sometimes a new node joins first, and
+// sometimes the heir leaves too.
 func (g *planner) leave(node int) {
 	heir := g.rng.IntN(g.total)
 	pause := func() {
@@ -146,10 +148,11 @@ func (g *planner) leave(node int) {
 			bucket, ahead = i, true
 		}
 	}
-	if ahead = ahead && g.rates.skew > 0 && g.rng.IntN(2) == 0; ahead { // the leaver acts in a window that has not begun for its heir
+	// Sometimes the leaver's clock is ahead, so that it spends in a window that has not yet begun for its heir.
+	if ahead = ahead && g.rates.skew > 0 && g.rng.IntN(2) == 0; ahead {
 		by, edge := 1+g.rng.Int64N(g.rates.skew), int64(0)
 		if by > 6000 && g.rng.IntN(2) == 0 {
-			edge = 5000 // and lies above its heir's mark
+			edge = 5000 // The window even begins after the heir's high-water mark.
 		}
 		g.add(Step{Op: opClock, Node: node, a: by})
 		g.add(Step{Op: opTake, Node: heir, other: bucket, a: 1 + g.rng.Int64N(4)})
@@ -162,14 +165,14 @@ func (g *planner) leave(node int) {
 	g.add(Step{Op: opDepart, Node: node})
 	for again := true; again; again = g.rng.IntN(3) == 0 {
 		pause()
-		g.add(Step{Op: opBequeath, Node: node, other: heir, a: int64(g.pick(0, 0, 0, 1))})
+		g.add(Step{Op: opHandOff, Node: node, other: heir, a: int64(g.pick(0, 0, 0, 1))})
 		pause()
 		if g.rng.IntN(4) == 0 {
 			heir = g.rng.IntN(g.total)
 		}
 	}
 	if g.rng.IntN(4) == 0 {
-		return // it is left hanging, or committed by a step of another leave
+		return // The leave stays uncommitted, unless a step of a later leave commits it.
 	}
 	g.add(Step{Op: opLeave, Node: node, a: int64(g.pick(0, 0, 0, 1, 2))})
 	if ahead {
@@ -177,10 +180,11 @@ func (g *planner) leave(node int) {
 		g.add(Step{Op: opTake, Node: heir, other: bucket, a: 20})
 	}
 	if g.rng.IntN(6) == 0 && g.rates.crash > 0 {
-		g.add(Step{Op: opLoseLists, Node: heir})
+		g.add(Step{Op: opLoseHandoffs, Node: heir})
 		g.crash(heir)
 	}
-	if g.rng.IntN(6) == 0 && g.rates.crash > 0 { // it spends what it inherited, and forgets that it did
+	// The heir spends from the inherited share, and then loses its counters in a reboot.
+	if g.rng.IntN(6) == 0 && g.rates.crash > 0 {
 		g.add(Step{Op: opAdvance, a: 1 + g.rng.Int64N(20)})
 		g.add(Step{Op: opTake, Node: heir, other: bucket, a: 20})
 		g.add(Step{Op: opCrash, Node: heir})

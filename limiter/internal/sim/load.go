@@ -2,8 +2,9 @@ package sim
 
 import "sluice/limiter/internal/rule"
 
-// The load that a schedule brings: which requests there are, of whom, and at which nodes.
+// This file generates the load of a schedule. It chooses the requests, their buckets and the nodes that receive them.
 
+// takes executes an opTake step, which sends st.a requests.
 func (s *Sim) takes(st Step) {
 	for range st.a {
 		var n *SimNode
@@ -43,19 +44,20 @@ func (s *Sim) takes(st Step) {
 	}
 }
 
+// cost returns a random cost for a request. limit is the most units that can pass at once.
 func (s *Sim) cost(limit int64) int64 {
 	switch s.Rng.IntN(10) {
 	case 0:
 		return 1 + s.Rng.Int64N(3)
 	case 1:
-		return 1 + s.Rng.Int64N(limit+1) // more than the limit, now and then
+		return 1 + s.Rng.Int64N(limit+1) // The cost can exceed the limit.
 	case 2, 3, 4, 5:
 		return 1 + s.Rng.Int64N(limit/16+1)
 	}
 	return 1 + limit/64
 }
 
-// zipf picks below n, i with a weight of about 1/(i+1).
+// zipf returns a random number from 0 to n−1. The number i has a weight of about 1/(i+1).
 func (s *Sim) zipf(n int) int {
 	i := 0
 	for i < n-1 && s.Rng.IntN(i+2) > 0 && s.Rng.IntN(3) > 0 {
@@ -64,6 +66,8 @@ func (s *Sim) zipf(n int) int {
 	return i
 }
 
+// load adds a step with a few requests. pattern is a number from 0 to 7 that selects how they are spread over the nodes. sticky
+// is the node that the client prefers.
 func (g *planner) load(pattern, sticky int) {
 	st := Step{Op: opTake, Node: sticky, other: g.pick(someBucket, someBucket, zipfBucket, manyBuckets), a: 1 + g.rng.Int64N(4)}
 	if g.rng.IntN(100) < g.rates.stale {
@@ -82,11 +86,11 @@ func (g *planner) load(pattern, sticky int) {
 		st.Node = toZipf
 	case 5:
 		st.Node = toAttacker
-	case 6: // a flash crowd now and then
+	case 6: // Requests go to random nodes, and occasionally come in a large burst.
 		if st.Node = toAny; g.rng.IntN(10) == 0 {
 			st.a = 10 + g.rng.Int64N(40)
 		}
-	case 7: // all on one node before the edge, on the others after it
+	case 7: // Sometimes one node gets all requests just before a window ends, and all nodes get requests just after.
 		if g.rng.IntN(10) > 0 {
 			break
 		}

@@ -7,7 +7,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Script reads choices from fuzzed bytes; when they end it reads zeros.
+// Script turns bytes from the fuzzer into the choices of a test. When the bytes are used up, it reads zeros.
 type Script struct{ Data []byte }
 
 func (s *Script) byte() int64 {
@@ -19,6 +19,7 @@ func (s *Script) byte() int64 {
 	return int64(b)
 }
 
+// Below returns the next choice as a number from 0 to n−1.
 func (s *Script) Below(n int64) int64 {
 	v := s.byte()
 	for m := n; m > 256; m >>= 8 {
@@ -27,8 +28,10 @@ func (s *Script) Below(n int64) int64 {
 	return v % n
 }
 
+// ModelWindows lists the window lengths, in seconds, that the model tests choose from.
 var ModelWindows = [...]int64{1, 2, 10, 60, 3600, 2_592_000}
 
+// Limit returns the next choice as a limit. Most limits are small, but some are 0 or close to rule.MaxLimit.
 func (s *Script) Limit() int64 {
 	switch s.Below(8) {
 	case 0:
@@ -41,6 +44,7 @@ func (s *Script) Limit() int64 {
 	return 1 + s.Below(30)
 }
 
+// Charges returns the next choices as the one to three charges of a request. on holds each charge's index in rules and ids.
 func (s *Script) Charges(rules []rule.Rule, ids []rule.BucketID) (charges []rule.Charge, on []int) {
 	for range 1 + max(s.Below(8)-5, 0) {
 		b := int(s.Below(int64(len(rules))))
@@ -59,7 +63,7 @@ func (s *Script) Charges(rules []rule.Rule, ids []rule.BucketID) (charges []rule
 	return charges, on
 }
 
-// RandomScripts checks a ledger against its model with scripts of a seed.
+// RandomScripts calls check with many random scripts, which it generates from seed. check compares a ledger with an exact model.
 func RandomScripts(t *testing.T, seed uint64, check func(*testing.T, []byte)) {
 	rng := rand.New(rand.NewPCG(seed, seed+1))
 	data := make([]byte, 600)
@@ -71,7 +75,7 @@ func RandomScripts(t *testing.T, seed uint64, check func(*testing.T, []byte)) {
 	}
 }
 
-// FuzzScripts lets the fuzzer write them.
+// FuzzScripts is like RandomScripts, but the fuzzer generates the scripts.
 func FuzzScripts(f *testing.F, seed uint64, check func(*testing.T, []byte)) {
 	rng := rand.New(rand.NewPCG(seed, seed+1))
 	for range 8 {

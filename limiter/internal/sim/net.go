@@ -8,15 +8,17 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The simulator's network: what is lost, repeated, late and out of order, and what a node does with what it gets.
+// This file simulates the network. It loses, repeats, delays and reorders packets, and delivers them to the nodes.
 
+// simPacket is a packet in the simulated network.
 type simPacket struct {
-	at       int64
-	order    uint32
-	from, to int
+	at       int64  // the time of arrival, in Unix milliseconds
+	order    uint32 // a random number that orders the packets that arrive in the same millisecond
+	from, to int    // indexes in Sim.Nodes
 	data     []byte
 }
 
+// Transmit sends all packets in out.
 func (s *Sim) Transmit(from *SimNode, out *wire.Outbox) {
 	for _, p := range out.To {
 		to := from.Led.Peers.At(p.Peer).ID
@@ -24,7 +26,7 @@ func (s *Sim) Transmit(from *SimNode, out *wire.Outbox) {
 	}
 }
 
-// Put sends data, which it keeps.
+// Put sends data to the node whose ID is to. The network may lose, repeat or delay the packet. Put retains data.
 func (s *Sim) Put(from *SimNode, to string, data []byte) {
 	i, err := strconv.Atoi(to[1:])
 	if err != nil {
@@ -47,11 +49,13 @@ func (s *Sim) Put(from *SimNode, to string, data []byte) {
 	}
 }
 
+// post schedules p to arrive after delay milliseconds.
 func (s *Sim) post(p simPacket, delay int64) {
-	p.at, p.order = s.Now+delay, s.Rng.Uint32() // in any order within a millisecond
+	p.at, p.order = s.Now+delay, s.Rng.Uint32()
 	s.net.push(p)
 }
 
+// Btoi returns 1 if b is true, and 0 otherwise.
 func Btoi(b bool) int {
 	if b {
 		return 1
@@ -59,7 +63,7 @@ func Btoi(b bool) int {
 	return 0
 }
 
-// deliver hands over what is due.
+// deliver delivers all packets that are due, including the replies that become due meanwhile.
 func (s *Sim) deliver() {
 	for left := 300_000; len(s.net) > 0 && s.net[0].at <= s.Now; left-- {
 		if left == 0 {
@@ -71,6 +75,8 @@ func (s *Sim) deliver() {
 	}
 }
 
+// hand passes p to its receiver, and sends the replies. If the receiver is down, the packet is lost. If the receiver is paused,
+// the packet waits until it resumes.
 func (s *Sim) hand(p simPacket) {
 	if p.to >= len(s.Nodes) || !s.Nodes[p.to].Up {
 		return

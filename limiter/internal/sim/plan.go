@@ -9,67 +9,76 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// op is what one step of a schedule does. A step that makes no sense where it stands (a start of a node that runs) does
-// nothing, so that any part of a schedule is a schedule.
+// op is the operation of one step of a schedule. A step that does not apply, such as the start of a running node, does nothing.
+// So any subset of a schedule's steps is a valid schedule.
 type op uint8
 
+// The operations. In their comments, Node, other, a and b are the fields of the Step.
 const (
-	opAdvance   op = iota // a milliseconds pass
-	opEdge                // time moves to a milliseconds before the next edge of bucket other's window
-	opTake                // a requests at node, or where toX says, for bucket other or someX, by a clock read b milliseconds ago
-	opHorizon             // the leader commits a horizon a milliseconds ahead of its clock
-	opLeader              // node leads from now on
-	OpJoin                // node joins the roster, and starts if it never ran
-	OpRemove              // node is removed, whether it runs or not
-	OpReplace             // node is removed and a new one joins in its place, in one entry
-	opReorder             // the roster is committed anew in another order
-	opLearn               // node applies a more entries of the log
-	opLate                // from now on node learns of entries only by opLearn (a = 1), or as they come (a = 0)
-	opLimit               // bucket other's limit is a from now on, and its burst b
-	opCrash               // kill -9
-	opStart               // node starts as a says (StartKeep and others), having lost the last b entries that it applied
-	opClock               // node's clock is a milliseconds ahead of the true time from now on
-	OpPause               // node stops; its clock goes on, and what is sent to it waits
-	OpResume              // and goes on
-	opCut                 // packets from node to other are lost; with a = 1 both ways
-	opSplit               // the nodes are cut in two groups
-	opHeal                // nothing is cut any more
-	opNet                 // a per cent of packets are lost, b per cent repeated, other milliseconds delay at most
-	opReplay              // a packets of any age are sent again
-	opNews                // node sends its counters
-	opSweep               // node forgets what has ended
-	opRefund              // node gives back the units of an admitted request
-	opReset               // bucket other is reset
-	opHandBack            // bucket other gets its first name back
-	opForget              // the reset of bucket other is forgotten, if it was handed back long ago
-	opStall               // node's disk takes no mark (a = 1), or does again
-	opDie                 // node is killed at the a-th store to its records from now on
-	opDepart              // node leaves for good: from now on it spends and gives nothing
-	opBequeath            // node, which is leaving, hands its list to other; with a = 1 it gets lost on the way
-	opLeave               // one of the lists that node handed over (a from the last one back) is committed with its heir
-	opLoseLists           // node's files with what it inherited are gone
-	opHoard               // node is asked for a per cent of bucket other's limit or burst at once
-	opDrain               // every node is asked for bucket other until it refuses
-	opGovern              // time moves to a milliseconds after the newest roster begins to govern
-	opCensus              // node takes a census
-	opWriteOff            // other inherits what node, which is out of the roster, has not pledged
+	opAdvance      op = iota // time advances by `a` milliseconds
+	opEdge                   // time advances to `a` milliseconds before the end of the current window of bucket `other`
+	opTake                   // Node gets requests for bucket `other`; `a` is their number, `b` the age of the clock reading in ms
+	opHorizon                // the leader commits a horizon `a` milliseconds ahead of its clock
+	opLeader                 // Node becomes the leader
+	OpJoin                   // Node joins the roster; a new node starts first, with its clock `a` milliseconds ahead
+	OpRemove                 // Node is removed from the roster, whether it runs or not
+	OpReplace                // one log entry replaces Node with a new node, whose clock is `a` milliseconds ahead
+	opReorder                // the roster is committed again with its nodes in a random order
+	opLearn                  // Node applies more entries of the log; `a` is their maximum number
+	opLate                   // if `a` is 1, Node applies log entries only through opLearn; if `a` is 0, it applies them at once
+	opLimit                  // bucket `other` gets the limit `a` and, if it is a token bucket, the burst `b`
+	opCrash                  // Node is killed, as by kill -9
+	opStart                  // Node starts in mode `a` (such as StartKeep), and has lost the last `b` log entries that it applied
+	opClock                  // Node's clock is set `a` milliseconds ahead of the true time
+	OpPause                  // Node pauses; its clock keeps running, and packets for it are buffered
+	OpResume                 // Node resumes after a pause
+	opCut                    // packets from Node to node `other` are lost from now on; if `a` is 1, in both directions
+	opSplit                  // the network splits the nodes into two random groups
+	opHeal                   // all cuts and splits of the network end
+	opNet                    // the network loses `a` % of packets, repeats `b` %, and delays them by up to `other` milliseconds
+	opReplay                 // the network delivers old packets again; `a` is their number
+	opGossip                 // Node runs a gossip round
+	opSweep                  // Node sweeps its buckets and frees the expired ones
+	opRefund                 // Node refunds one of the requests that it has admitted
+	opReset                  // bucket `other` is reset
+	opHandBack               // bucket `other` returns to its original ID after a reset
+	opForget                 // the log drops the reset of bucket `other`, if the bucket was handed back long ago
+	opStall                  // if `a` is 1, Node's disk stalls and its high-water mark stops rising; if `a` is 0, the disk recovers
+	opDie                    // Node will be killed at the `a`-th store to its records file from now
+	opDepart                 // Node begins to leave permanently, and stops spending and lending
+	opHandOff                // the leaving Node sends its handoff to node `other`; if `a` is 1, the acknowledgement is lost
+	opLeave                  // the log commits Node's leave; `a` selects the handoff, counting back from the newest
+	opLoseHandoffs           // Node loses the files of the handoffs that it has stored
+	opHoard                  // Node gets one request that costs `a` % of the limit or burst of bucket `other`
+	opDrain                  // every node gets requests for bucket `other` until it refuses them
+	opGovern                 // time advances to `a` milliseconds after the newest roster takes effect
+	opSummarize              // Node collects the spend summaries of all nodes that it reaches
+	opWriteOff               // node `other` inherits the part of the removed Node's shares that Node has not pledged
 )
 
-var opNames = [...]string{"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late",
-	"limit", "crash", "start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset", "hand back",
-	"forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census", "write off"}
+var opNames = [...]string{
+	"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late", "limit", "crash",
+	"start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset",
+	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census",
+	"write off",
+}
 
+// In an opTake step, these values of Step.Node spread the requests over several nodes.
 const (
-	toAttacker = -1 // goes to another node at each refusal
-	toTurns    = -2 // round robin
-	toAny      = -3 // each request at random: a flash crowd
-	toZipf     = -4 // most at the first nodes
-
-	someBucket  = -1
-	zipfBucket  = -2
-	manyBuckets = -3 // all of several at once, or none
+	toAttacker = -1 // the client moves to the next node after each refusal
+	toTurns    = -2 // the requests go to the nodes in turn
+	toAny      = -3 // each request goes to a random node
+	toZipf     = -4 // most requests go to the first few nodes
 )
 
+// In an opTake step, these values of Step.other choose the buckets at random.
+const (
+	someBucket  = -1 // each request charges one random bucket
+	zipfBucket  = -2 // most requests charge one of the first few buckets
+	manyBuckets = -3 // each request charges a random set of buckets
+)
+
+// Step is one step of a schedule. The comment of each op says what Node, other, a and b mean.
 type Step struct {
 	Op          op
 	Node, other int
@@ -81,13 +90,15 @@ func (st Step) String() string {
 	return fmt.Sprintf("%s node=%d other=%d a=%d b=%d seed=%d", opNames[st.Op], st.Node, st.other, st.a, st.b, st.Seed)
 }
 
+// schedule is a complete, repeatable simulation. It holds the cluster's options and the steps to execute.
 type schedule struct {
 	Seed  uint64
 	Opt   SimOptions
 	Steps []Step
 }
 
-// Run does the whole schedule, or up to the first violation.
+// Run executes the schedule up to the first violation of an invariant, and returns the simulation. If tracing is true, the
+// simulation's Trace lists all steps and events.
 func (p *schedule) Run(tracing bool) *Sim {
 	s := New(p.Seed, p.Opt)
 	s.tracing = tracing
@@ -107,6 +118,8 @@ func (p *schedule) Run(tracing bool) *Sim {
 	return s
 }
 
+// Do executes one step. It seeds the simulation's random numbers with st.Seed, so that the step does not depend on the random
+// numbers that earlier steps used.
 func (s *Sim) Do(st Step) {
 	s.pcg.Seed(st.Seed, 77)
 	var n *SimNode
@@ -164,7 +177,7 @@ func (s *Sim) Do(st Step) {
 		n.Late = st.a == 1
 	case opLimit:
 		if s.Buckets[st.other].Rule.Algorithm == rule.TokenBucket {
-			endWaits(s) // what waits is decided by the rule that it came under, and waits no longer
+			endWaits(s) // Let the waiting requests finish under the rule with which they arrived.
 		}
 		s.earlier[st.other] = s.Buckets[st.other].Rule
 		s.Buckets[st.other].Rule.Limit = st.a
@@ -214,7 +227,7 @@ func (s *Sim) Do(st Step) {
 				s.post(s.old[s.Rng.IntN(len(s.old))], s.Rng.Int64N(10))
 			}
 		}
-	case opNews:
+	case opGossip:
 		if runs {
 			s.News(n)
 		}
@@ -240,19 +253,19 @@ func (s *Sim) Do(st Step) {
 		if runs && len(s.Members) > 1 {
 			Depart(s, n)
 		}
-	case opBequeath:
+	case opHandOff:
 		Bequeath(s, n, s.Nodes[st.other%len(s.Nodes)], st.a == 1)
 	case opLeave:
 		CommitLeave(s, n, int(st.a))
-	case opLoseLists:
-		n.lists = nil
+	case opLoseHandoffs:
+		n.handoffs = nil
 	case opHoard:
 		if runs {
 			s.Attempt(n, s.NewRequest([]int{st.other}, func(most int64) int64 { return max(most*st.a/100, 1) }, false))
 		}
 	case opWriteOff:
 		s.WriteOff(n, s.Nodes[st.other%len(s.Nodes)])
-	case opCensus:
+	case opSummarize:
 		Census(s, n)
 	case opDrain:
 		s.Drain(st.other)
@@ -262,6 +275,7 @@ func (s *Sim) Do(st Step) {
 	}
 }
 
+// resume ends n's pause, and delivers the packets that arrived meanwhile.
 func (s *Sim) resume(n *SimNode) {
 	if !n.paused {
 		return
@@ -278,51 +292,55 @@ func (s *Sim) resume(n *SimNode) {
 	s.retry(n)
 }
 
-// planner writes schedules.
+// planner generates a random schedule.
 type planner struct {
 	rng   *rand.Rand
 	p     schedule
 	rates rates
-	total int // nodes ever
+	total int // the number of nodes that the schedule has created so far
 }
 
-// rates are the faults of one schedule: chances in a thousand for each round of steps, unless said otherwise.
+// rates says how often each fault occurs in a schedule. Unless a field says otherwise, its value is the chance per thousand in
+// each round of steps.
 type rates struct {
-	crash, reboot int // reboot: per cent of the starts
-	rosters       int
-	limits        int
-	resets        int
-	clocks        int
-	skew          int64
-	late          int
-	stalls        int
-	cuts          int
-	pauses        int
-	replays       int
-	horizons      int // per cent of rounds
-	refunds       int
-	stale         int // per cent of requests' steps
-	leaves        int
-	jumps         int
+	crash    int   // a node is killed
+	reboot   int   // the percentage of restarts at which the records are invalid or missing
+	rosters  int   // the roster changes
+	limits   int   // a bucket's limit changes
+	resets   int   // a bucket is reset or handed back
+	clocks   int   // a node's clock is set to a new offset within skew
+	skew     int64 // the maximum offset of a clock from the true time, in milliseconds
+	late     int   // the leader changes, or a node starts or stops lagging behind the log
+	stalls   int   // a disk stalls or recovers
+	cuts     int   // the network is cut or heals
+	pauses   int   // a node pauses
+	replays  int   // old packets are delivered again
+	horizons int   // the percentage of rounds in which the leader raises the horizon
+	refunds  int   // a node refunds a request
+	stale    int   // the percentage of opTake steps that use an old reading of the clock
+	leaves   int   // a node leaves permanently
+	jumps    int   // a node's clock jumps far beyond skew
 }
 
 func (g *planner) pick(v ...int) int { return v[g.rng.IntN(len(v))] }
 
 func (g *planner) chance(perMille int) bool { return g.rng.IntN(1000) < perMille }
 
+// add appends a step to the schedule, and gives the step its own random seed.
 func (g *planner) add(st Step) {
 	st.Seed = g.rng.Uint64() >> 40
 	g.p.Steps = append(g.p.Steps, st)
 }
 
-// RandomSchedule makes the schedule of a seed.
+// RandomSchedule returns the schedule that belongs to a seed. The seed determines the cluster, the buckets, the load and the
+// faults.
 func RandomSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 5)), p: schedule{Seed: seed}}
 	switch g.rng.IntN(12) {
 	case 0:
 		return g.scenes()
 	case 1:
-		return g.partScenes()
+		return g.subwindowScenes()
 	}
 	switch seed % 16 {
 	case 0:
@@ -366,7 +384,9 @@ func RandomSchedule(seed uint64) *schedule {
 		r.stalls, r.refunds, r.stale = g.pick(0, 0, 20), g.pick(0, 30), g.pick(0, 0, 5)
 		r.leaves = g.pick(0, 0, 0, 10, 40)
 		r.jumps = g.pick(0, 0, 0, 10, 30)
-		o.anyLeave = g.rng.IntN(4) == 0 // the refusal saves what was inherited, not the limit
+		// The log normally refuses a leave with an outdated handoff. That only protects inherited shares from being lost, so the
+		// limit must hold without it.
+		o.anyLeave = g.rng.IntN(4) == 0
 	}
 	o.Skew = r.skew
 	var tokens []int
@@ -389,13 +409,13 @@ func RandomSchedule(seed uint64) *schedule {
 		o.Buckets = append(o.Buckets, b)
 	}
 	if len(tokens) > 0 && (r.skew > 900 || r.jumps > 0) {
-		r.rosters, r.leaves = 0, 0 // token buckets change their rosters only among clocks within the skew bound
+		r.rosters, r.leaves = 0, 0 // Token buckets support roster changes only while the clocks are within the skew bound.
 	}
 	if len(tokens) > 0 && r.limits > 0 {
-		r.stale = 0 // which rule was in force when, goes by the true time
+		r.stale = 0 // The check of token buckets uses the true time to find the rule that was in force.
 	}
 	for round := 0; round < rounds; {
-		// A phase of one load pattern.
+		// Each phase uses one load pattern for several rounds.
 		phase := 10 + g.rng.IntN(40)
 		pattern := g.rng.IntN(8)
 		sticky := g.rng.IntN(g.total)
@@ -413,6 +433,7 @@ func RandomSchedule(seed uint64) *schedule {
 
 func (g *planner) anyBucket() int { return g.rng.IntN(len(g.p.Opt.Buckets)) }
 
+// time adds a step that advances the time, usually by a few milliseconds.
 func (g *planner) time() {
 	w := g.p.Opt.Buckets[g.anyBucket()].Rule.Window * 1000
 	switch g.rng.IntN(24) {
@@ -427,6 +448,7 @@ func (g *planner) time() {
 	}
 }
 
+// faults adds the faults and the background work of one round, at random according to g.rates.
 func (g *planner) faults() {
 	r := &g.rates
 	node := g.rng.IntN(g.total)
@@ -449,7 +471,7 @@ func (g *planner) faults() {
 		default:
 			g.add(Step{Op: opReorder})
 		}
-		if g.rng.IntN(3) == 0 { // the next may follow at once
+		if g.rng.IntN(3) == 0 { // Sometimes a second change of the roster follows at once.
 			g.add(Step{Op: OpRemove, Node: g.rng.IntN(g.total)})
 		}
 	}
@@ -485,7 +507,8 @@ func (g *planner) faults() {
 	}
 	if r.skew > 0 && g.chance(r.clocks) {
 		g.add(Step{Op: opClock, Node: node, a: g.offset()})
-		if r.replays > 0 && g.rng.IntN(2) == 0 { // what it was lent once, and may have forgotten, comes again
+		// Replay old loans, which the node may have forgotten by now.
+		if r.replays > 0 && g.rng.IntN(2) == 0 {
 			g.add(Step{Op: opReplay, a: 16})
 			g.add(Step{Op: opAdvance, a: 10})
 			g.add(Step{Op: opTake, Node: node, other: someBucket, a: 4})
@@ -499,7 +522,7 @@ func (g *planner) faults() {
 	}
 	if g.chance(r.stalls) {
 		g.add(Step{Op: opStall, Node: node, a: int64(g.pick(0, 1))})
-		if g.rng.IntN(2) == 0 { // until the clock comes near the mark
+		if g.rng.IntN(2) == 0 { // Advance the time until the clock is near the high-water mark.
 			g.add(Step{Op: opAdvance, a: 3500 + g.rng.Int64N(2000)})
 		}
 	}
@@ -518,7 +541,7 @@ func (g *planner) faults() {
 			g.add(Step{Op: opSplit})
 		case 1:
 			g.add(Step{Op: opHeal})
-		default: // one way, or a pair both of whom a third still hears
+		default: // Cut the link between two nodes, in one direction or both. Other nodes still reach both of them.
 			g.add(Step{Op: opCut, Node: node, other: g.rng.IntN(g.total), a: int64(g.pick(0, 1))})
 		}
 	}
@@ -529,7 +552,7 @@ func (g *planner) faults() {
 		g.add(Step{Op: opReplay, a: 1 + g.rng.Int64N(8)})
 	}
 	if g.rng.IntN(8) == 0 {
-		g.add(Step{Op: opNews, Node: g.rng.IntN(g.total)})
+		g.add(Step{Op: opGossip, Node: g.rng.IntN(g.total)})
 	}
 	if g.rng.IntN(10) == 0 {
 		g.add(Step{Op: opSweep, Node: g.rng.IntN(g.total)})
@@ -539,6 +562,7 @@ func (g *planner) faults() {
 	}
 }
 
+// offset returns a random clock offset in milliseconds, within g.rates.skew of the true time.
 func (g *planner) offset() int64 {
 	if g.rates.skew == 0 {
 		return 0
@@ -546,13 +570,14 @@ func (g *planner) offset() int64 {
 	return g.rng.Int64N(2*g.rates.skew+1) - g.rates.skew
 }
 
-// jump lets a clock be wrong for a while, by up to months; the node may lead meanwhile, or start. Then time may come to where the clock was.
+// jump adds steps in which node's clock is wrong for a while, by up to months. Meanwhile, the node may become the leader or
+// restart. After the clock is corrected, the true time may advance to the time that the wrong clock showed.
 func (g *planner) jump(node int) {
 	b := g.anyBucket()
 	w := g.p.Opt.Buckets[b].Rule.Length() * 1000
 	by := int64(g.pick(int(w/2), int(w), int(2*w), int(3*w), 60_000, 3_600_000, 8*3_600_000, 49*3_600_000, 40*86_400_000))
 	by += g.rng.Int64N(w/4 + 1)
-	back := g.rng.IntN(5) == 0 // it is behind
+	back := g.rng.IntN(5) == 0 // true if the clock jumps backwards
 	if back {
 		by = -by
 	}
@@ -579,7 +604,7 @@ func (g *planner) jump(node int) {
 	g.add(Step{Op: opHorizon, a: 4000})
 	spend(node)
 	switch g.rng.IntN(4) {
-	case 0: // until windows were dropped
+	case 0: // Advance the time until the node has dropped expired windows.
 		g.add(Step{Op: opAdvance, a: 2*min(w, 60_000) + 4000})
 		g.add(Step{Op: opHorizon, a: 4000})
 		g.add(Step{Op: opSweep, Node: node})
@@ -588,7 +613,7 @@ func (g *planner) jump(node int) {
 		g.add(Step{Op: opAdvance, a: 5000})
 	}
 	if g.rng.IntN(8) == 0 {
-		return // it stays wrong, unless another step sets it
+		return // The clock stays wrong, unless a later step sets it.
 	}
 	if g.rates.crash > 0 && g.rng.IntN(4) == 0 {
 		g.crash(node)
@@ -609,18 +634,19 @@ func (g *planner) jump(node int) {
 	}
 }
 
+// crash adds steps that kill node, sometimes in the middle of writing a record. Usually the node then restarts.
 func (g *planner) crash(node int) {
 	if g.rng.IntN(2) == 0 {
 		g.add(Step{Op: opDie, Node: node, a: 1 + g.rng.Int64N(int64(g.pick(2, 20)))})
 		g.add(Step{Op: opTake, Node: node, other: g.pick(someBucket, manyBuckets), a: 1 + g.rng.Int64N(4)})
-		g.add(Step{Op: opAdvance, a: g.rng.Int64N(20)}) // or while it gives
+		g.add(Step{Op: opAdvance, a: g.rng.Int64N(20)}) // The node may also die while it lends to a peer.
 	}
 	g.add(Step{Op: opCrash, Node: node})
 	if g.rates.skew > 0 && g.rates.clocks > 0 && g.rng.IntN(3) == 0 {
 		g.add(Step{Op: opClock, Node: node, a: g.offset()})
 	}
 	switch g.rng.IntN(6) {
-	case 0: // it stays down, unless a start meant for another crash comes
+	case 0: // The node stays down, unless a later step starts it.
 		return
 	case 1:
 		g.add(Step{Op: opAdvance, a: g.rng.Int64N(3000)})

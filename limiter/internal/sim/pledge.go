@@ -12,7 +12,8 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// Pledge does what a node does for its pledges while it reaches the log.
+// Pledge commits n's pending pledges to the log, if n is running and reaches the log. After a start, it first passes the pledges
+// of n's earlier processes to the ledger.
 func (s *Sim) Pledge(n *SimNode) {
 	if !s.opt.Pledges || !n.Up || n.paused || n.Late {
 		return
@@ -34,33 +35,38 @@ func (s *Sim) Pledge(n *SimNode) {
 	n.Led.Windows.Pledged(s.Instant(n), list)
 }
 
-// WriteOff gives the heir what n, which is out of the roster and may still run, has not pledged.
+// WriteOff makes heir inherit the part of n's shares that n has not pledged. n must have been removed from the roster, but may
+// still be running.
 func (s *Sim) WriteOff(n, heir *SimNode) {
 	if n == heir || n.left || heir.left || heir.Leaving || !heir.Up || slices.Contains(s.Members, n.Index) {
 		return
 	}
 	data, _ := window.PledgeList(n.ID, n.pledges, s.Horizon)
-	q, name, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
+	handoff, sum, err := roster.ReadHandoff(bytes.NewReader(data), 1<<20)
 	if err != nil {
 		s.fail("list: %v", err)
 		return
 	}
-	if heir.Led.AddHandoff(name, q); heir.lists == nil {
-		heir.lists = map[[32]byte][]byte{}
+	if heir.Led.AddHandoff(sum, handoff); heir.handoffs == nil {
+		heir.handoffs = map[[32]byte][]byte{}
 	}
-	heir.lists[name] = data
-	n.offers = []simOffer{{heir.Index, roster.Bequest{List: name, MarkMillis: s.Horizon, Applied: uint64(len(s.Log))}}}
+	heir.handoffs[sum] = data
+	n.offers = []simOffer{{heir.Index, roster.Bequest{List: sum, MarkMillis: s.Horizon, Applied: uint64(len(s.Log))}}}
 	CommitLeave(s, n, 0)
 }
 
+// CalendarSchedule returns the schedule for calendar windows that belongs to a seed.
 func CalendarSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 8)), p: schedule{Seed: seed}}).calendars()
 }
 
-// calendars runs calendar windows under the usual faults, and loses nodes.
+// calendars returns a schedule for calendar windows with pledges. It has the usual faults, and also removes nodes without a
+// handoff.
 func (g *planner) calendars() *schedule {
 	o := &g.p.Opt
-	*o = SimOptions{Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.FullPerShard), Pledges: true}
+	*o = SimOptions{
+		Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.FullPerShard), Pledges: true,
+	}
 	o.Skew, o.perShard, g.total = int64(g.pick(0, 900, 70_000)), g.pick(0, 0, 1), o.Nodes
 	g.rates = rates{
 		crash: g.pick(20, 150), reboot: 70, rosters: 20, limits: g.pick(0, 20), resets: g.pick(0, 10), clocks: 20, skew: o.Skew, late: 30,
@@ -91,7 +97,8 @@ func (g *planner) calendars() *schedule {
 	return &g.p
 }
 
-// HeirSchedule passes a month's shares from heir to heir. Each one spends, and then leaves or is lost.
+// HeirSchedule returns a schedule that passes the shares of a monthly limit from heir to heir. Each node spends, and then either
+// leaves or is removed without a handoff.
 func HeirSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 10)), p: schedule{Seed: seed}}
 	nodes := 3 + g.rng.IntN(3)
@@ -111,13 +118,13 @@ func HeirSchedule(seed uint64) *schedule {
 	for node := range nodes - 1 {
 		spend(node, g.rng.IntN(7))
 		switch g.rng.IntN(3) {
-		case 0: // a loan stays unused
+		case 0: // The node borrows and then refunds the request, so that its loan stays unused.
 			g.add(Step{Op: opHoard, Node: node, a: int64(g.pick(40, 60))})
 			for range 8 {
 				g.add(Step{Op: opAdvance, a: 2})
 			}
 			g.add(Step{Op: opRefund, Node: node})
-		case 1: // nothing stays unused
+		case 1: // The node spends everything that it can get.
 			for range 30 {
 				g.add(Step{Op: opAdvance, a: 2})
 				g.add(Step{Op: opHoard, Node: node, a: 3})
@@ -129,7 +136,7 @@ func HeirSchedule(seed uint64) *schedule {
 			g.add(Step{Op: opWriteOff, Node: node, other: heir})
 		} else {
 			g.add(Step{Op: opDepart, Node: node})
-			g.add(Step{Op: opBequeath, Node: node, other: heir})
+			g.add(Step{Op: opHandOff, Node: node, other: heir})
 			g.add(Step{Op: opLeave, Node: node})
 		}
 		if g.rng.IntN(3) == 0 {

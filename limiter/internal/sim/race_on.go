@@ -2,4 +2,5 @@
 
 package sim
 
+// RaceEnabled is true if the tests were built with the race detector.
 const RaceEnabled = true

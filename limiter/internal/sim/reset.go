@@ -7,25 +7,26 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// SimName is a bucket in one of its generations; 0 is the first, to which it may be handed back.
+// SimName identifies one generation of a bucket. Each reset starts a new generation.
 type SimName struct {
-	Bucket     int
-	generation uint64
+	Bucket     int    // the index in Sim.Buckets
+	generation uint64 // 0 for the bucket's original ID, to which a later generation may be handed back
 }
 
-// SimKey is a window of it.
+// SimKey identifies subwindow N of one generation of a bucket.
 type SimKey struct {
 	SimName
 	N int64
 }
 
-// simHandBack is the end of a generation: the windows from until on have the first name.
+// simHandBack records the end of a generation. Windows that begin at or after the Unix millisecond until use the bucket's
+// original ID again.
 type simHandBack struct {
 	SimName
 	until int64
 }
 
-// CommitReset gives bucket b a new generation.
+// CommitReset appends a reset of bucket b to the log, which starts a new generation.
 func (s *Sim) CommitReset(b int) {
 	r := rule.Reset{Bucket: s.Buckets[b].ID, Generation: uint64(len(s.Log) + 1)}
 	s.names[roster.GenerationID(r.Bucket, r.Generation)] = SimName{b, r.Generation}
@@ -36,7 +37,7 @@ func (s *Sim) CommitReset(b int) {
 	s.logf("bucket %d reset, generation %d", b, r.Generation)
 }
 
-// CommitHandBack ends bucket b's generation at the present horizon, if it is in force.
+// CommitHandBack ends bucket b's current generation at the current horizon. It does nothing if the bucket has no reset in force.
 func (s *Sim) CommitHandBack(b int) {
 	s.changeResets(b, func(r rule.Reset) (rule.Reset, bool) {
 		if r.UntilMillis == 0 && s.Horizon > 0 {
@@ -48,7 +49,8 @@ func (s *Sim) CommitHandBack(b int) {
 	})
 }
 
-// commitForget drops what was handed back so long ago that nothing from before counts, by any clock of the schedule.
+// commitForget removes bucket b's reset from the state, if the bucket was handed back so long ago that no clock in the schedule
+// can still count the old generation. It never removes the newest of all resets.
 func (s *Sim) commitForget(b int) {
 	w := s.Buckets[b].Rule.Length() * 1000
 	s.changeResets(b, func(r rule.Reset) (rule.Reset, bool) {
@@ -62,7 +64,8 @@ func (s *Sim) commitForget(b int) {
 	})
 }
 
-// changeResets commits the list with change made to bucket b's reset, or with more added where there is none.
+// changeResets applies change to bucket b's reset, and appends the new state to the log. If change returns false, the reset is
+// removed. If the bucket has no reset, changeResets adds the resets in more instead.
 func (s *Sim) changeResets(b int, change func(rule.Reset) (rule.Reset, bool), more ...rule.Reset) {
 	st := s.Log[len(s.Log)-1]
 	var list []rule.Reset
@@ -82,8 +85,9 @@ func (s *Sim) changeResets(b int, change func(rule.Reset) (rule.Reset, bool), mo
 	}
 }
 
-// earlierPart is part n of k's bucket. If the bucket was handed back between the two, it is that of its last generation.
-func (s *Sim) earlierPart(k SimKey, n int64) SimKey {
+// earlierSubwindow returns the key of subwindow n of k's bucket, where n is at most k.N. If the bucket was handed back between
+// the two subwindows, the key refers to the generation that ended then.
+func (s *Sim) earlierSubwindow(k SimKey, n int64) SimKey {
 	prev := SimKey{k.SimName, n}
 	g := rule.GridOf(&s.Buckets[k.Bucket].Rule)
 	for _, h := range s.handed {

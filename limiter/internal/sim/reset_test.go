@@ -7,7 +7,7 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// resetSchedule resets a sliding window while loans are under way, and hands it back while their parts still count.
+// resetSchedule resets a sliding window while loans are under way, and hands it back while their subwindows still count.
 func resetSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 9)), p: schedule{Seed: seed}}
 	g.total = 2 + g.rng.IntN(3)

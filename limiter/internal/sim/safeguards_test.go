@@ -113,7 +113,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				return
 			}
 			if s == rule.NewestDenial {
-				// A move hides the fault if the next part has begun, so both runs are without moves.
+				// A move hides the fault if the next subwindow has begun, so both runs are without moves.
 				wantFailure(t, "I6", func(seed uint64) string {
 					if slideSchedule(deniedClient+seed, rule.MoveOvertaken) != "" {
 						return ""
@@ -144,9 +144,9 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 		})
 	}
 	for name, change := range map[string]func(*SimOptions){
-		"one stretch on the disk":   func(o *SimOptions) { o.oneStretch = true },
+		"one stretch on the disk":   func(o *SimOptions) { o.oneEpoch = true },
 		"records of another boot":   func(o *SimOptions) { o.anyBoot = true },
-		"mark not ahead of its use": func(o *SimOptions) { o.lateMark = true },
+		"mark not ahead of its use": func(o *SimOptions) { o.lateHighWater = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -6,7 +6,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Drain takes all that each node holds, in ever smaller costs.
+// Drain spends everything that each running node holds of bucket b. It halves the cost whenever a request is refused. The
+// requests do not wait for loans.
 func (s *Sim) Drain(b int) {
 	for _, n := range s.Nodes {
 		if !n.Up || n.paused {
@@ -15,7 +16,7 @@ func (s *Sim) Drain(b int) {
 		for cost := rule.MaxAtOnce(&s.Buckets[b].Rule); cost > 0; cost /= 2 {
 			r := s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 			r.W = nil
-			// A loan from before the limit was lowered can hold billions of the new bursts.
+			// The loop is bounded, because a loan from before the limit was lowered can hold billions of times the new burst.
 			for left := 1000; left > 0 && s.Failure == "" && s.Attempt(n, r) == rule.Admitted; left-- {
 				r = s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 				r.W = nil
@@ -24,12 +25,12 @@ func (s *Sim) Drain(b int) {
 	}
 }
 
-// SceneSchedule makes the scenes of a seed.
+// SceneSchedule returns the schedule of token bucket scenes that belongs to a seed (see planner.bout).
 func SceneSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 6)), p: schedule{Seed: seed}}).scenes()
 }
 
-// scenes makes a schedule of nothing but scenes, for a token bucket that is soon full again.
+// scenes returns a schedule that consists only of the scenes that bout stages. Its token bucket refills quickly.
 func (g *planner) scenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 2 + g.rng.IntN(4)
@@ -47,25 +48,25 @@ func (g *planner) scenes() *schedule {
 	return &g.p
 }
 
-// bout is a scene for a token bucket: a node borrows more than it has room for, something happens to it or to those that lent,
-// and everybody is asked for all there is.
+// bout adds a staged scene for the token bucket b. Typically, a node borrows more tokens than its own capacity, and then a fault
+// hits that node or its donors. Finally, every node is asked for all tokens that it holds.
 func (g *planner) bout(b int) {
 	x, y := g.rng.IntN(g.total), g.rng.IntN(g.total)
 	rl := g.p.Opt.Buckets[b].Rule
 	if full := 1 + rule.MulFloor(rl.Burst, rl.Window*1000, rl.Limit); full < 20_000 {
-		g.add(Step{Op: opAdvance, a: full + 1300}) // with all that was lent before
+		g.add(Step{Op: opAdvance, a: full + 1300}) // Wait until all earlier leases have ended and the bucket is full.
 	}
 	advance := func(from, to int64) { g.add(Step{Op: opAdvance, a: from + g.rng.Int64N(to-from+1)}) }
 	hoard := func(node int, percent ...int) {
 		g.add(Step{Op: opHoard, Node: node, other: b, a: int64(g.pick(percent...))})
 	}
-	// asleep lets nodes pause while what was lent to them is on the way.
+	// asleep pauses nodes while their loans are in flight. The pause lasts a random time between from and to milliseconds.
 	asleep := func(from, to int64, nodes ...int) {
 		for _, node := range nodes {
 			g.add(Step{Op: OpPause, Node: node})
 		}
 		for range 3 {
-			advance(1, 2) // what the others send each other arrives meanwhile
+			advance(1, 2) // Meanwhile, the other nodes' packets arrive.
 		}
 		advance(from, to)
 		for _, node := range nodes {
@@ -74,7 +75,8 @@ func (g *planner) bout(b int) {
 	}
 	switch k := g.rng.IntN(7); {
 	case k == 0 && g.rates.pauses > 0:
-		// x lends to w, borrows and waits with it since one that it asks does not hear it, and is asked by y.
+		// Node x lends to w. Then x borrows, and keeps the loan while it waits for a peer that does not receive its ask.
+		// Meanwhile, y asks x for tokens.
 		w := g.rng.IntN(g.total)
 		hoard(w, 30, 40, 50)
 		g.add(Step{Op: OpPause, Node: w})
@@ -92,7 +94,7 @@ func (g *planner) bout(b int) {
 		advance(1, 3)
 		g.add(Step{Op: opCrash, Node: y})
 		g.add(Step{Op: opStart, Node: y})
-		g.add(Step{Op: opNews, Node: y})
+		g.add(Step{Op: opGossip, Node: y})
 		advance(100, 950)
 		g.add(Step{Op: OpResume, Node: x})
 	case k == 4 && g.rates.refunds > 0:
@@ -123,7 +125,7 @@ func (g *planner) bout(b int) {
 		g.add(Step{Op: opGovern, a: -900})
 		for range 3 {
 			advance(100, 700)
-			g.add(Step{Op: opNews, Node: x})
+			g.add(Step{Op: opGossip, Node: x})
 			g.add(Step{Op: opHorizon, a: 4000})
 		}
 		if g.rng.IntN(2) == 0 {
@@ -133,7 +135,7 @@ func (g *planner) bout(b int) {
 	g.add(Step{Op: opDrain, other: b})
 }
 
-// burst is that of a token bucket with a limit.
+// burst returns a random burst for a token bucket with the given limit.
 func (g *planner) burst(limit int64) int64 {
 	switch g.rng.IntN(4) {
 	case 0:

@@ -7,21 +7,27 @@ import (
 	"sync/atomic"
 )
 
+// The command-line flags that select the schedules to run.
 var (
 	simSeed      = flag.Uint64("seed", 0, "run this one schedule of the simulator; with -v, print it")
 	SimFirst     = flag.Uint64("first", 1, "the first seed of the simulator's schedules")
 	SimSchedules = flag.Int("schedules", 1000, "number of schedules for the simulator")
 )
 
-// simTotals is what schedules did, all together.
+// simTotals holds the sums of some of Sim's counters over all schedules. Tests use them to check that the schedules cover enough.
 type simTotals struct {
 	admitted atomic.Int64
 	packed   [2]atomic.Int64
 	counts   atomic.Int64
 }
 
-// RunSchedules runs count schedules and returns the failing one with the least seed among those that ran, nil for none.
-func RunSchedules(count int, plan func(seed uint64) *schedule, unsafely func(*SimOptions)) (failed *schedule, failure string, total *simTotals) {
+// RunSchedules runs up to count schedules in parallel, and stops early if one fails. plan makes the schedule for each seed. If
+// unsafely is not nil, it changes each schedule's options to provoke a failure.
+//
+// failed is the failing schedule with the lowest seed among those that ran, or nil if all passed.
+func RunSchedules(
+	count int, plan func(seed uint64) *schedule, unsafely func(*SimOptions),
+) (failed *schedule, failure string, total *simTotals) {
 	var next atomic.Int64
 	total = &simTotals{}
 	var mu sync.Mutex
@@ -39,7 +45,7 @@ func RunSchedules(count int, plan func(seed uint64) *schedule, unsafely func(*Si
 				p := plan(seed + *SimFirst - 1)
 				if unsafely != nil {
 					unsafely(&p.Opt)
-					p.Opt.Calm, p.Opt.Ending = false, false // what is looked for is I1
+					p.Opt.Calm, p.Opt.Ending = false, false // The test expects an exceeded limit (I1), so skip the other checks.
 				}
 				s := p.Run(false)
 				total.admitted.Add(int64(s.Admitted))
@@ -61,8 +67,8 @@ func RunSchedules(count int, plan func(seed uint64) *schedule, unsafely func(*Si
 	return failed, failure, total
 }
 
-// ClusterSizes are the numbers of nodes on which the use of limits is tried. The race detector, under which the larger ones take
-// minutes, has nothing to find in a simulator of one goroutine.
+// ClusterSizes returns the cluster sizes on which tests measure how much of a limit a client can use. With the race detector, it
+// leaves out the larger sizes. They would take minutes, and a simulation on one goroutine has no races to find.
 func ClusterSizes() []int {
 	if RaceEnabled {
 		return []int{2, 3}
@@ -70,6 +76,7 @@ func ClusterSizes() []int {
 	return []int{2, 3, 5, 10, 20}
 }
 
+// Gossip runs one gossip round on every node.
 func (s *Sim) Gossip() {
 	for _, n := range s.Nodes {
 		s.News(n)

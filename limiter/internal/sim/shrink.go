@@ -6,14 +6,17 @@ import (
 	"strings"
 )
 
-// Kind is what a failure is of: shrinking must not turn one into another.
+// Kind returns the kind of a failure, which is the text before its first colon. Shrink uses it to keep the same kind of failure.
 func Kind(failure string) string {
 	k, _, _ := strings.Cut(failure, ":")
 	return k
 }
 
-// Shrink leaves out what the failure does not need: first runs of steps, ever shorter ones (delta debugging, Zeller and
-// Hildebrandt 2002), then single steps, nodes' faults and the length of what is left. At most tries schedules are run.
+// Shrink returns a smaller schedule that fails in the same way as p, and that schedule's failure. It runs at most tries
+// schedules.
+//
+// Shrink first removes ever shorter sequences of steps (delta debugging, Zeller and Hildebrandt 2002). It then makes the
+// remaining steps smaller, and simplifies the options. It repeats these stages until none of them makes progress.
 func Shrink(p *schedule, failure string, tries int) (*schedule, string) {
 	want := Kind(failure)
 	best := *p
@@ -61,7 +64,7 @@ func Shrink(p *schedule, failure string, tries int) (*schedule, string) {
 	return &best, failure
 }
 
-// fewer are smaller forms of a step.
+// fewer returns smaller variants of a step, such as one with fewer requests or a shorter time.
 func fewer(st Step) (out []Step) {
 	if st.Op == opTake && st.a > 1 {
 		for _, a := range []int64{1, st.a / 2, st.a - 1} {
@@ -83,6 +86,7 @@ func fewer(st Step) (out []Step) {
 	return out
 }
 
+// simplerOptions returns variants of o that each have one kind of fault less, or one node less.
 func simplerOptions(o SimOptions) (out []SimOptions) {
 	add := func(change func(*SimOptions)) {
 		c := o
@@ -108,7 +112,7 @@ func simplerOptions(o SimOptions) (out []SimOptions) {
 	return out
 }
 
-// Report tells a failure so that it can be run again.
+// Report returns the failure together with the schedule's options and a full trace, so that a developer can reproduce it.
 func (p *schedule) Report(failure string) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%s\nschedule of %d steps with %+v:\n", failure, len(p.Steps), p.Opt)

@@ -20,145 +20,162 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The simulator drives 1 to 200 ledgers through a schedule (sim_plan_test.go), with the load of sim_load_test.go and the
-// network of sim_net_test.go. Packets are lost, repeated, delayed and reordered. Nodes pause, leave, and die between any two
-// stores. Clocks jump, disks stall, and rosters and limits change. Each step has its own randomness, so sim_shrink_test.go can
-// leave steps out.
+// The simulator drives 1 to 200 ledgers through a schedule (plan.go), with the load of load.go and the network of net.go. Packets
+// are lost, repeated, delayed and reordered. Nodes pause, leave, and die between any two stores to their records. Clocks jump,
+// disks stall, and rosters and limits change. Each step has its own random seed, so shrink.go can leave steps out.
 //
-// I1 is the invariant that no limit is exceeded. It is checked at each admission: no run of parts holds more than the highest
-// limit in force in it. I6 is in sim_fair_test.go. Token buckets are compared with
-// one exact bucket in true time; sim_scene_test.go stages their loans. Their rosters change only while clocks are within the
-// skew bound.
+// Failures and comments refer to these invariants by their labels:
+//   - I1: No limit is exceeded. At each admission, no window may hold more than the highest limit that was in force in it
+//     (check.go). A token bucket is compared with an exact bucket that runs on the true time (token.go).
+//   - I2: A client can use nearly the whole limit.
+//   - I3: Once all nodes know that a limit is used up, they refuse requests without waiting.
+//   - I4: Remaining is correct after gossip. In a calm schedule, it rises only by the units that slide out of the window.
+//   - I5: Memory is bounded, and expired buckets are freed.
+//   - I6: A client that stays within its limit is not refused (fair.go).
 //
-// In calm schedules, Remaining must not rise by more than what slides out. One schedule in eight ends at rest
-// (sim_end_test.go).
+// I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by bringing the cluster to rest (end.go).
+//
+// scene.go stages the loans of token buckets. The roster of a token bucket changes only while the clocks are within the skew
+// bound.
 
+// SimOptions describes a simulated cluster and its faults.
 type SimOptions struct {
-	Nodes      int // at first; steps may let more join
-	Buckets    []SimBucket
-	loss       int // per cent of packets
-	repeat     int
-	Delay      int64 // milliseconds at most
-	Skew       int64 // clocks are at first at most so far from the true time
-	Slots      int   // of each records file
-	perShard   int   // buckets in a shard, 0 for plenty
-	Full       int   // of these in full form after a call, as far as they can be packed
-	Calm       bool  // nothing happens that could make Remaining rise
-	Ending     bool  // check at the end what holds of a cluster at rest
-	Unsafely   func(l *ledger.Ledger)
-	anyBoot    bool // records of another boot are believed
-	dozing     bool // the nodes' monotonic clocks stand still while they pause
-	lateMark   bool // the persisted mark is where the clock is, not ahead of it
-	oneStretch bool // the time before the clock last jumped is not persisted
-	Pledges    bool
-	unfenced   bool // the log takes pledges of a node that has an heir
-	crowded    bool // the token files are full
-	noUptime   bool // the machines do not tell how long they have run
-	anyLeave   bool // the log takes a leave though its list knows nothing of what the leaver inherited since
+	Nodes    int // the initial number of nodes; steps may add more
+	Buckets  []SimBucket
+	loss     int   // the percentage of packets that are lost
+	repeat   int   // the percentage of packets that are delivered twice
+	Delay    int64 // the maximum delay of a packet, in milliseconds
+	Skew     int64 // the maximum initial offset of a clock from the true time, in milliseconds
+	Slots    int   // the number of slots in each node's records file
+	perShard int   // the maximum number of buckets in a shard; 0 means more than enough
+	Full     int   // the number of unpacked buckets in a shard above which the ledger packs buckets
+	Calm     bool  // true if the schedule has no fault that could make Remaining rise
+	Ending   bool  // true if the schedule ends with the checks of a cluster at rest
+
+	// Unsafely, if not nil, modifies each ledger when its node starts. Tests use it to switch safeguards off.
+	Unsafely func(l *ledger.Ledger)
+
+	anyBoot       bool // true if nodes wrongly trust their records after a reboot
+	dozing        bool // true if a node's monotonic clock stands still while the node is paused
+	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
+	oneEpoch      bool // true if only the newest clock epoch is stored on disk
+	Pledges       bool // true if calendar weeks, months and years use pledges
+	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
+	crowded       bool // true if the token files have no free slots
+	noUptime      bool // true if the machines do not report their uptime
+	anyLeave      bool // true if the log accepts a leave whose handoff lacks shares that the leaver inherited later
 }
 
+// SimBucket is a bucket that the simulation sends requests to.
 type SimBucket struct {
 	ID   rule.BucketID
 	Rule rule.Rule
 }
 
+// simRequest is a request, with what the simulator needs to retry and to check it.
 type simRequest struct {
-	on       []int // the buckets' indexes
+	on       []int // the index in Sim.Buckets for each charge
 	Charges  []rule.Charge
 	Verdicts []rule.Verdict
-	W        *table.Waiter
-	since    int64
-	looked   int64 // when it was last tried
-	stale    int64 // milliseconds between the reading of the clock and the decision
-	windows  []SimKey
-	spends   []*simSpend // an admission of a token bucket
+	W        *table.Waiter // nil if the request must not wait
+	since    int64         // the true time at which the request arrived
+	looked   int64         // the true time at which the request was last tried
+	stale    int64         // the milliseconds between the reading of the clock and the decision
+	windows  []SimKey      // the subwindow in which each charge counts
+	spends   []*simSpend   // the admission of each charge to a token bucket; nil for other charges
 }
 
+// SimNode is a simulated node. It holds the node's ledger, its disk and the state of its faults.
 type SimNode struct {
-	Index   int
-	ID      string
-	Led     *ledger.Ledger
-	debts   *debt.Collector // nil in schedules without debts
-	disk    simDisk         // of debts
-	Inc     uint64
-	boot    int
-	Offset  int64 // of its clock
-	dozed   int64 // milliseconds by which its monotonic clock is behind, and since when it is paused
-	since   int64
-	past    []clock.Epoch // persisted
-	words   []uint64
-	synced  []uint64 // words as they were last on disk
-	slots   int
-	Applied int
-	Up      bool
-	paused  bool
-	Late    bool     // learns of log entries only when told
-	stalled bool     // its disk takes no mark
-	dying   int      // dies at so many stores to its records from now on, 0 for not
-	corpse  []uint64 // its records when it did
-	Leaving bool     // persisted
-	left    bool     // a log entry says so
-	offers  []simOffer
-	pledges []rule.Pledge       // in the log
-	lists   map[[32]byte][]byte // what leavers handed over, as stored
-	buffer  []simPacket
-	Waiting []*simRequest
-	Done    []simRequest // admitted, refundable
-	said    map[int]simSaid
+	Index    int
+	ID       string
+	Led      *ledger.Ledger
+	debts    *debt.Collector // nil in schedules without debts
+	disk     simDisk         // the file of debts
+	Inc      uint64          // the incarnation, which rises with each start
+	boot     int             // the number of reboots, which serves as the boot ID
+	Offset   int64           // how far the node's wall clock is ahead of the true time, in milliseconds
+	dozed    int64           // how far the node's monotonic clock is behind the true time, in milliseconds
+	since    int64           // the true time at which the current pause began
+	past     []clock.Epoch   // the clock epochs that are stored on disk
+	words    []uint64        // the contents of the records file
+	synced   []uint64        // the contents of the records file when it was last synced to disk
+	slots    int             // the number of slots in the records file
+	Applied  int             // the number of log entries that the node has applied
+	Up       bool
+	paused   bool
+	Late     bool                // true if the node applies log entries only in opLearn steps
+	stalled  bool                // true if the disk has stalled, so that the high-water mark cannot rise
+	dying    int                 // the number of stores to the records file until the node is killed; 0 means never
+	corpse   []uint64            // the contents of the records file at the store that killed the node
+	Leaving  bool                // true if the node has stored on disk that it is leaving
+	left     bool                // true if the log has committed the node's leave
+	offers   []simOffer          // the node's handoffs that an heir has acknowledged, oldest first
+	pledges  []rule.Pledge       // the node's pledges that the log has committed
+	handoffs map[[32]byte][]byte // the files of the handoffs that the node has stored, by SHA-256
+	buffer   []simPacket         // the packets that arrived while the node was paused
+	Waiting  []*simRequest       // the requests that wait for a loan or a pledge
+	Done     []simRequest        // admitted requests that can still be refunded
+	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
 }
 
-// simSaid is the last Remaining that a node named for a bucket.
+// simSaid is the last Remaining that a node reported for a bucket. It also holds the subwindow n, the node's clock ms and the
+// limit of that decision.
 type simSaid struct{ n, remaining, ms, limit int64 }
 
+// simTally is the simulator's own, exact count for one subwindow of a bucket.
 type simTally struct {
-	Used  int64
-	limit int64 // the highest in force
+	Used  int64 // the units that all nodes have admitted, less refunds
+	limit int64 // the highest limit that was in force in the subwindow
 }
 
+// Sim is a simulated cluster with its clock, network and replicated log. It is not safe for concurrent use.
 type Sim struct {
 	opt     SimOptions
 	pcg     *rand.PCG
 	Rng     *rand.Rand
-	Now     int64
-	Horizon int64
-	Leader  int
-	Members []int        // the newest roster, in order
-	Log     []rule.State // the replicated state after each entry
+	Now     int64        // the true time, in Unix milliseconds
+	Horizon int64        // the newest horizon in the log, in Unix milliseconds
+	Leader  int          // the index of the node whose clock sets the horizon
+	Members []int        // the indexes of the nodes in the newest roster, in the roster's order
+	Log     []rule.State // the replicated state after each log entry
 	Nodes   []*SimNode
 	Buckets []SimBucket
-	earlier []rule.Rule // of each bucket before its last change
+	earlier []rule.Rule // each bucket's rule before its last change
 	tokens  map[SimName]*simTokens
-	force   []simForce
-	names   map[rule.BucketID]SimName
+	force   []simForce                // each bucket's history of rules
+	names   map[rule.BucketID]SimName // the bucket and generation that each bucket ID stands for
 	handed  []simHandBack
-	Cut     map[[2]int]bool
+	Cut     map[[2]int]bool // the pairs of sender and receiver whose packets are lost
 	loss    int
 	repeat  int
 	delay   int64
 	net     packetHeap
-	Bytes   int64
-	old     []simPacket // of those sent so far, some
+	Bytes   int64       // the total length of all packets sent
+	old     []simPacket // a sample of the packets sent so far, for replays
 	tally   map[SimKey]*simTally
 	Trace   []string
 	tracing bool
-	Failure string
-	turn    int // round robin's
-	victim  int // the attacker's present node
-	audits  int
-	packed  [2]int // buckets found in packed form: of windows, of tokens
-	counts  int    // token buckets audited of which two nodes or more were known to count
+	Failure string // the first violation of an invariant, or ""
+	turn    int    // the node that got the last toTurns request
+	victim  int    // the node that gets the next toAttacker request
+	audits  int    // counts the calls of Advance, each of which audits the next node
+	packed  [2]int // how often Audit found a packed window bucket (index 0) or token bucket (index 1)
+	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
 
-	Admitted, Refused, Undecided int
-	RefusedLate                  int // refused after they waited for shares
+	Admitted, Refused, Undecided int // the number of requests with each outcome
+	RefusedLate                  int // the number of requests that were refused after they had waited
 }
 
+// logf adds a line to s.Trace if tracing is on.
 func (s *Sim) logf(format string, args ...any) {
 	if s.tracing {
 		s.Trace = append(s.Trace, fmt.Sprintf("%d     ", s.Now)+fmt.Sprintf(format, args...))
 	}
 }
 
-// fail notes the first violation. What stands before the colon is its kind.
+// fail records a violation of an invariant, unless an earlier violation is recorded. The text before the first colon is the
+// failure's kind.
 func (s *Sim) fail(format string, args ...any) {
 	if s.Failure == "" {
 		s.Failure = fmt.Sprintf(format, args...)
@@ -166,8 +183,10 @@ func (s *Sim) fail(format string, args ...any) {
 	}
 }
 
+// simStart is the earliest true time at which a simulation starts, in Unix milliseconds.
 const simStart = 1_700_000_040_000
 
+// New returns a cluster whose nodes are running and know the first roster and horizon.
 func New(seed uint64, opt SimOptions) *Sim {
 	pcg := rand.NewPCG(seed, 77)
 	s := &Sim{opt: opt, pcg: pcg, Rng: rand.New(pcg), tally: map[SimKey]*simTally{}, Cut: map[[2]int]bool{},
@@ -194,20 +213,22 @@ func New(seed uint64, opt SimOptions) *Sim {
 	return s
 }
 
+// AddNode creates a node. The node is not started and is not in the roster.
 func (s *Sim) AddNode() *SimNode {
 	n := &SimNode{Index: len(s.Nodes), ID: fmt.Sprintf("n%d", len(s.Nodes)), slots: s.opt.Slots}
 	s.Nodes = append(s.Nodes, n)
 	return n
 }
 
-// How a node starts.
+// The modes in which Start can start a node.
 const (
-	StartKeep    = 0 // on the records that it left
-	StartReboot  = 1 // of another boot: the records prove nothing
-	startGone    = 2 // the records file is gone
-	StartResized = 3 // a records file of another size takes over
+	StartKeep    = 0 // the node finds its records file as it left it
+	StartReboot  = 1 // the machine has rebooted, so the records may be incomplete and are not trusted
+	startGone    = 2 // the records file and the token file are missing
+	StartResized = 3 // the records are copied to a new file of a different size
 )
 
+// Start starts a new incarnation of n with a new ledger. how is a start mode, such as StartKeep.
 func (s *Sim) Start(n *SimNode, how int) {
 	n.Inc++
 	if how == StartReboot {
@@ -229,7 +250,7 @@ func (s *Sim) Start(n *SimNode, how int) {
 		}
 	}
 	if !ok || how == StartResized {
-		// As LoadRecords does with files.
+		// Create a new records file and copy the restored records, as table.LoadRecords does with real files.
 		if how == StartResized {
 			n.slots = 2 + (n.slots*3+1)%97
 		}
@@ -265,7 +286,8 @@ func (s *Sim) Start(n *SimNode, how int) {
 	}
 }
 
-// tear leaves of the records what the disk has: of each page what was there at the last start, or what is there now.
+// tear simulates the effect of a power loss on n's records file. Each slot either keeps its current contents, or returns to its
+// contents at the last start.
 func (s *Sim) tear(n *SimNode) {
 	if len(n.synced) != len(n.words) {
 		return
@@ -277,23 +299,28 @@ func (s *Sim) tear(n *SimNode) {
 	}
 }
 
+// raise raises n's high-water mark, and stores its clock history on the simulated disk.
 func (s *Sim) raise(n *SimNode) {
 	Allow(n.Led, s.Instant(n))
 	n.past = slices.Clone(n.Led.History.Load().Epochs)
-	if s.opt.lateMark {
+	if s.opt.lateHighWater {
 		n.past[0].To = s.Clock(n)
 	}
-	if s.opt.oneStretch {
+	if s.opt.oneEpoch {
 		n.past = n.past[:1]
 	}
 }
 
+// Clock returns the time that n's wall clock shows, in Unix milliseconds.
 func (s *Sim) Clock(n *SimNode) int64 { return s.Now + n.Offset }
 
+// Instant returns the current readings of n's wall clock and monotonic clock.
 func (s *Sim) Instant(n *SimNode) rule.Instant {
 	return rule.Instant{Millis: s.Clock(n), Mono: (s.Now - n.dozed) * 1e6}
 }
 
+// CommitHorizon commits a horizon that is lease milliseconds ahead of the leader's clock. It does nothing if the leader is down
+// or paused.
 func (s *Sim) CommitHorizon(lease int64) {
 	leader := s.Nodes[s.Leader%len(s.Nodes)]
 	if !leader.Up || leader.paused {
@@ -302,16 +329,18 @@ func (s *Sim) CommitHorizon(lease int64) {
 	s.HorizonAt(s.Clock(leader) + lease)
 }
 
-func (s *Sim) HorizonAt(g int64) {
-	if g > s.Horizon {
-		s.Horizon = g
+// HorizonAt appends a horizon in Unix milliseconds to the log, if it is later than the current horizon.
+func (s *Sim) HorizonAt(horizon int64) {
+	if horizon > s.Horizon {
+		s.Horizon = horizon
 		st := s.Log[len(s.Log)-1]
-		st.HorizonMillis = g
+		st.HorizonMillis = horizon
 		s.Log = append(s.Log, st)
-		s.logf("horizon %d", g)
+		s.logf("horizon %d", horizon)
 	}
 }
 
+// CommitRoster appends a roster of s.Members to the log. The roster takes effect at the current horizon.
 func (s *Sim) CommitRoster() {
 	var st rule.State
 	if len(s.Log) > 0 {
@@ -326,7 +355,7 @@ func (s *Sim) CommitRoster() {
 	s.logf("roster %v from %d", r.Nodes, r.FromMillis)
 }
 
-// learn lets n apply up to count more entries of the log.
+// learn makes n apply up to count more entries of the log.
 func (s *Sim) learn(n *SimNode, count int) {
 	to := min(n.Applied+count, len(s.Log))
 	if to == n.Applied || !n.Up || n.paused {
@@ -339,13 +368,15 @@ func (s *Sim) learn(n *SimNode, count int) {
 	}
 }
 
-// Key is the window of a request for bucket b at ms by n's clock, in the generation that n knows.
+// Key returns the subwindow in which node n counts a request for bucket b when its clock shows ms. The key has the newest
+// generation of the bucket that n knows.
 func (s *Sim) Key(n *SimNode, b int, ms int64) SimKey {
 	rl := s.Buckets[b].Rule
 	name := n.Led.View.Load().Name(s.Buckets[b].ID, rl.Window, ms)
 	return SimKey{s.names[name], rule.GridOf(&rl).At(ms)}
 }
 
+// At returns the simulator's count for the subwindow k, and creates the count if necessary.
 func (s *Sim) At(k SimKey) *simTally {
 	t := s.tally[k]
 	if t == nil {
@@ -355,13 +386,14 @@ func (s *Sim) At(k SimKey) *simTally {
 	return t
 }
 
-// NewRequest makes a request for the buckets on, at the limits that the node goes by.
+// NewRequest returns a request for the buckets whose indexes are in on. The function cost gets the most units that can pass at
+// once in a bucket, and returns the charge's cost. If old is true, the request uses each bucket's previous rule.
 func (s *Sim) NewRequest(on []int, cost func(limit int64) int64, old bool) *simRequest {
 	r := &simRequest{on: on, W: &table.Waiter{}, since: s.Now}
 	for _, i := range on {
 		rl := s.Buckets[i].Rule
 		if old {
-			rl = s.earlier[i] // this node has not heard of the new one yet
+			rl = s.earlier[i] // The node has not learned the new rule yet.
 		}
 		r.Charges = append(r.Charges, rule.Charge{Bucket: s.Buckets[i].ID, Rule: rl, Cost: cost(rule.MaxAtOnce(&rl))})
 	}
@@ -371,11 +403,13 @@ func (s *Sim) NewRequest(on []int, cost func(limit int64) int64, old bool) *simR
 	return r
 }
 
-// One is a request of one unit of one bucket.
+// One returns a request for one unit of bucket b.
 func (s *Sim) One(b int) *simRequest {
 	return s.NewRequest([]int{b}, func(int64) int64 { return 1 }, false)
 }
 
+// Attempt tries the request r at node n, and checks the result. It returns 0 if the node dies, or if the request has to wait. A
+// waiting request joins n.Waiting, and Advance retries it.
 func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 	w := r.W
 	r.looked = s.Now
@@ -393,7 +427,8 @@ func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 		c := &r.Charges[i]
 		r.windows[i] = s.Key(n, r.on[i], t.Millis)
 		tally := s.At(r.windows[i])
-		tally.limit = max(tally.limit, c.Rule.Limit) // in force from the asking on, not from the answer
+		// A limit counts as in force from the first try of a request, because the node may already borrow under that limit.
+		tally.limit = max(tally.limit, c.Rule.Limit)
 	}
 	var out wire.Outbox
 	outcome, pending := n.Led.Take(t, r.Charges, r.Verdicts, w, &out)
@@ -412,6 +447,7 @@ func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 	return outcome
 }
 
+// retry tries again each of n's waiting requests that was woken or whose pause has passed.
 func (s *Sim) retry(n *SimNode) {
 	if len(n.Waiting) == 0 {
 		return
@@ -431,8 +467,8 @@ func (s *Sim) retry(n *SimNode) {
 	}
 }
 
-// died says whether n was killed in the middle of what it just did: nobody hears of that, and its records are those of
-// then.
+// died reports whether n was killed in the middle of its last operation (see opDie). If so, died stops the node, and resets its
+// records to their contents at that moment. The caller must then discard the operation's results and packets.
 func (s *Sim) died(n *SimNode) bool {
 	if n.corpse == nil {
 		return false
@@ -443,11 +479,13 @@ func (s *Sim) died(n *SimNode) bool {
 	return true
 }
 
+// Kill stops n as kill -9 would. The node loses its requests and buffered packets, but keeps its files.
 func (s *Sim) Kill(n *SimNode) {
 	n.Up, n.paused = false, false
 	n.Waiting, n.Done, n.buffer = nil, nil, nil
 }
 
+// Refund refunds a random one of the requests that n has admitted.
 func (s *Sim) Refund(n *SimNode) {
 	if len(n.Done) == 0 {
 		return
@@ -464,9 +502,10 @@ func (s *Sim) Refund(n *SimNode) {
 		}
 	}
 	n.Led.Refund(r.Charges)
-	n.Led.Refund(r.Charges) // a second one gives nothing
+	n.Led.Refund(r.Charges) // A second refund must have no effect.
 }
 
+// News runs one gossip round on n, including the periodic work of its token buckets.
 func (s *Sim) News(n *SimNode) {
 	var out wire.Outbox
 	n.Led.Tokens.Tick(s.Instant(n), &out)
@@ -476,6 +515,7 @@ func (s *Sim) News(n *SimNode) {
 	})
 }
 
+// sweep sweeps all of n's shards, and checks that none of them exceeds its capacity (I5).
 func (s *Sim) sweep(n *SimNode) {
 	for i := range n.Led.Shards {
 		sh := &n.Led.Shards[i]
@@ -490,7 +530,9 @@ func (s *Sim) sweep(n *SimNode) {
 	s.died(n)
 }
 
-// Advance lets time pass, and what runs by itself run.
+// Advance moves the true time forward by ms milliseconds in one step, and then runs the nodes' background work once. The nodes
+// raise their high-water marks, apply the log, commit pledges, receive packets and retry waiting requests. They do not gossip or
+// sweep.
 func (s *Sim) Advance(ms int64) {
 	s.Now += ms
 	for _, n := range s.Nodes {

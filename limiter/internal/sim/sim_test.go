@@ -151,7 +151,7 @@ func TestLedger_SlidingSteadyState(t *testing.T) {
 	}
 }
 
-// storm does what a millisecond brings: packets, news every 50 ms, and requests at random nodes.
+// storm does what a millisecond brings: packets, gossip every 50 ms, and requests at random nodes.
 func (s *Sim) storm(requests int) {
 	s.Advance(1)
 	for range requests {

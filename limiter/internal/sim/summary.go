@@ -10,12 +10,15 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// tokenFile continues or makes n's token file, as LoadTokens does.
+// tokenFile reopens or creates n's token file, as mapped.LoadTokens does with real files. It returns nil if the simulation has no
+// token bucket.
 func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	if !slices.ContainsFunc(s.Buckets, func(b SimBucket) bool { return b.Rule.Algorithm == rule.TokenBucket }) {
 		return nil
 	}
-	start := mapped.TokenStart{Instant: s.Instant(n), Uptime: (s.Now - simStart) * 1e6, Boot: boot, Before: n.Inc - 1, Inc: n.Inc, First: n.Inc == 1}
+	start := mapped.TokenStart{
+		Instant: s.Instant(n), Uptime: (s.Now - simStart) * 1e6, Boot: boot, Before: n.Inc - 1, Inc: n.Inc, First: n.Inc == 1,
+	}
 	if s.opt.noUptime {
 		start.Uptime = 0
 	}
@@ -32,13 +35,14 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	return f
 }
 
-// Census lets n ask all nodes that it reaches. Leavers hand it their census first.
+// Census simulates Limiter.TakeCensus: n collects the spend summaries of all nodes that it reaches. n also inherits the summary
+// of each leaving node, as in Limiter.StoreCensus.
 func Census(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
 	}
-	c := n.Led.Tokens.BeginSummary(s.Instant(n))
-	if c == nil {
+	summary := n.Led.Tokens.BeginSummary(s.Instant(n))
+	if summary == nil {
 		return
 	}
 	running := []string{n.ID}
@@ -46,20 +50,22 @@ func Census(s *Sim, n *SimNode) {
 		if m == n || !m.Up || m.paused || s.Cut[[2]int{m.Index, n.Index}] {
 			continue
 		}
-		d := tokenbucket.DecodeSummary(tokenbucket.EncodeSummary(m.Led.Tokens.OwnSummary(s.Instant(m))))
-		c.Merge(d)
+		answer := tokenbucket.DecodeSummary(tokenbucket.EncodeSummary(m.Led.Tokens.OwnSummary(s.Instant(m))))
+		summary.Merge(answer)
 		if running = append(running, m.ID); m.Leaving && !n.Leaving {
-			n.Led.Tokens.InheritSummary(s.Instant(n), d)
+			n.Led.Tokens.InheritSummary(s.Instant(n), answer)
 		}
 	}
-	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndSummary(s.Instant(n), c, running))
+	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndSummary(s.Instant(n), summary, running))
 }
 
+// SlowSchedule returns the schedule for a slowly refilling token bucket that belongs to a seed.
 func SlowSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{Seed: seed}}).slowScenes()
 }
 
-// slowScenes restarts, removes and adds nodes while a token bucket with records is full, half used or empty.
+// slowScenes returns a schedule for a token bucket that refills slowly enough to have records. Nodes restart, join and are
+// removed while the bucket is full, half used or empty.
 func (g *planner) slowScenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 1 + g.rng.IntN(4)
@@ -97,10 +103,10 @@ func (g *planner) slowScenes() *schedule {
 		case 8:
 			wait(9000)
 			for node := range g.total {
-				g.add(Step{Op: opCensus, Node: node})
+				g.add(Step{Op: opSummarize, Node: node})
 			}
 		case 9:
-			g.add(Step{Op: opNews, Node: x})
+			g.add(Step{Op: opGossip, Node: x})
 			g.add(Step{Op: op(g.pick(int(opSweep), int(opRefund))), Node: x})
 		case 10:
 			if other := 1 + g.rng.Int64N(2*limit); r.limits > 0 {

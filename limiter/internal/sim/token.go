@@ -10,31 +10,38 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// simTokens is what was admitted of a token bucket in one of its generations.
+// simTokens holds all admissions from one generation of a token bucket.
 type simTokens struct {
-	list   []*simSpend // in the order of admission, which the readings of clocks need not follow
-	order  []*simSpend // the same by time, without what was given back
-	sorted bool
-	rules  []simExact
+	list   []*simSpend // the admissions in the order of their decisions, which may differ from the order of their times
+	order  []*simSpend // the admissions sorted by time, without the refunded ones
+	sorted bool        // false if order must be rebuilt
+	rules  []simExact  // one exact bucket for each combination of a limit and a burst that were ever in force
 }
 
-// simExact is a bucket that knows everything, of one limit and burst: a grain less than nothing is too much admitted.
-type simExact struct{ limit, burst, content, frac, at int64 }
+// simExact is an exact token bucket with a fixed limit and burst, which sees the admissions of all nodes. If its content falls
+// below zero by even one milliunit, the cluster has admitted too much.
+type simExact struct {
+	limit, burst int64
+	content      int64 // the tokens in the bucket, in milliunits
+	frac         int64 // the remainder of the division in the last refill
+	at           int64 // the true time of the last admission in nanoseconds, or 0 if the bucket starts again full
+}
 
-// simSpend is an admission: when its node's clock was read, in nanoseconds of true time, and the highest limit and burst
-// in force then.
+// simSpend is one admission from a token bucket. at is the true time in nanoseconds at which the node read its clock. limit and
+// burst are the highest values that were in force at that time.
 type simSpend struct{ at, cost, limit, burst int64 }
 
-// simForce is which rules a token bucket ever had; none: its own all the time.
+// simForce is the history of a token bucket's rules. rules is empty if the rule has never changed.
 type simForce struct {
-	rules []simRule
-	// The lowest limit and the largest burst of them.
-	lowest, largest int64
+	rules   []simRule
+	lowest  int64 // the lowest limit of all the rules
+	largest int64 // the largest burst of all the rules
 }
 
+// simRule holds the highest limit and burst that any node may use from the time since, in nanoseconds of true time.
 type simRule struct{ since, limit, burst int64 }
 
-// inForce notes that from now on bucket b goes by its present rule, and on some nodes by the one before.
+// inForce records that bucket b's current rule applies from now on, although some nodes may still use the previous rule.
 func inForce(s *Sim, b int) {
 	r, e := s.Buckets[b].Rule, s.earlier[b]
 	k := &s.force[b]
@@ -49,7 +56,8 @@ func inForce(s *Sim, b int) {
 	k.rules = append(k.rules, simRule{s.Now * 1e6, max(r.Limit, e.Limit), max(r.Burst, e.Burst)})
 }
 
-// highest is what was in force at a time, or a lease before: what was lent stays lent.
+// highest returns the highest limit and burst that were in force at the time at, in nanoseconds, or during one lease before it.
+// The earlier rules matter because a change of the rule does not end a lease.
 func (k *simForce) highest(at int64) (limit, burst int64) {
 	for i := len(k.rules) - 1; i >= 0; i-- {
 		r := &k.rules[i]
@@ -64,7 +72,8 @@ func (k *simForce) highest(at int64) (limit, burst int64) {
 	return limit, burst
 }
 
-// drawn notes an admission and checks I1: in any time from one admission to another at most burst + rate · t pass.
+// drawn records that the i-th charge of r was admitted from a token bucket. It checks I1: in any period of length t between two
+// admissions, at most burst + rate · t units pass.
 func drawn(s *Sim, n *SimNode, r *simRequest, i int) {
 	c, name := &r.Charges[i], r.windows[i].SimName
 	_, b := n.Led.BucketOf(c)
@@ -84,11 +93,14 @@ func drawn(s *Sim, n *SimNode, r *simRequest, i int) {
 		s.fail("tokens: %s holds %d grains of %+v", n.ID, b.Tokens.Content, name)
 	}
 	if rule.TicketOf(c).Charged != b.Tokens.Birth || s.names[rule.TicketOf(c).ID] != name {
-		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v", rule.TicketOf(c).Charged, s.names[rule.TicketOf(c).ID], b.Tokens.Birth, name)
+		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v",
+			rule.TicketOf(c).Charged, s.names[rule.TicketOf(c).ID], b.Tokens.Birth, name)
 	}
 	checkTokens(s, name, k, sp)
 }
 
+// checkTokens checks the new admission sp against the exact buckets. If sp is out of order or has a new limit or burst, or after
+// a refund, checkTokens replays all admissions.
 func checkTokens(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	if k.known(sp) && k.sorted && sp.at >= k.order[len(k.order)-1].at {
 		k.order = append(k.order, sp)
@@ -111,8 +123,9 @@ func checkTokens(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	}
 }
 
-// known says whether there are exact buckets for an admission's limit and burst, and makes them: one for each pair of what was
-// ever in force, since the highest limit in a stretch of time may be of one admission and the highest burst of another.
+// known reports whether exact buckets already exist for the limit and the burst of sp. If not, it creates new exact buckets, one
+// for each combination of a limit and a burst that were ever in force. All combinations are needed, because a period's highest
+// limit and highest burst may belong to different admissions.
 func (k *simTokens) known(sp *simSpend) bool {
 	limits, bursts := []int64{sp.limit}, []int64{sp.burst}
 	var limit, burst bool
@@ -135,8 +148,9 @@ func (k *simTokens) known(sp *simSpend) bool {
 	return false
 }
 
-// draw takes an admission out of the exact buckets. Each stands for the stretches of time in which nothing higher was in force, and
-// begins anew, full, after an admission that was by something higher.
+// draw subtracts the admission sp from the exact buckets, and fails the simulation if one falls below zero. Each exact bucket
+// checks only the periods in which no higher limit or burst was in force. After an admission under a higher rule, it starts again
+// full.
 func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	nanos := s.Buckets[name.Bucket].Rule.Window * 1e9
 	for i := range k.rules {
@@ -163,25 +177,28 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 		}
 		x.at = sp.at
 		if x.content -= sp.cost * rule.Unit; x.content < 0 {
-			s.fail("I1: %+v (%+v): %d grains more than burst + rate · t admitted at %d, where %d and a burst of %d were the highest in force",
+			s.fail("I1: %+v (%+v): %d grains more than burst + rate · t admitted at %d, "+
+				"where %d and a burst of %d were the highest in force",
 				name, s.Buckets[name.Bucket].Rule, -x.content, sp.at, x.limit, x.burst)
 			x.content = 0
 		}
 	}
 }
 
-// pourTokens asks a full bucket of a cluster at rest for more than it has: what it holds and what it gains must pass.
+// pourTokens sends more requests than the full token bucket b can admit to a cluster at rest. It checks that nearly all of the
+// burst and the refill is admitted (I2), that Remaining is correct (I4), and that later refusals do not wait (I3).
 func pourTokens(s *Sim, b int, rl rule.Rule) {
 	stay := staying(s)
 	members := func(i int) *SimNode { return s.Nodes[stay[i%len(stay)]] }
-	quiet := func() {
-		for _, i := range s.Members { // one that has left may still be a relay
+	gossip := func() {
+		for _, i := range s.Members { // A node that has left may still be a relay.
 			s.News(s.Nodes[i])
 		}
 		Tick(s, 4)
 	}
-	quiet()
-	// Whoever left an ask unanswered is asked again after a while, and what has its first name back fills up.
+	gossip()
+	// Create the bucket on every node, and then wait. A peer that left an ask unanswered is asked again only after a while, and a
+	// bucket that was handed back to its original ID needs time to fill.
 	for _, i := range stay {
 		s.Nodes[i].Led.Peek(s.Instant(s.Nodes[i]), s.One(b).Charges[0])
 	}
@@ -198,7 +215,7 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 		}
 		return sum
 	}
-	// due is what burst + rate · t makes up to now.
+	// due returns burst + rate · t for the time since begin.
 	due := func() int64 { return rl.Burst + rule.MulFloor(rl.Limit, s.Now-begin, rl.Window*1000) }
 	pattern := s.Rng.IntN(4)
 	pick := func(i int) int {
@@ -208,11 +225,11 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 		case 1:
 			return i
 		case 2:
-			return s.victim // moves on at a refusal
+			return s.victim // This client moves to the next node after each refusal.
 		}
 		return s.Rng.IntN(len(stay))
 	}
-	looked := false
+	checked := false
 	for i := 0; s.Now-begin < 400 && s.Failure == ""; {
 		for range 1 + rl.Burst/50 + rl.Limit/(rl.Window*200) {
 			had := s.Admitted
@@ -224,28 +241,28 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 		}
 		s.Advance(1)
 		if s.Now%50 == 0 {
-			quiet()
+			gossip()
 		}
-		if !looked && used() >= rl.Burst/2 {
-			looked = true
+		if !checked && used() >= rl.Burst/2 {
+			checked = true
 			Tick(s, 25)
-			quiet()
-			quiet() // the first round returned unused loans, and now their donors tell
+			gossip()
+			gossip() // The first round returned the unused loans. In this round, their donors report the new levels.
 			if len(members(0).Led.GossipPeers()) > tokenbucket.MaxDirectPeers {
-				quiet() // relays pass that on
+				gossip() // The relays need another round to forward those reports.
 			}
-			// What all hold together is what each should name.
+			// Each node's Remaining should equal the sum of the tokens that all nodes hold.
 			var left int64
-			said := make([]rule.Verdict, len(stay))
+			verdicts := make([]rule.Verdict, len(stay))
 			for i, m := range stay {
 				c := s.One(b).Charges[0]
-				said[i] = s.Nodes[m].Led.Peek(s.Instant(s.Nodes[m]), c)
+				verdicts[i] = s.Nodes[m].Led.Peek(s.Instant(s.Nodes[m]), c)
 				rule.TicketOf(&c).ID = s.Nodes[m].Led.View.Load().Name(c.Bucket, rl.Window, s.Clock(s.Nodes[m]))
 				if _, held := s.Nodes[m].Led.BucketOf(&c); held != nil && held.Tokens != nil && !s.Nodes[m].Leaving {
 					left += held.Tokens.Content
 				}
 			}
-			for i, v := range said {
+			for i, v := range verdicts {
 				if off := v.Remaining - left/rule.Unit; v.Outcome == rule.Admitted && (off > 1 || off < -1-rl.Limit/(rl.Window*100)) {
 					s.fail("I4: Remaining of bucket %d (%+v) at %s is %d after the news, all hold %d grains",
 						b, rl, members(i).ID, v.Remaining, left)
@@ -253,27 +270,29 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 			}
 		}
 	}
-	// A node that is full gains nothing until it is asked: first for the others' sake, and after the pause above.
+	// Allow for 60 ms of lost refill. A node whose share is full gains no tokens until a request or a peer takes some. This
+	// happens at the start, and again after the pause for the check above.
 	want := due() - rule.MulFloor(rl.Limit, 60, rl.Window*1000)
 	if rl.Burst*rl.Window < rl.Limit || rl.Burst < 2*int64(len(stay)) {
-		want = rl.Burst // the parts of the nodes are full again before they have been put together
+		want = rl.Burst // The nodes' shares are full again before one node has collected them, so refill is lost.
 	}
 	least := (want - 2) * 99 / 100
-	if rl.Limit*2 < rl.Window { // it gains nothing meanwhile, so no piece is late
+	if rl.Limit*2 < rl.Window { // The bucket gains almost nothing during the test, so no fraction of a token arrives late.
 		least = rl.Burst * 99 / 100
 		if rl.Burst <= 10 {
 			least = rl.Burst
 		}
-		if rl.Burst < int64(len(stay)) { // every one of the last pieces has to be brought together
+		if rl.Burst < int64(len(stay)) { // Each of the last tokens must be collected in fractions from several nodes.
 			least = (rl.Burst + 1) / 2
 		}
 	}
 	if got := used(); got < least {
-		s.fail("I2: bucket %d (%+v) on %d nodes, pattern %d: only %d of %d used after %d ms", b, rl, len(stay), pattern, got, want, s.Now-begin)
+		s.fail("I2: bucket %d (%+v) on %d nodes, pattern %d: only %d of %d used after %d ms",
+			b, rl, len(stay), pattern, got, want, s.Now-begin)
 		return
 	}
 	if rl.Window < 100*rl.Limit {
-		return // there is something to wait for
+		return // New tokens arrive soon, so a request has reason to wait.
 	}
 	waits := make([]int, len(stay))
 	for range 2 * len(stay) {
@@ -289,7 +308,8 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 	}
 }
 
-// Counting is how many nodes are known to have admitted some of what the auditor of a token bucket sums up.
+// Counting returns the number of nodes that are known to have admitted requests in the current audit of the token bucket b. It
+// returns 0 if b is not a token bucket.
 func Counting(b *table.Bucket) (nodes int) {
 	if b.Tokens == nil {
 		return 0
