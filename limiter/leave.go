@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -127,10 +128,11 @@ func (l *Limiter) loadHandoffs() error {
 			}
 			continue
 		}
-		var sum [32]byte
-		if n, err := hex.Decode(sum[:], []byte(strings.TrimPrefix(filepath.Base(path), handoffPrefix))); n != len(sum) || err != nil {
+		name, err := hex.DecodeString(strings.TrimPrefix(filepath.Base(path), handoffPrefix))
+		if err != nil || len(name) != sha256.Size {
 			continue // This package did not write the file.
 		}
+		sum := [sha256.Size]byte(name)
 		handoff, err := l.loadHandoff(path, sum)
 		if err != nil {
 			l.log.Error("a leaver's list cannot be read: its share stands idle in windows that are open", "file", path, "error", err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -113,6 +114,23 @@ func TestLimiter_LeaveAndInherit(t *testing.T) {
 				t.Errorf("algorithm %d: %s: outcome %d without the lists", alg, subject, o)
 			}
 		}
+	}
+}
+
+func TestOpen_IgnoresFilesThatOnlyLookLikeHandoffs(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{"", "copy", strings.Repeat("ab", 31), strings.Repeat("ab", 33)} {
+		if err := os.WriteFile(filepath.Join(dir, handoffPrefix+name), []byte("x"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l, err := Open(Config{NodeID: "a", Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -333,7 +333,7 @@ func LoadRecords(
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
 	if err := os.Rename(next, path); err != nil {
-		return nil, nil, 0, fmt.Errorf("make records: %w", err)
+		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
 	return r, restored, lostThrough, nil
 }
