@@ -157,6 +157,7 @@ var ReasonTexts = map[Reason]string{
 	ReasonHorizon:  "beyond_horizon",
 	ReasonGone:     "window_gone",
 	ReasonPledge:   "pledge_pending",
+	ReasonLeft:     "leaving",
 	ReasonRoom:     "no_room",
 	ReasonOpenNext: "next_window_open",
 	ReasonClosed:   "closed",
