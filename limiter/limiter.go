@@ -112,7 +112,7 @@ func Open(cfg Config) (*Limiter, error) {
 	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip}
 	if lc.Tokens != nil && lc.Tokens.Continued {
 		// Every token bucket would look empty until the leases of the previous process have ended, so wait for that.
-		time.Sleep(time.Duration(l.ledger.Tokens.HeldUntil - l.instant().Mono))
+		time.Sleep(time.Duration(l.ledger.Tokens.EmptyUntil - l.instant().Mono))
 	}
 	if l.highWater != nil && l.highWater.Leaving {
 		l.ledger.Depart()

@@ -279,7 +279,7 @@ func TestRestart_LoansAreNotUse(t *testing.T) {
 				e, _ := n.Led.Explain(s.Instant(n), s.Buckets[0].ID, rl)
 				parts = append(parts, e)
 			}
-			s.SignsOfLife()
+			s.Heartbeats()
 			s.RunUntil(s.Now + 200)
 			for _, n := range s.Nodes {
 				if v := n.Led.Peek(s.Instant(n), s.One(0).Charges[0]); v.Remaining != 30 || v.Outcome != Admitted {

@@ -1,3 +1,3 @@
 package clock
 
-const MarkStride = copyStride
+const CopyStride = copyStride

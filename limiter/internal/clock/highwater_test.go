@@ -25,7 +25,7 @@ func TestMark_TornWrite(t *testing.T) {
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := sim.Scribble(filepath.Join(dir, clock.HighWaterName), clock.MarkStride*1+20); err != nil { // generation 5 is the newest, at 1
+	if err := sim.Scribble(filepath.Join(dir, clock.HighWaterName), clock.CopyStride*1+20); err != nil { // generation 5 is the newest, at 1
 		t.Fatal(err)
 	}
 	m, fresh, err = clock.OpenHighWater(dir)

@@ -105,7 +105,7 @@ func (l *Ledger) report(
 }
 
 // mayBorrow reports whether the peers, according to their last updates, can lend what this node lacks for charges[i]. If the
-// request should wait even though the peers answer promptly, mayBorrow sets w.NoShare. w may be nil.
+// request should wait even though the peers answer promptly, mayBorrow sets w.LongWait. w may be nil.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
 	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {

@@ -1,9 +1,9 @@
 package ledger
 
 const (
-	MaxPassing      = maxQueuedBytes
-	SignOfLife      = heartbeatEvery
-	SignOfLifeLarge = heartbeatEveryLarge
+	MaxQueuedBytes      = maxQueuedBytes
+	HeartbeatEvery      = heartbeatEvery
+	HeartbeatEveryLarge = heartbeatEveryLarge
 )
 
 var SegmentSize = segmentSize

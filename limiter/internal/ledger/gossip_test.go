@@ -198,7 +198,7 @@ func TestGossip_NothingNeedless(t *testing.T) {
 	for _, packed := range []bool{false, true} {
 		c := newTellers("a", "b")
 		if packed {
-			c.ledgers[0].FullPerShard = 0
+			c.ledgers[0].UnpackedPerShard = 0
 		}
 		spend(c, 100)
 		c.now.Millis += 50_000
@@ -214,7 +214,7 @@ func TestGossip_NothingNeedless(t *testing.T) {
 		}
 		alone := newTellers("a")
 		if packed {
-			alone.ledgers[0].FullPerShard = 0
+			alone.ledgers[0].UnpackedPerShard = 0
 		}
 		spend(alone, 100)
 		alone.gossip(0, 1<<20)

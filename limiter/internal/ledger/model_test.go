@@ -74,7 +74,7 @@ func checkModel(t *testing.T, data []byte) {
 		ids[i] = rule.NewBucketID(&[16]byte{1}, "p", rules[i], []byte{byte(i)})
 	}
 	l := sim.NewTestLedger("a", 1)
-	l.FullPerShard = int(s.Below(2)) // none: everything is packed after every step
+	l.UnpackedPerShard = int(s.Below(2)) // none: everything is packed after every step
 	m := &model{used: map[modelKey]int64{}}
 	now, latest := int64(sim.TestStart), int64(sim.TestStart)
 	st := rule.State{HorizonMillis: 1 << 50, Rosters: []rule.Roster{{Index: 1, Nodes: []string{"a"}}}}

@@ -175,7 +175,7 @@ func TestRelay_Budget(t *testing.T) {
 				}
 				s.Put(n, n.Led.Peers.At(peer).ID, append([]byte(nil), packet...))
 			})
-			if got := len(n.Led.Relay.Updates.Sending); got > 2*ledger.MaxPassing {
+			if got := len(n.Led.Relay.Updates.Sending); got > 2*ledger.MaxQueuedBytes {
 				t.Fatalf("%d bytes wait to be passed on", got)
 			}
 		}
@@ -294,7 +294,7 @@ func TestRelay_SignsOfLife(t *testing.T) {
 	for _, c := range []struct {
 		nodes int
 		quiet int64
-	}{{3, int64(ledger.SignOfLife)}, {40, int64(ledger.SignOfLifeLarge)}} {
+	}{{3, int64(ledger.HeartbeatEvery)}, {40, int64(ledger.HeartbeatEveryLarge)}} {
 		s := bigCluster(c.nodes, 1, 1000)
 		l := s.Nodes[0].Led
 		now := rule.Instant{Millis: s.Now, Mono: c.quiet * 5}

@@ -45,7 +45,7 @@ func TestLedger_Scale_Long(t *testing.T) {
 				}
 				for i, n := range s.Nodes { // each node's own interval of 50 ms
 					if (s.Now+int64(i))%50 == 0 {
-						s.News(n)
+						s.SendUpdates(n)
 					}
 				}
 				if s.Failure != "" {

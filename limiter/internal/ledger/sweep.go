@@ -48,7 +48,7 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 			if kind >= 0 {
 				sh.ListDirty(unpacked, kind)
 			}
-			sh.Index.Change(hash, at, table.EntryFull|table.Entry(i))
+			sh.Index.Change(hash, at, table.EntryUnpacked|table.Entry(i))
 			continue
 		}
 		copy(sh.Arena.Bytes(to), sh.Buf)

@@ -20,7 +20,7 @@ func (l *Ledger) borrowOrRefuse(
 	v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) bool {
 	if !w.Probe { // All requests share one probe, so it must not be modified.
-		w.NoShare = false
+		w.LongWait = false
 	}
 	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit, so they stay refused
 	// if the request is refused.

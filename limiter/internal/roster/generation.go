@@ -23,8 +23,8 @@ type generations struct {
 	newest uint64       // the highest generation number in list
 	// Names maps the original ID of each reset bucket to its current generation.
 	Names map[rule.BucketID]generation
-	// OtherNames maps the original ID of a handed-back bucket to its generation's ID, and that ID to the original ID.
-	OtherNames map[rule.BucketID]rule.BucketID
+	// OtherIDs maps the original ID of a handed-back bucket to its generation's ID, and that ID to the original ID.
+	OtherIDs map[rule.BucketID]rule.BucketID
 }
 
 // generation is the current generation of a reset bucket. Times are Unix milliseconds, and 0 means that there is no such time.
@@ -46,9 +46,9 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 		return before
 	}
 	g := &generations{
-		list:       slices.Clone(resets),
-		Names:      make(map[rule.BucketID]generation, len(resets)),
-		OtherNames: map[rule.BucketID]rule.BucketID{},
+		list:     slices.Clone(resets),
+		Names:    make(map[rule.BucketID]generation, len(resets)),
+		OtherIDs: map[rule.BucketID]rule.BucketID{},
 	}
 	for _, r := range resets {
 		g.newest = max(g.newest, r.Generation)
@@ -57,7 +57,7 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 			ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis,
 		}
 		if r.UntilMillis != 0 {
-			g.OtherNames[r.Bucket], g.OtherNames[id] = id, r.Bucket
+			g.OtherIDs[r.Bucket], g.OtherIDs[id] = id, r.Bucket
 		}
 	}
 	return g

@@ -121,9 +121,9 @@ func (l *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 
 // InheritedLeave describes a leaver whose shares this node holds, either directly or through other heirs that have left too.
 type InheritedLeave struct {
-	Leaver    uint16       // the leaver's index in the PeerTable
-	HighWater int64        // in Unix milliseconds; the leaver did not act in any window that begins later
-	List      *HandoffList // what the leaver spent, or nil if this node does not have the list
+	Leaver       uint16       // the leaver's index in the PeerTable
+	LatestWindow int64        // in Unix milliseconds; the leaver did not act in any window that begins later
+	List         *HandoffList // what the leaver spent, or nil if this node does not have the list
 	// Next is -1 if this node is the leaver's direct heir. Otherwise it is the index in View.InheritedLeaves of the direct
 	// heir's own leave.
 	Next int
@@ -156,7 +156,7 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 			continue
 		}
 		index[f.Leaver] = len(v.InheritedLeaves)
-		v.InheritedLeaves = append(v.InheritedLeaves, InheritedLeave{Leaver: p, HighWater: f.MarkMillis, Next: -1})
+		v.InheritedLeaves = append(v.InheritedLeaves, InheritedLeave{Leaver: p, LatestWindow: f.MarkMillis, Next: -1})
 	}
 	for _, f := range leaves {
 		if p, ok := peers.Find(f.Leaver); ok {

@@ -23,7 +23,7 @@ func TestClockBound_NeverLate(t *testing.T) {
 			asked := now
 			answered := asked + rng.Int64N(int64(1e9))
 			now = answered + rng.Int64N(int64(5e9))
-			tokenbucket.Bind(&p, roster.ClockBound{Inc: 3, Mine: asked, Theirs: theirs(answered)}, now)
+			tokenbucket.SetClockBound(&p, roster.ClockBound{Inc: 3, Mine: asked, Theirs: theirs(answered)}, now)
 			at := now - rng.Int64N(now+1)
 			got := p.Bound.Load().At(theirs(at))
 			if got > at {
@@ -34,12 +34,12 @@ func TestClockBound_NeverLate(t *testing.T) {
 			}
 			now += rng.Int64N(int64(20e9))
 		}
-		if tokenbucket.Bind(&p, roster.ClockBound{Inc: 2}, now); p.Bound.Load().Inc != 3 {
+		if tokenbucket.SetClockBound(&p, roster.ClockBound{Inc: 2}, now); p.Bound.Load().Inc != 3 {
 			t.Fatal("an earlier incarnation's clock took over")
 		}
 		// This node was frozen for an hour, with its clock: what was known is wrong, and what is asked now is not.
 		asked := theirs(now + 3600e9)
-		if tokenbucket.Bind(&p, roster.ClockBound{Inc: 3, Mine: now, Theirs: asked}, now+1e6); p.Bound.Load().At(asked) > now+1e6 {
+		if tokenbucket.SetClockBound(&p, roster.ClockBound{Inc: 3, Mine: now, Theirs: asked}, now+1e6); p.Bound.Load().At(asked) > now+1e6 {
 			t.Fatal("a clock that stood still is believed")
 		}
 	}

@@ -123,7 +123,7 @@ func (s *Sim) Audit(n *SimNode) (over uint64) {
 		id := &s.Buckets[i].ID
 		sh := &n.Led.Shards[rule.ShardOf(id)]
 		e := sh.Lookup(id)
-		packed := e != nil && *e&table.EntryFull == 0
+		packed := e != nil && *e&table.EntryUnpacked == 0
 		if b := sh.Get(id); b != nil {
 			if packed {
 				s.packed[Btoi(b.Tokens != nil)]++

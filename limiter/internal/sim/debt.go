@@ -69,7 +69,7 @@ func (s *debtSim) anyNode() *SimNode {
 func (s *debtSim) collect() {
 	for _, n := range s.running() {
 		n.debts.Collect()
-		s.News(n)
+		s.SendUpdates(n)
 		s.Advance(2)
 	}
 }

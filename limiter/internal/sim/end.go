@@ -70,7 +70,7 @@ func calmDown(s *Sim) {
 	for range 3 { // The nodes need several gossip rounds to notice changes of the roster.
 		s.Advance(5000)
 		for _, i := range s.Members {
-			s.News(s.Nodes[i])
+			s.SendUpdates(s.Nodes[i])
 		}
 	}
 	s.Advance(2*longest + 10_000)
@@ -137,7 +137,7 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 		// Large clusters need a second round for the relays. A node that has left but still runs may be a relay.
 		for range 2 {
 			for _, i := range s.Members {
-				s.News(s.Nodes[i])
+				s.SendUpdates(s.Nodes[i])
 			}
 			Tick(s, 4)
 		}
@@ -218,7 +218,7 @@ func forget(s *Sim) {
 		if !n.Up {
 			continue
 		}
-		s.News(n)
+		s.SendUpdates(n)
 		for range 3 {
 			s.sweep(n)
 		}

@@ -26,7 +26,7 @@ func (s *Sim) keepLimit(b int, c keeper) {
 	for i := int64(0); i < c.bursts*c.windows && s.Failure == ""; i++ {
 		units := (i+1)*rl.Limit/c.bursts - i*rl.Limit/c.bursts
 		cost := max(units*int64(Btoi(c.atOnce)), 1)
-		s.SignsOfLife()
+		s.Heartbeats()
 		for range units / cost {
 			s.Attempt(s.Nodes[stay[c.pick(s, sent)%len(stay)]], s.NewRequest([]int{b}, func(int64) int64 { return cost }, false))
 			sent++
@@ -55,14 +55,14 @@ func (s *Sim) RunUntil(to int64) {
 		if s.Now%50 == 0 {
 			rounds++
 			for _, i := range s.Members {
-				s.News(s.Nodes[i])
+				s.SendUpdates(s.Nodes[i])
 			}
 		}
 	}
 }
 
-// SignsOfLife delivers a heartbeat between every pair of running nodes. It makes up for the heartbeats that RunUntil skips.
-func (s *Sim) SignsOfLife() {
+// Heartbeats delivers a heartbeat between every pair of running nodes. It makes up for the heartbeats that RunUntil skips.
+func (s *Sim) Heartbeats() {
 	for _, n := range s.Nodes {
 		for _, from := range s.Nodes {
 			if n != from && n.Up && from.Up {

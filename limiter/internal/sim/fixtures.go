@@ -111,7 +111,7 @@ func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, cover
 			s.deliver()
 			s.retry(n)
 		case what < 13:
-			s.News(n)
+			s.SendUpdates(n)
 		case what < 14:
 			s.Refund(n)
 		case what < 15:
@@ -157,7 +157,7 @@ func (s *Sim) Replace(t *testing.T, node int, heir func(joined *SimNode) *SimNod
 	Tick(s, 2)
 	n := s.Nodes[node]
 	Depart(s, n)
-	Bequeath(s, n, heir(joined), false)
+	HandOff(s, n, heir(joined), false)
 	CommitLeave(s, n, 0)
 	Tick(s, 2)
 	if !n.left {

@@ -39,9 +39,9 @@ func restoreLeaves(s *Sim, n *SimNode) {
 	}
 }
 
-// Bequeath sends the handoff of the leaving node n to heir, which stores and acknowledges it. If lost is true, the heir stores
+// HandOff sends the handoff of the leaving node n to heir, which stores and acknowledges it. If lost is true, the heir stores
 // the handoff but the acknowledgement is lost. Bequeath does nothing if either node cannot take part.
-func Bequeath(s *Sim, n, heir *SimNode, lost bool) {
+func HandOff(s *Sim, n, heir *SimNode, lost bool) {
 	if !n.Leaving || !n.Up || n.paused || n == heir || !heir.Up || heir.paused || heir.Leaving || heir.left {
 		return
 	}

@@ -229,7 +229,7 @@ func (s *Sim) Do(st Step) {
 		}
 	case opGossip:
 		if runs {
-			s.News(n)
+			s.SendUpdates(n)
 		}
 	case opSweep:
 		if runs {
@@ -254,7 +254,7 @@ func (s *Sim) Do(st Step) {
 			Depart(s, n)
 		}
 	case opHandOff:
-		Bequeath(s, n, s.Nodes[st.other%len(s.Nodes)], st.a == 1)
+		HandOff(s, n, s.Nodes[st.other%len(s.Nodes)], st.a == 1)
 	case opLeave:
 		CommitLeave(s, n, int(st.a))
 	case opLoseHandoffs:
@@ -266,7 +266,7 @@ func (s *Sim) Do(st Step) {
 	case opWriteOff:
 		s.WriteOff(n, s.Nodes[st.other%len(s.Nodes)])
 	case opSummarize:
-		Census(s, n)
+		TakeSummary(s, n)
 	case opDrain:
 		s.Drain(st.other)
 	case opGovern:
@@ -370,7 +370,7 @@ func RandomSchedule(seed uint64) *schedule {
 	o.Ending = g.rng.IntN(8) == 0 && o.Nodes <= 20
 	o.loss, o.repeat, o.Delay = g.pick(0, 0, 5, 30), g.pick(0, 10, 30), int64(g.pick(1, 5, 50, 3000))
 	o.Slots = g.pick(2, 8, 64, 64)
-	o.Full = g.pick(0, 0, 1, table.FullPerShard)
+	o.Full = g.pick(0, 0, 1, table.UnpackedPerShard)
 	crowd := g.rng.IntN(6) == 0 && !o.Calm
 	r.horizons = g.pick(10, 33, 33, 60)
 	r.cuts, r.pauses, r.replays = g.pick(0, 0, 10, 30), g.pick(0, 0, 10), g.pick(0, 0, 20, 100)

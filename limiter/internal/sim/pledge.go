@@ -65,7 +65,7 @@ func CalendarSchedule(seed uint64) *schedule {
 func (g *planner) calendars() *schedule {
 	o := &g.p.Opt
 	*o = SimOptions{
-		Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.FullPerShard), Pledges: true,
+		Nodes: 1 + g.rng.IntN(4), Delay: 2, loss: g.pick(0, 10), Slots: g.pick(2, 64), Full: g.pick(0, table.UnpackedPerShard), Pledges: true,
 	}
 	o.Skew, o.perShard, g.total = int64(g.pick(0, 900, 70_000)), g.pick(0, 0, 1), o.Nodes
 	g.rates = rates{
@@ -105,7 +105,7 @@ func HeirSchedule(seed uint64) *schedule {
 	g.total = nodes
 	g.rates = rates{crash: g.pick(0, 50), reboot: 70, late: g.pick(0, 30), replays: 20, refunds: g.pick(0, 200), horizons: 100}
 	rl := rule.Rule{Limit: int64(g.pick(10, 60, 200)), Window: int64(calendar.Month), Algorithm: rule.FixedWindow}
-	g.p.Opt = SimOptions{Nodes: nodes, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.FullPerShard), Pledges: true,
+	g.p.Opt = SimOptions{Nodes: nodes, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.UnpackedPerShard), Pledges: true,
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, nil), rl}}}
 	spend := func(node, requests int) {
 		for range requests {

@@ -13,7 +13,7 @@ func resetSchedule(seed uint64) *schedule {
 	g.total = 2 + g.rng.IntN(3)
 	g.rates = rates{crash: g.pick(0, 100), reboot: 30, rosters: g.pick(0, 100), leaves: g.pick(0, 100), late: g.pick(0, 200), replays: 100}
 	rl := rule.Rule{Limit: int64(g.pick(6, 40, 3000)), Window: int64(g.pick(10, 60, 86_400)), Algorithm: rule.SlidingWindow}
-	g.p.Opt = SimOptions{Nodes: g.total, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.FullPerShard),
+	g.p.Opt = SimOptions{Nodes: g.total, Delay: 2, loss: g.pick(0, 10), Slots: 64, Full: g.pick(0, table.UnpackedPerShard),
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, nil), rl}}}
 	drain := func() {
 		g.faults()

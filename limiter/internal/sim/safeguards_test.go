@@ -154,7 +154,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 		})
 	}
 	for name, change := range map[string]func(*SimOptions){
-		"no lease waited for":        func(o *SimOptions) { o.Unsafely = func(l *ledger.Ledger) { l.Tokens.HeldUntil = 0 } },
+		"no lease waited for":        func(o *SimOptions) { o.Unsafely = func(l *ledger.Ledger) { l.Tokens.EmptyUntil = 0 } },
 		"packed without its loans":   func(o *SimOptions) { o.Unsafely = SwitchOff(rule.PackTransfers) },
 		"clocks that stop in pauses": func(o *SimOptions) { o.dozing = true },
 	} {

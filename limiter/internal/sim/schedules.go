@@ -79,6 +79,6 @@ func ClusterSizes() []int {
 // Gossip runs one gossip round on every node.
 func (s *Sim) Gossip() {
 	for _, n := range s.Nodes {
-		s.News(n)
+		s.SendUpdates(n)
 	}
 }

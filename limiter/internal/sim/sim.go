@@ -271,7 +271,7 @@ func (s *Sim) Start(n *SimNode, how int) {
 			}
 		}
 	}
-	n.Led.FullPerShard = s.opt.Full
+	n.Led.UnpackedPerShard = s.opt.Full
 	if s.opt.perShard > 0 {
 		n.Led.MaxPerShard = s.opt.perShard
 	}
@@ -505,8 +505,8 @@ func (s *Sim) Refund(n *SimNode) {
 	n.Led.Refund(r.Charges) // A second refund must have no effect.
 }
 
-// News runs one gossip round on n, including the periodic work of its token buckets.
-func (s *Sim) News(n *SimNode) {
+// SendUpdates runs one gossip round on n, including the periodic work of its token buckets.
+func (s *Sim) SendUpdates(n *SimNode) {
 	var out wire.Outbox
 	n.Led.Tokens.Tick(s.Instant(n), &out)
 	s.Transmit(n, &out)

@@ -35,9 +35,9 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	return f
 }
 
-// Census simulates Limiter.TakeCensus: n collects the spend summaries of all nodes that it reaches. n also inherits the summary
+// TakeSummary simulates Limiter.TakeCensus: n collects the spend summaries of all nodes that it reaches. n also inherits the summary
 // of each leaving node, as in Limiter.StoreCensus.
-func Census(s *Sim, n *SimNode) {
+func TakeSummary(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
 	}
@@ -70,7 +70,7 @@ func (g *planner) slowScenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 1 + g.rng.IntN(4)
 	g.total = o.Nodes
-	o.Delay, o.Slots, o.Full, o.Skew = 1, 8, g.pick(0, table.FullPerShard), int64(g.pick(0, 900))
+	o.Delay, o.Slots, o.Full, o.Skew = 1, 8, g.pick(0, table.UnpackedPerShard), int64(g.pick(0, 900))
 	o.crowded, o.noUptime = g.chance(100), g.chance(200)
 	r.crash, r.reboot, r.skew, r.limits = 1, g.pick(0, 0, 30), o.Skew, g.pick(0, 0, 1)
 	limit := int64(g.pick(1, 5, 100, 10_000))

@@ -192,7 +192,7 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 	members := func(i int) *SimNode { return s.Nodes[stay[i%len(stay)]] }
 	gossip := func() {
 		for _, i := range s.Members { // A node that has left may still be a relay.
-			s.News(s.Nodes[i])
+			s.SendUpdates(s.Nodes[i])
 		}
 		Tick(s, 4)
 	}

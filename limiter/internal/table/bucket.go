@@ -224,7 +224,7 @@ type Headroom struct {
 
 // OwnRank returns this node's position when the nodes of roster r are sorted by rendezvous hashing for b. The position decides
 // which nodes get the remainder of a limit that does not divide evenly. This node must be in r.
-func OwnRank(tb *Table, b *Bucket, r *roster.Version) int32 {
+func OwnRank(b *Bucket, r *roster.Version) int32 {
 	memo := &b.rank[r.Index&1]
 	if memo.roster != r.Index+1 {
 		*memo = rankMemo{roster: r.Index + 1, rank: int32(r.Rank(rule.LowHash(&b.ID), r.Self))}
@@ -232,11 +232,11 @@ func OwnRank(tb *Table, b *Bucket, r *roster.Version) int32 {
 	return memo.rank
 }
 
-// OtherName returns the second ID of a sliding-window bucket that is being handed back from its ID after a reset to its original
+// OtherID returns the second ID of a sliding-window bucket that is being handed back from its ID after a reset to its original
 // ID. Given either ID in b, it returns the other. ok is false for all other buckets.
-func OtherName(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
+func OtherID(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	if v.Generations != nil && b.Alg == rule.SlidingWindow {
-		id, ok = v.Generations.OtherNames[b.ID]
+		id, ok = v.Generations.OtherIDs[b.ID]
 	}
 	return id, ok
 }

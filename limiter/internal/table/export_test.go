@@ -1,10 +1,10 @@
 package table
 
 const (
-	IndexMost  = indexMaxUsed
-	MarkKinds  = dirtyKinds
-	PackedSlot = packedSlot
-	WordUsed   = wordUsed
+	IndexMaxUsed = indexMaxUsed
+	DirtyKinds   = dirtyKinds
+	PackedSlot   = packedSlot
+	WordUsed     = wordUsed
 )
 
 type RecordFile = recordFile

@@ -14,8 +14,8 @@ type index struct {
 type Entry uint32
 
 const (
-	// EntryFull is set in the entry of an unpacked bucket.
-	EntryFull Entry = 1 << 31
+	// EntryUnpacked is set in the entry of an unpacked bucket.
+	EntryUnpacked Entry = 1 << 31
 	// entryTag masks the seven hash bits, which let a lookup skip most other buckets without reading their IDs.
 	entryTag Entry = 0x7f << 24
 	// entryAt masks the location: an index into Shard.Slab if the bucket is unpacked, otherwise the address of its arena block.

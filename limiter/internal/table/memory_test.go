@@ -111,7 +111,7 @@ func (f *filling) hearLevels(buckets int) {
 	var levels []*wire.LevelEntry
 	for seq, peer := range f.peers {
 		p := f.l.Peers.At(uint16(1 + seq))
-		tokenbucket.Bind(p, roster.ClockBound{Inc: 2, Mine: f.now.Mono, Theirs: f.now.Mono + 1e12}, f.now.Mono)
+		tokenbucket.SetClockBound(p, roster.ClockBound{Inc: 2, Mine: f.now.Mono, Theirs: f.now.Mono + 1e12}, f.now.Mono)
 		for i := range buckets {
 			levels = append(levels, &wire.LevelEntry{
 				TokenName: wire.TokenName{ID: f.id(i), Rule: f.rule}, Content: 1 + f.rng.Int64N(33*rule.Unit), Counted: 1 + f.rng.Int64N(16), Age: 1234,
@@ -375,7 +375,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 	for i := range l.Shards {
 		l.Shards[i].Records = l.Records
 	}
-	l.FullPerShard = 0
+	l.UnpackedPerShard = 0
 	rl := rule.Rule{Limit: 1_000_000_000, Window: 60, Algorithm: rule.SlidingWindow}
 	var charges [3]rule.Charge
 	var verdicts [3]rule.Verdict

@@ -244,8 +244,8 @@ func (u *unpacker) milliunits() int64 {
 	return int64(v >> 1)
 }
 
-// PackedName returns the ID of the bucket that is packed in p.
-func (r *recordFile) PackedName(p []byte) (id rule.BucketID) {
+// PackedID returns the ID of the bucket that is packed in p.
+func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
 	if p[0]&packedSlot != 0 {
 		s := r.slot(int32(binary.LittleEndian.Uint32(p[1:])))
 		putWords(&id, s[1], s[2])
@@ -257,7 +257,7 @@ func (r *recordFile) PackedName(p []byte) (id rule.BucketID) {
 
 // Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
 func (r *recordFile) Unpack(p []byte, b *Bucket) {
-	b.ID = r.PackedName(p)
+	b.ID = r.PackedID(p)
 	b.Alg = rule.Algorithm(p[0] & packedAlg)
 	u := unpacker{p[1:]}
 	main := NoSlot

@@ -17,7 +17,7 @@ import (
 //	        each if the flags require it: Highest · At − SpentAt and SpentLimit · Generation ·
 //	        Counted and its age in milliseconds · Lost (1) and YieldTo − At · number of leases given out, and each lease ·
 //	        always: each peer
-//	lease   Units · End − At · incarnation · sequence number · peer
+//	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
 //	        with levelHeard: Content · Heard, in milliseconds after the previous peer's Heard or after At · Inc · Seq ·
 //	        with levelServed: Seq − ServedSeq · ServedInc, unless levelServedInc is set ·
@@ -166,9 +166,9 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		p = binary.AppendUvarint(p, uint64(tk.Counted))
 		p = binary.AppendVarint(p, tk.At/wire.LevelNanos-tk.CountFrom/wire.LevelNanos)
 	}
-	if tk.Loans != nil && tk.Loans.Lost > 0 {
+	if tk.Loans != nil && tk.Loans.FailedBorrows > 0 {
 		p[first] |= tokensLost
-		p = binary.AppendVarint(append(p, tk.Loans.Lost), tk.Loans.YieldTo-tk.At)
+		p = binary.AppendVarint(append(p, tk.Loans.FailedBorrows), tk.Loans.YieldTo-tk.At)
 	}
 	if len(out) > 0 {
 		p[first] |= tokensLent
@@ -217,7 +217,7 @@ func (u *unpacker) missing(tk *Tokens) int64 {
 }
 
 func appendLoan(p []byte, o *Lease, at int64) []byte {
-	p = appendMilliunits(p, o.Units)
+	p = appendMilliunits(p, o.Amount)
 	p = binary.AppendVarint(p, o.End-at)
 	p = binary.AppendUvarint(p, o.Inc)
 	p = binary.AppendUvarint(p, o.Seq)
@@ -307,13 +307,13 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	}
 	if kind&tokensLost != 0 {
 		loans := tk.EnsureLoans()
-		loans.Lost, loans.YieldTo = u.byte(), tk.At+u.varint()
+		loans.FailedBorrows, loans.YieldTo = u.byte(), tk.At+u.varint()
 	}
 	if kind&tokensLent != 0 {
 		loans := tk.EnsureLoans()
 		for range u.uvarint() {
 			loans.Out = append(loans.Out, Lease{
-				Units: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint()),
+				Amount: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint()),
 			})
 		}
 	}

@@ -7,8 +7,8 @@ import "sluice/limiter/internal/rule"
 // the struct.
 
 const (
-	// FullPerShard is the number of buckets that a shard keeps unpacked, so that frequently used buckets need no unpacking.
-	FullPerShard = 160
+	// UnpackedPerShard is the number of buckets that a shard keeps unpacked, so that frequently used buckets need no unpacking.
+	UnpackedPerShard = 160
 	// trimTries is the most buckets that one call of Trim examines.
 	trimTries = 8
 	// warmSpares is the most unused Bucket structs that a shard keeps for reuse. It keeps the most recently freed structs.
@@ -17,18 +17,18 @@ const (
 
 // named reports whether the index entry e belongs to the bucket id.
 func (sh *Shard) named(e Entry, id *rule.BucketID) bool {
-	if e&EntryFull != 0 {
+	if e&EntryUnpacked != 0 {
 		return sh.Slab[e&entryAt].ID == *id
 	}
-	return sh.Records.PackedName(sh.Arena.Bytes(e&entryAt)) == *id
+	return sh.Records.PackedID(sh.Arena.Bytes(e&entryAt)) == *id
 }
 
 // hashAt returns the IndexHash of the bucket that the index entry e refers to.
 func (sh *Shard) hashAt(e Entry) uint64 {
-	if e&EntryFull != 0 {
+	if e&EntryUnpacked != 0 {
 		return IndexHash(&sh.Slab[e&entryAt].ID)
 	}
-	id := sh.Records.PackedName(sh.Arena.Bytes(e & entryAt))
+	id := sh.Records.PackedID(sh.Arena.Bytes(e & entryAt))
 	return IndexHash(&id)
 }
 
@@ -77,7 +77,7 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	if e == nil {
 		return nil
 	}
-	if *e&EntryFull != 0 {
+	if *e&EntryUnpacked != 0 {
 		return sh.Slab[*e&entryAt]
 	}
 	at := *e & entryAt
@@ -87,7 +87,7 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 		sh.ListDirty(b, kind)
 	}
 	sh.Arena.Free(at)
-	*e = EntryFull | *e&entryTag | Entry(b.Index)
+	*e = EntryUnpacked | *e&entryTag | Entry(b.Index)
 	return b
 }
 
@@ -101,7 +101,7 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	if e == nil {
 		return nil
 	}
-	if *e&EntryFull != 0 {
+	if *e&EntryUnpacked != 0 {
 		return sh.Slab[*e&entryAt]
 	}
 	b := &Bucket{}
@@ -113,7 +113,7 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
 	b := sh.Alloc()
 	b.ID, b.Span, b.Alg = *id, s, alg
-	if !sh.insert(IndexHash(id), EntryFull|Entry(b.Index)) {
+	if !sh.insert(IndexHash(id), EntryUnpacked|Entry(b.Index)) {
 		sh.recycle(b)
 		return nil
 	}
@@ -153,7 +153,7 @@ func (sh *Shard) recycle(b *Bucket) {
 // Drop removes an unpacked bucket from the shard.
 func (sh *Shard) Drop(b *Bucket) {
 	sh.unlistDirty(b)
-	sh.Index.Change(IndexHash(&b.ID), EntryFull|Entry(b.Index), Tombstone)
+	sh.Index.Change(IndexHash(&b.ID), EntryUnpacked|Entry(b.Index), Tombstone)
 	sh.Forget(b)
 	sh.recycle(b)
 }
@@ -193,14 +193,14 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 		sh.unlistDirty(b)
 		sh.Arena.SetDirty(at, kind)
 	}
-	sh.Index.Change(IndexHash(&b.ID), EntryFull|Entry(b.Index), at)
+	sh.Index.Change(IndexHash(&b.ID), EntryUnpacked|Entry(b.Index), at)
 	sh.recycle(b)
 	return true
 }
 
-// Trim packs a few idle buckets if the shard has more than tb.FullPerShard unpacked buckets.
+// Trim packs a few idle buckets if the shard has more than tb.UnpackedPerShard unpacked buckets.
 func (tb *Table) Trim(sh *Shard, mono int64) {
-	for tries := trimTries; tries > 0 && len(sh.Slab)-len(sh.Free) > tb.FullPerShard && !sh.Closed; tries-- {
+	for tries := trimTries; tries > 0 && len(sh.Slab)-len(sh.Free) > tb.UnpackedPerShard && !sh.Closed; tries-- {
 		tb.packNext(sh, mono)
 	}
 }

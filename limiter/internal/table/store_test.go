@@ -23,7 +23,7 @@ func TestStore_MatchesMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 5))
 	l := sim.NewTestLedger("a", 1)
 	sh := &l.Shards[3]
-	l.FullPerShard = 40
+	l.UnpackedPerShard = 40
 	want := map[rule.BucketID]int64{}
 	var ids []rule.BucketID
 	for step := range 60_000 {
@@ -82,7 +82,7 @@ func TestStore_MatchesMap(t *testing.T) {
 			}
 			ids = nil
 			clear(want)
-			if sh.Live != 0 || sh.Index.Dir != nil || sh.Arena.Dirty != [table.MarkKinds]int{} {
+			if sh.Live != 0 || sh.Index.Dir != nil || sh.Arena.Dirty != [table.DirtyKinds]int{} {
 				t.Fatalf("step %d: %d live, marks %v after all were dropped", step, sh.Live, sh.Arena.Dirty)
 			}
 			for _, p := range sh.Arena.Pages {
@@ -115,7 +115,7 @@ func TestStore_CollidingNames(t *testing.T) {
 		}
 		l.Trim(sh, 0)
 	}
-	if room == 0 || room > table.IndexMost {
+	if room == 0 || room > table.IndexMaxUsed {
 		t.Fatalf("%d of 2000 names with one hash found room", room)
 	}
 	if sh.Live != room {
@@ -205,7 +205,7 @@ func TestPacked_RoundTrip(t *testing.T) {
 		}
 		p := r.AppendPacked(nil, b)
 		slotted += int(p[0] & table.PackedSlot / table.PackedSlot)
-		if got := r.PackedName(p); got != b.ID {
+		if got := r.PackedID(p); got != b.ID {
 			t.Fatalf("step %d: name %x, want %x", step, got, b.ID)
 		}
 		got := &table.Bucket{}
@@ -289,11 +289,11 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				tk.CountFrom += (1 + rng.Int64N(1<<rng.IntN(40))) * wire.LevelNanos
 			}
 			if some(4) {
-				tk.EnsureLoans().Lost, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
+				tk.EnsureLoans().FailedBorrows, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
 			}
 			for range rng.IntN(3) {
 				tr := tk.EnsureLoans()
-				tr.Out = append(tr.Out, table.Lease{Units: grain(), End: tk.At + rng.Int64N(rule.LeaseNanos), Inc: wide(), Seq: wide(), Peer: uint16(rng.IntN(roster.MaxPeers))})
+				tr.Out = append(tr.Out, table.Lease{Amount: grain(), End: tk.At + rng.Int64N(rule.LeaseNanos), Inc: wide(), Seq: wide(), Peer: uint16(rng.IntN(roster.MaxPeers))})
 			}
 			for range rng.IntN(20) / (1 + rng.IntN(10)) {
 				k := table.Level{Peer: uint16(rng.IntN(roster.MaxPeers)), Denied: uint8(rng.IntN(2) * rng.IntN(9))}
@@ -317,7 +317,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 		}
 		var r *table.RecordFile
 		p := r.AppendPacked(nil, b)
-		if id := r.PackedName(p); id != b.ID {
+		if id := r.PackedID(p); id != b.ID {
 			t.Fatalf("step %d: name %x, want %x", step, id, b.ID)
 		}
 		*got = table.Bucket{Spare: got.TokenMemory()} // with what the last one left there
@@ -330,7 +330,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 		}
 		gotTrade, wantTrade := got.Tokens.EnsureLoans(), b.Tokens.EnsureLoans()
 		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Levels, wantTrade.Levels) || len(gotTrade.In) > 0 || gotTrade.Listed ||
-			gotTrade.Lost != wantTrade.Lost || gotTrade.YieldTo != wantTrade.YieldTo {
+			gotTrade.FailedBorrows != wantTrade.FailedBorrows || gotTrade.YieldTo != wantTrade.YieldTo {
 			t.Fatalf("step %d: got %+v, want %+v", step, gotTrade, wantTrade)
 		}
 		g, w := *got.Tokens, *b.Tokens
@@ -345,7 +345,7 @@ func TestPacked_TokensInUse(t *testing.T) {
 	t.Parallel()
 	const now = int64(5e9)
 	for what, use := range map[string]func(b *table.Bucket){
-		"a loan from another": func(b *table.Bucket) { b.Tokens.Loans.In = append(b.Tokens.Loans.In, table.Lease{Units: 1}) },
+		"a loan from another": func(b *table.Bucket) { b.Tokens.Loans.In = append(b.Tokens.Loans.In, table.Lease{Amount: 1}) },
 		"a loan to return":    func(b *table.Bucket) { b.Tokens.Loans.Listed = true },
 		"an ask under way": func(b *table.Bucket) {
 			tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskSeq, tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskMono = 1, now-rule.LeaseNanos+1

@@ -57,8 +57,8 @@ type Table struct {
 	SlackMillis int64
 	// MaxPerShard is the most buckets that a shard holds, not counting overflow buckets.
 	MaxPerShard int
-	// FullPerShard is the number of unpacked buckets in a shard above which Trim packs buckets.
-	FullPerShard int
+	// UnpackedPerShard is the number of unpacked buckets in a shard above which Trim packs buckets.
+	UnpackedPerShard int
 	// Sweep examines up to n buckets of a locked shard, and frees the buckets whose state no longer matters. The table calls it
 	// when a shard is full. The ledger sets it, because only the algorithms know which buckets can be freed.
 	Sweep func(sh *Shard, n int)
@@ -114,7 +114,7 @@ func New(c *Config) *Table {
 	tb := &Table{
 		Self: c.Self, SelfHash: rule.NodeHash(c.Self), Inc: c.Inc, Available: c.Available,
 		SkewMillis: c.SkewMillis, SlackMillis: 2*c.SkewMillis + 1000,
-		MaxPerShard: max(c.MaxBuckets/rule.ShardCount, 8), FullPerShard: FullPerShard,
+		MaxPerShard: max(c.MaxBuckets/rule.ShardCount, 8), UnpackedPerShard: UnpackedPerShard,
 		RanBefore: len(c.Past) > 0, LostThrough: c.LostThrough, Boot: c.Boot, Records: c.Records,
 		Peers: roster.NewPeerTable(),
 	}

@@ -67,8 +67,8 @@ type TokenLoans struct {
 	Levels []Level
 	// Listed is true while the bucket is in Shard.Borrowers.
 	Listed bool
-	// Lost counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
-	Lost uint8
+	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
+	FailedBorrows uint8
 	// YieldTo is a time in monotonic nanoseconds. After a failure to borrow enough, this node leaves the tokens to other nodes
 	// until then.
 	YieldTo int64
@@ -77,11 +77,11 @@ type TokenLoans struct {
 // Lease is a temporary loan of tokens, together with the capacity to hold them. The borrower has both until the lease ends by its
 // own clock. The donor lacks both until the lease ends by the donor's clock, which is later. Each ask yields at most one lease.
 type Lease struct {
-	Units int64  // the amount lent, in milliunits
-	End   int64  // the end of the lease on this node, in monotonic nanoseconds
-	Inc   uint64 // the borrower's incarnation; set only on the donor
-	Seq   uint64 // the sequence number of the borrower's ask
-	Peer  uint16 // the number of the other node in Table.Peers
+	Amount int64  // the amount lent, in milliunits
+	End    int64  // the end of the lease on this node, in monotonic nanoseconds
+	Inc    uint64 // the borrower's incarnation; set only on the donor
+	Seq    uint64 // the sequence number of the borrower's ask
+	Peer   uint16 // the number of the other node in Table.Peers
 }
 
 // EnsureLoans returns tk.Loans, and allocates it if it is nil.

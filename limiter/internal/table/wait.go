@@ -13,7 +13,7 @@ import (
 // In these cases, the short wait starts again, up to a total of roster.LongWait:
 //   - A live peer's answer is overdue. Then a machine or the network is busy, and a late decision is better than a wrong one.
 //   - Pieces of a token keep arriving. A node that yields such pieces to other nodes has to collect them several times.
-//   - The node has no share in the window, or the request waits for a pledge (see Waiter.NoShare).
+//   - The node has no share in the window, or the request waits for a pledge (see Waiter.LongWait).
 
 const (
 	// shortWait is the length of the short wait on a fast network, in nanoseconds.
@@ -64,7 +64,7 @@ func (w *Waiter) Retried(mono, overdueAt int64) {
 	passed := max(mono-w.retriedAt, 0)
 	w.total += min(passed, roster.MaxPause)
 	w.prompt += min(passed, AskAgainNanos)
-	if w.NoShare || overdueAt > w.overdueAt || w.Woken && passed > AskAgainNanos || w.prompt >= w.short() && 2*w.Borrowed >= w.Cost {
+	if w.LongWait || overdueAt > w.overdueAt || w.Woken && passed > AskAgainNanos || w.prompt >= w.short() && 2*w.Borrowed >= w.Cost {
 		w.prompt, w.Borrowed = 0, 0
 	}
 	w.retriedAt, w.overdueAt = mono, overdueAt
@@ -180,9 +180,9 @@ type Waiter struct {
 	Woken bool
 	// Waited is true once the request has been queued at a bucket.
 	Waited bool
-	// NoShare is true if the request may wait up to roster.LongWait even though the peers answer promptly. This is so if the node
+	// LongWait is true if the request may wait up to roster.LongWait even though the peers answer promptly. This is so if the node
 	// has no share in the window (see window/noshare.go), or if the request waits for a pledge.
-	NoShare bool
+	LongWait bool
 	// Cost is the milliunits that the request needs from the bucket On.
 	Cost int64
 	// Subwindow is the number of the subwindow in which the request waits.

@@ -43,10 +43,10 @@ const (
 	auditStarts = 16
 )
 
-// Bind stores c as the relation between p's monotonic clock and this node's, unless the stored bound is tighter or belongs to a
+// SetClockBound stores c as the relation between p's monotonic clock and this node's, unless the stored bound is tighter or belongs to a
 // newer incarnation. now is the monotonic time at which p's answer arrived. If the stored bound places the peer's reading after
 // now, that bound is wrong and is replaced. This happens if one of the clocks stood still, as in a frozen virtual machine.
-func Bind(p *roster.Peer, c roster.ClockBound, now int64) {
+func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
 		known := old.At(c.Theirs)
@@ -90,7 +90,7 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 		return
 	}
 	if m.ReceiverInc == bs.Inc && m.Echo <= t.Mono {
-		Bind(bs.Peers.At(from), roster.ClockBound{Inc: h.Inc, Mine: m.Echo, Theirs: m.Mono}, t.Mono)
+		SetClockBound(bs.Peers.At(from), roster.ClockBound{Inc: h.Inc, Mine: m.Echo, Theirs: m.Mono}, t.Mono)
 	}
 }
 
@@ -163,7 +163,7 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, co
 		return
 	}
 	if c.At(theirs) > k.Heard {
-		p.Bound.CompareAndSwap(c, nil) // One of the clocks stood still, so the bound is wrong. See Bind.
+		p.Bound.CompareAndSwap(c, nil) // One of the clocks stood still, so the bound is wrong. See SetClockBound.
 		return
 	}
 	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.LevelNanos), wire.LevelNanos)*wire.LevelNanos, k.Heard)

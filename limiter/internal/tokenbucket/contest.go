@@ -36,7 +36,7 @@ const (
 // milliunits, which would be enough. nanos is the length of the rule's window, and mono is the monotonic time.
 func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64) bool {
 	tr := tk.Loans
-	if tr == nil || tr.Lost == 0 {
+	if tr == nil || tr.FailedBorrows == 0 {
 		return false
 	}
 	margin := (rl.Burst*rule.Unit - cost) / 2
@@ -49,7 +49,7 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 		return pilesUp(rl, cost, nanos) && sum < need+min(margin, cost)
 	}
 	rate := rl.Limit * rule.Unit
-	more := min(rule.MulFloor(yieldPause(tr.Lost), rate, nanos), cost+rule.MulFloor(table.StaleNanos, rate, nanos))
+	more := min(rule.MulFloor(yieldPause(tr.FailedBorrows), rate, nanos), cost+rule.MulFloor(table.StaleNanos, rate, nanos))
 	return margin <= 0 || sum < need+min(margin, more)
 }
 
@@ -68,8 +68,8 @@ func yieldPause(lost uint8) int64 { return yieldNanos << (lost - 1) }
 // same moment.
 func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr := tk.EnsureLoans()
-	tr.Lost = min(tr.Lost+1, MaxLost)
-	pause := yieldPause(tr.Lost)
+	tr.FailedBorrows = min(tr.FailedBorrows+1, MaxLost)
+	pause := yieldPause(tr.FailedBorrows)
 	if rl.Burst*rule.Unit-cost < 2 || !pilesUp(rl, cost, rl.Window*1e9) {
 		pause = min(pause, maxYield)
 	}
@@ -98,7 +98,7 @@ func (bs *Buckets) NoteWin(charges []rule.Charge) {
 	for i := range charges {
 		if c := &charges[i]; c.Rule.Algorithm == rule.TokenBucket {
 			if _, b := bs.BucketOf(c); b.Tokens.Loans != nil {
-				b.Tokens.Loans.Lost = 0
+				b.Tokens.Loans.FailedBorrows = 0
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	lent, borrowed := lent(tk), Borrowed(tk)
 	e.Base, e.Given, e.Received, e.Room = rule.Milli(own+lent), rule.Milli(lent), rule.Milli(borrowed), rule.Milli(tk.Content)
 	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
-	e.Lost = own == 0 && t.Mono < bs.HeldUntil
+	e.Lost = own == 0 && t.Mono < bs.EmptyUntil
 	held := tk.Content + HeldElsewhere(b, ps, &e.Rule, tk.At)
 	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos()), 1e6)
 	if b.Ask.Queued > 0 {
@@ -45,12 +45,12 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 	tr, r := b.Tokens.Loans, ps.Roster()
 	for _, lent := range tr.Out {
 		e.Cells = append(e.Cells, rule.CellView{
-			Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Units),
+			Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Amount),
 		})
 	}
 	for _, in := range tr.In {
 		e.Cells = append(e.Cells, rule.CellView{
-			Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Units),
+			Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Amount),
 		})
 	}
 	for i := range tr.Levels {

@@ -35,7 +35,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 		if h.Inc == k.ServedInc && m.Ask == k.ServedSeq {
 			// Either the answer was lost or the ask was duplicated. Repeat the lease, unless it has already ended.
 			if i := findLent(b.Tokens.Loans, from, h.Inc, m.Ask); i >= 0 {
-				answer.Lent = b.Tokens.Loans.Out[i].Units
+				answer.Lent = b.Tokens.Loans.Out[i].Amount
 			}
 		} else {
 			k.ServedInc, k.ServedSeq = h.Inc, m.Ask
@@ -91,7 +91,7 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 	if bs.Disabled&rule.DonorWaits != 0 {
 		end = tk.At + 1
 	}
-	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Units: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
+	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Amount: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
 	spend(tk, x) // The lease lowers the capacity by the same amount, so tk.Missing does not change.
 	bs.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
@@ -138,7 +138,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 		bs.sendLeaseEnd(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
 	default:
 		k.Denied = 0
-		tk.Loans.In = append(tk.Loans.In, table.Lease{Units: m.Lent, End: end, Seq: m.Ask, Peer: from})
+		tk.Loans.In = append(tk.Loans.In, table.Lease{Amount: m.Lent, End: end, Seq: m.Ask, Peer: from})
 		tk.Content += m.Lent
 		b.NoteBorrowed(m.Lent)
 		if m.Flags&wire.FlagInexact != 0 {
@@ -165,7 +165,7 @@ func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.
 	}
 	for i := range tk.Loans.In {
 		in := &tk.Loans.In[i]
-		back := min(in.Units, max(tk.Content-own, 0))
+		back := min(in.Amount, max(tk.Content-own, 0))
 		tk.Content -= back
 		bs.sendLeaseEnd(in, back, b, t, out)
 	}
@@ -211,7 +211,7 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	if i < 0 {
 		return
 	}
-	back := min(m.Back, tk.Loans.Out[i].Units)
+	back := min(m.Back, tk.Loans.Out[i].Amount)
 	tk.Loans.Out = append(tk.Loans.Out[:i], tk.Loans.Out[i+1:]...)
 	tk.Content += back
 	noteSpent(tk)

@@ -21,9 +21,9 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Table, bs.TokenFile = tb, c.Tokens
 	mono := c.StartMono
 	if f := bs.TokenFile; f != nil && f.Continued {
-		bs.HeldUntil = f.Lent.Load() - f.Ahead
+		bs.EmptyUntil = f.Lent.Load() - f.Ahead
 	} else if bs.RanBefore {
-		bs.HeldUntil = mono + rule.LeaseNanos + rule.GraceNanos
+		bs.EmptyUntil = mono + rule.LeaseNanos + rule.GraceNanos
 	}
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
@@ -56,7 +56,7 @@ func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
 		p := bs.Phases.Load()
-		if t.Mono < bs.HeldUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono {
+		if t.Mono < bs.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono {
 			return p
 		}
 		q := bs.nextPhase(p, v, t)

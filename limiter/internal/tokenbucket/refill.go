@@ -18,7 +18,7 @@ func hasLoans(tk *table.Tokens) bool {
 func lent(tk *table.Tokens) (sum int64) {
 	if tk.Loans != nil {
 		for i := range tk.Loans.Out {
-			sum += tk.Loans.Out[i].Units
+			sum += tk.Loans.Out[i].Amount
 		}
 	}
 	return sum
@@ -28,7 +28,7 @@ func lent(tk *table.Tokens) (sum int64) {
 func Borrowed(tk *table.Tokens) (sum int64) {
 	if tk.Loans != nil {
 		for i := range tk.Loans.In {
-			sum += tk.Loans.In[i].Units
+			sum += tk.Loans.In[i].Amount
 		}
 	}
 	return sum
@@ -97,7 +97,7 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, uni
 	}
 	var rank int
 	if slot == r.Self {
-		rank = int(table.OwnRank(bs.Table, b, r))
+		rank = int(table.OwnRank(b, r))
 	} else {
 		rank = r.Rank(rule.LowHash(&b.ID), slot)
 	}

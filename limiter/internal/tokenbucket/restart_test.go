@@ -50,7 +50,7 @@ func TestTokens_OutliveTheNodes(t *testing.T) {
 		"one joins": {func(s *sim.Sim) { s.Do(sim.Step{Op: sim.OpJoin, Node: 3}) }, [3]int{12, 6, 0}},
 		"one is replaced": {func(s *sim.Sim) {
 			sim.Depart(s, s.Nodes[2])
-			sim.Census(s, s.Nodes[0])
+			sim.TakeSummary(s, s.Nodes[0])
 			replace(s)
 		}, [3]int{12, 4, 0}},
 		"one is lost": {replace, [3]int{8, 4, 0}},
@@ -69,7 +69,7 @@ func TestTokens_OutliveTheNodes(t *testing.T) {
 		wait(s, 10)
 		for _, n := range s.Nodes {
 			if len(s.Log[len(s.Log)-1].Rosters) > 1 {
-				sim.Census(s, n)
+				sim.TakeSummary(s, n)
 			}
 		}
 		var got [3]int

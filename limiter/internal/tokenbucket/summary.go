@@ -92,8 +92,8 @@ func EncodeSummary(c *roster.SpendSummary) []byte {
 func DecodeSummary(b []byte) *roster.SpendSummary {
 	b, ok := bytes.CutPrefix(b, []byte(summaryMagic))
 	r := wire.Reader{B: b}
-	c := &roster.SpendSummary{Known: r.Units(2 * rule.MaxRefill), Due: r.Units(2 * rule.MaxRefill), Taken: r.Units(rule.MaxWireUnit)}
-	names := int(r.Units(maxSummaryNames))
+	c := &roster.SpendSummary{Known: r.Bounded(2 * rule.MaxRefill), Due: r.Bounded(2 * rule.MaxRefill), Taken: r.Bounded(rule.MaxWireUnit)}
+	names := int(r.Bounded(maxSummaryNames))
 	if n := len(r.B) - names; !ok || r.Bad || n < 1 || n > mapped.MaxSummarySlots || n&(n-1) != 0 {
 		return nil
 	}

@@ -25,9 +25,9 @@ import (
 // Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Restore] before any other method.
 type Buckets struct {
 	*table.Table
-	// HeldUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. Until then, leases that
+	// EmptyUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. Until then, leases that
 	// its previous process gave may still be active.
-	HeldUntil int64
+	EmptyUntil int64
 	// Phases is the history of the rosters that have divided this node's token buckets.
 	Phases atomic.Pointer[roster.Phases]
 	// ticked is the monotonic time, in nanoseconds, of the last Tick at which the node was allowed to spend.
@@ -148,7 +148,7 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
-	return bs.WhyRefused(v, b, c, own == 0 && t.Mono < bs.HeldUntil, t, last)
+	return bs.WhyRefused(v, b, c, own == 0 && t.Mono < bs.EmptyUntil, t, last)
 }
 
 // whyNoTokens returns the reason why a charge to a token bucket was undecided.

@@ -97,7 +97,7 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 // ownCountersOnly reports whether b's own counters are all that counts for b. That is false if this node has inherited shares,
 // or if b also has counters under another ID after a reset.
 func ownCountersOnly(v *roster.View, b *table.Bucket) bool {
-	_, renamed := table.OtherName(v, b)
+	_, renamed := table.OtherID(v, b)
 	return !renamed && len(v.InheritedLeaves) == 0
 }
 
@@ -146,7 +146,7 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 		}
 	}
 	ws.addInheritedUsage(s, v, b, n)
-	ws.addOtherName(s, sh, v, b, n)
+	ws.addOtherID(s, sh, v, b, n)
 }
 
 // freeByWindow returns, for each window that contains the middle subwindow of s, the milliunits that are free for that
@@ -199,7 +199,7 @@ func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 
 	if rest == 0 || b.Overflow {
 		return q * rule.Unit
 	}
-	if int64(table.OwnRank(ws.Table, b, r)) < rest {
+	if int64(table.OwnRank(b, r)) < rest {
 		q++
 	}
 	return q * rule.Unit

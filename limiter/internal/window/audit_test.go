@@ -18,7 +18,7 @@ func aftermath(s *sim.Sim) (found uint64) {
 	for range 2 {
 		for _, n := range s.Nodes {
 			if n.Up {
-				s.News(n)
+				s.SendUpdates(n)
 			}
 		}
 		sim.Tick(s, 3)
@@ -128,7 +128,7 @@ func TestAudit_Unused(t *testing.T) {
 				s.Advance(3000)
 				got := audited(s)
 				// In 254ths of the limit.
-				if got.Over != 0 || got.Contested != c.nodes || got.Unused+window.Million/window.RefusedParts < c.unused || got.Unused > c.unused {
+				if got.Over != 0 || got.Contested != c.nodes || got.Unused+window.Million/window.RefusedSteps < c.unused || got.Unused > c.unused {
 					t.Errorf("got %+v, want %d contested with %d unused", got, c.nodes, c.unused)
 				}
 				if got.Windows == 0 || got.Inexact != 0 {
@@ -218,7 +218,7 @@ func TestAudit_RefundBeforeALeave(t *testing.T) {
 			other.Late = true // it does not learn of the leave
 			s.Refund(leaver)
 			sim.Depart(s, leaver)
-			sim.Bequeath(s, leaver, heir, false)
+			sim.HandOff(s, leaver, heir, false)
 			sim.CommitLeave(s, leaver, 0)
 			s.Kill(leaver)
 			s.Advance(20_000)
@@ -227,8 +227,8 @@ func TestAudit_RefundBeforeALeave(t *testing.T) {
 			}
 			s.Drain(0)
 			audited(s)
-			s.News(heir)
-			s.News(other)
+			s.SendUpdates(heir)
+			s.SendUpdates(other)
 			sim.Tick(s, 5)
 			if a := audited(s); s.Admitted != 4 || a.Over != 0 {
 				t.Errorf("algorithm %d, %s: %d of 4 admitted, %d grains over", alg, way, s.Admitted, a.Over)
@@ -260,7 +260,7 @@ func lendUnit(s *sim.Sim, donor, asker *sim.SimNode, lost bool) {
 	peer, _ := l.Peers.Find(donor.ID)
 	b := sh.Get(id)
 	var ask, cells wire.Outbox
-	l.Windows.SendAsk(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: window.Name(b, n), Limit: rl.Limit, Want: rule.Unit}, s.Instant(asker), &ask)
+	l.Windows.SendAsk(sh, l.View.Load(), b, peer, &wire.AskMessage{BucketName: window.WireName(b, n), Limit: rl.Limit, Want: rule.Unit}, s.Instant(asker), &ask)
 	s.Cut[[2]int{donor.Index, asker.Index}] = lost
 	s.Transmit(asker, &ask)
 	sim.Tick(s, 3)

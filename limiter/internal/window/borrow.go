@@ -17,7 +17,7 @@ import (
 const wakePeers = 32
 
 // MayBorrow reports whether a request of cost milliunits should wait for a loan, because the peers' updates suggest that they
-// have what this node lacks. If the request should keep waiting even while peers answer promptly, MayBorrow sets w.NoShare. w
+// have what this node lacks. If the request should keep waiting even while peers answer promptly, MayBorrow sets w.LongWait. w
 // may be nil.
 func (ws *Windows) MayBorrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
@@ -31,7 +31,7 @@ func (ws *Windows) MayBorrow(
 	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) ||
 		ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
 		if !w.Probe {
-			w.NoShare = true
+			w.LongWait = true
 		}
 		return true
 	}
@@ -68,7 +68,7 @@ func (ws *Windows) Borrow(
 		need -= m.Want
 	}
 	m.Want, m.Extra, m.Search = 0, 0, need > 0 && ws.spareElsewhere(v, b, r, n, limit, t, need) < need
-	ws.returnLoans(sh, v, b, n, limit, m.Search, t, out)
+	ws.passOnStranded(sh, v, b, n, limit, m.Search, t, out)
 	if m.Search {
 		m.Want, b.Ask.SearchedAt = need, t.Mono
 	} else if !b.Ask.Missed {
@@ -166,7 +166,7 @@ func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c 
 		return
 	}
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
-	ws.returnLoans(sh, v, b, n, limit, false, t, out)
+	ws.passOnStranded(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
 		m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
@@ -236,7 +236,7 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 		SetLimit(b, m.Limit)
 		if t.Millis >= g.Begin(n)-ws.SkewMillis && t.Millis <= g.End(n)+ws.SkewMillis {
 			ws.lend(sh, v, b, t, from, h, m, &answer)
-			ws.returnLoans(sh, v, b, n, m.Limit, m.Search, t, out)
+			ws.passOnStranded(sh, v, b, n, m.Limit, m.Search, t, out)
 			n = min(max(n, g.At(t.Millis)), n+g.Subwindows)
 		}
 		ws.ownCounters(&answer.Counters, sh, v, b, n, m.Limit, t)

@@ -2,11 +2,11 @@ package window
 
 const (
 	Million      = million
-	RefusedParts = refusedSteps
+	RefusedSteps = refusedSteps
 )
 
 var (
-	Name      = wireName
-	OutlookOf = peerShareOf
-	Sum       = sum
+	WireName    = wireName
+	PeerShareOf = peerShareOf
+	Sum         = sum
 )

@@ -6,10 +6,10 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// addOtherName adds to s, the usage around subwindow n, what was counted under b's other ID while that ID was in force. A
+// addOtherID adds to s, the usage around subwindow n, what was counted under b's other ID while that ID was in force. A
 // sliding window has two IDs after it was reset and then handed back to its original ID.
-func (ws *Windows) addOtherName(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
-	id, ok := table.OtherName(v, b)
+func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
+	id, ok := table.OtherID(v, b)
 	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 // subwindow. If b has no entry for a subwindow, the entry of b's overflow bucket is used instead.
 func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry)) {
 	g := b.Grid()
-	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.HighWater {
+	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
 		return
 	}
 	var seen uint32
@@ -19,7 +19,7 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 		for i := range list {
 			sub := list[i].N
 			if list[i].WholeWindow {
-				sub = g.Nearest(sub, leave.HighWater)
+				sub = g.Nearest(sub, leave.LatestWindow)
 			}
 			if at := sub - g.First(n); at >= 0 && sub <= g.Last(n) && seen>>at&1 == 0 {
 				seen |= 1 << at
@@ -36,7 +36,7 @@ func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) boo
 	g := b.Grid()
 	ok := !b.Overflow // an overflow bucket inherits nothing, because each of its buckets may have its own entries
 	for ; k >= 0 && ok && ws.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
-		if leave := &v.InheritedLeaves[k]; g.Begin(g.First(n)) <= leave.HighWater {
+		if leave := &v.InheritedLeaves[k]; g.Begin(g.First(n)) <= leave.LatestWindow {
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n)) // then the later subwindows are covered too
 			eachInherited(leave, b, n, func(_ int64, e *roster.HandoffEntry) { ok = ok && !e.Lost })
 		}
@@ -77,7 +77,7 @@ func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bu
 			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && ws.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
 				// An intermediate heir may have been lost too. Whatever it pledged beyond its own share, it may have taken from
 				// this share.
-				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.HighWater {
+				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.LatestWindow {
 					share -= max(taken(leave.List, b, n)-r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), limit)*rule.Unit, 0)
 				}
 			}

@@ -32,7 +32,7 @@ func TestHeir_OfAGuest(t *testing.T) {
 			t.Errorf("the guest names %d as what remains, want 18", v.Remaining)
 		}
 		sim.Depart(s, guest)
-		sim.Bequeath(s, guest, s.Nodes[0], false)
+		sim.HandOff(s, guest, s.Nodes[0], false)
 		sim.CommitLeave(s, guest, 0)
 		sim.Tick(s, 2)
 		guest.Up = false
@@ -158,7 +158,7 @@ func TestHeir_LeaverAhead(t *testing.T) {
 		}
 		s.Cut[[2]int{0, 1}], s.Cut[[2]int{1, 0}] = true, true
 		sim.Depart(s, leaver)
-		sim.Bequeath(s, leaver, heir, false)
+		sim.HandOff(s, leaver, heir, false)
 		sim.CommitLeave(s, leaver, 0)
 		sim.Tick(s, 1)
 		for range 20 {

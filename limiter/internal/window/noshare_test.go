@@ -36,7 +36,7 @@ func guestWaitsForHeir(t *testing.T, alg rule.Algorithm, earlier int) {
 	if len(guest.Waiting) != 1 {
 		t.Fatalf("%d refused, want the request to wait", s.Refused)
 	}
-	sim.Bequeath(s, leaver, heir, false)
+	sim.HandOff(s, leaver, heir, false)
 	sim.CommitLeave(s, leaver, 0)
 	sim.Tick(s, 30)
 	if s.Admitted != earlier+1 || s.Failure != "" {

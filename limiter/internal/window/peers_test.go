@@ -27,7 +27,7 @@ func TestOutlook_LimitChangedSince(t *testing.T) {
 					if lost && k.Base > 0 {
 						k.Base, want = 0, 0
 					}
-					if got := window.OutlookOf(v, b, r, pos, &k, 7, 8).Base; got != want {
+					if got := window.PeerShareOf(v, b, r, pos, &k, 7, 8).Base; got != want {
 						t.Fatalf("node %d said base %d at limit %d: believed to hold %d at 8, want %d", pos, k.Base, said, got, want)
 					}
 				}

@@ -61,7 +61,7 @@ func TestPledges_OfALostHeir(t *testing.T) {
 	rl := rule.Rule{Limit: 30, Window: int64(calendar.Month), Algorithm: rule.FixedWindow}
 	s := sim.New(1, sim.SimOptions{Nodes: 3, Slots: 8, Pledges: true, Buckets: []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{1}, "policy", rl, nil), Rule: rl}}})
 	sim.Depart(s, s.Nodes[1])
-	sim.Bequeath(s, s.Nodes[1], s.Nodes[0], false)
+	sim.HandOff(s, s.Nodes[1], s.Nodes[0], false)
 	sim.CommitLeave(s, s.Nodes[1], 0)
 	s.Advance(rl.End(s.Now/1000)*1000 - s.Now)
 	s.HorizonAt(s.Now + 60_000)
@@ -93,7 +93,7 @@ func TestPledges_Scenes(t *testing.T) {
 func TestCalendar_Decision(t *testing.T) { // not parallel: it counts allocations
 	w, _ := calendar.New("month", "Europe/Berlin", 31)
 	rl := rule.Rule{Limit: 1e6, Window: int64(w), Algorithm: rule.FixedWindow}
-	s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 8, Full: table.FullPerShard, Pledges: true, Buckets: []sim.SimBucket{{ID: rule.BucketID{}, Rule: rl}}})
+	s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 8, Full: table.UnpackedPerShard, Pledges: true, Buckets: []sim.SimBucket{{ID: rule.BucketID{}, Rule: rl}}})
 	n, r := s.Nodes[0], s.One(0)
 	var out wire.Outbox
 	take := func() { n.Led.Take(s.Instant(n), r.Charges, r.Verdicts, nil, &out) }

@@ -92,10 +92,10 @@ func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	}
 }
 
-// returnLoans passes on the units that are stranded on this node, as seen from subwindow n. It returns the unused loans of
+// passOnStranded passes on the units that are stranded on this node, as seen from subwindow n. It returns the unused loans of
 // earlier subwindows, and makes the grants that a roster change requires. If search is true, it also resends the window's
 // transfer counters.
-func (ws *Windows) returnLoans(
+func (ws *Windows) passOnStranded(
 	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox,
 ) {
 	if b.Overflow || ws.blockedBy(sh, v, b, n, t) != 0 {

@@ -13,7 +13,7 @@ func slowPeer(alg rule.Algorithm) *sim.Sim {
 	for range 5 {
 		s.Attempt(s.Nodes[0], s.One(0))
 	}
-	s.SignsOfLife()
+	s.Heartbeats()
 	s.Do(sim.Step{Op: sim.OpPause, Node: 1})
 	return s
 }
@@ -71,7 +71,7 @@ func TestWait_ForADeadPeer(t *testing.T) {
 		}
 		for range 20 {
 			s.Advance(300)
-			s.SignsOfLife()
+			s.Heartbeats()
 			if ms := s.WaitOf(); ms > 18 {
 				t.Errorf("algorithm %d: a later request waits %d ms", alg, ms)
 			}
@@ -88,7 +88,7 @@ func TestWait_ForADeadPeer(t *testing.T) {
 func TestWait_RetryAfterWithUnitsOnTheirWay(t *testing.T) {
 	t.Parallel()
 	s := sim.RestingSim(1, 2, rule.Rule{Limit: 4, Window: 86_400, Algorithm: rule.FixedWindow})
-	s.SignsOfLife()
+	s.Heartbeats()
 	r := s.NewRequest([]int{0}, func(int64) int64 { return 4 }, false)
 	s.Cut[[2]int{1, 0}] = true
 	s.Attempt(s.Nodes[0], r)

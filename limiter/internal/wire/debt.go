@@ -38,9 +38,9 @@ func AppendNote(b []byte, n *DebtNote) []byte {
 func (r *Reader) Note() DebtNote {
 	n := DebtNote{Bucket: r.bucketID()}
 	n.Rule = rule.Rule{
-		Limit: r.Units(rule.MaxLimit), Window: r.Units(rule.MaxLimit), Algorithm: rule.Algorithm(r.Byte()), Burst: r.Units(rule.MaxLimit),
+		Limit: r.Bounded(rule.MaxLimit), Window: r.Bounded(rule.MaxLimit), Algorithm: rule.Algorithm(r.Byte()), Burst: r.Bounded(rule.MaxLimit),
 	}
-	n.Generation, n.Units, n.Idle = r.Uvarint(), r.Units(MaxDebt), r.signed(rule.MaxWireUnit)
+	n.Generation, n.Units, n.Idle = r.Uvarint(), r.Bounded(MaxDebt), r.signed(rule.MaxWireUnit)
 	if !rule.ValidRule(&n.Rule) || n.Rule.Limit == 0 {
 		r.fail()
 	}

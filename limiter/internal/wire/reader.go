@@ -54,8 +54,8 @@ func (r *Reader) Uvarint() uint64 {
 	return v
 }
 
-// Units reads an unsigned varint that must be between 0 and limit.
-func (r *Reader) Units(limit int64) int64 {
+// Bounded reads an unsigned varint that must be between 0 and limit.
+func (r *Reader) Bounded(limit int64) int64 {
 	v := r.Uvarint()
 	if v > uint64(limit) {
 		r.fail()
@@ -96,7 +96,7 @@ func (r *Reader) bucketID() (id rule.BucketID) {
 // Bucket reads the fields that [AppendBucket] wrote.
 func (r *Reader) Bucket() BucketName {
 	m := BucketName{ID: r.bucketID()}
-	m.Rule.Window = r.Units(math.MaxInt32)
+	m.Rule.Window = r.Bounded(math.MaxInt32)
 	m.Rule.Algorithm = rule.Algorithm(r.Byte())
 	if !rule.ValidRule(&m.Rule) {
 		r.fail()
@@ -109,30 +109,30 @@ func (r *Reader) Bucket() BucketName {
 
 // Counters reads the fields that [AppendCounters] wrote into c, which must be zero. n is the number of their newest subwindow.
 func (r *Reader) Counters(c *Counters, n int64) {
-	c.N, c.Limit = n, r.Units(rule.MaxLimit)
+	c.N, c.Limit = n, r.Bounded(rule.MaxLimit)
 	r.Counts(c)
 }
 
 // Counts reads the fields that [AppendCounts] wrote into c, whose counts must be zero.
 func (r *Reader) Counts(c *Counters) {
-	flags := r.Units(countsFlags)
-	c.Base, c.Lost = r.Units(maxCount)*rule.Unit, flags&countsLost != 0
+	flags := r.Bounded(countsFlags)
+	c.Base, c.Lost = r.Bounded(maxCount)*rule.Unit, flags&countsLost != 0
 	if flags&countsWait != 0 {
-		c.Wait = uint8(r.Units(2 * rule.SlidingSubwindows))
+		c.Wait = uint8(r.Bounded(2 * rule.SlidingSubwindows))
 	}
 	if flags&countsInexact != 0 {
-		c.Inexact = uint32(r.Units(AllInexact))
+		c.Inexact = uint32(r.Bounded(AllInexact))
 	}
 	set := uint64(1)
 	if flags&countsNewest == 0 {
-		set = uint64(r.Units(AllInexact))
+		set = uint64(r.Bounded(AllInexact))
 	}
 	for ; set != 0; set &= set - 1 {
-		used := r.Units(maxCount) * rule.Unit
+		used := r.Bounded(maxCount) * rule.Unit
 		c.Set(int64(bits.TrailingZeros64(set)), used, used)
 	}
 	if flags&countsLoans != 0 {
-		set = uint64(r.Units(AllInexact))
+		set = uint64(r.Bounded(AllInexact))
 	}
 	for ; set != 0; set &= set - 1 {
 		age := int64(bits.TrailingZeros64(set))
@@ -150,10 +150,10 @@ func (r *Reader) Entry(c *Counters) (m BucketName) {
 // Transfers reads the body of a TypeTransfers packet.
 func (r *Reader) Transfers() TransferMessage {
 	m := TransferMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
-	m.Limit, m.Inexact = r.Units(rule.MaxLimit), r.Units(1) == 1
+	m.Limit, m.Inexact = r.Bounded(rule.MaxLimit), r.Bounded(1) == 1
 	most := rule.GridOf(&m.Rule).Subwindows - 1
-	for range r.Units(MaxTransfers) {
-		x := Transfer{m.N + r.Units(most), TransferCounter{After: uint8(r.Units(most)), Inc: r.Uvarint(), Value: r.Units(rule.MaxWireUnit)}}
+	for range r.Bounded(MaxTransfers) {
+		x := Transfer{m.N + r.Bounded(most), TransferCounter{After: uint8(r.Bounded(most)), Inc: r.Uvarint(), Value: r.Bounded(rule.MaxWireUnit)}}
 		if x.After != 0 {
 			x.Kind = TransferGrant
 		}
@@ -165,11 +165,11 @@ func (r *Reader) Transfers() TransferMessage {
 // Ask reads the body of a TypeAsk packet.
 func (r *Reader) Ask() AskMessage {
 	m := AskMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
-	m.Limit = r.Units(rule.MaxLimit)
-	m.Want = r.Units(rule.MaxWireUnit)
-	m.Extra, m.Search = r.Units(rule.MaxWireUnit), r.Units(1) == 1
+	m.Limit = r.Bounded(rule.MaxLimit)
+	m.Want = r.Bounded(rule.MaxWireUnit)
+	m.Extra, m.Search = r.Bounded(rule.MaxWireUnit), r.Bounded(1) == 1
 	m.KnownInc = r.Uvarint()
-	m.Known = r.Units(rule.MaxWireUnit)
+	m.Known = r.Bounded(rule.MaxWireUnit)
 	r.Counters(&m.Counters, m.N)
 	return m
 }
@@ -183,8 +183,8 @@ func (r *Reader) Answer() AnswerMessage {
 	if m.Flags > FlagDenied {
 		r.fail()
 	}
-	m.Total = r.Units(rule.MaxWireUnit)
-	r.Counters(&m.Counters, m.N+r.Units(rule.SlidingSubwindows))
+	m.Total = r.Bounded(rule.MaxWireUnit)
+	r.Counters(&m.Counters, m.N+r.Bounded(rule.SlidingSubwindows))
 	return m
 }
 

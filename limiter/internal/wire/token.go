@@ -151,7 +151,7 @@ func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
 func (r *Reader) token() TokenName {
 	m := TokenName{ID: r.bucketID()}
 	m.Rule = rule.Rule{
-		Algorithm: rule.TokenBucket, Window: r.Units(rule.MaxWindow), Limit: r.Units(rule.MaxLimit), Burst: r.Units(rule.MaxLimit),
+		Algorithm: rule.TokenBucket, Window: r.Bounded(rule.MaxWindow), Limit: r.Bounded(rule.MaxLimit), Burst: r.Bounded(rule.MaxLimit),
 	}
 	if !rule.ValidRule(&m.Rule) {
 		r.fail()
@@ -171,8 +171,8 @@ func (r *Reader) sequence() uint64 {
 // LeaseAsk reads the body of a TypeLeaseAsk packet.
 func (r *Reader) LeaseAsk() LeaseAsk {
 	return LeaseAsk{
-		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Want: r.Units(rule.MaxWireUnit), More: r.Units(rule.MaxWireUnit),
-		Content: r.Units(rule.MaxWireUnit),
+		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Want: r.Bounded(rule.MaxWireUnit), More: r.Bounded(rule.MaxWireUnit),
+		Content: r.Bounded(rule.MaxWireUnit),
 	}
 }
 
@@ -180,7 +180,7 @@ func (r *Reader) LeaseAsk() LeaseAsk {
 func (r *Reader) LeaseAnswer() LeaseAnswer {
 	m := LeaseAnswer{
 		Receiver: r.Fixed64(), TokenName: r.token(), ReceiverInc: r.Uvarint(), Ask: r.sequence(), Flags: r.Byte(),
-		Lent: r.Units(rule.MaxWireUnit), Content: r.Units(rule.MaxWireUnit),
+		Lent: r.Bounded(rule.MaxWireUnit), Content: r.Bounded(rule.MaxWireUnit),
 	}
 	// An answer must either deny the ask or lend tokens, and it cannot lend more than the burst.
 	if m.Flags > FlagInexact || (m.Flags == FlagDenied) != (m.Lent == 0) || m.Lent > m.Rule.Burst*rule.Unit {
@@ -191,7 +191,7 @@ func (r *Reader) LeaseAnswer() LeaseAnswer {
 
 // LeaseEnd reads the body of a TypeLeaseEnd packet.
 func (r *Reader) LeaseEnd() LeaseEnd {
-	m := LeaseEnd{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Units(rule.MaxWireUnit), Flags: r.Byte()}
+	m := LeaseEnd{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Bounded(rule.MaxWireUnit), Flags: r.Byte()}
 	if m.Flags&^FlagInexact != 0 {
 		r.fail()
 	}
@@ -228,8 +228,8 @@ func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Head
 	mono := r.reading()
 	for range r.Byte() {
 		e := LevelEntry{
-			TokenName: r.token(), Content: r.Units(rule.MaxWireUnit), Counted: r.Units(rule.MaxWireUnit),
-			Age: r.Units(maxReading / LevelNanos),
+			TokenName: r.token(), Content: r.Bounded(rule.MaxWireUnit), Counted: r.Bounded(rule.MaxWireUnit),
+			Age: r.Bounded(maxReading / LevelNanos),
 		}
 		if r.Bad {
 			break
