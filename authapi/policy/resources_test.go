@@ -1,17 +1,29 @@
-package policy
+package policy_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/raftfsm/state"
 )
 
+var builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
+
+func withResources(t *testing.T, listed []string, routes []route.Route) *policy.Set {
+	t.Helper()
+	set, err := policy.Compile(policy.DefaultLimits(), routes, listed, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return set
+}
+
 func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 	t.Parallel()
-	set := &Set{resources: newResources([]string{"orders"}, nil)}
+	set := withResources(t, []string{"orders"}, nil)
 	if _, wrong := set.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
 		t.Errorf("own scopes are refused: %s", wrong)
 	}
@@ -36,17 +48,17 @@ func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 
 func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
 	t.Parallel()
-	events := []route.Route{{Rules: []route.RouteRule{{Scopes: []string{"events:write"}}}}}
+	events := []route.Route{{PathPrefix: "/events", Rules: []route.RouteRule{{Methods: []string{"POST"}, Scopes: []string{"events:write"}}}}}
 	for _, test := range []struct {
 		listed []string
 		routes []route.Route
 		want   []string // before Sluice's own
 	}{
-		{DefaultResources(), nil, nil},
-		{DefaultResources(), events, []string{"events"}},
+		{policy.DefaultResources(), nil, nil},
+		{policy.DefaultResources(), events, []string{"events"}},
 		{[]string{"tokens", "triggers"}, nil, []string{"triggers"}},
 	} {
-		set := &Set{resources: newResources(test.listed, test.routes)}
+		set := withResources(t, test.listed, test.routes)
 		if got := set.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !set.ValidScope("triggers:read") {
 			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, set.ValidScope("triggers:read"))
 		}

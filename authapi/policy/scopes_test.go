@@ -1,8 +1,9 @@
-package policy
+package policy_test
 
 import (
 	"testing"
 
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +17,7 @@ func TestRoleAllows(t *testing.T) {
 	} {
 		got := ""
 		for _, role := range append(roles, "", "king") {
-			if RoleAllows(role, scope) {
+			if policy.RoleAllows(role, scope) {
 				got += (role + "?")[:1]
 			}
 		}
@@ -24,7 +25,7 @@ func TestRoleAllows(t *testing.T) {
 			t.Errorf("%q: given by %q, want %q", scope, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { policy.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
