@@ -62,7 +62,7 @@ type Issuer struct {
 
 // Start runs an issuer until the test ends.
 func Start(tb testing.TB, provider string) *Issuer {
-	i := &Issuer{tb: tb, provider: provider, Key: RSA(tb, 2048), Now: time.Now}
+	i := &Issuer{tb: tb, provider: provider, Key: borrowKey(tb), Now: time.Now}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(i.serve))
 	base, p := "http://"+server.Listener.Addr().String(), providers[provider]
 	i.Name, i.JWKSURL, i.IntrospectionURL = base+p.path, base+p.keys, base+"/introspect"
@@ -80,6 +80,25 @@ func Start(tb testing.TB, provider string) *Issuer {
 		server.Close()
 	})
 	return i
+}
+
+// spareKeys holds the keys of issuers that have stopped. A new key takes longer to generate than most tests take.
+var spareKeys = make(chan *rsa.PrivateKey, 64)
+
+// borrowKey returns a key that no other issuer has until the test ends.
+func borrowKey(tb testing.TB) (key *rsa.PrivateKey) {
+	select {
+	case key = <-spareKeys:
+	default:
+		key = RSA(tb, 2048)
+	}
+	tb.Cleanup(func() {
+		select {
+		case spareKeys <- key:
+		default:
+		}
+	})
+	return key
 }
 
 // RSA returns a new key.
