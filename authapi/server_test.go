@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -57,7 +56,7 @@ func TestServer_ShutdownFinishesWhatIsInFlight(t *testing.T) {
 	<-inHandler
 	down := make(chan error, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), apitest.Timeout)
 		defer cancel()
 		down <- srv.Shutdown(ctx)
 	}()

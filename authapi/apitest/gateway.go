@@ -24,7 +24,7 @@ func StartGateway(t *testing.T, handler http.HandlerFunc, change func(*authapi.C
 	return StartRealTime(t, func(c *authapi.Config) {
 		c.Limit.Anonymous, c.Limit.APIKey = Rule(1000), Rule(1000)
 		r := authapi.Route{
-			Name: "events", PathPrefix: "/api/v1/events", Upstream: up.URL + "/base", Timeout: Timeout, MaxBodyBytes: 64 << 20,
+			Name: "events", PathPrefix: "/api/v1/events", Upstream: up.URL + "/base", Timeout: ServerTimeout, MaxBodyBytes: 64 << 20,
 			Rules: []authapi.RouteRule{
 				{Methods: []string{"GET"}, Scopes: []string{"events:read"}, Anonymous: true},
 				{Methods: []string{"POST", "PUT"}, Scopes: []string{"events:write"}, Cost: 5},

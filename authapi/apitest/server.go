@@ -38,7 +38,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 	cluster.Clock = clock
 	cfg := authapi.Config{
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
-		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(),
+		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
 	cfg.Usage.Table = cluster
 	cfg.Usage.Meter, _ = meter.Open("", Epoch) // in memory, it cannot fail

@@ -8,6 +8,10 @@ import (
 // Timeout bounds the wait for something that must happen. It is long, so that a stall of the machine fails no test.
 const Timeout = time.Minute
 
+// ServerTimeout is how long servers wait for clients and upstreams, unless a test says otherwise. It is longer than [Timeout], so a
+// test fails if the server waits although it should not.
+const ServerTimeout = 2 * Timeout
+
 // Eventually waits until ok returns true. After [Timeout] it fails the test with the text what.
 func Eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()

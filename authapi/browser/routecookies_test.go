@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
@@ -73,7 +72,7 @@ func TestRouteCookies_WebSocket(t *testing.T) {
 	t.Parallel()
 	e, handshakes := apitest.StartSocketGateway(t, func(c *authapi.Config, r *authapi.Route) { c.Auth.CookieSessions, r.Cookies = true, true })
 	token := apitest.SignedIn(t, e.Server, e.Cluster)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
 	defer cancel()
 	conn, _, err := websocket.Dial(ctx, "ws://"+e.Addr+"/api/v1/events", &websocket.DialOptions{
 		HTTPClient: e.Client, HTTPHeader: http.Header{"Cookie": {"sluice=" + token}, "Origin": {"http://" + e.Addr}},

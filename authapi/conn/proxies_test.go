@@ -140,7 +140,6 @@ func TestProxyProtocol(t *testing.T) {
 		c.TrustedProxies = append(c.TrustedProxies, prefix("10.0.0.0/8"))
 		c.ProxyProtocol = true
 		c.Limit.Anonymous = apitest.Rule(1)
-		c.ReadTimeout = 5 * time.Second
 	})
 	// ask gives the status, 0 where the connection was closed without an answer.
 	ask := func(header, headers string) int {
@@ -236,7 +235,7 @@ func TestProxyProtocol_ConnectionsPerAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		conn.SetDeadline(time.Now().Add(5 * time.Second))
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
 		io.WriteString(conn, "PROXY TCP4 "+from+" 127.0.0.1 1 1\r\nGET /livez HTTP/1.1\r\nHost: a\r\n\r\n")
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
@@ -283,7 +282,7 @@ func TestProxyProtocol_OverTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer raw.Close()
-		raw.SetDeadline(time.Now().Add(5 * time.Second))
+		raw.SetDeadline(time.Now().Add(apitest.Timeout))
 		io.WriteString(raw, "PROXY TCP4 203.0.113.1 127.0.0.1 4711 443\r\n")
 		conn := tls.Client(raw, &tls.Config{RootCAs: pool, ServerName: "example.com"})
 		io.WriteString(conn, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -326,7 +325,7 @@ func FuzzProxyHeader(f *testing.F) {
 			return
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(5 * time.Second))
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
 		conn.Write(append(b, "GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"...))
 		conn.(*net.TCPConn).CloseWrite()
 		if answer, err := io.ReadAll(conn); err == nil && len(answer) > 0 && !strings.HasPrefix(string(answer), "HTTP/1.1 ") {

@@ -208,7 +208,7 @@ func allocationsAt(t *testing.T, addr, request, want string) float64 {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(apitest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	sent, wanted, answer := []byte(request), []byte(want), make([]byte, 4096)

@@ -23,7 +23,7 @@ func TestPipelining(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	inner := "GET /inner HTTP/1.1\r\nHost: a\r\n\r\n"
 	io.WriteString(conn, "POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: "+strconv.Itoa(len(inner))+"\r\n\r\n"+inner+
 		"POST /nowhere HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nGET /\r\n0\r\n\r\n"+
@@ -53,7 +53,7 @@ func TestHeaders_AreSpelledAsTheirStandardsDo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	io.WriteString(conn, "GET /api/v1/auth/me HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
 	b, err := io.ReadAll(conn)
 	if err != nil {

@@ -29,7 +29,7 @@ func dialWire(e *apitest.API) *wire {
 		e.T.Fatal(err)
 	}
 	e.T.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	return &wire{e.T, conn, bufio.NewReader(conn)}
 }
 

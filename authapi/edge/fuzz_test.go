@@ -47,7 +47,7 @@ func FuzzRequest(f *testing.F) {
 			return
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(5 * time.Second))
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
 		go func() {
 			conn.Write(b)
 			conn.(*net.TCPConn).CloseWrite()

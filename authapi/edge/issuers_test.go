@@ -296,7 +296,7 @@ func TestIssuers_WebSockets(t *testing.T) {
 		apitest.TrustIssuer(c, i)
 		cfg, c.Issuers[0].RefreshInterval = c, time.Second
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
 	defer cancel()
 	dial := func(token string) *websocket.Conn {
 		conn, _, err := websocket.Dial(ctx, "ws://"+e.Addr+"/api/v1/events/live", &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + token}}})
@@ -391,7 +391,7 @@ func TestIssuers_WebSocketWithoutExpEndsInAnOutage(t *testing.T) {
 		c.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 		apitest.TrustIssuer(c, i)
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
 	defer cancel()
 	header := http.Header{"Authorization": {"Bearer " + i.Opaque(issuertest.M{"exp": nil})}}
 	conn, _, err := websocket.Dial(ctx, "ws://"+e.Addr+"/api/v1/events/live", &websocket.DialOptions{HTTPHeader: header})

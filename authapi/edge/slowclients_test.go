@@ -34,11 +34,11 @@ func TestSlowClients_DelayNobody_Long(t *testing.T) {
 	defer attack.Stop()
 	select {
 	case <-attack.Crowded():
-	case <-time.After(30 * time.Second):
+	case <-time.After(apitest.Timeout):
 		t.Fatalf("only %d connections are open", attack.Open())
 	}
 	var took []time.Duration
-	good := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}
+	good := &http.Client{Timeout: apitest.Timeout, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}
 	defer good.CloseIdleConnections()
 	ended := func() int64 { return attack.Cut() + attack.Answered() }
 	// A busy machine takes longer to see each of them once.
@@ -87,7 +87,7 @@ func TestSlowClients_ThatTakeNoAnswer(t *testing.T) {
 	}
 	defer conn.Close()
 	conn.(*net.TCPConn).SetReadBuffer(4 << 10)
-	conn.SetDeadline(time.Now().Add(20 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	// More answers than the system's buffers hold. The write ends with an error once the server has closed.
 	request := strings.Repeat("GET /openapi.json HTTP/1.1\r\nHost: a\r\n\r\n", 1000)
 	for range 100 {

@@ -20,7 +20,6 @@ func TestVerify_LengthWithoutBody(t *testing.T) {
 		apitest.TrustLoopback(c)
 		c.Limit.Anonymous = apitest.Rule(1000)
 		c.RoutesDefaultAllow = true
-		c.ReadTimeout = 20 * time.Second // more than the test waits
 	})
 	for _, target := range []string{
 		"/api/v1/auth/verify", "/api/v1/auth/verify?cost=1", "/api/v1/auth/verify/nginx", "/api/v1/auth/verify/envoy", "/api/v1/auth/verify/envoy/cart", "http://a/api/v1/auth/verify",
@@ -86,14 +85,13 @@ func TestVerify_LengthWithoutBodyOverTLS(t *testing.T) {
 	certificate.Close()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		c.TLS = &tls.Config{Certificates: certificate.TLS.Certificates}
-		c.ReadTimeout = 20 * time.Second // more than the test waits
 	})
 	conn, err := tls.Dial("tcp", e.Addr, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	w := &wire{t, conn, bufio.NewReader(conn)}
 	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhello"), 200, "")
 	e.Want(w.send("POST /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n"), 200, "")

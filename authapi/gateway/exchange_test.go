@@ -23,13 +23,13 @@ func within[T any](t *testing.T, what string, from <-chan T) T {
 	select {
 	case v := <-from:
 		return v
-	case <-time.After(10 * time.Second):
+	case <-time.After(apitest.Timeout):
 		t.Fatalf("no %s in time", what)
 		panic("unreachable")
 	}
 }
 
-// dial connects to an edge and sends.
+// dial connects to the server and sends.
 func dial(e *apitest.API, request string) (net.Conn, *bufio.Reader) {
 	e.T.Helper()
 	conn, err := net.Dial("tcp", e.Addr)
@@ -37,7 +37,7 @@ func dial(e *apitest.API, request string) (net.Conn, *bufio.Reader) {
 		e.T.Fatal(err)
 	}
 	e.T.Cleanup(func() { conn.Close() })
-	conn.SetDeadline(time.Now().Add(15 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	if _, err := io.WriteString(conn, request); err != nil {
 		e.T.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestExchange_ClientLeaves(t *testing.T) {
 				gone <- err != nil
 				return false
 			})
-			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = time.Minute }, s.url)
+			e := newRoute(t, nil, s.url)
 			conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\n\r\n"+tt.request)
 			within(t, "request", entered)
 			if tt.answer != "" {

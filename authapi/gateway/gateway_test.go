@@ -445,7 +445,7 @@ func TestGateway_OddUpstreams(t *testing.T) {
 			t.Parallel()
 			up := apitest.RawUpstream(t, tt.response)
 			e := apitest.Start(t, func(c *authapi.Config) {
-				c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up, Timeout: 5 * time.Second, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+				c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up, Timeout: apitest.ServerTimeout, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 			})
 			resp, err := e.Client.Get("http://" + e.Addr + "/x")
 			if err != nil {
@@ -486,7 +486,7 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 			if err == nil {
 				t.Errorf("%s: the upstream took the broken body for a whole one", framing)
 			}
-		case <-time.After(10 * time.Second):
+		case <-time.After(apitest.Timeout):
 			t.Fatalf("%s: the upstream is still waiting", framing)
 		}
 	}

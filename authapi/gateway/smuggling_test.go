@@ -27,7 +27,7 @@ func statuses(t *testing.T, addr, raw string) string {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(10 * time.Second))
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
 	go io.WriteString(conn, raw) // the other end may close before it has all
 	var list []string
 	for r := bufio.NewReader(conn); ; {

@@ -87,13 +87,13 @@ func bad(_ int64, _ net.Conn, _ *bufio.Reader, req *http.Request) bool {
 	return false
 }
 
-// newRoute is an edge with one open route, /x, to these upstreams.
+// newRoute starts a server with one open route, /x, to these upstreams.
 func newRoute(t *testing.T, change func(*authapi.Config, *authapi.Route), upstreams ...string) *apitest.API {
 	t.Helper()
 	return apitest.Start(t, func(c *authapi.Config) {
 		c.Limit.Anonymous = apitest.Rule(1e9)
 		r := authapi.Route{
-			Name: "x", PathPrefix: "/x", Upstreams: upstreams, Timeout: 5 * time.Second, MaxBodyBytes: 64 << 20,
+			Name: "x", PathPrefix: "/x", Upstreams: upstreams, Timeout: apitest.ServerTimeout, MaxBodyBytes: 64 << 20,
 			Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
 		}
 		if change != nil {

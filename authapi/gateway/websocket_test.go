@@ -25,7 +25,7 @@ import (
 // wantSockets waits until so many are open by the count, and nothing else at the upstream.
 func wantSockets(e *apitest.API, n int64) {
 	e.T.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(apitest.Timeout); ; {
 		open, flight := e.Server.GatewayRoutes()[0].WebSockets, upstream(e, 0).InFlight
 		if open == n && flight == n {
 			return
@@ -170,7 +170,7 @@ func TestWebSocket_Ends(t *testing.T) {
 		t.Parallel()
 		e, _ := apitest.StartSocketGateway(t, nil)
 		conn := e.MustSocket(e.PutKey(nil, "events:read"))
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), apitest.Timeout)
 		defer cancel()
 		if err := e.Server.Shutdown(ctx); err != nil {
 			t.Errorf("Shutdown: %v", err)
@@ -270,7 +270,7 @@ func TestWebSocket_OverTLS(t *testing.T) {
 	certificate.Close()
 	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
 		c.TLS = &tls.Config{Certificates: certificate.TLS.Certificates}
-		r.WebSocket, r.Timeout = true, time.Minute
+		r.WebSocket = true
 	}, s.url)
 	dial := func(request string) *tls.Conn {
 		conn, err := tls.Dial("tcp", e.Addr, &tls.Config{InsecureSkipVerify: true})
@@ -278,7 +278,7 @@ func TestWebSocket_OverTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		conn.SetDeadline(time.Now().Add(10 * time.Second))
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
 		io.WriteString(conn, request)
 		return conn
 	}
@@ -342,7 +342,7 @@ func TestWebSocket_AtThePathOfACheck(t *testing.T) {
 	e.Client.Timeout = 0
 	// net/http keeps the connections of handshakes apart from all others.
 	e.Want(e.Do("GET", "/livez", "", "Connection", "Upgrade", "Upgrade", "websocket"), 200, "")
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
 	defer cancel()
 	conn, _, err := websocket.Dial(ctx, "ws://"+e.Addr+"/v1/GetRateLimits", &websocket.DialOptions{
 		HTTPClient: e.Client, HTTPHeader: http.Header{"X-API-Key": {e.PutKey(nil, "events:read")}},

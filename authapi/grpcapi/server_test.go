@@ -123,7 +123,7 @@ func TestServer_ShutdownFinishesCalls(t *testing.T) {
 	<-entered
 	ended := make(chan error, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		ended <- s.server.Shutdown(ctx)
 	}()
@@ -179,7 +179,7 @@ func TestServer_Garbage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn.SetDeadline(time.Now().Add(10 * time.Second))
+		conn.SetDeadline(time.Now().Add(time.Minute))
 		conn.Write([]byte(text))
 		for buf := make([]byte, 512); ; {
 			if _, err := conn.Read(buf); err != nil {

@@ -15,7 +15,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// newCeilings returns an edge whose keys have 5 requests a minute, or 3 on the plan "free", and an owner of org_1.
+// newCeilings returns a server whose keys have 5 requests a minute, or 3 on the plan "free", and an owner of org_1.
 func newCeilings(t *testing.T, plan string, exempt authapi.KeyCeiling) (*apitest.API, apitest.Person) {
 	t.Helper()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {

@@ -40,7 +40,7 @@ func verdictOf(t *testing.T, o object) verdict {
 	return verdict{o["allowed"].(bool), number("limit"), number("remaining"), number("retry_after"), o["reset_at"].(string)}
 }
 
-// newChecks is an edge with a key for checks, and policies for them.
+// newChecks starts a server with a key for checks, and policies for them.
 func newChecks(t *testing.T, change func(*authapi.Config)) (*apitest.API, string) {
 	t.Helper()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {

@@ -180,7 +180,7 @@ func (s *Server) Secrets() []string {
 // Authorize returns the URL to which a browser is redirected after its user has agreed at an authorization URL.
 func (s *Server) Authorize(t testing.TB, authorizationURL string) string {
 	t.Helper()
-	client := &http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	client := &http.Client{Timeout: time.Minute, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	res, err := client.Get(authorizationURL)
 	if err != nil {
 		t.Fatalf("authorize: %v", err)
