@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/authapi"
@@ -333,46 +334,49 @@ func TestPolicies_OverTheLimiter(t *testing.T) {
 // A token bucket shows what it holds, which may be more than its limit in a window, and when it will be full.
 func TestLimits_TokenBucketHeaders(t *testing.T) {
 	t.Parallel()
-	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limit.Anonymous = limiter.Rule{Limit: 2, Window: 7200, Algorithm: limiter.TokenBucket, Burst: 3}
-		l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock})
+	// The limiter takes a wall clock that stands still for a clock that has jumped. In the bubble the monotonic clock stands still too.
+	synctest.Test(t, func(t *testing.T) {
+		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
+			c.Limit.Anonymous = limiter.Rule{Limit: 2, Window: 7200, Algorithm: limiter.TokenBucket, Burst: 3}
+			c.Limits = apitest.RealLimits(t, c.Clock)
+		})
+		srv, err := authapi.New(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() {
-			if err := l.Close(); err != nil {
-				t.Error(err)
+		defer srv.Shutdown(t.Context())
+		want := func(query string, status int, headers map[string]string) (body string) {
+			t.Helper()
+			h := apitest.NewHot(t, srv.Handler(), "GET /api/v1/auth/verify"+query+" HTTP/1.1\r\nHost: a\r\n\r\n")
+			if got := h.Run(); got != status {
+				t.Fatalf("%q: status %d, want %d; body %s", query, got, status, h.Ctx.Response.Body())
 			}
+			for name, want := range headers {
+				got := ""
+				for key, value := range h.Ctx.Response.Header.All() {
+					if strings.EqualFold(string(key), name) {
+						got = string(value)
+					}
+				}
+				if got != want {
+					t.Errorf("%s = %q, want %q", name, got, want)
+				}
+			}
+			return string(h.Ctx.Response.Body())
+		}
+		for i, remaining := range []string{"2", "1", "0"} {
+			want("", 200, map[string]string{
+				"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": remaining, "X-RateLimit-Window": "7200",
+				"RateLimit-Policy":  `"anonymous";q=2;w=7200;sluice-burst=3`,
+				"X-RateLimit-Reset": fmt.Sprint(apitest.Epoch.Unix() + 3600*int64(i+1)), // a token comes back in an hour
+			})
+		}
+		body := want("", 429, map[string]string{
+			"Retry-After": "3600", "X-RateLimit-Remaining": "0", "RateLimit": `"anonymous";r=0;t=3600;a=0;w=3600`,
 		})
-		l.SetState(limiter.State{HorizonMillis: 1 << 50, Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
-		c.Limits = l
+		if !strings.Contains(body, `"code":"rate_limit_exceeded"`) {
+			t.Errorf("body %s, want the code rate_limit_exceeded", body)
+		}
+		want("?cost=4", 429, nil) // more than the burst
 	})
-	for i, remaining := range []string{"2", "1", "0"} {
-		a := e.Verify()
-		e.Want(a, 200, "")
-		for name, want := range map[string]string{
-			"X-RateLimit-Limit": "2", "X-RateLimit-Remaining": remaining, "X-RateLimit-Window": "7200",
-			"RateLimit-Policy": `"anonymous";q=2;w=7200;sluice-burst=3`,
-		} {
-			if got := a.Header.Get(name); got != want {
-				t.Errorf("request %d: %s = %q, want %q", i, name, got, want)
-			}
-		}
-		// A token comes back in an hour.
-		if got, want := a.Header.Get("X-RateLimit-Reset"), apitest.Epoch.Unix()+3600*int64(i+1); got != fmt.Sprint(want) {
-			t.Errorf("request %d: X-RateLimit-Reset = %s, want %d", i, got, want)
-		}
-	}
-	a := e.Verify()
-	e.Want(a, 429, "rate_limit_exceeded")
-	for name, want := range map[string]string{
-		"Retry-After": "3600", "X-RateLimit-Remaining": "0", "RateLimit": `"anonymous";r=0;t=3600;a=0;w=3600`,
-	} {
-		if got := a.Header.Get(name); got != want {
-			t.Errorf("%s = %q, want %q", name, got, want)
-		}
-	}
-	if p := e.Do("GET", "/api/v1/auth/verify?cost=4", ""); p.Status != 429 {
-		t.Errorf("a request that costs more than the burst: status %d", p.Status)
-	}
 }
