@@ -15,10 +15,10 @@ const (
 	MinCollectPause = 20
 	// MaxCollectPause is the longest time between two calls of [Collector.Collect] while debts exist, in milliseconds.
 	MaxCollectPause = 1000
-	// notesPerSecond bounds how many unchanged notes a node repeats in a second, to all peers together.
+	// notesPerSecond bounds how many reports of unchanged debts a node resends in a second, to all peers together.
 	notesPerSecond = 2000
-	// silentRounds is the number of repetitions of a peer's note that a node may miss. After that, the node asks the origin
-	// for the note, or drops the debt if it is paid.
+	// silentRounds is the number of a peer's periodic reports of a debt that may fail to arrive in a row. After that many, this
+	// node asks the peer for the debt's state, or drops the debt if it is paid.
 	silentRounds = 3
 )
 
@@ -27,7 +27,7 @@ const (
 type Collector struct {
 	Ledger *ledger.Ledger
 	Debts  Debts
-	// Stop makes a running Collect return early when it is closed.
+	// Closing Stop makes a running Collect return early.
 	Stop chan struct{}
 	// Now reads the clocks.
 	Now func() rule.Instant
@@ -45,7 +45,7 @@ func (co *Collector) Spend(c rule.Charge) {
 	}
 }
 
-// pay takes up to units from the bucket id in the ledger, and returns the units that it got.
+// pay takes at most the given number of units from the bucket in the ledger, and returns the number that it got.
 func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int64) {
 	step := rule.MaxAtOnce(&rl)
 	for attempts := 0; attempts < payAttempts && min(step, units-paid) > 0; {
@@ -70,11 +70,12 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 	return paid
 }
 
-// schedule sets d's Idle time and the time of its next payment. v is the ledger's verdict for a cost of one unit at the Unix
-// millisecond ms.
+// schedule sets the time of d's next payment, and d.Idle, the time from which the bucket's units would go unused without a
+// payment. v is the ledger's verdict for a cost of one unit at the Unix millisecond ms.
 func (d *debt) schedule(v *rule.Verdict, ms int64) {
 	s := rule.SpanOf(d.Rule.Window)
-	// Pay soon after units become available. In a sliding window, a later payment would also leave the window later.
+	// Pay soon after units become available. In a sliding window, a payment counts for one window from when it is made, so a late
+	// payment would block the client for longer.
 	step := s.Length() / 64
 	switch d.Rule.Algorithm {
 	case rule.FixedWindow:
@@ -83,14 +84,15 @@ func (d *debt) schedule(v *rule.Verdict, ms int64) {
 		d.Idle = ms + v.RetryAfter*1000
 	case rule.TokenBucket:
 		d.Idle = ms + accrual(&d.Rule, d.Rule.Burst-v.Remaining)
-		step = accrual(&d.Rule, d.Rule.Burst) / 32 // Pay long before any node's share is full and stops refilling.
+		step = accrual(&d.Rule, d.Rule.Burst) / 32 // Pay often, because a share that has filled up wastes its refill.
 	}
-	// The verdict is only an estimate, and refunds can free units at any time. So the collector tries often, whatever v says.
+	// The next payment does not wait for v's retry delay, because that delay is only an estimate, and refunds can free units at
+	// any time.
 	d.due = ms + min(step, MaxCollectPause)
 }
 
-// owe adds units to this node's debt in the bucket id. When owe returns, the debt has been sent to the peers and written to the
-// file, so it survives a crash of the process.
+// owe adds the given units to this node's debt in the bucket. When owe returns, the debt has been sent to the peers and written
+// to the file, so it survives a crash of the process.
 func (co *Collector) owe(id rule.BucketID, rl rule.Rule, units int64) {
 	t, self := co.Now(), co.Ledger.SelfHash
 	v := co.Ledger.Peek(t, rule.Charge{Bucket: id, Rule: rl, Cost: 1})
@@ -153,7 +155,8 @@ func (co *Collector) Collect() (sleep int64) {
 	return min(next-t.Millis, MaxCollectPause)
 }
 
-// dueAt returns the unpaid debts of the node self whose next payment is due by the Unix millisecond ms.
+// dueAt returns this node's unpaid debts whose next payment is due by the Unix millisecond ms. The parameter self is the hash of
+// this node's ID.
 func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -184,11 +187,13 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 	case sh.slots[d.slot] != d || d.Generation != before.Generation:
 		// The debt was evicted, or its bucket was reset, during the payment.
 	case paid == 0 && v.Outcome == rule.Undecided:
-		// The ledger cannot decide, perhaps because the clock is wrong. So no units are written off as expired.
+		// The ledger cannot decide, perhaps because the clock is wrong. A wrong clock could make units seem to have expired and
+		// so reduce the debt. Leave the debt unchanged, and try again later.
 		d.due = t.Millis + MaxCollectPause
 	default:
 		if d.Units != before.Units || d.Idle != before.Idle {
-			// The debt has changed during the payment. That change has already subtracted the expired units.
+			// Another goroutine changed the debt during the payment, and has already subtracted the units that expired unused. So
+			// continue from the new amount.
 			units = d.Units
 		}
 		d.schedule(&v, t.Millis)
@@ -197,7 +202,7 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 		if d.Units == before.Units && max(d.Idle-before.Idle, before.Idle-d.Idle) < 1000 && before.Idle > t.Millis {
 			d.Idle = before.Idle // The times differ only by rounding, which is not worth a write.
 		} else {
-			// Send the note at once. Until the peers have it, they count the paid units both as spent and as owed.
+			// Report the reduced debt at once, because until then the peers count the paid units both as spent and as owed.
 			sh.changed(d)
 			d.sentAt, packets = t.Mono, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
 		}
@@ -206,9 +211,9 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 	co.sendNotes(packets, peers...)
 }
 
-// reviewDebts drops the shard's debts that have ended, repeats this node's notes, and asks peers for notes that are overdue.
-// round is the interval between two repetitions of a note, in nanoseconds. reviewDebts returns the time of the shard's next
-// payment in Unix milliseconds, at most MaxCollectPause from now.
+// reviewDebts drops the shard's debts that have ended, reports this node's debts to the peers again, and queries peers whose
+// reports are overdue. The parameter round is the interval between two reports of a debt, in nanoseconds. reviewDebts returns the
+// time of the shard's next payment in Unix milliseconds, at most MaxCollectPause from now.
 func (co *Collector) reviewDebts(sh *debtShard, peers []uint16, round int64) (due int64) {
 	t, v := co.Now(), co.Ledger.View.Load()
 	due = t.Millis + MaxCollectPause

@@ -4,8 +4,8 @@
 //
 // The guarantees:
 //   - Debts only refuse requests and never grant units, so the ledger's limits hold whatever happens to a debt.
-//   - When Spend returns, the debt outlives the process.
-//   - A debt still counts if the node that owes it is gone, and it ends in time even then.
+//   - Once Spend has returned, the debt survives a crash of the process.
+//   - If the node that owes a debt is down or removed, the debt still counts, and still shrinks as time passes.
 package debt
 
 import (
@@ -34,29 +34,29 @@ import (
 // maxDebtWait bounds the retry delay in a verdict, in milliseconds. It is about 31 years.
 const maxDebtWait = int64(1e12)
 
-// debt is one origin's debt in one bucket, as this node knows it. A peer's debt is kept for a while after it has reached 0
-// units, so that a late packet cannot bring it back.
+// debt is the amount that one node owes in one bucket, as far as this node knows. A peer's debt is kept for a while after it has
+// reached 0 units, so that a late packet cannot bring it back.
 type debt struct {
 	wire.DebtNote
 	Origin uint64 // the hash of the ID of the node that owes the debt
-	Inc    uint64 // the origin's incarnation in the packet that brought the note
-	Seq    uint64 // the sequence number of the packet that brought the note
+	Inc    uint64 // the owing node's incarnation (process number) in the packet that reported the debt
+	Seq    uint64 // the sequence number of the packet that reported the debt
 	slot   int    // the debt's index in debtShard.slots, which also determines its position in the file
-	due    int64  // the time of the next payment in Unix milliseconds; only the origin uses it
-	sentAt int64  // the monotonic time at which this node last sent, received or asked for the note
+	due    int64  // the time of the next payment in Unix milliseconds; only the owing node uses it
+	sentAt int64  // the monotonic time at which this node last sent, received or asked for a report of the debt
 	used   int64  // the monotonic time at which a request last looked at the debt
 }
 
 // debtShard holds the debts of the buckets that belong to one shard of the ledger.
 type debtShard struct {
-	// count is the number of debts in the shard. While it is 0, requests do not lock mu.
+	// count is the number of debts in the shard. While it is 0, requests skip the shard without locking mu.
 	count atomic.Int32
 
 	// fileMu keeps the shard's writes to the file in order. It must be locked before mu.
 	fileMu sync.Mutex
 
 	mu      sync.Mutex                // guards the fields below and the debts themselves
-	buckets map[rule.BucketID][]*debt // each bucket's debts, one for each origin
+	buckets map[rule.BucketID][]*debt // each bucket's debts, one for each node that owes
 	slots   []*debt                   // the debts by slot number; a free slot is nil
 	unsaved map[int]struct{}          // the slots that have changed since they were last written to the file
 	classes [256]int32                // the number of debts of each policy, indexed by rule.Class
@@ -72,7 +72,7 @@ type Debts struct {
 	Shards   [rule.ShardCount]debtShard
 }
 
-// Shard returns the shard that holds the debts of the bucket id.
+// Shard returns the shard that holds the debts of the bucket with the given ID.
 func (ds *Debts) Shard(id *rule.BucketID) *debtShard { return &ds.Shards[rule.ShardOf(id)] }
 
 // Count returns the number of stored debts, including paid debts that have not been removed yet.
@@ -93,7 +93,7 @@ func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may b
 	return may
 }
 
-// generation returns the number of the bucket's last reset, or 0 if v knows of no reset.
+// generation returns the serial number of the last reset of the bucket with the given ID, or 0 if v knows of no reset.
 func generation(v *roster.View, id rule.BucketID) uint64 {
 	if v.Generations == nil {
 		return 0
@@ -101,7 +101,8 @@ func generation(v *roster.View, id rule.BucketID) uint64 {
 	return v.Generations.Names[id].Number
 }
 
-// Find returns origin's debt in the bucket id, or nil. The caller holds sh.mu.
+// Find returns a node's debt in the bucket with the given ID, or nil. The parameter origin is the hash of that node's ID. The
+// caller holds sh.mu.
 func (sh *debtShard) Find(id rule.BucketID, origin uint64) *debt {
 	for _, d := range sh.buckets[id] {
 		if d.Origin == origin {
@@ -144,12 +145,12 @@ func (sh *debtShard) remove(d *debt) {
 // changed marks d's slot for the next write to the file. The caller holds sh.mu.
 func (sh *debtShard) changed(d *debt) { sh.unsaved[d.slot] = struct{}{} }
 
-// classFull reports whether the policy of the bucket id has as many debts in sh as one policy may have.
+// classFull reports whether the given bucket's policy already has as many debts in sh as one policy may have.
 func (ds *Debts) classFull(sh *debtShard, id *rule.BucketID) bool {
 	return int(sh.classes[rule.Class(id)]) >= ds.PerShard/rule.ClassShare
 }
 
-// full reports whether a new debt in the bucket id would exceed the capacity of the shard or of the bucket's policy.
+// full reports whether a new debt in the given bucket would exceed the capacity of the shard or of the bucket's policy.
 func (ds *Debts) full(sh *debtShard, id *rule.BucketID) bool {
 	return ds.classFull(sh, id) || int(sh.count.Load()) >= ds.PerShard
 }
@@ -157,7 +158,7 @@ func (ds *Debts) full(sh *debtShard, id *rule.BucketID) bool {
 // These values rank debts by the harm that evicting them would do. The debt with the lowest value is evicted first.
 const (
 	worthNothing = iota // The debt is already paid.
-	worthCopy           // The debt belongs to a peer, which still collects it and repeats its note.
+	worthCopy           // The debt belongs to a peer, which still pays it and will report it again.
 	worthCharge         // The debt belongs to this node, so evicting it would lose the charge.
 )
 
@@ -172,9 +173,9 @@ func (d *debt) worth(self uint64) int {
 	return worthCharge
 }
 
-// victim returns the debt to evict so that the bucket id can get a new debt. It chooses the least recently used debt among those
-// of the lowest worth. If the bucket's policy has used up its capacity, the victim comes from the same policy, so that invented
-// keys cannot cancel the debts of other policies.
+// victim returns the debt to evict to make space for a new debt in the given bucket. It chooses the least recently used debt
+// among those with the lowest [debt.worth]. If the bucket's policy has used up its capacity, the victim is a debt of that policy,
+// so that a flood of invented keys under one policy cannot cancel the debts of other policies.
 func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *debt) {
 	classFull := ds.classFull(sh, id)
 	for _, d := range sh.slots {
@@ -188,12 +189,12 @@ func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *
 	return victim
 }
 
-// Add creates and returns an empty debt of origin in the bucket id. self is the hash of this node's ID, and mono is the monotonic
-// time. The caller holds sh.mu.
+// Add creates and returns an empty debt in the bucket with the given ID. The parameters origin and self are the hashes of the IDs
+// of the owing node and of this node, and mono is the monotonic time. The caller holds sh.mu.
 //
-// A node can store as many debts as buckets. If there is no space left, Add evicts another debt. Refusing requests instead would
-// let huge charges on invented keys block a policy for years. A peer's debt never evicts one of this node's own unpaid debts. In
-// that case Add returns nil.
+// A node can store as many debts as buckets. If there is no space left, Add evicts another debt. The alternative, refusing
+// requests until there is space, would let an attacker block a policy for years with huge charges on invented keys. If a peer's
+// debt could only be stored by evicting one of this node's own unpaid debts, Add returns nil.
 func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono int64) *debt {
 	if ds.full(sh, &id) {
 		victim := ds.victim(sh, &id, self)
@@ -213,9 +214,11 @@ func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono 
 	return d
 }
 
-// Owed returns the units of d that are still unpaid at the Unix millisecond ms. Units that have expired unused count as paid, and
-// are divided among the bucket's debts in proportion to their size. generation is the number of the bucket's last reset, which
-// cancels older debts. The caller holds sh.mu.
+// Owed returns the units of d that are still unpaid at the Unix millisecond ms. The parameter generation is the serial number of
+// the bucket's last reset, which cancels older debts. The caller holds sh.mu.
+//
+// Units of the bucket that have expired unused count as payment, and are divided among its debts in proportion to their size.
+// For example, 20 expired units reduce debts of 30 and 10 to 15 and 5.
 func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	if d.Generation < generation || d.Units == 0 {
 		return 0
@@ -240,9 +243,9 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	return d.Units - rule.MulFloor(min(expired, all), d.Units, all)
 }
 
-// postpone notes that d's origin takes all of the bucket's units until the time idle. Until then, no units expire unused, so the
-// bucket's other debts must not shrink by themselves. idle and the current time ms are Unix milliseconds. The caller holds sh.mu,
-// and must call postpone before it changes d.Units.
+// postpone delays the shrinking of the other debts in d's bucket. Debts shrink by themselves as the bucket's units expire unused.
+// But the node that owes d takes all units until the time in the parameter idle, so none expire before that time. Both idle and
+// the current time ms are Unix milliseconds. The caller holds sh.mu, and must call postpone before it changes d.Units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
 	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
@@ -260,7 +263,7 @@ func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	}
 }
 
-// owing sums up all debts of one bucket.
+// owing is the sum of all debts in one bucket.
 type owing struct {
 	units int64 // the total of the unpaid units
 	idle  int64 // the latest Idle time of the debts, in Unix milliseconds
@@ -287,7 +290,7 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	return all
 }
 
-// PeekOwing returns the verdict that c would get if its bucket had to pay the debts in all first. Like the ledger's Peek, it
+// PeekOwing returns the verdict that c would get if its bucket first had to pay the given debts. Like the ledger's Peek, it
 // spends nothing.
 func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Verdict {
 	owed := all.units
@@ -306,7 +309,8 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	if v.Outcome == rule.Undecided || need <= most {
 		return v
 	}
-	// The update that reports a payment may be late or lost. The debt's Idle time still shows that the bucket has been emptied.
+	// If a peer has paid a debt from the bucket and its gossip is late or lost, v shows units that no longer exist. So the wait
+	// also considers all.idle, the time until which the owing nodes have used up the bucket.
 	wait := all.idle - t.Millis
 	switch s := rule.SpanOf(c.Rule.Window); c.Rule.Algorithm {
 	case rule.FixedWindow:
@@ -324,7 +328,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	return v
 }
 
-// accrual returns the milliseconds that a token bucket with the rule r needs to gain units.
+// accrual returns the milliseconds that a token bucket with the rule r needs to gain the given number of units.
 func accrual(r *rule.Rule, units int64) int64 {
 	return min(rule.MulFloor(max(units, 0), rule.SpanOf(r.Window).Length(), r.Limit), maxDebtWait) + 1
 }
@@ -382,7 +386,7 @@ func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
 	}
 }
 
-// Rule returns the rule that is stored with the debts of the bucket id. It returns the zero Rule if the bucket has no debts.
+// Rule returns the rule that is stored with the debts of the given bucket. It returns the zero Rule if the bucket has no debts.
 func (ds *Debts) Rule(id rule.BucketID) rule.Rule {
 	sh := ds.Shard(&id)
 	sh.mu.Lock()

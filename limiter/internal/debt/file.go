@@ -75,8 +75,8 @@ func decodeDebt(slot [debtSlotLen]byte) *debt {
 	return d
 }
 
-// Open initializes ds, opens or creates the debt file in dir, and loads the debts of earlier processes. If dir is empty, debts
-// are kept only in memory. maxBuckets determines how many debts ds can hold.
+// Open initializes ds, opens or creates the debt file in dir, and loads the debts of earlier processes. If dir is "", debts are
+// kept only in memory. maxBuckets determines how many debts ds can hold.
 func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
 	ds.PerShard, ds.Wake = max(maxBuckets/rule.ShardCount, 32), make(chan struct{}, 1)
 	if dir == "" {
@@ -103,7 +103,8 @@ func (ds *Debts) Load(data []byte) {
 		if d == nil || ds.Shard(&d.Bucket) != sh {
 			continue
 		}
-		// If a crash came before an old slot was cleared, the file has the same debt twice. The higher amount counts.
+		// A debt that was removed and added again can be in the file twice, if the process crashed before it cleared the old
+		// slot. Keep the higher amount, because that admits less.
 		if duplicate := sh.Find(d.Bucket, d.Origin); duplicate != nil {
 			d.Units = max(d.Units, duplicate.Units)
 			sh.remove(duplicate)

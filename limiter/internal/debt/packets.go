@@ -15,8 +15,9 @@ import (
 //	debts  header · notes of the sender's own debts, up to the end of the packet
 //	query  header · notes of the receiver's debts, as the sender knows them
 //
-// Of two notes about the same debt, the note with the higher incarnation and sequence number wins. The receiver of a query
-// answers with its current notes. An origin does not repeat the note that ends a debt, so a query is needed if that note is lost.
+// A note is a report of one debt. Of two notes about one debt, the newer wins: the one whose header has the higher incarnation
+// (process number) and sequence number. The receiver of a query answers with its current notes. Queries are needed because a node
+// sends the note that ends a debt only once, and that note may be lost.
 
 const (
 	// TypeDebts is the type of a packet in which a node reports its own debts.
@@ -28,8 +29,9 @@ const (
 	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64
 )
 
-// PackNotes encodes notes into as many packets of the type kind as they need. For notes of this node's own debts, the caller must
-// hold the debt shard's lock, so that a newer note always gets a higher sequence number.
+// PackNotes encodes the given debt reports into as many packets as they need. The parameter kind is the packet type. For reports
+// of this node's own debts, the caller must hold the debt shard's lock, so that a newer report always gets a higher sequence
+// number.
 func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote) (packets [][]byte) {
 	for some := range slices.Chunk(notes, (rule.MaxPacket-wire.HeaderLen)/maxNoteLen) {
 		b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
@@ -41,8 +43,8 @@ func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote
 	return packets
 }
 
-// sendPayment sends a bucket's counters to the peers in to, without waiting for the next gossip round. If a peer learned of the
-// reduced debt first, it would treat the paid units as still available.
+// sendPayment sends a bucket's counters to the given peers after a payment, without waiting for the next gossip round. The
+// counters must go out before the reduced debt does, because the peers would otherwise treat the paid units as still available.
 func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
 	led, p := co.Ledger, table.UpdatePacket{Kind: wire.TypeUpdates}
 	if rl.Algorithm == rule.TokenBucket {
@@ -63,7 +65,7 @@ func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule,
 	}
 }
 
-// sendNotes sends every packet to every peer in to.
+// sendNotes sends every packet to each of the given peers.
 func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 	for _, packet := range packets {
 		for _, p := range to {
@@ -72,8 +74,8 @@ func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 	}
 }
 
-// ReceiveDebts processes a packet from the node named from, and reports whether it was a well-formed packet about debts. If not,
-// the caller passes the packet to the ledger, which counts malformed packets.
+// ReceiveDebts processes a packet from the node with the given ID, and reports whether it was a well-formed packet about debts.
+// If it was not, the caller passes the packet to the ledger, which counts malformed packets.
 func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	r := wire.Reader{B: packet}
 	h := r.Header()
@@ -99,8 +101,8 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	return true
 }
 
-// mergeNote stores a peer's note n, unless this node already has a newer note about the same debt. h is the header of the note's
-// packet.
+// mergeNote stores n, a peer's report of its debt, unless this node already has a newer report of that debt. h is the header of
+// the packet that carried n.
 func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	sh := co.Debts.Shard(&n.Bucket)
 	sh.mu.Lock()
@@ -115,7 +117,7 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	}
 	co.postpone(sh, d, n.Idle, t.Millis)
 	if n.Idle < t.Millis {
-		n.Idle = max(n.Idle, d.Idle) // A late note must not move back an Idle time that postpone has raised.
+		n.Idle = max(n.Idle, d.Idle) // A late packet must not undo postpone, or the debt would shrink too early.
 	}
 	if d.DebtNote != n {
 		sh.changed(d)

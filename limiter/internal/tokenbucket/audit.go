@@ -21,31 +21,35 @@ import (
 // The auditor needs a time, on this node's clock, before which a peer had not begun to count. Wall clocks may differ by any
 // amount, so the node asks the peer for a reading of its monotonic clock (see roster.ClockBound).
 //
-// A refund or a change of the rule makes a node's count inexact. The node then stops counting until an empty bucket would be full
-// again. A node that borrows from it meanwhile, or gets lent tokens back from it, stops counting for the same duration.
+// After a refund or a change of the rule, a node's count could exceed this bound although the limit holds: the count is inexact.
+// So the node stops counting for as long as an empty bucket takes to fill. A node that borrows from it meanwhile, or gets lent
+// tokens back from it, stops counting for the same duration.
 //
-// The auditor sees an excess only as far as it is greater than the tokens that were left unused after S. It does not see an
-// excess that a restart has caused.
+// Tokens that were left unused after S hide an excess of the same size: if 5 went unused and 8 too many were admitted later, the
+// auditor sees an excess of 3. It does not see an excess that a restart has caused.
 
 const (
 	// clockEvery is the interval, in nanoseconds, at which a node asks for the clock of a peer that sends token bucket updates.
 	clockEvery = int64(10e9)
-	// clockAgain replaces clockEvery until the peer has answered.
+	// clockAgain is the shorter interval, in nanoseconds, at which a node asks for a peer's clock until the peer has answered.
 	clockAgain = int64(1e9)
 	// maxClockAsks bounds the peers that are asked for their clock in one gossip interval.
 	maxClockAsks = 16
-	// countFills is how long a node counts before it starts a new count, in multiples of the time that the bucket takes to fill.
-	// Counts must restart because unused tokens add up during a long attack, and they hide an excess of the same size.
+	// countFills is the age at which a node restarts its count of admitted units, in multiples of the time that the bucket takes
+	// to fill. Counts must restart because the tokens that go unused add up during a long attack, and would hide from the auditor
+	// an excess of the same size.
 	countFills = 64
-	// countNanos is the lower bound for the period that countFills defines.
+	// countNanos is the minimum age, in nanoseconds, at which a count is restarted for being too old. It applies if countFills
+	// gives a shorter time.
 	countNanos = int64(60e9)
 	// auditStarts bounds the number of start times that one audit tries.
 	auditStarts = 16
 )
 
-// SetClockBound stores c as the relation between p's monotonic clock and this node's, unless the stored bound is tighter or belongs to a
-// newer incarnation. now is the monotonic time at which p's answer arrived. If the stored bound places the peer's reading after
-// now, that bound is wrong and is replaced. This happens if one of the clocks stood still, as in a frozen virtual machine.
+// SetClockBound stores c, which converts readings of the peer p's monotonic clock to this node's clock. It keeps the stored bound
+// instead if that bound is more precise or belongs to a newer process of the peer. The parameter now is the monotonic time at
+// which the peer's answer arrived. If the stored bound says that the peer read its clock after the answer arrived, the stored
+// bound is wrong and is replaced. This happens if one of the clocks stood still, as in a frozen virtual machine.
 func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
@@ -57,8 +61,8 @@ func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	p.Bound.CompareAndSwap(old, &c)
 }
 
-// AskClocks asks peers for a reading of their monotonic clock. Of the peers in to, it asks those that have sent token bucket
-// updates and have not been asked recently.
+// AskClocks asks the given peers for a reading of their monotonic clock, which the auditor needs to compare times. It skips the
+// peers that have sent no token bucket updates or have been asked recently.
 func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16, packet []byte)) {
 	asked := 0
 	for _, peer := range to {
@@ -82,7 +86,8 @@ func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16,
 	}
 }
 
-// onClock answers a peer's question about this node's clock, or stores the bound that a peer's answer proves.
+// onClock handles a clock packet. If the packet is a question, onClock answers with this node's monotonic clock. If it is an
+// answer, onClock stores how the peer's clock relates to this node's.
 func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.ClockMessage, out *wire.Outbox) {
 	if m.ReceiverInc == 0 {
 		answer := wire.ClockMessage{Receiver: h.Sender, ReceiverInc: h.Inc, Echo: m.Mono, Mono: t.Mono}
@@ -106,15 +111,15 @@ func count(tk *table.Tokens, units, nanos int64) {
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
 }
 
-// uncount removes the units that count has just added. The bucket must not have been refilled in between.
+// uncount undoes the preceding call of [count] with the same units. The bucket must not have been refilled between the two calls.
 func uncount(tk *table.Tokens, units int64) {
 	if tk.At >= tk.CountFrom {
 		tk.Counted = max(tk.Counted-units, 0)
 	}
 }
 
-// fillNanos returns the nanoseconds that the empty bucket takes to fill, multiplied by times. nanos is the length of the rule's
-// window.
+// fillNanos returns the nanoseconds that are needed to fill the empty bucket the given number of times. nanos is the length of
+// the rule's window.
 func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	if tk.Limit == 0 {
 		return rule.MaxRefill
@@ -122,14 +127,16 @@ func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos), rule.MaxRefill/times) * times
 }
 
-// markInexact stops the auditor's count until an empty bucket would be full again and all leases have ended. The refill time is
-// computed with lowestLimit, the lowest limit that may have applied to the tokens. nanos is the length of the rule's window.
+// markInexact stops counting admissions for the auditor, so that a refund or a changed rule cannot cause a false alarm. Counting
+// resumes when an empty bucket would be full again and all leases have ended. The refill time is computed with lowestLimit, the
+// lowest limit that may have applied to the tokens. nanos is the length of the rule's window.
 func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 	till := rule.MaxRefill
 	if lowestLimit > 0 {
 		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, lowestLimit*rule.Unit, nanos)
 	}
-	// Wait for two lease durations, because a donor repeats a lost answer for as long as the lease is active.
+	// Add two lease durations: a lender may repeat a lost answer during the first, and the borrower may hold the tokens during
+	// the second.
 	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.LevelNanos) * wire.LevelNanos
 	tk.CountFrom, tk.Counted = max(tk.CountFrom, till), 0
 }
@@ -144,14 +151,15 @@ func forgetCounts(tk *table.Tokens) {
 	}
 }
 
-// countAge returns how many milliseconds before mono this node began to count, rounded up.
+// countAge returns the milliseconds from the start of the auditor's count until the monotonic time mono, rounded up.
 func countAge(tk *table.Tokens, mono int64) int64 {
 	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
 }
 
-// mergeCount stores a peer's count in k. The peer has admitted counted units in the last age milliseconds, and its monotonic
-// clock showed theirs when it sent the update. A count under a different rule is ignored, because it is unknown which rule was in
-// force on which node. A count is also ignored until the peer has answered a question about its clock.
+// mergeCount stores a peer's count for the auditor in k. The parameter counted is the units that the peer has admitted, age is
+// the milliseconds since it began to count, and theirs is its monotonic clock when it sent the update. A count under another
+// limit or burst than b's is ignored, because it is unknown which rule was in force on which node. A count is also ignored until
+// the peer has reported its clock, because the count's start cannot be converted to this node's time before that.
 func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
 	p := bs.Peers.At(k.Peer)
 	k.Counted = 0

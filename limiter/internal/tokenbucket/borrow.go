@@ -11,26 +11,29 @@ import (
 
 // This file decides when to borrow tokens and whom to ask. The handling of the leases is in lease.go.
 //
-// The borrower sends an ask that says how much it lacks and how much more it could hold. The donor debits itself and answers with
-// a lease. The borrower spends the tokens, or keeps them within its own capacity. It then tells the donor that the lease has
-// ended, so that the donor can refill. If that message is lost, the lease expires by itself.
+// The borrower sends an ask, a packet that says how much it lacks and how much more it could hold. The peer that lends, the
+// donor, debits itself and answers with a lease. The borrower spends the tokens, or keeps them within its own capacity. It then
+// tells the donor that the lease has ended, so that the donor can refill. If that message is lost, the lease expires by itself.
 //
 // A lease never ends later for the borrower than for the donor: the borrower measures it from the ask, and the donor from the
 // answer. A repeated ask keeps its sequence number, so it gets the same lease, and the borrower accepts that lease only once. The
 // refill rate is not lent, because a client that moves to another node would leave the rate unused for the rest of the lease.
 
 const (
-	// maxAsks bounds the number of lenders that are chosen at once. The fractions of one token may be spread over many peers.
+	// maxAsks bounds the number of peers that are chosen as lenders at once. It is this high because the fractions of one token
+	// may be spread over many peers.
 	maxAsks = 24
 	// maxLeases bounds the active leases of one bucket, separately for lent and for borrowed leases.
 	maxLeases = 1024
-	// denyTokensNanos is how long a node does not ask a peer that has denied an ask. Each further denial doubles the pause.
+	// denyTokensNanos is how long a node waits before it asks a peer again that has refused to lend. Each further refusal doubles
+	// the pause.
 	denyTokensNanos = int64(10e6)
-	// denyTokensMaxNanos is the longest pause after a denial.
+	// denyTokensMaxNanos is the longest pause after a peer has refused to lend.
 	denyTokensMaxNanos = int64(80e6)
 )
 
-// level returns this node's entry about peer for one bucket, or nil if there is no entry.
+// level returns the entry with the peer's last reported content and the state of the asks for loans, or nil if tr has no entry
+// for the peer.
 func level(tr *table.TokenLoans, peer uint16) *table.Level {
 	if i := levelAt(tr, peer); i < len(tr.Levels) && tr.Levels[i].Peer == peer {
 		return &tr.Levels[i]
@@ -63,8 +66,8 @@ func EnsureLevel(tr *table.TokenLoans, peer uint16) *table.Level {
 	return &tr.Levels[i]
 }
 
-// portionOf returns the share of units that the node at position pos of the roster holds, in milliunits. The share is rounded up,
-// which is accurate enough for estimates about peers.
+// portionOf returns the share of the given units that the node at position pos of the roster holds, in milliunits. The share is
+// rounded up, which is accurate enough for estimates about peers.
 func portionOf(r *roster.Version, pos int, units int64) int64 {
 	n, slots := int64(r.Size), int64(1)
 	if r.Holds != nil {
@@ -89,9 +92,9 @@ func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *r
 	return tk.Content
 }
 
-// expectedAtMost returns an optimistic version of the estimate of [expected]. It adds one milliunit, because an update leaves out
-// the fraction that is still accruing. In a large cluster it also adds the refill of two gossip intervals, because relayed
-// updates arrive late.
+// expectedAtMost is like [expected], but estimates optimistically. It adds one milliunit, because a peer reports its content
+// rounded down. In a large cluster it also adds the refill of two gossip intervals, because updates travel through other nodes
+// there and arrive later.
 func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
 	if len(r.Peers) > MaxDirectPeers+1 && k != nil && mono-k.Heard > table.StaleNanos {
 		mono += 2 * int64(rule.DefaultGossipInterval)
@@ -122,8 +125,8 @@ func levelOf(tk *table.Tokens, peer uint16) *table.Level {
 	return level(tk.Loans, peer)
 }
 
-// forgettable reports whether b's entries about the peers can be dropped. That requires that no ask is open, that b is not on the
-// shard's list of borrowers, and that every peer is estimated to be full.
+// forgettable reports whether b's entries about the peers can be dropped. That is the case if no ask for a loan is unanswered, b
+// is not in its shard's Borrowers list, and every peer's share is estimated to be full.
 func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 	tk := b.Tokens
 	r := ps.Roster()
@@ -154,9 +157,9 @@ type lender struct {
 	tie   uint64 // a hash that orders peers with equal estimates
 }
 
-// lenders fills best, up to its capacity, with the peers that are estimated to hold the most tokens, the richest first. It also
-// returns the milliunits that all available peers are estimated to hold. A peer with a pending ask counts towards that sum, but
-// is not listed.
+// lenders returns the peers that are estimated to hold the most tokens, the richest first. It appends them to the slice best, and
+// never exceeds that slice's capacity. The second result is the milliunits that all available peers are estimated to hold. A peer
+// that has been asked and has not answered yet counts towards this sum, but is not returned.
 func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender) (_ []lender, sum int64) {
 	withinLimit, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
 	for pos, peer := range r.Peers {
@@ -202,9 +205,9 @@ func (c *lender) before(d *lender) bool {
 	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
 }
 
-// MayBorrow reports whether a request that costs cost milliunits should wait for a loan. That is the case if the peers are
-// estimated to hold the tokens that b lacks. A request that has already waited also goes on waiting if its client seems to keep
-// its limit. w may be nil.
+// MayBorrow reports whether a request with the given cost, in milliunits, should wait for a loan. That is the case if the peers
+// are estimated to hold the tokens that b lacks. Estimates can be wrong, so a request that has already waited also goes on
+// waiting if this node has not refused its client in the last second. w may be nil.
 func (bs *Buckets) MayBorrow(
 	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
@@ -212,7 +215,8 @@ func (bs *Buckets) MayBorrow(
 	return begun && b.Tokens != nil && bs.WithinLimit(b, t) || bs.tokensElsewhere(v, b, &c.Rule, cost, begun, t)
 }
 
-// Borrow asks peers for the tokens that b lacks to pay both cost milliunits and the requests that are already waiting.
+// Borrow asks peers for the tokens that b lacks for this request and for the requests that are already waiting. The request's
+// cost is given in milliunits.
 func (bs *Buckets) Borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -227,9 +231,10 @@ func (bs *Buckets) Borrow(
 	}
 }
 
-// tokensElsewhere reports whether the peers are estimated to hold enough for cost milliunits and for the requests that are
-// already waiting. It reports false while this node yields to other nodes (see contest.go). begun is true if the request has
-// already begun to borrow. Such a request does not yield, because its own asks make the peers look poorer.
+// tokensElsewhere reports whether the peers are estimated to hold enough for the given cost, in milliunits, and for the requests
+// that are already waiting. It reports false while this node leaves the tokens to competing nodes (see contest.go). That pause
+// does not apply if the request has already begun to borrow (begun is true), because the request's own loans have drained the
+// peers and would be mistaken for competition.
 func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
@@ -241,8 +246,8 @@ func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rul
 	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono))
 }
 
-// askLenders asks peers for need milliunits, minus the amounts that pending asks have already requested. If the estimates do not
-// add up to the need, it also polls the other known peers.
+// askLenders asks peers to lend the milliunits in need, minus the amounts of earlier asks that still await an answer. If the
+// peers' estimated tokens are not enough, it also asks the known peers that seem to have none.
 func (bs *Buckets) askLenders(
 	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, need int64, t rule.Instant, out *wire.Outbox,
 ) {
@@ -257,7 +262,8 @@ func (bs *Buckets) askLenders(
 		case k.AskPending(t.Mono):
 			need -= k.AskWant
 		case t.Mono >= k.AskMono+rule.LeaseNanos:
-			// A lease for this ask would already have expired. The ask is also too old to show whether the peer responds now.
+			// Forget this ask for a loan. Its lease would already have expired, and the ask is too old to show whether the peer
+			// responds now.
 			k.AskSeq = 0
 		case k.AskSeq != 0 && !k.AskSilent:
 			k.AskSilent = true
@@ -270,7 +276,8 @@ func (bs *Buckets) askLenders(
 	var buf [maxAsks]lender
 	best, sum := bs.lenders(b, r, rl, t, buf[:0])
 	search := sum < need
-	// The first donor may lend more than is needed: up to half of its content, as far as this node has free capacity.
+	// The first peer that is asked may lend more than is needed: up to half of its tokens, but no more than this node has free
+	// capacity for.
 	more := max(b.Tokens.Missing, 0)
 	for i := range best {
 		want := min(best[i].spare, need)
@@ -305,8 +312,9 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 	}
 }
 
-// askTokens queues an ask for want milliunits to the peer at roster position pos. The peer may raise the loan up to more
-// milliunits. If an earlier ask is unanswered and younger than half a lease, the new ask repeats its sequence number.
+// askTokens queues a packet that asks the peer at roster position pos for a loan. The parameter want is the needed amount, and
+// more is the amount up to which the peer may raise the loan, both in milliunits. If an earlier ask is unanswered and less than
+// half a lease's duration old, the new ask reuses its sequence number, so that the peer does not lend twice.
 func (bs *Buckets) askTokens(
 	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
 ) {

@@ -21,19 +21,20 @@ import (
 // on 3 nodes, and 0.29 % on 20 nodes. With a burst of 1, 116 to 141 of 151 tokens are used on 3 nodes, and 59 to 98 on 20 nodes.
 
 const (
-	// yieldNanos is how long a node leaves tokens to other nodes after its first loss. The pause doubles with each further
-	// loss in a row.
+	// yieldNanos is how long a node stops asking for tokens after it has failed to borrow enough for a request. The pause doubles
+	// with each further failure in a row.
 	yieldNanos = int64(25e6)
-	// maxYield bounds the pause, in nanoseconds, for buckets in which tokens do not pile up. Without the bound, a token that a
-	// client wants could stay unused for a long time.
+	// maxYield bounds the pause, in nanoseconds, for buckets that cannot save up tokens because they refill slowly or hold only
+	// one request's cost. Without the bound, a token that a client wants could stay unused for a long time.
 	maxYield = int64(150e6)
-	// MaxLost is the number of losses in a row after which the pause stops doubling.
+	// MaxLost is the number of consecutive failures to borrow after which the pause of yieldNanos stops doubling.
 	MaxLost = 9
 )
 
 // yields reports whether this node should leave the peers' tokens to other nodes, because it has recently lost the competition
-// for them. The request costs cost milliunits, and this node lacks need milliunits. The peers are estimated to hold sum
-// milliunits, which would be enough. nanos is the length of the rule's window, and mono is the monotonic time.
+// for them. Three parameters are in milliunits: cost is the request's cost, need is the amount that this node lacks, and sum is
+// the amount that the peers are estimated to hold (at least need). nanos is the length of the rule's window, and mono is the
+// monotonic time.
 func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64) bool {
 	tr := tk.Loans
 	if tr == nil || tr.FailedBorrows == 0 {
@@ -41,11 +42,12 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 	}
 	margin := (rl.Burst*rule.Unit - cost) / 2
 	if full := rl.Burst*rule.Unit - tk.Content - tk.Missing; margin > 0 && sum >= full-full/64 {
-		// The peers are full. So no node is collecting tokens, and waiting would bring no more.
+		// The peers' shares are full, so no other node is borrowing from them, and waiting would bring no more tokens.
 		return false
 	}
 	if mono >= tr.YieldTo {
-		// The pause is over. Keep yielding only if the peers hold so little that another node seems to be collecting.
+		// The pause after the last failure to borrow is over. Keep leaving the tokens to other nodes only if the peers hold so
+		// few that another node seems to be borrowing them.
 		return pilesUp(rl, cost, nanos) && sum < need+min(margin, cost)
 	}
 	rate := rl.Limit * rule.Unit
@@ -53,19 +55,20 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 	return margin <= 0 || sum < need+min(margin, more)
 }
 
-// pilesUp reports whether the bucket gains cost milliunits within a second, so that a node that yields soon finds more tokens. If
-// tokens come more slowly, requests rarely compete. Yielding would then leave an available token unused until the next token
-// arrives.
+// pilesUp reports whether the bucket refills by at least the given cost, in milliunits, within a second. In such a bucket, a node
+// that pauses its borrowing soon finds more tokens. In a slower bucket, requests rarely compete, so a pause would only leave an
+// available token unused until the next token arrives.
 func pilesUp(rl *rule.Rule, cost, nanos int64) bool {
 	return rule.MulFloor(int64(1e9), rl.Limit*rule.Unit, nanos) >= cost
 }
 
-// yieldPause returns the nanoseconds for which a node yields after it has lost this many times in a row. lost must be at least 1.
+// yieldPause returns the number of nanoseconds for which a node stops asking for tokens. The parameter lost is the number of its
+// consecutive failures to borrow, and must be at least 1.
 func yieldPause(lost uint8) int64 { return yieldNanos << (lost - 1) }
 
-// lose notes that a request for cost milliunits has waited without success, and starts the period in which this node yields.
-// jitter lengthens the period by jitter/256. It must differ between nodes, or nodes that lost together would compete again at the
-// same moment.
+// lose notes that a request with the given cost, in milliunits, has waited for a loan in vain. It starts a pause in which this
+// node leaves the tokens to other nodes. The pause is lengthened by the fraction jitter/256. The jitter must differ between
+// nodes, because nodes that failed together would otherwise compete again at the same moment.
 func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr := tk.EnsureLoans()
 	tr.FailedBorrows = min(tr.FailedBorrows+1, MaxLost)
@@ -76,8 +79,8 @@ func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr.YieldTo = mono + pause + pause*int64(jitter)/256
 }
 
-// NoteLoss makes this node yield in each token bucket whose charge was refused after the node had tried to borrow for it. w is
-// nil if the request may not wait any longer.
+// NoteLoss finds the token buckets that refused their charge although this node had tried to borrow. In each of these buckets,
+// the node pauses its borrowing, so that other nodes get the tokens. w is nil if the request may not wait any longer.
 func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]
@@ -93,7 +96,8 @@ func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *t
 	}
 }
 
-// NoteWin resets the count of losses in the charges' token buckets. The ledger calls it when a request is admitted after a wait.
+// NoteWin resets the count of failures to borrow in the charges' token buckets. The ledger calls it when a request is admitted
+// after waiting for a loan.
 func (bs *Buckets) NoteWin(charges []rule.Charge) {
 	for i := range charges {
 		if c := &charges[i]; c.Rule.Algorithm == rule.TokenBucket {

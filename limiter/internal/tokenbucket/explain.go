@@ -6,8 +6,8 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Explain fills e with b's state on this node and with the estimates about the peers. e.Base is this node's share of the burst.
-// The capacity that is currently empty is reported as e.Used.
+// Explain fills e with b's state on this node and with the estimates about the peers. It sets e.Base to this node's share of the
+// burst, and e.Used to the node's capacity minus the tokens that it holds.
 func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	n := b.Span.At(t.Millis)
 	e.Window, e.BeginMillis, e.EndMillis = n, b.Span.Begin(n), b.Span.End(n)

@@ -11,18 +11,18 @@ import (
 // relays the updates.
 //
 // For relaying, the roster of N nodes is divided into segments of about √N nodes. A node sends its updates to the nodes of its
-// own segment and to one node of every other segment, a different one each time. That node forwards the updates within its
-// segment. So a node sends about 2·√N packets per interval instead of N, each packet carries the updates of many nodes, and no
-// update reaches a node twice. If an update is lost, the bucket's next change makes up for it.
+// own segment, and to one relay in every other segment. It picks a different relay each time. The relay forwards the updates
+// within its segment. So a node sends about 2·√N packets per interval instead of N, each packet carries the updates of many
+// nodes, and no update reaches a node twice. If an update is lost, the bucket's next change makes up for it.
 //
-// Each group of updates names its origin, incarnation and sequence number, so the order of arrival does not matter. While the
-// roster changes, an entry may be missed or arrive twice. Both are harmless. Randomly chosen relays would have to deliver each
-// entry several times to reach all nodes. TestLedger_Scale_Long and TestRelay_BytesGrowLinearly_Long measure the traffic of up to
-// 200 nodes.
+// Each group of updates names the node and the process that made it, and has a sequence number, so the order of arrival does not
+// matter. While the roster changes, an update may be missed or arrive twice, which is harmless. Segments are used because
+// randomly chosen relays would have to deliver each update several times to reach all nodes. TestLedger_Scale_Long and
+// TestRelay_BytesGrowLinearly_Long measure the traffic of up to 200 nodes.
 const MaxDirectPeers = 16
 
-// Receive processes a lease packet or a clock packet from the node named from. h is the packet's header, and r holds the rest of
-// the packet. Receive reports false if the packet has another type or is malformed.
+// Receive processes a lease packet or a clock packet. The parameter from is the sender's node ID, h is the packet's header, and r
+// holds the rest of the packet. Receive reports false if the packet has another type or is malformed.
 func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Reader, out *wire.Outbox) bool {
 	switch h.Kind {
 	case wire.TypeLeaseAsk:
@@ -63,8 +63,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// Merge stores a peer's update e about one token bucket, unless a newer update is already known. g is the header of the group
-// that carried the update. mono is the reading of the peer's monotonic clock in that group.
+// Merge stores a peer's update e about one token bucket, unless a newer update is already known. g is the header that the peer
+// sent with the update, and mono is the peer's monotonic clock at the time of sending.
 func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64, e *wire.LevelEntry) {
 	sh := &bs.Shards[rule.ShardOf(&e.ID)]
 	sh.Mu.Lock()
@@ -87,8 +87,8 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	}
 }
 
-// Encode appends this node's update about b to p. The update has b's content and the count for the auditor. The caller must make
-// sure that p has space for one entry, so Encode always returns true.
+// Encode appends this node's gossip update about b to p. The update holds b's content, and the number of admitted units for the
+// auditor. Encode always returns true, because the caller must make sure that p has space for one entry.
 func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	if b.Tokens == nil {
 		return true
@@ -98,7 +98,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	}
 	name := tokenName(b)
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
-		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens since it was marked dirty.
+		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
 	}
 	e := wire.LevelEntry{TokenName: name, Content: b.Tokens.Content}
 	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {

@@ -44,8 +44,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
 			}
 			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
-				// This node yields to the asker, which may need the tokens that this node has borrowed. Only their donors may
-				// lend those tokens, so this node returns them.
+				// The asker has priority over this node, and may need the tokens that this node has borrowed. Borrowed tokens may
+				// not be lent on, so return them to their owners, where the asker can get them.
 				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
@@ -75,8 +75,8 @@ func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	return -1
 }
 
-// lend debits b for a new lease to the peer from, and returns the lent milliunits, or 0. It lends at most own, this node's own
-// capacity. Borrowed tokens are never lent on, because their lease ends before the new lease would.
+// lend debits b for a new lease to the peer that sent m, and returns the lent milliunits, or 0. It lends no more than this node's
+// own capacity, which is passed in own. Borrowed tokens are never lent on, because their lease would end before the new lease.
 func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk) int64 {
 	tk := b.Tokens
 	have := min(tk.Content, own)
@@ -99,7 +99,8 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 	return x
 }
 
-// onLeaseAnswer credits the lease in a donor's answer, and wakes the waiting requests. A duplicate of the answer credits nothing.
+// onLeaseAnswer handles a peer's answer to an ask for tokens. It adds the lent tokens to the bucket, and wakes the waiting
+// requests. A duplicate of the answer adds nothing.
 func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAnswer, out *wire.Outbox) {
 	bs.Peers.At(from).NoteAnswered()
 	if m.ReceiverInc != bs.Inc {
@@ -156,8 +157,8 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	b.Wake()
 }
 
-// giveBack ends all leases that this node has borrowed for b. The node keeps up to own milliunits, its own capacity, and returns
-// the excess to the donors.
+// giveBack ends all leases that this node has borrowed for b. The node keeps as many tokens as fit in its own capacity, which is
+// passed in own (in milliunits). It returns the excess to the lenders.
 func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.Instant, out *wire.Outbox) {
 	tk := b.Tokens
 	if tk.Loans == nil || len(tk.Loans.In) == 0 || bs.Disabled&rule.LeaseExpires != 0 {
@@ -185,8 +186,8 @@ func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox
 	bs.giveBack(sh, b, bs.ownCap(b, bs.Phases.Load().At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 }
 
-// sendLeaseEnd queues a packet that tells the donor that the lease has ended. back is the number of milliunits that the donor
-// gets back.
+// sendLeaseEnd queues a packet that tells the lender that the given lease has ended. The parameter back is the number of unused
+// milliunits that the lender gets back.
 func (bs *Buckets) sendLeaseEnd(in *table.Lease, back int64, b *table.Bucket, t rule.Instant, out *wire.Outbox) {
 	m := wire.LeaseEnd{
 		Receiver: bs.Peers.At(in.Peer).Hash, TokenName: tokenName(b), Ask: in.Seq, Back: back,
@@ -227,8 +228,8 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 }
 
 // leasedBucket returns the bucket that a lease packet names, and this node's own capacity in milliunits. It first refills the
-// bucket up to t, under the bucket's rule and not the packet's. It returns nil if the bucket does not exist or may not be used
-// now.
+// bucket up to t, with the limit and burst stored in the bucket and not those in the packet. It returns nil if the bucket does
+// not exist or may not be used now.
 func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.Instant) (b *table.Bucket, own int64) {
 	bs.Advance(sh, t.Millis)
 	b = sh.Get(&name.ID)

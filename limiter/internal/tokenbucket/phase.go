@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// maxPhases is the number of phases that a node remembers. All buckets count as empty at the start of the oldest phase,
-	// unless that phase is marked as full.
+	// maxPhases is the number of phases (periods with unchanged rosters) that a node remembers. The node's share before the
+	// oldest remembered phase is unknown, so buckets count as empty at the start of that phase, unless its Full field is set.
 	maxPhases = 8
-	// stepBack is how many milliseconds a wall-clock reading may go back before the phases are recomputed. Small steps back are
-	// normal, because a goroutine may act on its reading late.
+	// stepBack is the number of milliseconds by which the wall clock may seem to go back before the node checks again which
+	// rosters are in force. Small steps back are normal, because a goroutine may use a clock reading some time after taking it.
 	stepBack = int64(500)
 )
 
@@ -28,14 +28,15 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
 
-// pauseMillis returns how many milliseconds a node obeys both the old and the new roster after a roster change. The pause covers
-// the allowed difference between clocks plus the duration of a lease.
+// pauseMillis returns the number of milliseconds after a roster change for which both the old and the new roster are in force.
+// During this pause, a node holds the smaller of its two shares. The pause covers the allowed difference between clocks plus the
+// duration of a lease.
 //
-// Proof that the limit holds: each node obeys all rosters that governed during its last pauseMillis. These periods of any two
-// nodes have a moment in common, and they also had one when the active leases were given. So the nodes' shares add up to at most
-// the shares of the roster of that moment. If a node does not know a roster, its horizon is at or before that roster's start, and
-// it decides nothing beyond the horizon. Unlike the proof for windows, this proof fails if clocks differ by more than the skew
-// bound.
+// Proof that the limit holds: each node keeps within its share under every roster that governed during the last pauseMillis on
+// its own clock. Because the clocks differ by less than the pause, these periods of all nodes have a moment in common. They also
+// had a common moment when the active leases were given. So all nodes keep within the one roster of that moment, whose shares add
+// up to the limit. A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides
+// nothing beyond its horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
 func (bs *Buckets) pauseMillis() int64 {
 	if bs.Disabled&rule.RostersOverlap != 0 {
 		return 0
@@ -43,8 +44,9 @@ func (bs *Buckets) pauseMillis() int64 {
 	return bs.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
 }
 
-// Governing returns the phases up to t if the node may spend or lend tokens at t, and nil otherwise. The node must know the
-// roster that governs t. Its horizon must not have passed, unless the node is configured to stay available in isolation.
+// Governing returns this node's phases (the periods with unchanged rosters) up to t. It returns nil if the node may not spend or
+// lend tokens at t. That is the case if the node does not know the roster for t, or if its horizon has passed and it is not
+// configured to stay available in isolation.
 func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !bs.Available {
 		return nil
@@ -52,7 +54,8 @@ func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	return bs.observe(v, t)
 }
 
-// observe returns the phases up to t. If a new phase has begun, observe adds it first. It is safe for concurrent use.
+// observe returns this node's phases (the periods with unchanged rosters) up to t. If the rosters in force have changed, it first
+// adds a new phase. It is safe for concurrent use.
 func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
 		p := bs.Phases.Load()
@@ -66,8 +69,8 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	}
 }
 
-// nextPhase returns a copy of p that is up to date for the view v at t. The copy has a new phase if the governing rosters or the
-// inherited shares have changed. nextPhase does not modify p.
+// nextPhase returns a copy of the phase history p that is up to date for the rosters in v at the time t. If the rosters in force
+// or the shares inherited from removed nodes have changed, the copy ends with a new phase. nextPhase does not modify p.
 func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
 	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
@@ -103,10 +106,12 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	mono := max(t.Mono, list[len(list)-1].Mono)
 	switch {
 	case p.Last == 0 && len(list) == 1 && (!bs.RanBefore || bs.Disabled&rule.RestartEmpty != 0) && newest >= 0 && v.Rosters[0].From == 0:
-		// The node has never acted, and it knows every roster since the cluster began. Its buckets therefore start full.
+		// The node has never run before, and it knows every roster since the cluster began. No tokens of its share can have been
+		// spent, so its buckets start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
 	case p.Last != 0:
-		// Since the previous phase was noted, any roster from that phase's oldest to the present one may have governed.
+		// The node may have missed roster changes since it last checked. So an extra phase covers the gap, with every roster from
+		// the previous phase's oldest to the present one. If v no longer has them all, the extra phase has no share.
 		before := indexOfRoster(v, p.First-1)
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})

@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// The phases cover only the life of this process, and after a restart they begin with empty buckets. The token file and the
-// rosters can prove more: a bucket holds the content of its last record plus the refill since then. Both results are lower bounds
-// for the tokens that the node may hold, so the node uses the greater result.
+// A process knows the history of its shares (its phases) only since its own start, so after a restart that history yields empty
+// buckets. The token file and the rosters can prove more: a bucket holds the content of its last record plus the refill since
+// that record. Both computations give a lower bound for the tokens that the node may hold, so the node uses the greater result.
 
 // maxReplayed bounds the number of rosters that replay goes through.
 const maxReplayed = 32
@@ -23,7 +23,7 @@ type proof struct {
 	roster  int   // the position in View.Rosters of a roster that had begun by the time at
 
 	// No node touched the bucket between the monotonic times quietFrom and quietTo. If a roster shrank this node's share in that
-	// period, the node keeps the tokens that were cut off.
+	// period, no other node has spent the tokens above the smaller share, so replay does not discard them.
 	quietFrom, quietTo int64
 }
 
@@ -36,8 +36,8 @@ func monoAt(ps *roster.Phases, ms int64) int64 {
 	return min(max(ms-ps.Wall, -rule.Forever/1e6), rule.Forever/1e6) * 1e6
 }
 
-// raiseToProven raises b's content to the highest amount that the token file or a spend summary proves. The caller must have just
-// advanced b.
+// raiseToProven raises b's content to the highest amount that is provably unspent. The evidence is b's record in the token file,
+// and the spend summaries, which tell when any node last spent from b. The caller must have just called advance for b.
 func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
 	tk := b.Tokens
 	if !bs.recordsTokens(b) || tk.Missing == 0 || b.Overflow || limit == 0 || ps.Newest == nil || hasLoans(tk) {
@@ -48,7 +48,8 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 			return // The bucket was reset, so some of its spending is recorded under another ID.
 		}
 	}
-	// Capacity that is lent does not refill. A proof therefore credits nothing for the duration of one lease.
+	// Part of the capacity may have been lent when the record was written, and lent capacity does not refill. So the refill
+	// counts only from one lease duration after the record.
 	const loan = rule.LeaseNanos + rule.GraceNanos
 	f, tag := bs.TokenFile, mapped.TokenTag(&b.ID)
 	fill := NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
@@ -78,8 +79,9 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	}
 }
 
-// replay returns the milliunits that b holds now if nothing was spent since the proof p. It goes through the roster changes since
-// then. As in the phases, the old and the new roster both apply for pauseMillis after each change.
+// replay returns the milliunits that b holds now if nothing was spent since the time p.at. It starts with p.content, and adds the
+// refill under each roster since that time. For pauseMillis after each roster change, the smaller of the old and new shares
+// applies.
 func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	rosters, now, pause := ps.View.Rosters, b.Tokens.At, bs.pauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
@@ -113,8 +115,8 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	}
 }
 
-// provesMore reports whether a phase began or a spend summary was completed between the monotonic times from and now. In that
-// case raiseToProven may be able to raise a bucket's content.
+// provesMore reports whether raiseToProven may have new evidence for raising a bucket's content. That is the case if the rosters
+// in force changed, or a summary of all nodes' spending was completed, between the monotonic times "from" and "now".
 func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
 	if list := bs.Summaries(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
 		return true
@@ -141,8 +143,9 @@ func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
 	return bs.TokenFile != nil && int64(b.Span) >= roster.RecordedMillis
 }
 
-// recordTokens writes b's content to the token file, in the record of the bucket id. It must be called before a client or a peer
-// learns of the change. If b is an overflow bucket, the bucket id is recorded as empty.
+// recordTokens writes b's content to the token file, in the record with the given bucket ID. It must be called before a client or
+// a peer learns of the change, so that a crash cannot undo the spending. If b is an overflow bucket, the record gets a content of
+// 0.
 func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	if !bs.recordsTokens(b) || bs.Disabled&rule.RecordSpentTokens != 0 {
 		return
@@ -165,8 +168,8 @@ func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	}
 }
 
-// recordLoan writes b's content to the token file after b has lent tokens. It also records end, the monotonic time at which the
-// lease ends, so that a restarted node can wait for that time.
+// recordLoan writes b's content to the token file after b has lent tokens. It also records the monotonic time at which the lease
+// ends, so that a restarted node can wait until the borrower no longer holds the tokens.
 func (bs *Buckets) recordLoan(b *table.Bucket, end int64) {
 	if bs.TokenFile == nil || bs.Disabled&rule.RecordLentTokens != 0 {
 		return

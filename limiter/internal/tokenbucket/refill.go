@@ -47,8 +47,8 @@ func applyCap(tk *table.Tokens, capacity int64) {
 	tk.Missing = free
 }
 
-// accrue refills the bucket for elapsed nanoseconds, up to capacity milliunits. The bucket gains rate milliunits in every nanos
-// nanoseconds. A fraction of a milliunit is kept in tk.Frac for the next call.
+// accrue adds the tokens that the bucket gains in the elapsed nanoseconds, without exceeding capacity (in milliunits). The refill
+// speed is rate/nanos milliunits per nanosecond. A fraction of a milliunit is kept in tk.Frac for the next call.
 func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	if elapsed > 0 && rate > 0 {
 		hi, lo := bits.Mul64(uint64(elapsed), uint64(rate))
@@ -64,9 +64,9 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	applyCap(tk, capacity)
 }
 
-// portion returns this node's share of units (a limit or a burst) under the roster r, in milliunits. Shares need not be whole
-// tokens. If the burst is smaller than the number of nodes, each node holds a fraction of a token, and loans bring the fractions
-// together.
+// portion returns this node's share, in milliunits, of a limit or a burst of the given units under the roster r. Shares need not
+// be whole tokens. If the burst is smaller than the number of nodes, each node holds a fraction of a token, and loans bring the
+// fractions together.
 //
 // If heir is true, the result includes the shares that this node has inherited from removed nodes. An overflow bucket never
 // includes inherited shares.
@@ -86,9 +86,9 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir
 	return share
 }
 
-// slotPortion returns the share of units that belongs to the position slot of the roster r, in milliunits. The remainder of the
-// division goes to the nodes that rank first for this bucket, one milliunit each. An overflow bucket stands for buckets with
-// different rankings, so it gets nothing of the remainder.
+// slotPortion divides the given units among the positions of the roster r, and returns the milliunits of the position slot. Each
+// bucket ranks the positions in its own order, and the first ones get the remainder: 1,000 milliunits on three nodes give 334,
+// 333 and 333. An overflow bucket stands for many buckets with different orders, so it gets nothing of the remainder.
 func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
 	n := int64(r.Size)
 	q, rest := units*rule.Unit/n, units*rule.Unit%n
@@ -107,8 +107,8 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, uni
 	return q
 }
 
-// minPortion returns the smallest share of units that any of the phase's rosters gives this node, in milliunits. It returns 0 if
-// the phase has no roster.
+// minPortion returns this node's smallest share of the given units under any of the rosters in p.Rosters, in milliunits. It
+// returns 0 if p has no roster.
 func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
 	if len(p.Rosters) == 0 {
 		return 0
@@ -120,8 +120,8 @@ func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int
 	return share
 }
 
-// ownCap returns this node's own capacity in the phase p, in milliunits: its share of the burst minus the tokens that it has
-// lent. Borrowed tokens are not included.
+// ownCap returns this node's own capacity in milliunits: its share of the burst under the rosters of p, minus the tokens that it
+// has lent. Borrowed tokens are not included.
 func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
@@ -136,8 +136,8 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	if b.Tokens == nil {
 		tk := b.MakeTokens()
 		tk.Birth, tk.Limit, tk.Burst, tk.Highest = bs.births.Add(1), rl.Limit, rl.Burst, rl.Burst
-		// The bucket may have existed before and been dropped once it was full. An older clock reading must not find it full too
-		// early.
+		// The bucket may have existed before, and been dropped when it was full again. A new bucket starts full, so it must not
+		// start at a time before that drop, or it would gain tokens too early.
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
@@ -152,8 +152,8 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		// bucket holds no more than any of those buckets would hold alone.
 		limit, burst = min(limit, tk.Limit), min(burst, tk.Burst)
 	}
-	// If the rule has changed, the time of the change is unknown. The elapsed time therefore counts at the lower limit and burst,
-	// so the content does not jump.
+	// If the rule has changed, the time of the change is unknown. So the whole elapsed time is refilled at the lower of the old
+	// and new limits and bursts, which never credits too much.
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if limit != tk.Limit || burst != tk.Burst {
 		if burst >= tk.Burst {
@@ -177,9 +177,9 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	return bs.ownCap(b, ps.At(now), limit, burst)
 }
 
-// underCurrentName reports whether requests at t are still counted under b's ID. After a reset they are counted under another ID
-// for a while. When the original ID comes back into use, underCurrentName empties b once, because the spending in between was
-// counted under the other ID. The caller must have just refilled b.
+// underCurrentName reports whether requests at t are counted under b's ID. A reset of the bucket moves its counting to another ID
+// for a while. When the original ID comes back into use, underCurrentName empties b once, because b does not know how much was
+// spent under the other ID. The caller must have just refilled b.
 func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
 	if v.Generations == nil {
 		return true
@@ -201,7 +201,7 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 }
 
 // clearIfFull clears tk.Spent if the bucket is full again and has no active lease. If the burst has been lowered since the bucket
-// was last full, the flag stays set, because the higher burst may not have been refilled yet.
+// was last full, the flag stays set, because the bucket might not be full yet under the earlier, higher burst.
 func clearIfFull(tk *table.Tokens) {
 	if tk.Spent && tk.Missing == 0 && tk.Limit > 0 && tk.Burst == tk.Highest && !hasLoans(tk) {
 		tk.Spent = false
@@ -214,17 +214,18 @@ func spend(tk *table.Tokens, milliunits int64) {
 	noteSpent(tk)
 }
 
-// noteSpent notes that the bucket may lack tokens as of tk.At. Either tokens were spent or lent, or a lease has ended and its
-// capacity came back without the tokens.
+// noteSpent notes that the bucket may be below its capacity at the time tk.At. It is called when tokens are spent or lent. It is
+// also called when a lease that this node gave ends, because the node gets the capacity back but perhaps not the tokens.
 func noteSpent(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
 
-// advance refills b from its last refill up to the monotonic time now, using limit and burst. It proceeds in steps, because the
-// capacity or the rate changes whenever a lease ends or a new phase begins.
+// advance refills b from its last refill up to the monotonic time now, with the given limit and burst. It proceeds in steps,
+// because the capacity or the rate changes whenever a lease ends or the rosters in force change.
 func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
 	tk := b.Tokens
 	from := tk.At
 	if tk.At < ps.List[0].Mono {
-		// The phases of that time have been dropped. The node may have had no share then, so the bucket restarts empty.
+		// The node no longer remembers which rosters were in force at the last refill. It may have had no share at that time, so
+		// the bucket restarts empty.
 		tk.Content, tk.Frac, tk.At = 0, 0, min(ps.List[0].Mono, now)
 	}
 	i := ps.Index(tk.At)
@@ -240,7 +241,8 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		p := &ps.List[i]
 		own, rate := bs.ownCap(b, p, limit, burst), bs.minPortion(b, p, limit)
 		if next != nil {
-			// The exact time of the roster change is unknown, so the lower capacity and rate of the two phases apply.
+			// The rosters changed at some unknown time during this step. So use the lower of the old and new capacities and
+			// rates.
 			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
 		}
 		accrue(tk, to-tk.At, rate, b.Span.Nanos(), own+Borrowed(tk))
@@ -262,8 +264,8 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 	}
 }
 
-// nextEnd returns the earliest monotonic time between at and to at which a lease ends. If no lease ends in between, it returns
-// to.
+// nextEnd returns the earliest end of a lease that lies between the monotonic times "at" and "to". If there is no such lease, the
+// result is "to".
 func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	for _, list := range [2][]table.Lease{tr.In, tr.Out} {
 		for i := range list {
@@ -276,7 +278,8 @@ func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 }
 
 // expireLoans drops the leases that have ended by the monotonic time now. It reports whether it dropped a lease that this node
-// had lent. keepBorrowed is true only in tests that switch off the safeguard LeaseExpires.
+// had lent. If keepBorrowed is true, borrowed leases never expire. Only tests set it, to show that the limit breaks without
+// expiry.
 func expireLoans(tr *table.TokenLoans, now int64, keepBorrowed bool) (back bool) {
 	if !keepBorrowed {
 		tr.In = dropEnded(tr.In, now)
@@ -286,7 +289,7 @@ func expireLoans(tr *table.TokenLoans, now int64, keepBorrowed bool) (back bool)
 	return len(tr.Out) < out
 }
 
-// dropEnded removes the leases that have ended by now from list, in place.
+// dropEnded returns the given list without the leases that have ended by the monotonic time now. It reuses the list's memory.
 func dropEnded(list []table.Lease, now int64) []table.Lease {
 	keep := list[:0]
 	for i := range list {
@@ -297,9 +300,9 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 	return keep
 }
 
-// fillUntouched sets the content that b has at the monotonic time mono if this process has spent nothing from it. If the node has
-// held its share since the cluster began, b is full. Otherwise b holds the tokens that have accrued since the node got its share,
-// or more if the token file or a spend summary proves more.
+// fillUntouched sets b's content for the monotonic time mono, assuming that this process has spent nothing from b. If the node
+// has held its share since the cluster began, b is full. Otherwise b holds the tokens that have accrued since the node got its
+// share, or more if the token file or the other nodes' reports prove more (see raiseToProven).
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
@@ -315,8 +318,9 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	}
 }
 
-// refilledByNow reports whether the last spending is so long ago that the highest recent burst could have been refilled since. If
-// lower limits were in force for a while, fewer tokens may actually have accrued. nanos is the length of the rule's window.
+// refilledByNow reports whether enough time has passed since the last spending to refill an empty bucket up to its highest recent
+// burst. It assumes the limit that was in force at the spending, so if the limit has been lowered since, the bucket may not
+// really be full. nanos is the length of the rule's window.
 func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
@@ -324,8 +328,8 @@ func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	return tk.Spent && !hasLoans(tk) && tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
 }
 
-// chargeOverflow lowers the content of the new bucket b to that of its overflow bucket. While memory was full, b's requests may
-// have been charged to the overflow bucket.
+// chargeOverflow lowers the content of the new bucket b to the content of its overflow bucket, because b's earlier requests may
+// have been charged there while memory was full.
 func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	overflow := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
 	if b.Overflow || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
@@ -342,8 +346,8 @@ func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	}
 }
 
-// NanosUntil returns the nanoseconds that a bucket needs to gain want milliunits, rounded up and at most rule.MaxRefill. The
-// bucket gains rate milliunits in every nanos nanoseconds. It has already gained frac/nanos of the first milliunit.
+// NanosUntil returns the nanoseconds that a bucket needs to gain the milliunits in want, rounded up and at most rule.MaxRefill.
+// The refill speed is rate/nanos milliunits per nanosecond. The bucket has already gained frac/nanos of the first milliunit.
 func NanosUntil(want, frac, rate, nanos int64) int64 {
 	if want <= 0 {
 		return 0

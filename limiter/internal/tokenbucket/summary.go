@@ -16,10 +16,10 @@ import (
 // When the roster changes, a node's new share of a token bucket starts empty, because the previous holder may have spent the
 // tokens. A spend summary shows which tokens were really spent: the node asks all other nodes when they last touched each bucket.
 //
-// Proof that this is safe: the limit holds as long as the nodes together hold no more than a single exact bucket would. If no
-// node has touched a bucket for as long as it takes to fill, the exact bucket is full, and every node may fill its share. If no
-// node has touched the bucket since a share shrank, the exact bucket still has the tokens that were cut off, and the node may
-// take them back. The nodes need not agree on a summary.
+// Proof that a summary may raise a node's tokens: the limit holds as long as the nodes together hold no more than one ideal,
+// central bucket would. If no node has touched a bucket for as long as it takes to fill, the ideal bucket is full, and every node
+// may fill its share. If no node has touched the bucket since a share shrank, the ideal bucket still has the tokens that the
+// share lost, and their node may take them back. The nodes need not agree on a summary.
 //
 // An encoded summary has this format. The numbers are unsigned varints, and each age is one byte (see ageCode).
 //
@@ -33,14 +33,15 @@ const (
 	maxSummaryNames = 1 << 16
 	// MaxSummary bounds the bytes that [EncodeSummary] returns.
 	MaxSummary = mapped.MaxSummarySlots + maxSummaryNames + 64
-	// maxSummaries is the number of completed summaries that a node keeps. If a node has died in between, an older summary may
-	// reach further back than a newer one.
+	// maxSummaries is the number of completed spend summaries that a node keeps. The newest is not always the best: a summary
+	// that was made after a node died lacks that node's spending, so an older summary may reach further into the past.
 	maxSummaries = 3
 	// ageUntouched is the age code for buckets that have no recent spending.
 	ageUntouched = 255
 )
 
-// ageCode encodes a duration in one byte. It rounds the duration down to whole seconds with four significant bits.
+// ageCode encodes a duration in one byte. It rounds the duration down to whole seconds with four significant bits, so 100 s
+// become 96 s.
 func ageCode(nanos int64) byte {
 	s := uint64(min(max(nanos, 0), rule.MaxRefill) / 1e9)
 	e := max(bits.Len64(s)-4, 0)
@@ -53,8 +54,8 @@ func ageOf(code byte) int64 {
 	return min((int64(code)-e<<3)<<e, rule.MaxRefill/1e9) * 1e9
 }
 
-// idleFor returns for how many nanoseconds before c.At no node touched the bucket with this tag. untouched is true if all known
-// spending from the bucket has been refilled.
+// idleFor returns the number of nanoseconds, up to the time c.At, for which no node touched the bucket with the given tag (a hash
+// of its ID). The result untouched is true if all known spending from the bucket has been refilled.
 func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
 	if nanos = c.Known; code != ageUntouched {
@@ -63,8 +64,9 @@ func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
 }
 
-// later returns a copy of c, a summary of removed nodes, as it would be at the Unix millisecond ms. The ages do not grow. Once
-// all buckets have had the time to refill, the copy shows all of them as untouched.
+// later returns a copy of c, the spend summary of removed nodes, brought forward to the Unix millisecond ms. The times since the
+// last spending (c.Ages) are left as they are, which is safe because it proves fewer tokens. Once all buckets have had the time
+// to refill, the copy shows all of them as untouched.
 func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d := *c
 	passed := min(max(ms-c.Taken, 0), rule.MaxRefill/1e6) * 1e6
@@ -77,7 +79,8 @@ func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 // EncodeSummary returns c in the format that is sent to other nodes and stored on disk.
 func EncodeSummary(c *roster.SpendSummary) []byte {
 	names := strings.Join(c.Nodes, "\n")
-	// If the list is too long, drop the nodes that were removed first. They then count as nodes that died without a summary.
+	// If the list is too long, drop its last entries, the nodes that were removed longest ago. The summary then proves nothing
+	// about their spending, as if they had died.
 	for len(names) > maxSummaryNames {
 		names = names[:max(strings.LastIndexByte(names, '\n'), 0)]
 	}
@@ -101,8 +104,8 @@ func DecodeSummary(b []byte) *roster.SpendSummary {
 	return c
 }
 
-// OwnSummary returns the spend summary of this node, merged with the summaries that removed nodes have handed to it. It returns
-// nil if the node has no token file or is closed.
+// OwnSummary returns a summary of when this node last spent from each bucket. It includes the summaries that removed nodes have
+// handed to this node. It returns nil if the node has no token file or is closed.
 func (bs *Buckets) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	if bs.TokenFile == nil {
 		return nil
@@ -157,9 +160,9 @@ func (bs *Buckets) Summaries() []*roster.SpendSummary {
 	return nil
 }
 
-// BeginSummary starts a spend summary of the whole cluster, and returns this node's contribution. It returns nil unless the
-// newest known roster is the only roster in force. The caller merges the other nodes' summaries into the result, and then calls
-// EndSummary.
+// BeginSummary starts a summary of when the whole cluster last spent from each bucket, and returns this node's contribution. It
+// returns nil while a roster change is pending or under way. The caller merges the other nodes' summaries into the result, and
+// then calls EndSummary.
 func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps == nil || ps.First != v.Newest()+1 {
@@ -172,9 +175,10 @@ func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 	return c
 }
 
-// EndSummary puts c into force, and reports whether it did. running lists the nodes whose summaries the caller has merged into c.
-// They must have been asked after BeginSummary. EndSummary refuses c if the roster has changed, if collecting took too long, or
-// if a node of the roster has not answered.
+// EndSummary accepts the cluster's spend summary c as evidence for refilling buckets, and reports whether it did. The parameter
+// running holds the IDs of the nodes whose summaries the caller has merged into c. These nodes must have been asked after
+// BeginSummary. EndSummary refuses c if the roster has changed, if collecting took too long, or if a node of the roster has not
+// answered.
 //
 // If c does not cover a node of an earlier roster, that node may have spent any amount. The summary then reaches back only to the
 // time at which that node's share ended.

@@ -25,10 +25,11 @@ import (
 // Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Restore] before any other method.
 type Buckets struct {
 	*table.Table
-	// EmptyUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. Until then, leases that
-	// its previous process gave may still be active.
+	// EmptyUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. The node waits because
+	// peers may still hold leases that it gave before the restart.
 	EmptyUntil int64
-	// Phases is the history of the rosters that have divided this node's token buckets.
+	// Phases lists this node's recent phases. A phase is a period in which the same rosters determine the node's share of the
+	// token buckets.
 	Phases atomic.Pointer[roster.Phases]
 	// ticked is the monotonic time, in nanoseconds, of the last Tick at which the node was allowed to spend.
 	ticked atomic.Int64
@@ -36,9 +37,11 @@ type Buckets struct {
 	births atomic.Int64
 	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
 	TokenFile *mapped.TokenFile
-	// summaries holds the cluster's completed spend summaries, the newest first.
+	// summaries holds the cluster's completed spend summaries, the newest first. A spend summary tells when the nodes last spent
+	// from each bucket (see summary.go).
 	summaries atomic.Pointer[[]*roster.SpendSummary]
-	// InheritedSummary is the merged spend summary that removed nodes have handed to this node. It is nil if no node has done so.
+	// InheritedSummary tells when the removed nodes whose heir this node is last spent from each bucket. It is nil if no removed
+	// node has handed over such a summary.
 	InheritedSummary atomic.Pointer[roster.SpendSummary]
 }
 
@@ -91,8 +94,9 @@ func (bs *Buckets) Undo(b *table.Bucket, c *rule.Charge) {
 	}
 }
 
-// Refund returns c's cost to b, and reports whether b gained any tokens. The bucket must not end up with more than it would hold
-// had c never been charged. Refund therefore leaves out the tokens that would have overflowed in the meantime.
+// Refund puts c's cost back into b, and reports whether b gained any tokens. The bucket must not end up with more tokens than it
+// would hold without the charge. For example, if a charge of 5 took a full bucket from 10 to 5, and 3 tokens have been refilled
+// since, Refund adds only 2.
 func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
 	tk := b.Tokens
 	if tk == nil || tk.Birth != rule.TicketOf(c).Charged {
@@ -114,8 +118,8 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 }
 
 // Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason why c was not admitted, or 0
-// if c was admitted. last is true if the request has waited for a loan without success. The unnamed parameter exists so that the
-// signature matches that of package window.
+// if c was admitted. The parameter last is true if the request has waited for a loan without success. The unnamed parameter
+// exists only so that Report has the same signature as in package window.
 func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, last bool) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {
@@ -144,14 +148,14 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		return 0
 	}
 	verdict.Remaining = min(verdict.Remaining, c.Cost-1)
-	// A request that costs more than the burst never passes. Its verdict names the time at which the bucket is full.
+	// A request that costs more than the burst can never pass, so its verdict gives the time at which the bucket is full.
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	return bs.WhyRefused(v, b, c, own == 0 && t.Mono < bs.EmptyUntil, t, last)
 }
 
-// whyNoTokens returns the reason why a charge to a token bucket was undecided.
+// whyNoTokens returns the reason why this node could neither admit nor refuse a charge to a token bucket.
 func (bs *Buckets) whyNoTokens(sh *table.Shard, v *roster.View, t rule.Instant) rule.Reason {
 	switch {
 	case sh.Left:
@@ -164,8 +168,8 @@ func (bs *Buckets) whyNoTokens(sh *table.Shard, v *roster.View, t rule.Instant) 
 	return rule.ReasonRoom
 }
 
-// Idle reports whether b can be dropped from memory. That requires that this node's spending has been refilled and that no lease
-// is active. The peers must have refilled too, judging by their last updates.
+// Idle reports whether b can be dropped from memory. That is the case if the tokens that this node spent have been refilled, no
+// lease is active, and the peers' shares are estimated to be full again.
 func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
 	tk := b.Tokens
 	if tk == nil {

@@ -6,24 +6,24 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// SentSubwindows is the number of subwindows that an update covers. It is one more than a sliding window has, because the
-// receiver's clock may still be in the previous subwindow.
+// SentSubwindows is the number of subwindows that a gossip update covers. It is one more than a sliding window has, because the
+// receiver's clock may still be in the previous subwindow, so that its window begins one subwindow earlier.
 const SentSubwindows = rule.SlidingSubwindows + 1
 
-// Counters is a node's report about its own use of one bucket. Peers use the report to choose a donor, to compute the remaining
-// units, and to see when asking is pointless. The report never gives a right to spend.
+// Counters is a node's report about its own use of one bucket. Peers use the report to choose whom to ask for a loan, to compute
+// the remaining units, and to see when asking is pointless. The report never gives a right to spend.
 type Counters struct {
 	N     int64 // the number of the newest subwindow in the report
 	Limit int64 // the rule's limit in units, as the node knows it
 	Base  int64 // the share, in milliunits, that the node can use in subwindow N
-	// Wait is the number of subwindows after N until the node has its full share. It is 0 unless a restart or a roster change
-	// holds back some of the share.
+	// Wait is the number of subwindows after subwindow N that pass before the node has its full share. It is 0 unless a restart
+	// or a roster change holds back some of the share.
 	Wait uint8
 	// Lost is true if the node has no share in subwindow N because it cannot prove how much it has spent.
 	Lost bool
 	// Inexact has bit i set if the auditor must skip subwindow N−i, for example after a refund.
 	Inexact uint32
-	// Ages is the number of elements of Subwindows that are in use. The later elements are zero.
+	// Ages is the number of leading elements of Subwindows that are in use. The remaining elements are zero.
 	Ages int
 	// Subwindows[i] holds the counts of subwindow N−i, in milliunits. Net is used + given − received.
 	Subwindows [SentSubwindows]struct{ Used, Net int64 }
@@ -40,8 +40,11 @@ func (c *Counters) Set(age, used, net int64) {
 	}
 }
 
-// SumWindow adds up the window that ends with subwindow n, in milliunits. used is the amount spent in the whole window. load is
-// the sum of the positive nets of the subwindows before n. net is the net of subwindow n itself.
+// SumWindow adds up the window that ends with subwindow n. A subwindow's net is used + given − received. The results are in
+// milliunits:
+//   - used is the amount spent in the whole window.
+//   - load is the sum of the nets of the subwindows before n, with negative nets counted as 0.
+//   - net is the net of subwindow n itself.
 func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	for age := max(c.N-n, 0); age < min(c.N-n+g.Subwindows, int64(c.Ages)); age++ {
 		p := &c.Subwindows[age]
@@ -54,22 +57,23 @@ func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	return used, load, net
 }
 
-// TransferCounter is the total that one incarnation of a donor has given to one incarnation of a receiver, in one subwindow of
-// one bucket. Only the donor raises the total. The receiver keeps the highest value that it has seen, so lost, repeated and
-// reordered packets do no harm. One of the two nodes is always this node, in its current incarnation.
+// TransferCounter is the total that one node (the donor) has given to another in one subwindow of one bucket. Only the donor
+// raises the total. The receiver keeps the highest value that it has seen, so lost, repeated and reordered packets do no harm.
+// One of the two nodes is always this node. If either node restarts, a new counter begins.
 type TransferCounter struct {
 	Value int64  // the total in milliunits
-	Inc   uint64 // the other node's incarnation
+	Inc   uint64 // the other node's incarnation, which rises with each start of its process
 	Peer  uint16 // the other node's index in the peer table
 	Out   bool   // true if this node is the donor
 	Kind  TransferKind
-	After uint8 // A grant starts to count this many subwindows after its own subwindow. For a loan, After is 0.
+	After uint8 // the delay, in subwindows, before the receiver may use a TransferGrant; 0 for a loan
 }
 
-// TransferKind tells loans from grants. The zero value is a loan, or the return of a loan.
+// TransferKind says why units move between nodes. The zero value is a loan, or the return of a loan.
 type TransferKind uint8
 
-// TransferGrant is the kind of a transfer that passes on units after a roster change. See stranded.go in package window.
+// TransferGrant is the kind of a transfer in which a node whose share shrank in a roster change passes its unspent units to a
+// node whose share grew. See stranded.go in package window.
 const TransferGrant TransferKind = 1
 
 // DenseWidth returns the number of bits that each subwindow's used count needs in the dense form, a compact encoding for idle

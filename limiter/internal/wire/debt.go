@@ -9,16 +9,18 @@ import (
 // MaxDebt bounds one node's debt in a bucket, in units. With this bound, the sum over all nodes fits in an int64.
 const MaxDebt = 100 * rule.MaxCost
 
-// DebtNote is a node's report of its own debt in one bucket. The node that owes the debt is called its origin.
+// DebtNote is a node's report of its own debt in one bucket: units that were charged after a request was answered, and that the
+// bucket could not pay yet. The node that owes the debt is called its origin.
 type DebtNote struct {
 	Bucket rule.BucketID // the bucket's original ID, which a reset does not change
 	Rule   rule.Rule
-	// Generation is the number of the bucket's last reset when the debt arose. A later reset cancels the debt.
+	// Generation identifies the last reset of the bucket before the debt arose. A later reset has a higher number, and cancels
+	// the debt.
 	Generation uint64
 	// Units is the unpaid amount in whole units. It is 0 if the debt is paid.
 	Units int64
-	// Idle is the time, in Unix milliseconds, from which the bucket's units go unused unless the origin takes them. Units that
-	// expire unused after this time count as payment of the debt.
+	// Idle is the time, in Unix milliseconds, from which the bucket's units go unused unless the owing node takes them to pay the
+	// debt. Units that expire unused after this time count as payment, so the debt ends even if that node is down.
 	Idle int64
 }
 

@@ -107,13 +107,14 @@ func (r *Reader) Bucket() BucketName {
 	return m
 }
 
-// Counters reads the fields that [AppendCounters] wrote into c, which must be zero. n is the number of their newest subwindow.
+// Counters decodes the output of [AppendCounters] into c, which must be zero. n is the number of the newest subwindow in the
+// counters.
 func (r *Reader) Counters(c *Counters, n int64) {
 	c.N, c.Limit = n, r.Bounded(rule.MaxLimit)
 	r.Counts(c)
 }
 
-// Counts reads the fields that [AppendCounts] wrote into c, whose counts must be zero.
+// Counts decodes the output of [AppendCounts] into c. All fields of c except N and Limit must be zero.
 func (r *Reader) Counts(c *Counters) {
 	flags := r.Bounded(countsFlags)
 	c.Base, c.Lost = r.Bounded(maxCount)*rule.Unit, flags&countsLost != 0
@@ -188,8 +189,8 @@ func (r *Reader) Answer() AnswerMessage {
 	return m
 }
 
-// Group reads one group of a relay packet, and calls visit for each entry. g is the header of the node that the updates come
-// from. visit must not keep c, which is reused for the next entry.
+// Group reads one group (a batch of one node's updates) of a TypeRelay packet. It calls visit for each entry, with that node's
+// header as g. The function visit must not keep c, which is reused for the next entry.
 func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
 	g := Header{Kind: TypeUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {

@@ -35,8 +35,9 @@ const (
 	TypeClock       = 9 // a [ClockMessage]
 )
 
-// FlagInexact is set in a [LeaseAnswer] or a [LeaseEnd] if the auditor may already have counted the tokens, for example because
-// they were refunded. See audit.go in package tokenbucket.
+// FlagInexact is set in a [LeaseAnswer] or a [LeaseEnd] if the auditor may already have counted the tokens as spent, for example
+// because they were spent and then refunded. The receiver pauses its own count, so that the tokens are not counted twice. See
+// audit.go in package tokenbucket.
 const FlagInexact = 2
 
 // LevelNanos is the resolution, in nanoseconds, of the times that are kept with a token bucket's updates. A finer resolution
@@ -63,7 +64,7 @@ type LeaseAsk struct {
 type LeaseAnswer struct {
 	Receiver uint64 // the hash of the asker's node ID
 	TokenName
-	ReceiverInc uint64 // the incarnation that sent the ask
+	ReceiverInc uint64 // the asker's incarnation (process number), copied from the ask
 	Ask         uint64 // the sequence number of the ask
 	Flags       uint8  // FlagDenied, FlagInexact or 0
 	Lent        int64  // the milliunits of the lease, or 0 if the ask is denied
@@ -83,7 +84,7 @@ type LeaseEnd struct {
 // compare times between nodes.
 type ClockMessage struct {
 	Receiver    uint64 // the hash of the receiver's node ID
-	ReceiverInc uint64 // 0 in a question; in an answer, the incarnation that asked
+	ReceiverInc uint64 // 0 in a question; in an answer, the asker's incarnation (process number)
 	Echo        int64  // 0 in a question; in an answer, the question's Mono
 	Mono        int64  // the sender's monotonic clock in nanoseconds
 }
@@ -218,8 +219,8 @@ func (r *Reader) reading() int64 {
 	return v
 }
 
-// LevelGroup reads one group of a TypeLevels packet, calls visit for each entry, and returns the group's header. g is the header
-// of the node that the updates come from, and mono is the reading of that node's monotonic clock.
+// LevelGroup reads one group (a batch of one node's updates) of a TypeLevels packet, and returns the group's header. It calls
+// visit for each entry, with that header and with the reading of that node's monotonic clock.
 func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Header {
 	g := Header{Kind: TypeLevels, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {

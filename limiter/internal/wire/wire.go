@@ -1,8 +1,8 @@
 // Package wire encodes and decodes the limiter's packets. The Append functions write them, a [Reader] reads them, and an
 // [Outbox] collects them until the caller has released its locks.
 //
-// The guarantee: a Reader never panics, and it checks the range of every value, so that the callers' arithmetic cannot
-// overflow. The formats are shared with the previous release. Tests hold their bytes.
+// The guarantee: a Reader never panics, and it checks the range of every value, so that the callers' arithmetic cannot overflow.
+// The formats must stay compatible with the previous release, so tests compare them with fixed bytes.
 package wire
 
 import (
@@ -14,7 +14,8 @@ import (
 
 // These are the formats of the packets for windows. A number in parentheses is a fixed size in bytes, and such integers are
 // little endian. Other integers are unsigned varints, or signed varints if they are marked "zigzag". A node hash is the
-// rule.NodeHash of a node's ID.
+// rule.NodeHash of a node's ID. An incarnation is a number that rises with each start of a node. A transfer counter is the total
+// that one node has given to another in a subwindow.
 //
 //	header     version (1) · type (1) · sender's node hash (8) · sender's incarnation (8) · sequence number (8) ·
 //	           sender's clock in Unix milliseconds (8)
@@ -35,9 +36,10 @@ import (
 //	group      origin's node hash (8) · origin's incarnation · sequence number · origin's clock (zigzag) ·
 //	           number of entries (1) · bucket and counters of each entry
 //
-// In counts, the flags say which of the fields after base are present. A set has one bit for each subwindow, and the lowest bit
-// stands for the newest subwindow. Limits and counts are in units, and all other amounts are in milliunits. If a packet does not
-// decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed.
+// In the "counts" format, the flags say which of the fields after "base" (the node's share) are present. A set has one bit for
+// each subwindow, and the lowest bit stands for the newest subwindow. Limits and the amounts in "counts" are in units. All other
+// amounts are in milliunits. If a packet does not decode exactly to its last byte, the receiver drops the whole packet and counts
+// it as malformed.
 //
 // The limiter trusts every sender that the transport lets in. A member could, for example, claim transfers that it never debited.
 // The transport must therefore authenticate members and encrypt packets.
@@ -45,7 +47,8 @@ import (
 // wireVersion is the first byte of every packet.
 const wireVersion = 1
 
-// These are the packet types for windows. Old releases (nodes below level 4) used the types 1 to 4. Never reuse those numbers.
+// These are the packet types for windows. Never reuse the numbers 1 to 4, because old releases (nodes below level 4) used them
+// for other formats.
 const (
 	TypeAsk       = 14 // an [AskMessage]
 	TypeAnswer    = 15 // an [AnswerMessage]
@@ -54,7 +57,7 @@ const (
 	TypeTransfers = 18 // a [TransferMessage]
 )
 
-// FlagDenied is set in an answer if the donor gave nothing although the asker wanted more.
+// FlagDenied is set in the answer to an ask for a loan if the asker needed units and the peer lent none.
 const FlagDenied = 1
 
 // These are the flags in the first byte of encoded counts. Bit 4 is retired and must not be reused.
@@ -70,11 +73,13 @@ const (
 const (
 	// HeaderLen is the size of an encoded [Header] in bytes.
 	HeaderLen = 34
-	// RelayLead is the number of bytes before the first group of a relay packet.
+	// RelayLead is the number of bytes in a TypeRelay packet before its first group of updates.
 	RelayLead = HeaderLen + 2
-	// MaxEntries bounds the entries of a packet or a group, and the groups of a packet. Each number is stored in one byte.
+	// MaxEntries bounds the number of entries in a packet or a group, and the number of groups in a packet, because each of these
+	// numbers is stored in one byte.
 	MaxEntries = 255
-	// MaxEntry bounds the bytes of one bucket's update. The update of a sliding window with many used subwindows can be longer.
+	// MaxEntry bounds the bytes of one bucket's update, except for a sliding window with many used subwindows, which can need
+	// more.
 	MaxEntry = 16 + 5 + 1 + 10 + 6*10 + 1
 	// MaxTransfers bounds the transfers in one [TransferMessage].
 	MaxTransfers = 32
@@ -108,13 +113,14 @@ type AskMessage struct {
 	Limit int64 // the rule's limit in units, as the asker knows it
 	Want  int64 // the milliunits that the asker needs
 	Extra int64 // further milliunits that the asker could use, if the donor can spare them
-	// Search is true if the peers' updates do not show enough spare units, and the asker is looking for units that are
-	// stranded on other nodes. See stranded.go in package window.
+	// Search is true if the peers' updates do not show enough spare units, so the asker is asking every node for units that are
+	// stuck there, such as unused loans. See stranded.go in package window.
 	Search bool
-	// KnownInc is the donor's incarnation as the asker last saw it, or 0 if the asker has seen none.
+	// KnownInc is the last incarnation (process number) of the asked node that the asker has seen, or 0 if it has seen none.
 	KnownInc uint64
-	// Known is the total, in milliunits, that the asker has received from that incarnation in this subwindow. The donor counts
-	// anything that it has lent beyond Known towards Want, so a repeated ask gets no second loan.
+	// Known is the total, in milliunits, that the asker has received in this subwindow from the process KnownInc. If the asked
+	// node has lent more than Known, an answer was lost or is under way. That node subtracts the difference from Want, so a
+	// repeated ask gets no second loan.
 	Known    int64
 	Counters Counters // the asker's own counters
 }
@@ -123,30 +129,31 @@ type AskMessage struct {
 type AnswerMessage struct {
 	Receiver uint64 // the hash of the asker's node ID
 	BucketName
-	ReceiverInc uint64   // the incarnation that sent the ask
+	ReceiverInc uint64   // the asker's incarnation (process number), copied from the ask
 	AskSeq      uint64   // the sequence number of the ask
 	Flags       uint8    // FlagDenied or 0
 	Total       int64    // the milliunits that the donor has transferred to the asker in this subwindow so far
 	Counters    Counters // the donor's own counters after the loan
 }
 
-// Transfer is a transfer counter together with the number N of its subwindow.
+// Transfer is the total that one node has given to another in the subwindow with the number N.
 type Transfer struct {
 	N int64
 	TransferCounter
 }
 
-// TransferMessage carries transfers that do not answer an ask: returns of unused loans, and grants after a roster change.
+// TransferMessage gives a peer units that it has not asked for: the unused rest of a loan, or a grant (unspent units that a
+// roster change has moved to the peer).
 type TransferMessage struct {
 	Receiver uint64 // the hash of the receiver's node ID
 	BucketName
 	Limit     int64 // the rule's limit in units, as the sender knows it
-	Inexact   bool  // true if the sender's counters are inexact, so that the auditor must skip them
+	Inexact   bool  // true if the auditor must skip the sender's counters, as after a refund
 	Transfers []Transfer
 }
 
-// AppendGroup appends the start of a group to b. A group holds the updates that one node sent together, in the form in which
-// other nodes forward them. The start has all fields of the origin's header g except Kind.
+// AppendGroup appends the start of a group to b. A group is a batch of one node's updates inside a TypeRelay packet. g is the
+// header that this node gave the batch. All its fields except Kind are written.
 func AppendGroup(b []byte, g Header) []byte {
 	b = binary.LittleEndian.AppendUint64(b, g.Sender)
 	b = binary.AppendUvarint(b, g.Inc)
@@ -176,8 +183,8 @@ func AppendCounters(b []byte, c *Counters) []byte {
 	return AppendCounts(binary.AppendUvarint(b, uint64(c.Limit)), c)
 }
 
-// AppendCounts is like [AppendCounters], but leaves out the limit. It converts milliunits to whole units, rounding the used
-// amounts down and the net amounts up.
+// AppendCounts is like [AppendCounters], but leaves out the limit. It converts milliunits to whole units. It rounds the used
+// amounts down, and the net amounts (used + given − received) up.
 func AppendCounts(b []byte, c *Counters) []byte {
 	var inUse, loans uint64
 	for age, p := range c.Subwindows[:c.Ages] {
@@ -245,9 +252,9 @@ func AppendAnswer(b []byte, h Header, m *AnswerMessage) []byte {
 	return AppendCounters(b, &m.Counters)
 }
 
-// PacketNumber returns a packet's incarnation and sequence number. A sender never uses the same pair twice, and its pairs only
-// rise. ok is false if the bytes are not a packet of this version. A transport can use the numbers to detect replays. The limiter
-// itself tolerates replays.
+// PacketNumber returns a packet's incarnation (the number of the sender's process) and sequence number. Each new packet of a
+// sender has a higher pair than the previous one, so a transport can use the pair to detect replays. The limiter itself tolerates
+// replays. ok is false if the bytes are not a packet of this version.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	if len(packet) < HeaderLen || packet[0] != wireVersion {
 		return 0, 0, false
