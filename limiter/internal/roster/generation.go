@@ -7,37 +7,41 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A reset starts a new generation of a bucket, and each generation has its own bucket ID. No counter is set back, so messages
-// cannot mix two generations, whatever their order. A node that learns of a reset late keeps spending its old share. So around
-// a reset, the cluster admits at most the rest of the old generation plus the limit of the new one. Each decision looks up the
-// current ID again, because callers cache the result of Limiter.Bucket.
+// A reset does not set a bucket's counters back. Instead, the bucket starts counting from zero under a new bucket ID, called its
+// next generation. So messages from before and after a reset cannot be mixed up, whatever their order. A node that learns of a
+// reset late keeps spending its old share. So around a reset, the cluster admits at most the rest of the old generation plus the
+// limit of the new one. Each decision looks up the current ID again, because callers cache the original ID that Limiter.Bucket
+// returns.
 //
-// Simply forgetting an old generation would reset the bucket a second time. Instead, the bucket is handed back: from an agreed
-// horizon on, it counts under its original ID again (see raftfsm/rules/resets.go). For one window after that, a sliding window
-// counts the subwindows of both IDs, and cannot be decided in an overflow bucket. A token bucket that is handed back starts
-// empty.
+// The cluster cannot remember every reset for ever, but simply forgetting one would change the ID again, and so reset the bucket
+// a second time. Instead, the bucket is handed back: from an agreed horizon on, it counts under its original ID again (see
+// raftfsm/rules/resets.go). For one window after that horizon, a sliding window adds up the subwindows of both IDs, and cannot be
+// decided in an overflow bucket. A token bucket that is handed back starts empty.
 
 // generations is an immutable index of the buckets that were reset.
 type generations struct {
 	list   []rule.Reset // the resets from which the index was built
-	newest uint64       // the highest generation number in list
-	// Names maps the original ID of each reset bucket to its current generation.
+	newest uint64       // the log index of the newest of these resets
+	// Names maps the original ID of each reset bucket to the result of its latest reset.
 	Names map[rule.BucketID]generation
-	// OtherIDs maps the original ID of a handed-back bucket to its generation's ID, and that ID to the original ID.
+	// OtherIDs links the two IDs of each reset bucket for which a return to the original ID is set. It maps the original ID to
+	// the ID that the reset gave the bucket, and the other way round.
 	OtherIDs map[rule.BucketID]rule.BucketID
 }
 
-// generation is the current generation of a reset bucket. Times are Unix milliseconds, and 0 means that there is no such time.
+// generation describes the latest reset of a bucket. The reset gives the bucket a new ID, which it uses until it returns to its
+// original ID. Times are Unix milliseconds, and 0 means that there is no such time.
 type generation struct {
-	ID      rule.BucketID // the ID under which this generation counts
+	ID      rule.BucketID // the bucket's ID since the reset
 	Number  uint64        // the log index of the reset
-	Until   int64         // when the bucket is handed back to its original ID
+	Until   int64         // when the bucket returns to its original ID
 	ended   int64         // the later of Until and Earlier
-	Earlier int64         // when an earlier generation was last handed back
+	Earlier int64         // when the bucket last returned to its original ID after an earlier reset
 }
 
-// NewGenerations builds the index of resets, or returns nil if resets is empty. before is the previous index, or nil. If the
-// resets have not changed, before is returned. That is the usual case, because every new horizon brings a new State.
+// NewGenerations builds the index of the given resets, or returns nil if there are none. The parameter before is the previous
+// index, or nil. If the resets have not changed, NewGenerations reuses that index. This is the usual case, because it is called
+// for every new horizon.
 func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	if len(resets) == 0 {
 		return nil
@@ -63,9 +67,11 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	return g
 }
 
-// GenerationID returns the ID of the bucket id in the generation with the given number. Only bytes 1 to 7 change. Byte 0 stays,
-// because it selects the policy's memory quota. The last eight bytes stay, because they select the shard, the overflow bucket
-// and the nodes' shares. So when a bucket is handed back, each node has the same share as in the window before.
+// GenerationID returns the ID that a bucket gets from a reset, given its original ID and the reset's log index.
+//
+// Only bytes 1 to 7 change. Byte 0 stays, because it selects the policy's memory quota. The last eight bytes stay, because they
+// select the shard, the overflow bucket and the nodes' shares. So when the bucket later returns to its original ID, no node's
+// share changes.
 func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 	var zero [16]byte
 	var n [8]byte
@@ -76,8 +82,8 @@ func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 	return id
 }
 
-// Name returns the ID under which a bucket counts at the time ms (Unix milliseconds). id is the bucket's original ID, and
-// seconds is its Rule.Window.
+// Name returns the ID under which a bucket counts at the time ms (Unix milliseconds). The result differs from id, the bucket's
+// original ID, only after a reset. The parameter seconds is the bucket's Rule.Window.
 func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	if v.Generations == nil {
 		return id
@@ -92,9 +98,11 @@ func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	return g.ID
 }
 
-// HandedBack reports whether the window that begins at begin (Unix milliseconds) lies before the time at which the bucket was
-// handed back to its original ID, id. If so, that window's usage was counted under another ID. The result stays true after a
-// further reset, because nodes that have not learned of that reset still spend and ask under the original ID.
+// HandedBack reports whether a window starts before the time at which a reset bucket returned to its original ID. If so, the
+// window's usage was counted under another ID. The parameters are the original ID and the window's start in Unix milliseconds.
+//
+// The result stays true after a further reset, because nodes that have not learned of that reset still spend and borrow under the
+// original ID.
 func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
 	if v.Generations == nil {
 		return false

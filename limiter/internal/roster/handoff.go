@@ -10,9 +10,9 @@ import (
 )
 
 // A node that leaves permanently (the leaver) hands its shares to another node (the heir). The handoff consists of the leaver's
-// high-water mark and a list. The list has the leaver's net (used + given − received) for each bucket and window for which it
-// has counters. The handoff takes effect when a log entry names the leaver, the heir and the list. What the heir gets then
-// depends on the window:
+// high-water mark and a list of its spending. For each bucket and window with counters, the list has the leaver's net (used +
+// given − received). The handoff takes effect with a log entry, called a leave, that names the leaver, the heir and the list.
+// What the heir gets depends on the window:
 //
 //   - If the window begins after the high-water mark, the leaver never acted in it. The heir gets the leaver's whole share.
 //   - If the list covers the window, the heir adds the leaver's share to its own share, and the listed net to its own net.
@@ -22,31 +22,34 @@ import (
 // together with its own. A share that has passed through several nodes counts only if the lists of all these nodes cover the
 // window.
 //
-// A sliding window is listed by subwindows. Its share counts only if the list covers every subwindow of the windows that the
-// decision looks at. Windows shorter than a minute are not listed, because they end before the list arrives.
+// A sliding window is listed by subwindows. The heir may use the share in a subwindow only if the list is complete for every
+// window that contains this subwindow. Windows shorter than a minute are not listed, because they end before the list arrives.
 
-// RecordedMillis is the length of the shortest window whose counters are written to the records file. For shorter windows, a
-// restarted node has a share again in the first window that begins after its high-water mark, some seconds later.
+// RecordedMillis is the length of the shortest window whose counters are written to the records file. A restart loses the
+// counters of shorter windows. In those, the node has no share until a window begins after its old high-water mark, which takes
+// some seconds.
 const RecordedMillis = int64(60_000)
 
-// HandoffList is the heir's copy of the list of what one leaver has spent. Only Entries ever changes. Times are Unix
-// milliseconds.
+// HandoffList is the heir's copy of what one removed node (the leaver) has spent. All fields but Entries are immutable. Times are
+// Unix milliseconds.
 type HandoffList struct {
 	Leaver string
-	// LostThrough is the time up to which the leaver had lost its counters. Windows that begin then or earlier are not covered.
+	// LostThrough is the time up to which the leaver had lost its counters. The list is incomplete for windows that begin at or
+	// before this time.
 	LostThrough int64
-	// Ended is the latest clock reading on which the leaver acted. Windows whose counters the leaver may have dropped by then
-	// are not covered.
+	// Ended is the latest clock reading at which the leaver acted. The list is incomplete for windows that were so old at this
+	// time that the leaver may have dropped their counters.
 	Ended int64
-	// Slack is for how many milliseconds the leaver kept counters beyond the end of the following window.
+	// Slack is the leaver's margin for clock differences, in milliseconds. The leaver kept a window's counters for one window
+	// length plus Slack after the window's end. With a Slack of 2 s, it kept the minute that ends at 12:00:00 until 12:01:02.
 	Slack int64
-	// Until is one window length after the end of the latest entry. From then on, no entry affects a decision.
+	// Until is the time from which no entry affects a decision. It is one window length after the end of the latest entry.
 	Until int64
 	// Entries is sorted by bucket ID and subwindow. It is set to nil after Until has passed.
 	Entries atomic.Pointer[[]HandoffEntry]
 }
 
-// HandoffEntry holds a leaver's counters for one subwindow of one bucket.
+// HandoffEntry holds the counters that a removed node (the leaver) had for one subwindow of one bucket.
 type HandoffEntry struct {
 	ID    rule.BucketID
 	N     int64 // the subwindow's number
@@ -55,16 +58,17 @@ type HandoffEntry struct {
 	Limit int64 // the bucket's limit in units, as the leaver last saw it
 	Span  rule.Span
 	Alg   rule.Algorithm
-	// Overflow is true for the entry of an overflow bucket. It applies to all its buckets that have no entry themselves.
+	// Overflow is true for the entry of an overflow bucket. Such an entry applies to every bucket that maps to this overflow
+	// bucket and has no entry of its own.
 	Overflow bool
 	// Lost is true if the leaver could not prove what it had spent in the window.
 	Lost bool
-	// WholeWindow is true if N is the number of a whole sliding window, and not of a subwindow. Only old versions (below level
-	// 4) wrote such entries.
+	// WholeWindow is true if the entry has one count for a whole sliding window, so that N numbers windows and not subwindows.
+	// Only releases below level 4 (see docs/upgrade.md) wrote such entries.
 	WholeWindow bool
 }
 
-// Grid returns the grid in which e.N is counted.
+// Grid returns the division of time into windows or subwindows to which the number e.N refers.
 func (e *HandoffEntry) Grid() rule.Grid {
 	if e.WholeWindow {
 		return rule.Grid{Span: e.Span, Subwindows: 1}
@@ -72,17 +76,18 @@ func (e *HandoffEntry) Grid() rule.Grid {
 	return rule.NewGrid(e.Span, e.Alg)
 }
 
-// Compare returns -1, 0 or +1 if e sorts before, at or after the entry for the bucket id and subwindow n.
+// Compare returns -1, 0 or +1 if e sorts before, at or after an entry with the given bucket ID and subwindow number.
 func (e *HandoffEntry) Compare(id *rule.BucketID, n int64) int {
 	return cmp.Or(bytes.Compare(e.ID[:], id[:]), cmp.Compare(e.N, n))
 }
 
-// Handoff is everything that a leaver hands to its heir: its own list first, then the lists that it had inherited.
+// Handoff is everything that a removed node hands to its heir: first the list of its own spending, then the lists that it had
+// inherited from other nodes.
 type Handoff struct {
 	Lists []*HandoffList
 }
 
-// of returns the list of the given leaver, or nil.
+// of returns the list with the spending of the given removed node, or nil if h has no such list.
 func (h *Handoff) of(leaver string) *HandoffList {
 	for _, l := range h.Lists {
 		if l.Leaver == leaver {
@@ -92,8 +97,8 @@ func (h *Handoff) of(leaver string) *HandoffList {
 	return nil
 }
 
-// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. Such a list has a
-// Slack of 0, which a list that a node writes itself never has. l may be nil.
+// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. A Slack of 0 marks
+// such a list, because a node that lists its own counters always writes a positive Slack. l may be nil.
 func (l *HandoffList) OfPledges() bool { return l != nil && l.Slack == 0 }
 
 // Covers reports whether the list is complete for subwindow n of the grid g, so that it shows all that the leaver spent there.
@@ -105,7 +110,7 @@ func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
 		(g.End(n)+g.Length() > l.Until || l.Entries.Load() != nil)
 }
 
-// Of returns the entries of the bucket id, in the order of their subwindows.
+// Of returns the entries of the bucket with the given ID, in the order of their subwindows.
 func (l *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 	list := l.Entries.Load()
 	if list == nil {
@@ -119,24 +124,25 @@ func (l *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 	return (*list)[from:to]
 }
 
-// InheritedLeave describes a leaver whose shares this node holds, either directly or through other heirs that have left too.
+// InheritedLeave describes a removed node (the leaver) whose shares this node holds. The shares came either directly, or through
+// other heirs that have left too.
 type InheritedLeave struct {
 	Leaver       uint16       // the leaver's index in the PeerTable
 	LatestWindow int64        // in Unix milliseconds; the leaver did not act in any window that begins later
 	List         *HandoffList // what the leaver spent, or nil if this node does not have the list
-	// Next is -1 if this node is the leaver's direct heir. Otherwise it is the index in View.InheritedLeaves of the direct
-	// heir's own leave.
+	// Next is -1 if the leaver handed its shares directly to this node. Otherwise they went to another heir that has left too,
+	// and Next is the index of that heir in View.InheritedLeaves.
 	Next int
 }
 
-// inheritedSlot links an inherited leave to the leaver's share under one roster.
+// inheritedSlot tells where one roster has the share of a removed node (the leaver) that this node has inherited.
 type inheritedSlot struct {
 	Leave int // an index in View.InheritedLeaves
 	Slot  int // the leaver's position in the roster, or -1 if the roster gives the leaver no share
 }
 
-// applyLeaves fills in the parts of v that depend on leaves: whose shares this node has inherited, and which node holds which
-// share under each roster.
+// applyLeaves fills in the parts of v that depend on removed nodes: whose shares this node has inherited, and which node holds
+// which share under each roster.
 func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) {
 	if len(leaves) == 0 {
 		return
@@ -146,7 +152,8 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 	var highWater int64
 	for _, f := range leaves {
 		if highWater = max(highWater, f.MarkMillis); f.Heir == self {
-			v.InheritedTo = highWater + 1 // this leaver may have passed on the shares of any earlier leaver
+			// Use the highest mark of all nodes removed so far, because f.Leaver may have passed on the shares of any of them.
+			v.InheritedTo = highWater + 1
 		}
 		if _, twice := index[f.Leaver]; twice || rule.FinalHeir(leaves, f.Leaver) != self {
 			continue
@@ -166,8 +173,8 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 		if !mine {
 			continue
 		}
-		// The leaver's list is part of the handoff that this node received directly, which is the last one in the chain of
-		// heirs.
+		// If A left its share to B, and B left it to this node, then A's list is inside B's handoff. So follow the chain of heirs
+		// to the handoff that this node received.
 		last := f
 		if next, ok := index[f.Heir]; ok {
 			v.InheritedLeaves[k].Next = next
@@ -217,7 +224,8 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 	}
 	r.Holds = holds
 	for k := range v.InheritedLeaves {
-		// A leaver that is not in this roster still matters. It may have borrowed units, or passed on another leaver's share.
+		// Add the removed node even if this roster gives it no share, because it may have borrowed units, or passed on the share
+		// of another removed node.
 		slot := -1
 		if pos := slices.Index(r.Peers, v.InheritedLeaves[k].Leaver); pos >= 0 && pos < r.Size {
 			slot = pos
@@ -244,7 +252,7 @@ func (r *Version) Holding(low uint64, pos int, limit int64) (sum int64) {
 	return sum
 }
 
-// setEntries sorts list, stores it as l's entries and computes l.Until.
+// setEntries sorts the given entries, stores them in l.Entries and computes l.Until.
 func (l *HandoffList) setEntries(list []HandoffEntry) {
 	slices.SortFunc(list, func(a, b HandoffEntry) int { return a.Compare(&b.ID, b.N) })
 	for k := range list {
@@ -253,8 +261,8 @@ func (l *HandoffList) setEntries(list []HandoffEntry) {
 	l.Entries.Store(&list)
 }
 
-// AddsNode reports whether v's newest roster lists a node that the newest roster of old does not list. This node itself does
-// not count.
+// AddsNode reports whether a node has joined since the view old: v's newest roster contains a node that is not in old's newest
+// roster. It ignores this node itself.
 func (v *View) AddsNode(old *View) bool {
 	if len(v.Rosters) == 0 || len(old.Rosters) == 0 {
 		return false

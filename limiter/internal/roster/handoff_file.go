@@ -21,7 +21,7 @@ import (
 //	entry    bucket ID (16) · subwindow number (8) · used (8) · net (8) · limit (8) · window length in seconds (4) ·
 //	         algorithm (1) · flags (1) · zero (2)
 //
-// A handoff is identified by the SHA-256 of all its bytes. The log entry of the leave contains that hash.
+// A handoff is identified by the SHA-256 of all its bytes. The log entry that hands the shares to the heir contains that hash.
 
 const (
 	// HandoffMagic is the first eight bytes of a handoff.
@@ -39,13 +39,14 @@ const (
 	entrySubwindow = 4 // the entry's number counts subwindows of a sliding window, not whole windows
 )
 
-// Bequest describes a handoff, a leaving node's list of what it has spent. The heir and the log entry of the leave need these
-// values.
+// Bequest describes a handoff, which is a leaving node's list of what it has spent. Its values go to the heir, and into the log
+// entry that hands the shares over (rule.Leave).
 type Bequest struct {
 	List       [32]byte // the SHA-256 of the handoff
-	MarkMillis int64    // the value for Leave.MarkMillis
-	// Applied is the log index of the newest leave that the handoff takes into account. If a later leave has made this node an
-	// heir, the handoff is incomplete. The log must then refuse this node's leave, and the node must write the handoff again.
+	MarkMillis int64    // the leaving node's high-water mark in Unix milliseconds, for Leave.MarkMillis
+	// Applied is the log index of the latest node removal that this node knew of when it wrote the handoff. If a later removal
+	// has made this node an heir, the handoff lacks the newly inherited counts. In that case the log must refuse the handoff, and
+	// the node must write it again.
 	Applied uint64
 	// Bytes is the size of the handoff.
 	Bytes int64
@@ -71,7 +72,7 @@ func (o *ListWriter) Bytes(b []byte) {
 	_, o.Err = o.W.Write(b)
 }
 
-// Head begins the list l by writing all of it except its entries.
+// Head writes the header of the list l: all that the format stores before the entries.
 func (o *ListWriter) Head(l *HandoffList) {
 	b := append([]byte{byte(len(l.Leaver))}, l.Leaver...)
 	for _, v := range []int64{l.LostThrough, l.Ended, l.Slack} {
@@ -195,8 +196,8 @@ func (in *listReader) bytes(n int) []byte {
 
 func (in *listReader) int64() int64 { return int64(binary.LittleEndian.Uint64(in.bytes(8))) }
 
-// fail returns the reader's I/O error, if there was one other than the end of the input. Otherwise it returns a rule.ErrBequest
-// that names what is malformed.
+// fail returns the reader's I/O error, unless there was none or the input merely ended. In those cases the handoff is malformed,
+// and fail returns an error that wraps rule.ErrBequest and names the bad part.
 func (in *listReader) fail(what string) error {
 	if in.err != nil && !errors.Is(in.err, io.EOF) && !errors.Is(in.err, io.ErrUnexpectedEOF) {
 		return in.err

@@ -13,18 +13,18 @@ const (
 
 	// LongWait is the longest time, in nanoseconds, that a request waits for a loan.
 	LongWait = int64(500e6)
-	// MaxPause is the longest time, in nanoseconds, between two retries of a waiting request. If more time has passed, this
-	// node itself was stalled, and the excess does not count as waiting.
+	// MaxPause is the longest time, in nanoseconds, between two retries of a waiting request. A longer gap means that this node
+	// itself was stalled, so only MaxPause of it counts as waiting.
 	MaxPause = int64(50e6)
 	// AliveNanos is how long after its last packet a peer is still assumed to be running.
 	AliveNanos = int64(3e9)
 
-	// heardStep is the resolution of Peer.HeardAt in nanoseconds. It saves a write for each packet of a busy peer.
+	// heardStep is the resolution of Peer.HeardAt in nanoseconds. It avoids a write to HeardAt for every packet of a busy peer.
 	heardStep = int64(10e6)
-	// suspectAfter is the number of unanswered asks after which a peer is suspected to be down.
+	// suspectAfter is the number of unanswered loan requests after which a peer is suspected to be down.
 	suspectAfter = 3
-	// suspectNanos is how long a suspected peer is not asked. Each further unanswered ask doubles the pause, up to eight times
-	// this value.
+	// suspectNanos is the time for which a suspected peer is not asked for loans. Each further unanswered request doubles the
+	// pause, up to eight times this value.
 	suspectNanos = int64(100e6)
 )
 
@@ -33,38 +33,39 @@ const (
 type Peer struct {
 	ID   string
 	Hash uint64 // the rule.NodeHash of ID
-	// Inc is the peer's highest incarnation (the number of its process) seen in a packet.
+	// Inc is the highest incarnation seen in the peer's packets. A node's incarnation is a number that rises with each start.
 	Inc atomic.Uint64
-	// unanswered counts the asks that got no answer since the peer's last packet. Asks to a peer that may merely be busy do not
-	// count.
+	// unanswered counts the loan requests that got no answer since the peer's last packet. It does not count them while the peer
+	// may merely be busy (see NoteUnanswered).
 	unanswered atomic.Int32
-	// suspectUntil is the monotonic time until which the peer is not asked, or 0. A dead node thus delays a few requests a
-	// second, and not every request.
+	// suspectUntil is the monotonic time until which the peer is not asked for loans, or 0. Because of this pause, a dead peer
+	// delays only a few requests a second, and not every request.
 	suspectUntil atomic.Int64
-	// silence is for how many nanoseconds the peer has been asked in vain since its last answer.
+	// silence is the number of nanoseconds that this node has spent waiting for the peer since the peer's last answer.
 	silence atomic.Int64
 	// silentAt is the monotonic time at which silence was last increased.
 	silentAt atomic.Int64
-	// Ahead is by how many milliseconds the peer's wall clock was ahead of this node's at its last packet. The packet's travel
-	// time is ignored. Only the statistics use the value.
+	// Ahead is the peer's wall clock minus this node's wall clock, in milliseconds, measured at the peer's last packet. The
+	// packet's travel time is ignored. Only the statistics use the value.
 	Ahead atomic.Int64
 	// HeardAt is the monotonic time of the peer's last packet, or 0 if no packet has arrived.
 	HeardAt atomic.Int64
-	// SentAt is the monotonic time of the last update sent to the peer. Only the gossip goroutine uses it.
+	// SentAt is the monotonic time at which this node last gossiped to the peer. Only the gossip goroutine uses it.
 	SentAt int64
-	// AwaitedAt is the monotonic time since which this node expects packets from the peer, because the peer is in the newest
-	// rosters. It is 0 if the peer is not in them.
+	// AwaitedAt is the monotonic time at which this node first saw the peer in the newest rosters, and so began to expect packets
+	// from it. It is 0 if the peer is not in those rosters.
 	AwaitedAt atomic.Int64
 	// Bound relates the peer's monotonic clock to this node's. It is nil if the relation is unknown.
 	Bound atomic.Pointer[ClockBound]
-	// WantClock is true if the peer has reported on token buckets, so that the auditor needs a reading of the peer's clock.
+	// WantClock is true if the peer has reported on token buckets. To compare those reports with other nodes' reports, the
+	// auditor needs a reading of the peer's clock.
 	WantClock atomic.Bool
 	// ClockAskedAt is the monotonic time at which the peer was last asked for its clock. Only the gossip goroutine uses it.
 	ClockAskedAt int64
 }
 
-// NoteHeard records that a packet from the peer arrived at the monotonic time mono, and ends any suspicion. inc is the
-// incarnation in the packet, and ahead is the new value for p.Ahead.
+// NoteHeard records that a packet from the peer arrived at the monotonic time mono, so the peer is no longer suspected to be
+// down. The parameters inc and ahead are the packet's values for p.Inc and p.Ahead.
 func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	if mono-p.HeardAt.Load() > heardStep {
 		p.HeardAt.Store(mono)
@@ -89,11 +90,13 @@ func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	}
 }
 
-// NoteAnswered records that the peer has answered an ask. Only an answer shows that asks reach the peer; other packets do not.
+// NoteAnswered records that the peer has answered a loan request. Other packets from the peer do not count, because they do not
+// prove that this node's requests reach the peer.
 func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 
-// NoteUnanswered records, at the monotonic time mono, that an ask got no answer in time. It reports whether the peer may merely
-// be busy. Otherwise the ask counts towards suspecting the peer.
+// NoteUnanswered records, at the monotonic time mono, that a loan request got no answer in time. It reports whether the peer may
+// merely be busy: it showed signs of life within AliveNanos, and has kept this node waiting for less than LongWait. If the peer
+// is not merely busy, repeated timeouts make it suspected to be down.
 func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
 	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
@@ -164,7 +167,7 @@ func (t *PeerTable) Add(id string) (uint16, bool) {
 // ClockBound relates a peer's monotonic clock to this node's. When the peer's clock showed Theirs, this node's clock showed at
 // least Mine, because the peer read its clock to answer a question that was sent at Mine.
 type ClockBound struct {
-	Inc    uint64 // the peer's incarnation; the bound is valid only for that process
+	Inc    uint64 // the number of the peer's process; the bound is invalid after the peer restarts
 	Mine   int64  // when this node sent the question, in its monotonic nanoseconds
 	Theirs int64  // when the peer answered, in the peer's monotonic nanoseconds
 }
@@ -172,8 +175,8 @@ type ClockBound struct {
 // DriftDivisor bounds the drift of clocks: over a duration d, two monotonic clocks drift apart by at most d/DriftDivisor.
 const DriftDivisor = 1000
 
-// At converts theirs, a reading of the peer's monotonic clock, to this node's clock. Allowing for drift, it returns the
-// earliest time at which the peer's clock can have shown that reading.
+// At converts a reading of the peer's monotonic clock to this node's monotonic clock. The clocks may have drifted apart, so it
+// returns the earliest time at which the peer's clock can have shown that reading.
 func (c *ClockBound) At(theirs int64) int64 {
 	d := theirs - c.Theirs
 	return c.Mine + d - max(d, -d)/DriftDivisor

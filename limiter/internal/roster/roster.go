@@ -13,8 +13,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Version is a rule.Roster in the form that decisions use. A node's position is its index in Peers. The first Size positions
-// are the roster's own nodes, each with one share. The later positions are heirs that the roster does not list.
+// Version is one version of the roster, converted from a rule.Roster for fast decisions. A node's position is its index in Peers.
+// The first Size positions are the nodes that the roster lists, each with one share. Any further positions are heirs that hold an
+// inherited share although the roster does not list them.
 type Version struct {
 	Index  uint64   // the index of the roster's log entry
 	From   int64    // when the roster takes effect, in Unix milliseconds
@@ -22,10 +23,10 @@ type Version struct {
 	Peers  []uint16 // the nodes' indexes in the PeerTable, in the roster's order
 	Hashes []uint64 // the rule.NodeHash of each node in Peers
 	Self   int      // this node's position, or -1 if it holds no share
-	// Holds lists, for each position, the positions whose shares that node holds now. A node's own position comes first. Holds
-	// is nil if no node of the roster has left.
+	// Holds[p] contains the positions whose shares the node at position p holds now, starting with its own. For example, if node
+	// 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is nil if no node of the roster has left.
 	Holds [][]int
-	// InheritedSlots has one element for each leaver whose shares this node has inherited.
+	// InheritedSlots has one element for each removed node whose shares this node has inherited.
 	InheritedSlots []inheritedSlot
 }
 
@@ -34,17 +35,19 @@ type View struct {
 	Horizon     int64        // the time up to which the rosters are final, in Unix milliseconds
 	Rosters     []Version    // oldest first
 	Generations *generations // the buckets that were reset, or nil if there are none
-	Leave       uint64       // the log index of the newest leave, or 0 if there is none
-	// InheritedLeaves lists the nodes that left and whose shares this node holds now, oldest first.
+	Leave       uint64       // the log index of the latest handover from a removed node to an heir, or 0
+	// InheritedLeaves describes the nodes that left and whose shares this node holds now, oldest first.
 	InheritedLeaves []InheritedLeave
 	// Leavers holds the PeerTable indexes of all nodes that have left their shares to an heir.
 	Leavers []uint16
-	// InheritedTo is a time in Unix milliseconds. No leaver whose shares this node holds, or once held, has acted in a window
-	// that begins then or later. It is 0 if this node is not the heir in any known leave.
+	// InheritedTo is the Unix time, in milliseconds, from which windows contain no inherited usage. The removed nodes whose
+	// shares this node holds, or once held, acted only in windows that begin before this time. It is 0 if this node is not known
+	// to be an heir.
 	InheritedTo int64
 }
 
-// Governing returns the roster for a window that begins at begin (Unix milliseconds), or nil if no known roster is that old.
+// Governing returns the roster for a window that starts at the given time (Unix milliseconds). It returns nil if all known
+// rosters take effect later.
 func (v *View) Governing(begin int64) *Version {
 	if i := v.IndexAt(begin); i >= 0 {
 		return &v.Rosters[i]
@@ -52,8 +55,8 @@ func (v *View) Governing(begin int64) *Version {
 	return nil
 }
 
-// IndexAt returns the index in v.Rosters of the roster in force at ms (Unix milliseconds), or -1 if no known roster is that
-// old.
+// IndexAt returns the index in v.Rosters of the roster in force at the time ms (Unix milliseconds). It returns -1 if all known
+// rosters take effect later.
 func (v *View) IndexAt(ms int64) int {
 	for i := len(v.Rosters) - 1; i >= 0; i-- {
 		if v.Rosters[i].From <= ms {
@@ -80,8 +83,8 @@ func (r *Version) Rank(low uint64, pos int) int {
 }
 
 // Share returns the units of limit that the roster assigns to the node at position pos. Each of the N nodes gets ⌊limit/N⌋, and
-// the first limit mod N nodes in the bucket's rendezvous order get one more. low is the bucket's rule.LowHash. If r is nil or
-// pos is not one of the roster's own positions, the share is 0.
+// the remainder goes to the nodes with the lowest Rank, one unit each. For example, three nodes get 4, 3 and 3 of a limit of 10.
+// low is the bucket's rule.LowHash. If r is nil or pos is not in [0, r.Size), the share is 0.
 //
 // A share never falls when the limit rises. So if nodes know different limits, their shares add up to at most the highest
 // limit.
@@ -105,8 +108,9 @@ func (r *Version) Position(peer uint16) int {
 	return slices.Index(r.Peers, peer)
 }
 
-// NewView builds the View of s for the node self, and adds all nodes to peers. A node that a roster lists twice counts once.
-// lists returns the stored handoff with the given SHA-256, or nil if this node does not have it.
+// NewView builds the View of the state s for the node with the ID self, and adds all nodes to the peer table. If a roster names a
+// node twice, the node counts once. The function lists must return the stored handoff with the given SHA-256, or nil if this node
+// does not have that handoff.
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis}
 	for _, r := range s.Rosters {
@@ -114,8 +118,8 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 		for _, id := range r.Nodes {
 			p, ok := peers.Add(id)
 			if !ok {
-				// The peer table is full. Dividing by fewer nodes than the other nodes do would make the shares too large, so
-				// this node takes no share under this roster.
+				// The peer table is full. Leaving the node out would divide the limit by too few nodes, and make this node's
+				// share too large. So this node takes no share under this roster.
 				rv = Version{Index: r.Index, From: r.FromMillis, Self: -1}
 				break
 			}
@@ -150,8 +154,8 @@ func (v *View) Older(w *View) bool {
 	if w.Generations != nil && (v.Generations == nil || v.Generations.newest < w.Generations.newest) {
 		return true
 	}
-	// The leaves are compared last. A log entry that sets a roster may drop leaves, so the newest leave of a later state can
-	// have a lower index.
+	// Compare Leave (the log index of the latest node removal) last, because it can fall: a log entry that sets a roster may drop
+	// earlier removals from the state.
 	return cmp.Or(cmp.Compare(v.Horizon, w.Horizon), cmp.Compare(v.Newest(), w.Newest()), cmp.Compare(v.Leave, w.Leave)) < 0
 }
 
@@ -163,46 +167,48 @@ func (v *View) Newest() uint64 {
 	return v.Rosters[len(v.Rosters)-1].Index
 }
 
-// A token bucket has no windows that could select a roster, so its rosters follow each other by the wall clock. The nodes'
-// clocks may differ by up to the skew bound, and two rosters must still never add up to more than the limit. So for a while
-// after a new roster begins, a node holds the smallest share that any roster of that period gives it. If a node's share grows,
-// the added capacity starts empty, until a [SpendSummary] proves that it holds tokens.
+// A token bucket has no windows that could select a roster, so a node switches rosters by its wall clock. The nodes' clocks may
+// differ by up to limits.max_clock_skew, so two nodes may use different rosters at the same moment. Their shares must still not
+// add up to more than the limit. So for a while after a new roster begins, a node holds the smallest share that any roster of
+// that period gives it. If a node's share grows, the added capacity starts empty, until a [SpendSummary] proves that it holds
+// tokens.
 
-// Phase is a period in which the same rosters determine this node's share of the token buckets. A phase begins when the node
-// notices the change, and is timed by the monotonic clock. A jump of the wall clock therefore never adds a token.
+// Phase is a period in which the set of rosters that determines this node's share of the token buckets does not change. A phase
+// begins when the node notices a new set. It is timed by the monotonic clock, so a jump of the wall clock never adds a token.
 type Phase struct {
 	// Mono is when the phase began, in monotonic nanoseconds.
 	Mono int64
 	// Full is true if all token buckets were full when the phase began. Only the first phase can be full.
 	Full bool
-	// Rosters lists the rosters in force. The node holds the smallest of its shares under them, or nothing if the list is
+	// Rosters holds the rosters in force. The node gets the smallest share that any of them gives it, or no share if Rosters is
 	// empty.
 	Rosters []Version
-	// Inherits is true if the node also holds the shares that it has inherited from leavers.
+	// Inherits is true if the node also holds the shares that it has inherited from removed nodes.
 	Inherits bool
 }
 
-// Phases is an immutable list of this node's recent phases, with the conditions under which the last phase continues.
+// Phases is an immutable list of this node's recent phases (see [Phase]). The last phase in the list is the current one. The
+// other fields tell when the node must check whether a new phase has begun.
 type Phases struct {
 	List []Phase // oldest first, never empty
-	// View is the view from which the last phase was computed. Another view requires a new computation.
+	// View is the view from which the current phase was computed. If the node's view changes, the phase must be computed again.
 	View *View
-	// Newest is the newest roster of the last phase, as View has it, or nil if the phase has no roster.
+	// Newest is the newest roster in force in the current phase, or nil if there is none. It points into View.Rosters.
 	Newest *Version
-	// From is the earliest wall-clock reading, in Unix milliseconds, for which the last phase is valid.
+	// From is the earliest wall-clock reading, in Unix milliseconds, for which the current phase is valid.
 	From int64
-	// Until is the wall-clock reading, in Unix milliseconds, at which the last phase must be computed again.
+	// Until is the wall-clock reading, in Unix milliseconds, at which the current phase must be computed again.
 	Until int64
-	// UntilMono is the monotonic time at which the last phase must be computed again.
+	// UntilMono is the monotonic time at which the current phase must be computed again.
 	UntilMono int64
-	// First is 1 + the log index of the last phase's oldest roster, or 0 if the phase has no roster.
+	// First is 1 + the log index of the oldest roster now in force, or 0 if no roster is in force.
 	First uint64
-	// Last is 1 + the log index of the last phase's newest roster, or 0 if the phase has no roster.
+	// Last is 1 + the log index of the newest roster now in force, or 0 if no roster is in force.
 	Last uint64
-	// Leave is the log index of the newest known leave.
+	// Leave is the log index of the latest known handover from a removed node to an heir.
 	Leave uint64
-	// HeirMono is the monotonic time from which the shares inherited through Leave count. By then all leases that the leaver
-	// gave have ended.
+	// HeirMono is the monotonic time from which this node may use inherited shares. After each handover it waits until all leases
+	// that the removed node gave have ended.
 	HeirMono int64
 	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
 	Wall int64
@@ -221,5 +227,5 @@ func (ps *Phases) Index(mono int64) int {
 // At returns the phase that contains the monotonic time mono, or the oldest phase for an earlier time.
 func (ps *Phases) At(mono int64) *Phase { return &ps.List[ps.Index(mono)] }
 
-// Roster returns the newest roster of the last phase, or nil if the phase has no roster.
+// Roster returns the newest roster in force in the current phase, or nil if there is none.
 func (ps *Phases) Roster() *Version { return ps.Newest }

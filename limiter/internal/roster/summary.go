@@ -2,11 +2,11 @@ package roster
 
 import "bytes"
 
-// SpendSummary tells when some nodes last spent from each token bucket. After a roster change, it proves which buckets are
-// full. Durations are nanoseconds, relative to the moment at which the summary was made.
+// SpendSummary records when a set of nodes last spent from each token bucket. After a roster change, it proves which buckets have
+// been idle long enough to be full. Durations are nanoseconds, relative to the moment at which the summary was made.
 type SpendSummary struct {
-	// Nodes lists the nodes whose spending the summary covers. The first node made the summary. In a single node's summary, the
-	// others are nodes that have left.
+	// Nodes holds the IDs of the nodes whose spending the summary covers. The first node made the summary. Until the summaries of
+	// the cluster are merged, any further IDs are those of nodes that have left.
 	Nodes []string
 	// Known is how far into the past the summary reaches.
 	Known int64
@@ -14,8 +14,9 @@ type SpendSummary struct {
 	Due int64
 	// Taken is when the summary was made, in Unix milliseconds.
 	Taken int64
-	// Ages has one slot for each group of buckets, selected by the low bits of a bucket's tag. A slot holds the time since the
-	// last spending from any bucket of the group, encoded by ageCode in package tokenbucket. The length is a power of two.
+	// Ages holds one byte for each group of buckets: the time since the last spending from any bucket of the group, encoded by
+	// ageCode in package tokenbucket. A bucket's index in Ages is its hash (mapped.TokenTag) modulo the length, which is a power
+	// of two.
 	Ages []byte
 
 	// The remaining fields are set only in a summary of the whole cluster.
@@ -25,14 +26,16 @@ type SpendSummary struct {
 	Roster uint64 // the log index of the roster that was in force
 }
 
-// Widen grows s.Ages to the given number of slots, which must be a power of two. Every bucket keeps its age.
+// Widen grows s.Ages to the given length, which must be a power of two. It repeats the old contents, so that every bucket still
+// finds the same age at its new index.
 func (s *SpendSummary) Widen(slots int) {
 	if slots > len(s.Ages) {
 		s.Ages = bytes.Repeat(s.Ages, slots/len(s.Ages))
 	}
 }
 
-// Merge adds the nodes and the spending of other to s. Each slot keeps the more recent of the two ages.
+// Merge adds the nodes and the spending of another summary to s. Each element of s.Ages keeps the smaller of the two ages, which
+// stands for the more recent spending.
 func (s *SpendSummary) Merge(other *SpendSummary) {
 	s.Nodes, s.Known, s.Due = append(s.Nodes, other.Nodes...), min(s.Known, other.Known), max(s.Due, other.Due)
 	s.Widen(len(other.Ages))

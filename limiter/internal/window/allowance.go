@@ -14,10 +14,12 @@ import (
 //	Σ max(0, used + given − received) ≤ the node's share under the roster of the window's first subwindow
 //
 // Summed over all nodes, the transfers cancel out, and the shares add up to the limit. So no window admits more than the limit.
-// The 16 subwindows last exactly one window length, so a client that keeps its limit never overfills them. The max(0, …) ties a
-// loan to its subwindow: the unused rest of a loan cannot be spent in other subwindows.
+// The 16 subwindows last exactly one window length, so a client that keeps its limit never overfills them.
+//
+// The max(0, …) ties a loan to its subwindow. If a node borrows 5 units in a subwindow and uses 3, that subwindow counts as 0,
+// not as −2. So the 2 unused units cannot be spent in other subwindows.
 
-// allowance is the result of evaluating the share rule for one subwindow. Amounts are in milliunits.
+// allowance says how much this node may spend in one subwindow under the share rule above. Amounts are in milliunits.
 type allowance struct {
 	// base is the part of this node's share that the node can use in the subwindow.
 	base int64
@@ -56,15 +58,16 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 	return 0
 }
 
-// evaluate returns this node's allowance in subwindow n of b. It applies the share rule to every window that contains n.
+// evaluate returns how much this node may spend in subwindow n of b, so that it stays within its share in every window that
+// contains n.
 func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) allowance {
 	if why := ws.blockedBy(sh, v, b, n, t); why != 0 {
 		return undecided(why)
 	}
 	g := b.Grid()
 	if wait := ws.LostFor(v, b, n); wait > 0 && (ws.Disabled&rule.InheritWithCounters == 0 || len(v.InheritedLeaves) == 0) {
-		// The node has lost its counters. Inherited shares do not count either, because it does not know how much of them it
-		// has spent.
+		// The node has lost its counters, so it must assume that it has spent its whole share. For the same reason, it cannot use
+		// the shares that it has inherited from removed nodes.
 		s := allowance{lost: true, wait: wait}
 		if w := b.Find(n); w != nil {
 			s.available = -w.Net()
@@ -79,8 +82,8 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
-	// One roster governs, and no later subwindow has counters. So of all windows that contain n, the one that ends with n is
-	// the fullest.
+	// All windows that contain n have the same roster, and so the same share. No subwindow after n has counters. So the window
+	// that ends with n is the fullest, and it is enough to check that window.
 	s := allowance{base: ws.share(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
@@ -94,15 +97,15 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	return s
 }
 
-// ownCountersOnly reports whether b's own counters are all that counts for b. That is false if this node has inherited shares,
-// or if b also has counters under another ID after a reset.
+// ownCountersOnly reports whether b's counters show all usage that counts against this node's share. They do not if this node is
+// an heir, because the removed node's usage counts too. Nor do they if b was reset and has counters under a second ID.
 func ownCountersOnly(v *roster.View, b *table.Bucket) bool {
 	_, renamed := table.OtherID(v, b)
 	return !renamed && len(v.InheritedLeaves) == 0
 }
 
-// evaluateAll is the general case of evaluate, which checks each window that contains subwindow n. It handles roster changes,
-// counters in later subwindows, inherited shares and handed-back buckets.
+// evaluateAll is the general case of evaluate: it checks every window that contains subwindow n. It handles roster changes,
+// counters in later subwindows, inherited shares, and buckets that have counters under two IDs after a reset.
 func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (s allowance) {
 	g := b.Grid()
 	var usage usageBySubwindow
@@ -126,10 +129,11 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 // usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers every window that contains a
 // given subwindow: that subwindow is in the middle, with up to 15 others on either side.
 type usageBySubwindow struct {
-	first   int64                               // the number of the subwindow at index 0
-	used    [2*rule.SlidingSubwindows - 1]int64 // what was admitted in each subwindow
-	net     [2*rule.SlidingSubwindows - 1]int64 // used + given − received in each subwindow
-	foreign bool                                // true if the usage includes counters of a leaver, or of the bucket's other ID
+	first int64                               // the number of the subwindow at index 0
+	used  [2*rule.SlidingSubwindows - 1]int64 // what was admitted in each subwindow
+	net   [2*rule.SlidingSubwindows - 1]int64 // used + given − received in each subwindow
+	// foreign is true if the usage includes counters of a removed node, or those under the second ID of a reset bucket.
+	foreign bool
 }
 
 // collectUsage fills s, which must be zero, with b's usage in all windows that contain subwindow n.
@@ -149,9 +153,10 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 	ws.addOtherID(s, sh, v, b, n)
 }
 
-// freeByWindow returns, for each window that contains the middle subwindow of s, the milliunits that are free for that
-// subwindow. That is this node's share plus the grants it received, minus the nets of the window's other subwindows. The
-// earliest window comes first.
+// freeByWindow returns how many milliunits each window leaves free for the middle subwindow of s. The result has one element for
+// each window that contains the middle subwindow, earliest first. Each element is
+//
+//	share + grants received after a roster change − Σ max(0, used + given − received) over the other subwindows
 func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64) (free [rule.SlidingSubwindows]int64) {
 	g := b.Grid()
 	n := g.Last(s.first)
@@ -195,7 +200,8 @@ func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 
 	}
 	n := int64(r.Size)
 	q, rest := limit/n, limit%n
-	// The buckets in an overflow bucket each give the remainder to different nodes, so an overflow bucket gets none of it.
+	// Which nodes get the remainder of the division depends on the bucket. An overflow bucket counts for many buckets, so it
+	// cannot assume that this node gets any of the remainder.
 	if rest == 0 || b.Overflow {
 		return q * rule.Unit
 	}

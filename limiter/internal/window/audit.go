@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The auditor adds up what all nodes report as spent in a window, and compares the sum with the limit. It does not use the
-// share rule, so it can reveal a fault in that rule. Every node audits the buckets that it knows, so several nodes may find the
-// same excess.
+// The auditor adds up what all nodes report as spent in a window, and compares the sum with the limit. It does not use the code
+// that computes shares, so it can reveal a fault in that code. Every node audits the buckets that it knows, so several nodes may
+// find the same excess.
 //
 // A peer's report is always somewhat old, and updates get lost. So the auditor uses only terms that a newer update can raise
 // but never lower. The sum is then never above the true sum, and every excess that it shows is real. If a term could be too
@@ -21,25 +21,27 @@ import (
 //   - The used count comes from a record or an overflow bucket, so it may exceed what this node spent on this bucket.
 //   - The node is the heir of a node that left during the window. A handoff list does not say which counters were inexact.
 //
-// A refunded unit may be lent and spent on another node while the update about the refund is lost. So inexactness travels with
-// the units: a subwindow that receives a transfer from inexact counters is inexact from then on.
+// A refunded unit may be lent and spent on another node, while the update that reports the refund is lost. The auditor would then
+// count that unit twice. So a subwindow that receives units from inexact counters becomes inexact too.
 //
 // The auditor therefore raises no false alarms, but it has blind spots. It trusts what nodes report. It skips overflow buckets,
-// and windows with a restart or a leave. It sees only some of the windows that are shorter than one round of the sweep. No
-// single node is chosen to audit a bucket, because that node might be the one that is cut off.
+// and windows in which a node restarted or was removed. It runs during the periodic sweep over all buckets, so it misses some of
+// the windows that are shorter than one sweep. No single node is chosen to audit a bucket, because that node might be the one
+// that is cut off.
 
 // million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
 const million = 1_000_000
 
-// refusedSteps is the scale of table.Subwindow.Refused, which stores in one byte how much of the limit was left at a refusal.
+// refusedSteps is the scale of table.Subwindow.Refused. That byte stores how much of the limit was left at a refusal, in steps of
+// 1/refusedSteps.
 const refusedSteps = 254
 
 // tally is the sum of all nodes' known usage in one window.
 type tally struct {
 	Used    int64 // in milliunits
 	limit   int64 // the highest limit that one of the nodes applied, in units
-	Inexact bool  // true if one of the terms is inexact
-	late    bool  // true if a peer's last update is so much newer that it no longer shows all of this window
+	Inexact bool  // true if a node's count may be too high, so that the sum proves nothing
+	late    bool  // true if a peer's last update covers only later subwindows, so its usage in this window is unknown
 }
 
 // add adds one node's usage in one subwindow to the tally.
@@ -75,7 +77,7 @@ func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 }
 
 // Audit checks that b's newest windows are within the limit, and adds the windows that have ended to the shard's audit
-// statistics. It takes sh.MaxMillis, the latest clock reading that the shard has acted on, as the current time.
+// statistics. As the current time it uses sh.MaxMillis, the latest clock reading that the shard has seen.
 func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	if len(b.Subwindows) == 0 && len(b.Peers) == 0 {
 		return
@@ -87,7 +89,8 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		newest = max(newest, w.N)
-		// The statistics count one window per window length: the one that ends with the last subwindow that has counters.
+		// Sliding windows overlap, so the statistics count only one of them for each aligned period, such as each clock minute.
+		// They count the window that ends with the period's last subwindow that has counters.
 		if w.Audited || i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
 			continue
 		}
@@ -103,8 +106,8 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	}
 }
 
-// auditDelay returns how many milliseconds after a window's end the auditor counts the window. By then the peers' updates have
-// arrived, and the window's counters have not yet been dropped.
+// auditDelay returns the number of milliseconds that the auditor waits after a window's end before it counts the window. The
+// delay is long enough for the peers' updates to arrive, and short enough that the counters have not been dropped.
 func auditDelay(tb *table.Table, s rule.Span) int64 { return min(int64(s)/2, 2*tb.SkewMillis+1000) }
 
 // closeWindow adds the finished window that ends with subwindow w to the shard's audit statistics.
@@ -120,13 +123,15 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 		return
 	}
 	st.Contested++
-	// Count at most what was left at the time of the refusal. Units that slid out of the window later were not available then.
+	// Count as unused at most what was left when the request was refused. A sliding window may have freed more units since, but
+	// the refused request could not have had them.
 	left := min(int64(w.Refused-1)*million/refusedSteps, rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit))
 	st.Unused += uint64(left)
 }
 
-// noteRefusal records for the auditor that c was refused in subwindow n. left is the number of units that the cluster still
-// had, as far as this node knows. If left is below c's cost, the refusal was right, and those units do not count as unused.
+// noteRefusal records for the auditor that c was refused in subwindow n. The parameter left is the number of units that the
+// cluster still had, as far as this node knows. If left is below c's cost, the refusal was right, so the auditor does not count
+// the units as wasted.
 func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	if len(b.Subwindows) == 0 || b.Overflow {
 		return
@@ -141,8 +146,8 @@ func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	}
 }
 
-// SetLimit sets the limit that applies to b from now on. If that changes an earlier limit, b's counters become inexact for the
-// auditor.
+// SetLimit sets the limit that applies to b from now on. If b had a different limit, SetLimit marks b's counters as inexact, so
+// that the auditor does not compare them with the new limit.
 func SetLimit(b *table.Bucket, limit int64) {
 	if b.Limit == limit {
 		return

@@ -7,18 +7,22 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A node borrows by sending asks. It asks for everything that its waiting requests lack, and asks as many peers at once as that
-// takes. It has at most one open ask per peer and bucket. The donor gives the wanted amount if it can. It adds an extra amount
-// for future requests, as long as the total stays within half of what it can spare. If a peer does not answer (see roster.Peer)
-// or denies loans, the node stops asking it for a time that grows with each failure.
+// A node borrows by sending asks, which are requests for a loan. It asks for everything that its waiting requests lack. If one
+// peer cannot spare that much, it asks several peers at once. It has at most one unanswered ask per peer and bucket.
+//
+// The donor (the peer that lends) gives the wanted amount if it can. It adds an extra amount for future requests, as long as the
+// total stays within half of what it can spare. If a peer does not answer (see roster.Peer) or denies loans, the node stops
+// asking that peer for a time that grows with each failure.
 
-// wakePeers limits needless retries in large clusters. If a bucket has reports from more peers than this, an answer that brings
-// only counters does not wake the waiting requests, because each retry iterates over all peers.
+// wakePeers limits needless retries in large clusters, where a retry is expensive because it iterates over all peers. If more
+// than wakePeers peers have reported on a bucket, waiting requests are not woken by an answer from which no loan was expected.
 const wakePeers = 32
 
-// MayBorrow reports whether a request of cost milliunits should wait for a loan, because the peers' updates suggest that they
-// have what this node lacks. If the request should keep waiting even while peers answer promptly, MayBorrow sets w.LongWait. w
-// may be nil.
+// MayBorrow reports whether a request that costs the given milliunits should wait for a loan. It should if the peers' gossip
+// suggests that they have the units that this node lacks.
+//
+// If the node has no share or is waiting for a pledge, MayBorrow also sets w.LongWait, which lets the request wait for up to half
+// a second. w may be nil.
 func (ws *Windows) MayBorrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
@@ -38,15 +42,17 @@ func (ws *Windows) MayBorrow(
 	all := cost + b.Ask.BySubwindow[n&1]
 	own, used := ws.usedInWindow(sh, v, b, n)
 	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
-		return false // this node alone has used the limit; peers can still show spare units if it was lowered
+		// With these requests, this node alone would exceed the limit. Do not ask the peers, although they may still show spare
+		// units if the limit was lowered.
+		return false
 	}
 	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available ||
 		ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
 }
 
-// Borrow adds asks to out for the milliunits that this node lacks. It counts cost, the milliunits of the request w, together
-// with the requests that are already waiting. If the peers have not reported enough spare units, Borrow starts a search (see
-// stranded.go).
+// Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to cover the cost of the
+// request w and of the requests that are already waiting. If the peers have not reported enough spare units, Borrow starts a
+// search: it asks every node that holds a share (see stranded.go).
 func (ws *Windows) Borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -74,8 +80,8 @@ func (ws *Windows) Borrow(
 	} else if !b.Ask.Missed {
 		return
 	}
-	// The peers' reports are out of date, so ask them again. Even an ask for 0 units is answered with the peer's current
-	// counters.
+	// The peers' reports seem out of date: they show too few spare units, or a peer lent less than it had reported. So ask the
+	// peers again. Even a request for 0 units is answered with the peer's current counters.
 	b.Ask.Missed = false
 	holders(v, g, n, func(of *roster.Version, pos int) {
 		k := EnsurePeer(b, of.Peers[pos])
@@ -86,8 +92,8 @@ func (ws *Windows) Borrow(
 	})
 }
 
-// awaited returns the milliunits that the open asks for subwindow n are expected to bring. It gives up asks that have been open
-// for table.AskAgainNanos or longer.
+// awaited returns the milliunits that this node expects from its unanswered loan requests for subwindow n. It also abandons any
+// loan request that has been unanswered for table.AskAgainNanos or longer.
 func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Instant) (sum int64) {
 	for i := range b.Peers {
 		k := &b.Peers[i]
@@ -96,7 +102,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 		case age >= table.AskAgainNanos || age <= -table.AskAgainNanos:
 			k.AskSeq = 0
 			sh.Stats.AsksUnanswered++
-			if age < roster.LongWait { // an older ask says nothing about the peer's current state
+			if age < roster.LongWait { // a timeout from longer ago says nothing about the peer's current state
 				ws.Overdue(b, k.Peer, t)
 			}
 		case k.AskSubwindow == n:
@@ -107,8 +113,8 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 }
 
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
-// to what it lacks. In a fixed window the amount may be large, because an unused loan can always be lent on. In a window with
-// pledges it is small, because the unused rest of a loan is lost if the borrower loses its counters.
+// to what it lacks. In a fixed window the estimate is generous, because the node can lend unused units to another peer. In a
+// window with pledges it is small, because the unused rest of a loan is lost if the borrower loses its counters.
 func expectedDemand(b *table.Bucket, n int64) int64 {
 	if b.Span.Pledged() {
 		return b.Limit / pledgedLoans * rule.Unit
@@ -126,7 +132,8 @@ func expectedDemand(b *table.Bucket, n int64) int64 {
 	return rule.FloorToUnit(max(before-now-rule.Unit, now/2))
 }
 
-// SendAsk completes m with the receiver and this node's counters, notes the ask as open, and adds it to out.
+// SendAsk adds the loan request m for the peer to out, and records that an answer is awaited. It first fills in m's receiver and
+// this node's counters.
 func (ws *Windows) SendAsk(
 	sh *table.Shard, v *roster.View, b *table.Bucket, peer uint16, m *wire.AskMessage, t rule.Instant, out *wire.Outbox,
 ) {
@@ -136,11 +143,11 @@ func (ws *Windows) SendAsk(
 	}
 	k.AskSeq, k.AskSubwindow, k.AskWant, k.AskSent, k.Unanswered = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
 	if m.Search {
-		k.AskWant = 0 // a search may find nothing, so the node does not expect any units from it
+		k.AskWant = 0 // a search asks peers that may have nothing, so no units are expected
 	}
 	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
-	// The donor raises its transfer counter only to Known plus the requested amount, so a repeated or replayed ask gets nothing
-	// more.
+	// Known is the total that this node has received from the peer in this subwindow. The peer lends only until its own total
+	// reaches Known plus the requested amount, so a repeated or replayed request gets nothing more.
 	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
@@ -217,8 +224,8 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// onAsk lends what this node can spare, and debits the loan before it answers. It also answers if it lends nothing, so that the
-// asker does not have to wait for a timeout.
+// onAsk handles a peer's request for a loan. It lends what this node can spare, and debits the loan before it answers. It answers
+// even if it lends nothing, so that the peer does not have to wait for a timeout.
 func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, out *wire.Outbox) {
 	answer := wire.AnswerMessage{
 		Receiver: h.Sender, BucketName: m.BucketName, ReceiverInc: h.Inc, AskSeq: h.Seq, Flags: wire.FlagDenied,
@@ -251,8 +258,8 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 	})
 }
 
-// lend decides how much to lend for the ask m, debits that amount, and writes the result into answer. The loan counts in the
-// asker's subwindow m.N, even if this node's clock is in another subwindow.
+// lend decides how much to lend for the loan request m, debits that amount, and writes the result into answer. The loan counts in
+// m.N, the subwindow that the borrower named, even if this node's clock is in another subwindow.
 func (ws *Windows) lend(
 	sh *table.Shard, v *roster.View, b *table.Bucket,
 	t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage,
@@ -268,8 +275,8 @@ func (ws *Windows) lend(
 	if m.KnownInc == ws.Inc {
 		confirmed = min(m.Known, answer.Total)
 	}
-	// Units that were already lent but that the asker has not confirmed count towards the wanted amount. This answer delivers
-	// them again.
+	// An earlier answer may have been lost. So subtract the units that were already lent but that the borrower has not confirmed.
+	// This answer delivers them, because it carries the total of all loans.
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
 		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
@@ -288,8 +295,9 @@ func (ws *Windows) lend(
 	}
 }
 
-// debit records that this node gives amount milliunits of the subwindow win to a peer. to selects the transfer counter. debit
-// returns the raised counter, or nil if win cannot hold another counter, in which case nothing is given.
+// debit records that this node gives amount milliunits of the subwindow win to a peer. It raises the running total of transfers
+// that the parameter to identifies, and returns that counter. If win has no room for a new counter, debit gives nothing and
+// returns nil.
 func (ws *Windows) debit(
 	sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, amount int64,
 ) *wire.TransferCounter {
@@ -306,7 +314,8 @@ func (ws *Windows) debit(
 	return c
 }
 
-// onAnswer credits the loan in a donor's answer, stores the donor's counters, and wakes the waiting requests.
+// onAnswer handles a peer's answer to a loan request. It credits the loan, stores the peer's counters, and wakes the waiting
+// requests.
 func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.AnswerMessage) {
 	ws.Peers.At(from).NoteAnswered()
 	if m.ReceiverInc != ws.Inc && ws.Disabled&rule.MatchIncarnation == 0 {
@@ -339,7 +348,7 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	b.Ask.Missed = b.Ask.Missed || got < k.AskWant
 	v := ws.View.Load()
 	r := v.Governing(b.Grid().Begin(m.N))
-	// If the peer has sent newer counters since this denial, the denial says nothing about the units that the peer has now.
+	// Ignore a denial that was overtaken by a newer packet from the peer, because the peer may have gained units in between.
 	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Disabled&rule.NewestDenial != 0)
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
 		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
@@ -352,16 +361,19 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	}
 }
 
-// credit raises this node's copy of a donor's transfer counter to the total in x, and returns the milliunits gained. A repeated
-// or late total gains nothing. inexact is true if the donor's counters are inexact, or if the donor applied another limit (see
-// audit.go).
+// credit books the units that a peer has transferred to this node, and returns the milliunits gained. x holds the peer's running
+// total, and only the increase over the known total is booked. So a repeated or late packet gains nothing.
+//
+// If inexact is true, the auditor will skip the subwindow. Callers set it if the peer's counts may be too high, or if the peer
+// applied another limit (see audit.go).
 func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, inexact bool) int64 {
 	more := x.Value
 	if ws.Disabled&rule.MergeByMaximum == 0 {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
-	// Accept transfers only for a subwindow in which this node's clock has been. Any other subwindow never counts as gone, so
-	// its transfer counters could be dropped, and a repeated packet would then be credited again.
+	// Accept a transfer only if this node's clock has been in the subwindow. After the node has dropped the counters of such a
+	// subwindow, it refuses to act there (see Table.Gone). Other subwindows lack that protection, so a packet that is repeated
+	// after their counters were dropped would be credited again.
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
@@ -386,9 +398,11 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 // MoveOn moves the waiting request w to the next subwindow of a sliding window, if that subwindow has begun. It reports whether
 // it moved the request.
 //
-// To admit a request, one node must have units that are free in every window that contains the request's subwindow. Later
-// requests may have taken those units, and left only units that became free afterwards. A moved request counts against the
-// client for longer. Moving is therefore the last resort, and advances by one subwindow at a time.
+// Moving helps because a request needs units that are free in every window that contains its subwindow. While it waited, later
+// requests may have taken those units. The units that remain may be free only from the next subwindow on.
+//
+// But a moved request counts against the client's limit until a later time. So moving is the last resort, and advances by only
+// one subwindow at a time.
 func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter) bool {
 	if !w.Waited || w.Pause() == 0 || ws.Disabled&rule.MoveOvertaken != 0 {
 		return false

@@ -21,7 +21,8 @@ func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) 
 	return rule.ReasonRoom
 }
 
-// Explain fills e with b's counters, this node's allowance and the peers' reports. The caller has set e.Rule.
+// Explain fills e with b's counters, the amount that this node may still spend, and the peers' reports. The caller must have set
+// e.Rule.
 func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	explainPeers(ws.Table, b, t, e)
 	g, limit := b.Grid(), e.Rule.Limit
@@ -70,7 +71,8 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	e.NextMillis = ws.retryMillis(sh, v, b, &st, limit, rule.Unit, t)
 }
 
-// explainPeers fills e.Peers with the peers' last reports on b, and e.Ask with an ask that awaits its answer.
+// explainPeers fills e.Peers with the peers' last reports on b. If a loan request is still unanswered, it describes that request
+// in e.Ask.
 func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	g := b.Grid()
 	for i := range b.Peers {

@@ -6,8 +6,10 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// addOtherID adds to s, the usage around subwindow n, what was counted under b's other ID while that ID was in force. A
-// sliding window has two IDs after it was reset and then handed back to its original ID.
+// addOtherID adds the usage that was counted under b's other ID to s, which holds the usage around subwindow n.
+//
+// A reset moves a bucket to a new ID, and later the bucket returns to its original ID. A sliding window that spans the return has
+// counters under both IDs. Only the subwindows in which the other ID was in force are added.
 func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	id, ok := table.OtherID(v, b)
 	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {

@@ -6,8 +6,9 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// eachInherited calls visit for the leaver's entries of b in all windows that contain subwindow n. sub is the entry's
-// subwindow. If b has no entry for a subwindow, the entry of b's overflow bucket is used instead.
+// eachInherited calls visit for each entry that a removed node's handoff has for b, in all windows that contain subwindow n. It
+// passes the entry and its subwindow. If the handoff has no entry for b in some subwindow, eachInherited uses the entry of b's
+// overflow bucket instead.
 func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry)) {
 	g := b.Grid()
 	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
@@ -29,27 +30,31 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 	}
 }
 
-// inherits reports whether the share of v.InheritedLeaves[k] counts for b in subwindow n. Every node through which the share
-// has passed must have known its spending in all windows that contain n. A node that had lost its counters may have spent the
-// share.
+// inherits reports whether this node may use the share of the removed node v.InheritedLeaves[k] for b in subwindow n. The share
+// may have passed through several heirs. Each node that held it must have handed over its counts for all windows that contain n,
+// because a node whose counts are unknown may have spent the whole share.
 func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) bool {
 	g := b.Grid()
-	ok := !b.Overflow // an overflow bucket inherits nothing, because each of its buckets may have its own entries
+	// An overflow bucket inherits nothing. The removed node may have counted its buckets separately, and those counts cannot be
+	// found from the overflow bucket's ID.
+	ok := !b.Overflow
 	for ; k >= 0 && ok && ws.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
 		if leave := &v.InheritedLeaves[k]; g.Begin(g.First(n)) <= leave.LatestWindow {
-			ok = leave.List != nil && leave.List.Covers(g, g.First(n)) // then the later subwindows are covered too
+			// It is enough to check the first subwindow: if the list is complete for it, the list is complete for later ones too.
+			ok = leave.List != nil && leave.List.Covers(g, g.First(n))
 			eachInherited(leave, b, n, func(_ int64, e *roster.HandoffEntry) { ok = ok && !e.Lost })
 		}
 	}
 	return ok
 }
 
-// addInheritedUsage adds to s, the usage around subwindow n, the spending of the leavers whose shares this node inherits.
+// addInheritedUsage adds the spending of the removed nodes whose shares this node inherits to s, which holds the usage around
+// subwindow n.
 func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
 	for k := range v.InheritedLeaves {
 		if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() {
-			// inheritedShare has already subtracted the pledge, so it is not added to the net. It is added to the used count,
-			// so that Verdict.Remaining does not promise those units.
+			// inheritedShare subtracts the removed node's pledge from the share, so adding the pledge to s.net would count it
+			// twice. Add it only to s.used, so that Verdict.Remaining does not promise those units.
 			r := v.Governing(b.Span.Begin(n))
 			s.used[0] += min(taken(leave.List, b, n), r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit)*rule.Unit)
 			s.foreign = true
@@ -66,7 +71,8 @@ func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *tab
 	}
 }
 
-// inheritedShare returns the sum, in milliunits, of the leavers' shares under r that this node may use in subwindow n.
+// inheritedShare returns the milliunits that this node has inherited from removed nodes under the roster r, and may use in
+// subwindow n.
 func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {
 	for i := 0; r != nil && i < len(r.InheritedSlots); i++ {
 		if slot := r.InheritedSlots[i]; ws.inherits(v, slot.Leave, b, n) {
@@ -75,8 +81,8 @@ func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bu
 				share = max(share-taken(list, b, n), 0)
 			}
 			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && ws.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
-				// An intermediate heir may have been lost too. Whatever it pledged beyond its own share, it may have taken from
-				// this share.
+				// The share came here through another heir, which may also have been removed with only its pledges known. If that
+				// heir pledged more than its own share, it may have taken the excess from this share. So subtract the excess.
 				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.LatestWindow {
 					share -= max(taken(leave.List, b, n)-r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), limit)*rule.Unit, 0)
 				}

@@ -10,17 +10,20 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Evaluating the share rule reads all subwindows of a window, and computing Verdict.Remaining reads every peer's report on
-// them. That touches about thirty cache lines, although the result for a busy bucket hardly ever changes. So an admission
-// caches its result in the bucket as headroom, and the next requests only subtract from it.
+// Checking a request against the share reads all subwindows of a window, and computing Verdict.Remaining reads every peer's
+// report on them. That touches about thirty cache lines, although the result for a busy bucket hardly ever changes. So an
+// admission caches in the bucket how many more units may be spent. This amount is the headroom, and the next requests only
+// subtract from it.
 //
-// The cache changes no decision and no packet. Headroom becomes invalid when its subwindow ends, when the view or the clock
-// history is replaced, and whenever other code obtains the bucket with table.Shard.Get. Only gossip updates the headroom
-// instead of invalidating it. Code that reaches a bucket through the shard's Slab, All or Peek must not change anything that
-// the share rule reads. A sweep is safe, because it drops only expired subwindows.
+// The cache changes no decision and no packet. Headroom becomes invalid when its subwindow ends, when the roster.View or the
+// clock.History is replaced, and whenever other code obtains the bucket with table.Shard.Get. Only gossip updates the headroom
+// instead of invalidating it.
+//
+// The shard's Slab, All and Peek do not invalidate the headroom. So code that reaches a bucket through them must not change
+// anything that evaluate reads. The periodic sweep is safe, because it drops only expired subwindows.
 
-// SaveHeadroom caches the result of the admitted charge c in its bucket. v and history must be the view and the clock history
-// with which the decision began.
+// SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache is valid only for v and history, so
+// both must be the values that the caller loaded before it began the decision.
 func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
 	_, b := ws.BucketOf(c)
 	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b) || ws.NoHeadroom {
@@ -39,8 +42,8 @@ func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.
 	}
 }
 
-// TakeHeadroom admits the charges if the cached headroom of their buckets covers all of them, and reports whether it did. The
-// caller holds the shards' locks.
+// TakeHeadroom is the fast path. It admits the charges if each fits into its bucket's headroom (the spare units cached by
+// SaveHeadroom), and reports whether it did. The caller holds the shards' locks.
 func (ws *Windows) TakeHeadroom(
 	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant,
 ) bool {
@@ -49,7 +52,8 @@ func (ws *Windows) TakeHeadroom(
 		sh := &ws.Shards[rule.ShardOf(&rule.TicketOf(c).ID)]
 		b := sh.Find(&rule.TicketOf(c).ID)
 		if b == nil || sh.Left || b.Headroom.Stale && ws.Disabled&rule.InvalidateHeadroom == 0 || !covers(b, v, history, c, t) {
-			// The earlier charges need no undoing, because the full decision that follows invalidates their buckets' headroom.
+			// The costs that this loop has already subtracted need not be added back. The caller now takes the slow path, which
+			// invalidates the cached headroom of these buckets.
 			return false
 		}
 		b.Headroom.Available -= c.Cost
@@ -75,8 +79,9 @@ func (ws *Windows) TakeHeadroom(
 	return true
 }
 
-// mergeUpdate calls mergePeer for a gossiped update, and preserves b's headroom, which it can because an update moves no units.
-// headroom is b's headroom from before the update. If it was valid, it stays valid, and only its Remaining changes.
+// mergeUpdate stores a peer's gossiped counters like mergePeer, but keeps b's cached headroom valid. That is safe because gossip
+// moves no units, so only Headroom.Remaining has to change. The parameter headroom is a copy of b.Headroom from before the lookup
+// of b invalidated it.
 func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) {
 	if headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
 		ws.mergePeer(b, peer, h, m, t)

@@ -9,27 +9,30 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// A node that joins in the middle of a window has no share in that window, so it must borrow for every request. If the peers'
-// updates show that at least half of the limit is left, the client has not asked for too much. The request then waits for up to
-// roster.LongWait, even if peers answer promptly with nothing. The reason is that the units may be passing from a leaving node
-// to its heir.
+// A node that joins in the middle of a window has no share in that window, so it must borrow for every request. The peers may
+// briefly have nothing to lend, because their units are passing from a leaving node to its heir. If their gossip shows that at
+// least half of the limit is left, the client is not at fault. So the request waits for up to roster.LongWait, even if the peers
+// promptly deny the loan.
 
 // MaxHolderSilence is a duration in nanoseconds. If no node of the roster has sent a packet for this long, a node without a
 // share expects no answer, and does not extend the wait of its requests.
 const MaxHolderSilence = int64(time.Second)
 
-// waitsWithoutShare reports whether a request should wait longer because this node has no share. That requires two things. This
-// node is missing from the first or the last roster of the window that ends with subwindow n. And according to their updates,
-// the running nodes have at least half of the limit left, and enough for c.
+// waitsWithoutShare reports whether a request should wait longer because this node has no share. It should if both of these
+// conditions hold:
+//
+//   - This node is missing from the roster at the start or at the end of the window that ends with subwindow n.
+//   - According to their gossip, the running nodes have at least half of the limit left, and enough for c.
 func (ws *Windows) waitsWithoutShare(
 	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,
 ) bool {
 	g := b.Grid()
 	if first := v.Governing(g.Begin(g.First(n))); r.Self >= 0 && (first == nil || first.Self >= 0) || s.available < 0 {
-		return false // this node has its own or an inherited share, or it has overdrawn its allowance
+		return false // this node has a share (its own or an inherited one), or has already spent more than it holds
 	}
 	if !slices.ContainsFunc(r.Peers, func(p uint16) bool {
-		// HeardAt is 0 before a peer's first packet, so requests also wait on a node that has only just started.
+		// HeardAt is 0 before a peer's first packet, and t.Mono is small just after this node's start. So a node that has just
+		// started does not treat its peers as silent.
 		return t.Mono-ws.Peers.At(p).HeardAt.Load() < MaxHolderSilence
 	}) {
 		return false

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// denyNanos is how long a peer is not asked again after it denied a loan although it reports spare units. The pause doubles
+	// denyNanos is the pause before this node asks a peer again that reported spare units but denied a loan. The pause doubles
 	// with each further denial.
 	denyNanos = int64(25e6)
 	// denyMaxNanos is the longest pause after a denial.
 	denyMaxNanos = int64(800e6)
-	// noUpdate is the subwindow number in the state of a peer that has not reported yet. It is below every real number.
+	// noUpdate is the value of PeerState.N for a peer that has not reported yet. It is below every real subwindow number.
 	noUpdate = -1 << 40
 )
 
@@ -27,8 +27,8 @@ func peerState(b *table.Bucket, peer uint16) *table.PeerState {
 	return nil
 }
 
-// peerIndex returns the index at which the peer is in b.Peers, or would be inserted. b.Peers is sorted for this binary search,
-// because in a large cluster one decision looks up every peer.
+// peerIndex returns the peer's index in b.Peers, or the index at which to insert the peer. It uses binary search, because in a
+// large cluster one decision looks up every peer.
 func peerIndex(b *table.Bucket, peer uint16) int {
 	lo, hi := 0, len(b.Peers)
 	for lo < hi {
@@ -59,8 +59,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
 		return k
 	}
-	// Ignore a report on an earlier subwindow, unless the stored report is for a future subwindow. That happens if one of the
-	// two clocks was ahead.
+	// Ignore a report for an earlier subwindow than the stored report. But replace a stored report that lies in the future,
+	// because it dates from a time when the peer's clock or this node's clock was ahead.
 	if m.N < k.N && g.Begin(k.N) <= t.Millis+ws.SkewMillis {
 		return k
 	}
@@ -84,8 +84,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	return k
 }
 
-// ownCounts fills c, which must be zero, with this node's used and net counts for the subwindows up to n. The counts include
-// inherited usage.
+// ownCounts fills c, which must be zero, with this node's counts for the subwindows up to n: the units used, and the net (used +
+// given − received). The counts include the usage of removed nodes whose shares this node has inherited.
 func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	g := b.Grid()
 	c.N = n
@@ -103,7 +103,9 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	}
 	var s usageBySubwindow
 	if ws.collectUsage(&s, sh, v, b, n); s.foreign {
-		c.Inexact = wire.AllInexact // peers may also have the same units in the leaver's last update
+		// Make the peers' auditors skip these counts. They may still have a removed node's last report, and would count its units
+		// twice.
+		c.Inexact = wire.AllInexact
 		clear(c.Subwindows[:g.Subwindows])
 		for i := range g.Subwindows {
 			c.Set(g.Subwindows-1-i, s.used[i], s.net[i])
@@ -134,8 +136,8 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	o.Base = o.full
 	switch {
 	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows:
-		// Use the reported share if the limit is still the same, or if that share was reduced. A full share follows the new
-		// limit.
+		// The reported share may have been computed from an older limit. If the limit has changed and the peer reported its full
+		// share, keep the full share under the new limit. Otherwise use the reported share.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
@@ -156,8 +158,8 @@ func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	return max(min(max(o.Base-load, 0), o.full)-net, 0)
 }
 
-// askable reports whether the peer may be asked for subwindow n now. It may not if it is suspected to be down, or has recently
-// denied a loan for n. k is the peer's state, or nil.
+// askable reports whether this node may ask the peer for a loan in subwindow n now. The result is false if the peer is suspected
+// to be down, or has recently denied a loan for n. k is the peer's state, or nil.
 func (ws *Windows) askable(peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
 	return !ws.Peers.At(peer).Suspect(t.Mono) && (k == nil || t.Mono >= k.BackoffUntil || k.AskSubwindow != n)
 }
@@ -173,8 +175,8 @@ func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version,
 	return o.spare(b.Grid(), k, n)
 }
 
-// spareElsewhere returns the milliunits that all peers together can lend, according to their last updates. It stops adding once
-// the sum reaches enough.
+// spareElsewhere returns the milliunits that all peers together can lend, according to their last updates. To save time, it stops
+// adding once the sum is at least the value of the parameter enough.
 func (ws *Windows) spareElsewhere(
 	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant, enough int64,
 ) (sum int64) {
@@ -187,8 +189,8 @@ func (ws *Windows) spareElsewhere(
 // chooseDonor returns the position in r of the peer to ask next, and the milliunits that this peer can spare. The position is
 // -1 if no peer has spare units.
 //
-// It picks the peer with the most to spare among those without an open ask. A peer that did not answer its last ask comes last.
-// Ties are broken by a hash of the bucket, the peer and this node, so that different nodes ask different peers.
+// It picks the peer with the most to spare, and skips peers whose answer is still awaited. A peer whose last answer never came is
+// chosen last. Ties are broken by a hash of the bucket, the peer and this node, so that different nodes ask different peers.
 func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant) (pos int, spare int64) {
 	var best int64
 	var bestTie uint64
@@ -210,8 +212,8 @@ func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Versio
 	return pos, spare
 }
 
-// usedInWindow returns the milliunits used in the window that ends with subwindow n. own is this node's usage. all is the whole
-// cluster's usage, according to the peers' last updates.
+// usedInWindow returns the milliunits used in the window that ends with subwindow n. The first result is this node's usage. The
+// second is the whole cluster's usage, according to the peers' last updates.
 func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket, n int64) (own, all int64) {
 	g := b.Grid()
 	if ownCountersOnly(v, b) {
@@ -227,7 +229,7 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 	}
 	all = own
 	for i := range b.Peers {
-		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) { // a leaver's usage is part of its heir's report
+		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) { // skip removed nodes; their heirs report their usage
 			used, _, _ := k.SumWindow(g, n)
 			all = min(all+used, table.MaxSum)
 		}
@@ -245,8 +247,8 @@ func (ws *Windows) remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n
 // indexes are the following subwindows.
 type Forecast [rule.SlidingSubwindows]int64
 
-// add adds one node's free milliunits to the forecast that starts at subwindow n. o is the node's share, and c is its counters
-// or nil. The unused rest of a loan counts as free, because it will be returned.
+// add adds one node's free milliunits to the forecast that starts at subwindow n. o is the node's share, and c is its counters or
+// nil. The unused rest of a loan counts as free, because the borrower will return it to the lender.
 func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	var held, left int64
 	for i := g.Subwindows - 1; i >= 0; i-- {
@@ -264,8 +266,8 @@ func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	}
 }
 
-// When returns the earliest time, not before ms, at which cost milliunits are free. Times are Unix milliseconds. The forecast
-// must start at subwindow n, which contains ms.
+// When returns the earliest time, not before ms, at which the forecast has enough free milliunits to pay cost. Times are Unix
+// milliseconds. The forecast must start at subwindow n, and ms must lie in n.
 func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	i := int64(0)
 	for i < g.Subwindows && f[i] < cost {
@@ -274,7 +276,8 @@ func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	return max(g.End(n+i-1), ms)
 }
 
-// ownForecast returns the forecast for this node's share, starting at subwindow n. s is the node's allowance in n.
+// ownForecast returns how much of this node's share will be free in subwindow n and in the following ones. s is the result of
+// evaluate for n.
 func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast) {
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
@@ -286,8 +289,8 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return f
 }
 
-// retryMillis returns the Unix time, in milliseconds, at which the cluster will have cost milliunits free if nothing else is
-// spent.
+// retryMillis returns the Unix time, in milliseconds, at which the cluster will have enough free milliunits to pay cost, if
+// nothing else is spent.
 func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, limit, cost int64, t rule.Instant) int64 {
 	g := b.Grid()
 	n := g.At(t.Millis)

@@ -17,29 +17,34 @@ import (
 //
 //	used + given − received ≤ max(unpledged, the node's highest committed pledge)
 //
-// If the node loses its counters, it continues as if it had taken the pledged amount. If the node is removed, the log accepts
-// no more pledges from it. An heir then gets the rest of its share, which is safe even if the removed node is still running.
+// If the node loses its counters, it continues as if it had taken the pledged amount. If the node is removed, an heir gets the
+// part of its share that it has not pledged. That is safe even if the removed node is still running, because the log accepts no
+// more pledges from it.
 
 const (
-	// unpledged is the number of milliunits that a node may take from any bucket without a log entry. All versions must agree
-	// on it.
+	// unpledged is the number of milliunits that a node may take from any bucket without a pledge. All releases must use the same
+	// value, because an heir assumes that a removed node without a pledge took at most this much.
 	unpledged = 8 * rule.Unit
-	// pledgeSteps sets the step by which a pledge exceeds the current need: at least 1/pledgeSteps of the node's share.
+	// pledgeSteps sets the smallest step: a pledge exceeds the current need by at least 1/pledgeSteps of the node's share.
 	pledgeSteps = 200
-	// pledgeHurry is a duration in nanoseconds. If the next pledge is needed within this time, the step doubles.
+	// pledgeHurry is a duration in nanoseconds. If a node needs a new pledge within this time after the last one, it doubles the
+	// step by which it pledges ahead.
 	pledgeHurry = int64(100e6)
-	// pledgedLoans sets the extra amount that an ask requests in a window with pledges: 1/pledgedLoans of the limit.
+	// pledgedLoans sets how much a node borrows beyond its need in a window with pledges: 1/pledgedLoans of the limit.
 	pledgedLoans = 1000
-	// pledgeTimeout is how many nanoseconds requests wait for a pledge to be committed. After that, their outcome is Undecided.
+	// pledgeTimeout is the longest time, in nanoseconds, that requests wait for a pledge to be committed. After this time, their
+	// outcome is Undecided.
 	pledgeTimeout = int64(400e6)
 )
 
 // needsPledge reports whether this node must pledge before it spends from b.
 func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
 
-// pledgedAvailable returns the milliunits that this node's committed pledge still lets it take from window n of b. If taking
-// need milliunits would come close to the pledge, it queues a higher pledge, up to what the allowance s permits. late is true
-// if a queued pledge has not been committed within pledgeTimeout.
+// pledgedAvailable returns the milliunits that this node's committed pledge still lets it take from window n of b. The result
+// late is true if a queued pledge has not been committed within pledgeTimeout.
+//
+// The parameter need is the milliunits that the caller wants to take. If taking them would nearly use up the pledge,
+// pledgedAvailable queues a higher pledge. That pledge never exceeds the node's current net plus s.available.
 func (ws *Windows) pledgedAvailable(
 	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
 ) (available int64, late bool) {
@@ -72,8 +77,8 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 	sh.Pledges[key] = p
 }
 
-// tryPledged decides whether the node's pledge covers cost milliunits, which the share rule has already allowed. Refused means
-// that the request may wait for a higher pledge.
+// tryPledged decides whether the node's pledge covers the cost, in milliunits. The caller has already checked that the node's
+// share covers it. The outcome Refused means that the request may wait for a higher pledge.
 func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
 	switch available, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
 	case cost <= available:
@@ -84,8 +89,8 @@ func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s
 	return rule.Refused
 }
 
-// awaitsPledge reports whether this node and the responsive peers together have need milliunits free. If so, only a missing
-// pledge can be holding the request back.
+// awaitsPledge reports whether this node and the responsive peers together have enough free milliunits to cover need. If they do,
+// only a missing pledge can be holding the request back.
 func (ws *Windows) awaitsPledge(
 	v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant,
 ) bool {
@@ -100,8 +105,8 @@ func (ws *Windows) awaitsPledge(
 	return need <= 0
 }
 
-// recoverable returns the most milliunits that this node can have taken from window n, whose counters it has lost. The bound
-// comes from the node's pledges. ok is false if the pledges are not known, or if the bound exceeds the node's share.
+// recoverable returns an upper bound on the milliunits that this node took from window n before it lost the window's counters.
+// The bound comes from the node's pledges. ok is false if the pledges are not known, or if the bound exceeds the node's share.
 func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
 	known := ws.Book.Resumed.Load()
 	if !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
@@ -113,8 +118,9 @@ func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return taken, taken <= ws.share(b, v.Governing(b.Span.Begin(n)), limit)
 }
 
-// recoverLost restores this node's share in window n if the counters were lost but a pledge bounds them. It counts the pledged
-// amount as used. Call it before spending or lending.
+// recoverLost gives this node its share of window n back after it has lost the window's counters. It assumes the worst case, and
+// counts everything that the node had pledged as used. It does nothing for a window without pledges. Call it before spending or
+// lending.
 func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
 	if !ws.needsPledge(b) {
 		return
@@ -134,8 +140,8 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 	}
 }
 
-// NextPledges removes up to most pledges from the queue and returns them, so that the caller can propose them to the log. About
-// once a day, it also forgets the pledges of windows that are long over.
+// NextPledges removes pledges from the queue and returns them, so that the caller can propose them to the log. The parameter most
+// limits their number. About once a day, NextPledges also forgets the pledges of windows that are long over.
 func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 	book, horizon := &ws.Book, ws.View.Load().Horizon
 	book.Mu.Lock()
@@ -186,17 +192,20 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 	}
 }
 
-// ResumePledges stores the pledges that earlier processes of this node committed, which makes lost windows recoverable. horizon
-// is in Unix milliseconds, and must have been read after list. The log may have dropped pledges that expired before horizon.
+// ResumePledges stores the pledges that this node committed before it restarted. With them, the node can spend again in windows
+// whose counters it has lost.
+//
+// The log drops expired pledges as its horizon advances, so the node trusts the given list only for pledges that expire after the
+// given horizon (Unix milliseconds). The caller must therefore read the list first and the horizon second.
 func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
 	ws.Pledged(t, list)
 	ws.Book.Resumed.Store(max(horizon, 1))
 	if ws.Book.Used.Load() {
-		ws.MarkAllDirty() // earlier updates may have reported the windows as lost
+		ws.MarkAllDirty() // gossip again, because peers may have been told that this node has no share
 	}
 }
 
-// taken returns the most milliunits that a removed node can have taken from window n of b. list is the list of that node's
+// taken returns an upper bound on the milliunits that a removed node took from window n of b. The given list holds that node's
 // pledges.
 func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	most := int64(unpledged)
@@ -220,7 +229,7 @@ func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) 
 	var entries []roster.HandoffEntry
 	for _, p := range list {
 		if !rule.ValidPledge(p) {
-			return nil, rule.ErrBequest // the pledge comes from a later version
+			return nil, rule.ErrBequest // a newer release made the pledge, for a window that this one does not know
 		}
 		entries = append(entries, roster.HandoffEntry{
 			ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow,

@@ -9,7 +9,8 @@ import (
 func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 	ws.Table = tb
 	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
-	// Records of subwindows come first, because the old records of whole sliding windows are merged into them.
+	// A sliding window can have records in two formats: by subwindow (r.Sliding), or the old format with one count for the whole
+	// window. Restore the subwindows first, because the old counts are merged into them.
 	for _, sliding := range [...]bool{true, false} {
 		for _, r := range c.Restored {
 			if r.Sliding == sliding {
@@ -19,8 +20,8 @@ func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 		}
 	}
 	for _, r := range c.Restored {
-		// A count that a bucket took over from its overflow bucket has no record until the bucket spends in that window. So
-		// charge the bucket with the overflow bucket's count again.
+		// A new bucket starts with the count of its overflow bucket, but that count is not in the bucket's record until the
+		// bucket spends in that window. The restart may have lost the count, so copy it from the overflow bucket again.
 		sh := &ws.Shards[rule.ShardOf(&r.ID)]
 		if b := sh.Get(&r.ID); b != nil {
 			ws.ChargeOverflow(sh, b)
@@ -47,12 +48,13 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		if b = sh.Overflows[r.ID]; b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
 		}
-		// Some of the overflow bucket's members may have had their own counters, whose records did not fit into the file.
+		// If some records did not fit into the file, the buckets that this overflow bucket stands for may have spent more than it
+		// shows. In that case the node cannot prove what it spent in the window.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
 	} else if b = sh.Get(&r.ID); b == nil {
 		if b = sh.Add(&r.ID, r.Span, r.Alg); b == nil {
-			// The shard's index rejects IDs that were crafted to collide. The record's counters cannot be stored, so its
-			// windows count as lost.
+			// The shard's index has rejected the ID, which happens only if IDs were crafted to collide. The record's counters
+			// cannot be stored, so the node gives up its share in all windows up to the record's last one.
 			tb.LostThrough = max(tb.LostThrough, g.Begin(r.N+table.RingLen*int64(rule.Bit(r.Sliding))))
 			return
 		}
@@ -71,14 +73,15 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		}
 		return
 	}
-	// The counters are inexact, because the record does not say under which limit they were spent.
+	// Inexact makes the auditor skip these counters, because the record does not say under which limit they were spent.
 	*b.Open(r.N) = table.Subwindow{
 		N: r.N, Used: r.Ceiling - r.Given, Given: r.Given, Received: r.Received, Slot: r.Slot, Lost: r.Lost, Inexact: true,
 	}
 }
 
-// RestoreDigits adds a sliding window's record to b. The record holds one byte (a base-256 digit) of one counter, for each of
-// several consecutive subwindows. r.Lane selects the counter and the byte.
+// RestoreDigits adds a sliding window's record to b. In the file, each counter (used, lent or borrowed) is split into bytes,
+// called digits: 300 is stored as 44 and 1, because 300 = 44 + 1 × 256. A record holds the same digit of one counter for several
+// consecutive subwindows. r.Lane says which counter and which digit.
 func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 	if r.Slot != table.NoSlot {
 		b.Slots = append(b.Slots, r.Slot)
@@ -88,7 +91,7 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 			continue
 		}
 		w := b.Open(r.N + int64(i))
-		w.Inexact = true // the record does not say under which limit the units were spent
+		w.Inexact = true // the auditor must skip w, because the record does not say which limit applied
 		x := int64(digit) << (r.Lane & 7 * 8) * rule.Unit
 		switch r.Lane >> 3 {
 		case table.CountUsed:
@@ -96,15 +99,18 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 		case table.CountLent:
 			w.Given += x
 		case table.CountBorrowed:
-			if b.Grid().Aligned(w.N) > tb.LostThrough { // otherwise the loan may have been spent without a record
+			// Restore a loan only if no record of the window is missing, because a missing record might show that the loan was
+			// spent.
+			if b.Grid().Aligned(w.N) > tb.LostThrough {
 				w.Received += x
 			}
 		}
 	}
 }
 
-// restoreWholeWindow restores a record in the old format (below level 4), which has one count for a whole sliding window. Its
-// units count as spent in the last subwindow in which the node can have acted.
+// restoreWholeWindow restores a record in the old format, which has one count for a whole sliding window. Releases below level 4
+// (see docs/upgrade.md) wrote that format. The record does not say when its units were spent, so they count in the last subwindow
+// in which the node can have acted.
 func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 	g := b.Grid()
 	n := g.Nearest(r.N, tb.History.Load().LatestWindow())

@@ -9,35 +9,37 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Units are stranded if the cluster as a whole has not used them, but the share rule lets no node spend them. There are three
-// causes:
+// Units are stranded if the cluster as a whole has not used them, but no node may spend them. There are three causes:
 //
 //   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
 //     donor.
-//   - The roster changed less than a window ago. A node whose share grew has the added units only in windows that begin after
-//     the change. A node whose share shrank has those units only in windows that begin before it. The second node must grant
-//     the first node what it has not spent in those earlier windows.
+//   - The roster changed less than a window ago, and moved units from node A's share to node B's. A has those units only in
+//     windows that begin before the change, and B only in windows that begin after it. A subwindow shortly after the change
+//     lies in windows of both kinds, so neither node can spend the units there. A must therefore grant B the units that it has
+//     not spent in the earlier windows.
 //   - The packet with a loan, a return or a grant was lost.
 //
-// No timer looks for stranded units. A node passes them on whenever it sends or receives an ask. If a request needs stranded
-// units, its node starts a search: it asks every node that holds a share, and each of those nodes also resends its earlier
-// transfers. A search also finds units that have moved since the last update.
+// No timer looks for stranded units. A node passes them on whenever it sends or receives a loan request. If a request needs
+// stranded units, its node starts a search: it asks every node that holds a share, and each of those nodes also resends its
+// earlier transfers. A search also finds units that have moved since the last gossip.
 //
-// A return is a loan in the opposite direction, in the same subwindow. A grant is debited in the last subwindow under the old
-// roster, and raises the receiver's share in the windows that contain that subwindow. The giver checks only the windows that
-// have not ended yet. So the receiver counts a grant only from the subwindow in which the grant was made.
+// A return is booked like a loan in the opposite direction, in the subwindow of the original loan. A grant is debited in the last
+// subwindow under the old roster, and raises the receiver's share in the windows that contain that subwindow. The giver checks
+// that the units are free only in the windows that have not ended yet, so it may have spent them in earlier windows. The receiver
+// may therefore use a grant only in the subwindow in which the grant was made, and in later ones.
 
 const (
-	// searchPause is for how many nanoseconds a node does not search for a bucket's units after a search has failed.
+	// searchPause is the pause, in nanoseconds, after a search for a bucket's stranded units has found too few.
 	searchPause = int64(100e6)
-	// maxFailedSearches is how often searchPause doubles if searches keep failing.
+	// maxFailedSearches is the maximum number of times that searchPause doubles while searches keep failing.
 	maxFailedSearches = 5
-	// repeatNanos is the minimum time between two resends of a bucket's transfer counters.
+	// repeatNanos is the minimum time between two calls of ResendTransfers for a bucket.
 	repeatNanos = int64(4e6)
 )
 
-// holders calls visit once for each other node that holds a share in a window that contains subwindow n. It passes the newest
-// of the rosters up to n that lists the node, and the node's position in that roster.
+// holders calls visit once for each other node that holds a share in a window that contains subwindow n. It passes a roster that
+// lists the node, and the node's position in that roster. If several rosters list the node, it passes the newest one that is in
+// force by subwindow n.
 func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version, pos int)) {
 	last := v.IndexAt(g.Begin(n))
 	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); i <= last; i++ {
@@ -54,9 +56,9 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 	}
 }
 
-// worthSearch reports whether a search could find need milliunits in subwindow n. left is what the cluster has not used, in
-// milliunits. Shares that are lost, or that belong to peers that cannot be asked, are subtracted from left. While searches are
-// paused, the result is false.
+// worthSearch reports whether asking all peers (a search) could yield the needed milliunits in subwindow n. The parameter left is
+// the milliunits that the cluster has not used. Of those, a search cannot get the shares of nodes that have lost their counters,
+// or of peers that cannot be asked. During the pause after a failed search, the result is false.
 func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
@@ -83,8 +85,8 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n,
 	return reachable && left >= need
 }
 
-// noteFailedWait records that a request for b has waited in vain. If the node has just searched, it pauses further searches for
-// b.
+// noteFailedWait records that a request for b has waited for a loan in vain. If the node has just asked all peers (a search), it
+// pauses further searches for b.
 func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	if t.Mono >= b.Ask.SearchFrom && t.Mono < b.Ask.SearchedAt+table.StaleNanos && b.Ask.SearchedAt != 0 {
 		b.Ask.SearchFrom = t.Mono + searchPause<<b.Ask.FailedSearches
@@ -92,9 +94,9 @@ func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	}
 }
 
-// passOnStranded passes on the units that are stranded on this node, as seen from subwindow n. It returns the unused loans of
-// earlier subwindows, and makes the grants that a roster change requires. If search is true, it also resends the window's
-// transfer counters.
+// passOnStranded sends the units that this node holds but cannot spend in subwindow n to the nodes that can. It gives back the
+// unused loans of earlier subwindows. After a roster change, it also gives the part of its share that it lost to the nodes that
+// gained it. If search is true, it resends the totals of its earlier transfers too, in case a packet was lost.
 func (ws *Windows) passOnStranded(
 	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox,
 ) {
@@ -131,8 +133,11 @@ func (ws *Windows) passOnStranded(
 	}
 }
 
-// returnRest returns rest milliunits, the unused loans of subwindow j, to their donors. After a restart or a leave, the donors
-// are no longer known. If search is true, what remains therefore goes to any peer that has reported a positive net in j.
+// returnRest gives the unused loans of subwindow j back to the peers that lent them. The parameter rest is the unused amount in
+// milliunits.
+//
+// The lenders are unknown if this node has restarted, or has inherited the loan from a removed node. So if search is true, any
+// amount that is left goes to the peers that have used or lent more in j than they received.
 func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
 	w := ws.Subwindow(b, j)
 	if w == nil {
@@ -170,12 +175,13 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 	return sum
 }
 
-// grant gives the units that this node loses in a roster change to the nodes that gain them. change is the first subwindow
-// under the new roster, and n is the current subwindow. The node grants only what is still free in the windows that begin
-// before the change.
+// grant gives the units that this node loses in a roster change to the nodes that gain them. The parameter change is the first
+// subwindow under the new roster, and n is the current subwindow. The node gives only what is still free in the windows that
+// begin before the change.
 //
-// The nodes' losses are laid end to end in the order of the old roster, and their gains in the order of the new roster. A node
-// grants to the nodes whose gains overlap its loss, so all nodes agree on the pairs without a message.
+// All nodes agree without a message on who gives to whom. The losses are laid end to end in the order of the old roster, and the
+// gains in the order of the new roster. A node gives to the nodes whose gains overlap its loss. For example, A loses 2 units and
+// B loses 1, while C gains 1 and D gains 2. Then A gives 1 each to C and D, and B gives 1 to D.
 func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
@@ -212,8 +218,8 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 	}
 }
 
-// transfer debits amount milliunits from subwindow w, and sends them to a peer that has not asked for them. It reports false if
-// the peer is suspected to be down, or if w cannot hold another transfer counter.
+// transfer debits the given amount of milliunits from subwindow w, and sends them to a peer that has not asked for them. It
+// reports false if the peer is suspected to be down, or if w has no room to count the transfers to this peer.
 func (ws *Windows) transfer(
 	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64, t rule.Instant, out *wire.Outbox,
 ) bool {
@@ -227,8 +233,8 @@ func (ws *Windows) transfer(
 	return c != nil
 }
 
-// ResendTransfers sends this node's outgoing transfer counters again, for the window that ends with subwindow n. That repairs
-// lost packets.
+// ResendTransfers tells each peer again how much this node has transferred to it in the window that ends with subwindow n. If a
+// packet with a transfer was lost, the peer thus still gets the units.
 func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out *wire.Outbox) {
 	var all []wire.Transfer
 	for i := range b.Subwindows {
@@ -250,8 +256,8 @@ func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out
 	}
 }
 
-// sendTransfers adds a packet with transfer counters for the peer to out. transfers must not be empty, and the earliest
-// subwindow must come first.
+// sendTransfers adds a packet to out that tells the peer the running totals of this node's transfers to it. The slice must not be
+// empty, and its earliest subwindow must come first.
 func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox) {
 	m := wire.TransferMessage{
 		Receiver: ws.Peers.At(peer).Hash, BucketName: wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
@@ -263,7 +269,8 @@ func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, transfers []wire.
 	})
 }
 
-// onTransfers credits transfers that a peer sent without an ask: returns, grants and resent loans.
+// onTransfers credits units that a peer sent without being asked: returned loans, grants after a roster change, and loans that
+// were sent again.
 func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wire.TransferMessage) {
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -274,8 +281,8 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		return
 	}
 	for _, x := range m.Transfers {
-		// A loan is valid only for the process that it was made to. A grant is part of the node's share, so it is valid for
-		// every process.
+		// A loan is valid only for the process that it was made to, because an earlier process of this node may have spent it. A
+		// grant after a roster change is part of the node's share, so it stays valid after a restart.
 		if x.Kind == wire.TransferGrant || x.Inc == ws.Inc {
 			x.Peer, x.Inc = from, h.Inc
 			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)

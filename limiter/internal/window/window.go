@@ -21,22 +21,25 @@ import (
 
 // Windows implements fixed and sliding windows on the buckets of a table.
 //
-// Throughout this package, n is the number of a subwindow, and t is the time of the operation. A limit is in units. Other
-// amounts are in milliunits unless a comment says otherwise. A node's net is used + given − received.
+// Throughout this package, n is the number of a subwindow, and t is the time of the operation. A limit is in units. Other amounts
+// are in milliunits (thousandths of a unit) unless a comment says otherwise. A node's net is used + given − received. An ask is a
+// message that requests a loan. An update is a gossip message with a node's counters.
 type Windows struct {
 	*table.Table
 	Book       table.PledgeBook // the state of the pledges that all shards share
-	NoHeadroom bool             // set only by tests, to make every decision evaluate the share rule
+	NoHeadroom bool             // set only by tests, to turn off the cache of decisions (see headroom.go)
 }
 
-// Try charges c to b in memory, if this node's share allows it. After an admission, the caller must call Commit or Undo before
-// it unlocks the shard.
+// Try adds the cost of c to b's counters in memory, if this node's share allows it. If the outcome is Admitted, the caller must
+// call Commit or Undo before it unlocks the shard.
 func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	g := b.Grid()
 	n := g.At(t.Millis)
 	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 &&
 		v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
-		return rule.Undecided // the overflow bucket does not know what the bucket spent under its other ID
+		// The bucket was reset, and has just returned to its original ID. Part of the window was therefore counted under another
+		// ID, and the overflow bucket does not know how much.
+		return rule.Undecided
 	}
 	SetLimit(b, c.Rule.Limit)
 	ws.recoverLost(sh, v, b, n, c.Rule.Limit, t)
@@ -68,8 +71,9 @@ func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 	}
 }
 
-// Commit makes the charge of Try final, and may ask a peer for a loan ahead of need. It writes the record at once, because the
-// response goes out as soon as the locks are released.
+// Commit makes the charge of Try final. If the share is nearly used up, it may also ask a peer for a loan. It writes the bucket's
+// record at once, because the response goes out as soon as the locks are released, and a crash must not lose the count of an
+// admitted request.
 func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
@@ -91,8 +95,10 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 }
 
 // Report fills in the verdict's remaining units, reset time and retry time. It returns why the charge was not admitted, or 0 if
-// it was. counted is false if the caller only peeks, so that the auditor does not see a refusal. last is true if the request
-// has waited for a loan without success.
+// it was admitted.
+//
+// The parameter counted is false if the caller only looks at the bucket; a refusal is then not recorded for the auditor. The
+// parameter last is true if the request has waited for a loan without success.
 func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
@@ -104,7 +110,8 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		verdict.RetryAfter = 1
 		return ws.whyUndecided(v, c, t)
 	case b == nil:
-		// The bucket had spent nothing, and was evicted for another charge of the same request. Only the window is known.
+		// The bucket had spent nothing, and was evicted to make room for another bucket of the same request. Without its
+		// counters, only the reset time can be reported.
 	case verdict.Outcome == rule.Refused:
 		left := ws.remaining(sh, v, b, n, c.Rule.Limit)
 		if counted {
@@ -118,7 +125,9 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
 		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
-			at = t.Millis + 1 // a loan may still be in transit, where no node's counters show it
+			// A peer's answer was recently overdue, so a loan may still be in transit, where no node's counters show it. Tell the
+			// client to retry soon.
+			at = t.Millis + 1
 		}
 		why = ws.WhyRefused(v, b, c, st.lost, t, last)
 	default:
