@@ -1,7 +1,7 @@
 // Package clock remembers at which wall-clock times a node may have spent, across restarts and jumps of the clock. [History] is
 // that knowledge, and [HighWaterFile] stores it. [Monotonic] is a clock that also runs while the machine is suspended.
 //
-// The guarantee: a node acts only on a time that its history allows, and the history is on disk before it is used. So after any
+// The guarantee: a node acts only at a time that its history allows, and the history is on disk before it is used. So after any
 // crash, the node knows every window in which it may have spent.
 package clock
 
@@ -23,19 +23,19 @@ type Monotonic struct {
 	mono func() int64
 	// started is the time at which NewMonotonic was called.
 	started time.Time
-	// offset is boot() minus mono() when NewMonotonic was called.
+	// offset is boot() minus mono() when NewMonotonic was called. That difference grows by the length of each later suspension.
 	offset int64
 	state  atomic.Pointer[clockState]
 }
 
-// clockState is the result of the last comparison of the clocks.
+// clockState is the result of the last check for a suspension of the machine (see Monotonic.compare).
 type clockState struct {
 	ahead int64 // the wall clock minus Go's monotonic clock, in nanoseconds
 	slept int64 // the total time for which the machine was suspended since NewMonotonic, in nanoseconds
 }
 
-// clockShift is how many nanoseconds the wall clock may shift against Go's monotonic clock before Monotonic reads the boot clock
-// again. It is a thousandth of a lease's duration.
+// clockShift is the number of nanoseconds by which the wall clock may shift against Go's monotonic clock before Monotonic checks
+// whether the machine was suspended. It is a thousandth of a lease's duration.
 const clockShift = int64(1e6)
 
 // NewMonotonic returns a clock that starts at 0 now.
@@ -53,8 +53,8 @@ func (c *Monotonic) start(wall int64) {
 	c.state.Store(&clockState{ahead: wall})
 }
 
-// Split converts a result of time.Now into the arguments of At. wall is in Unix nanoseconds. mono is the nanoseconds since
-// NewMonotonic by Go's monotonic clock.
+// Split converts a result of time.Now into the arguments of [Monotonic.At]. wall is in Unix nanoseconds. mono is the number of
+// nanoseconds since NewMonotonic, by Go's monotonic clock.
 func (c *Monotonic) Split(now time.Time) (wall, mono int64) {
 	return now.UnixNano(), int64(now.Sub(c.started))
 }
@@ -68,7 +68,8 @@ func (c *Monotonic) At(wall, mono int64) int64 {
 	return mono + s.slept
 }
 
-// compare reads the boot clock to find out whether the machine was suspended. It stores and returns the state that follows s.
+// compare finds out whether the machine was suspended, by comparing the time since boot with Go's monotonic clock, which stops
+// during a suspension. s is the current state. compare stores and returns the new state.
 func (c *Monotonic) compare(wall, mono int64, s *clockState) *clockState {
 	next := &clockState{ahead: wall - mono, slept: s.slept}
 	// The two clocks cannot be read at the same moment, so a difference of up to clockShift is ignored.

@@ -11,7 +11,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// HighWaterFile is the file that stores the node's incarnation and its clock history: the times at which it may have acted.
+// HighWaterFile is the file that stores the node's incarnation (a number that rises with each start) and its clock history: the
+// times at which it may have acted. The history consists of epochs, periods in which the wall clock did not jump.
 //
 // The file holds two copies, which are written in turn, so a torn write leaves the other copy intact. A copy consists of these
 // 64-bit little-endian words:
@@ -19,15 +20,15 @@ import (
 //	magic · generation · incarnation · high-water mark · hash of these four words ·
 //	number of epochs · for each epoch: From, To, MinWindow, Ended, Boot · hash of all preceding words
 //
-// The high-water mark is in Unix milliseconds. The node has never acted at a later time. Earlier versions wrote no epochs. If a
+// The high-water mark is in Unix milliseconds. The node has never acted at a later time. Earlier releases wrote no epochs. If a
 // copy has no valid epochs, the node may have acted at any time up to the high-water mark.
 type HighWaterFile struct {
 	f *os.File
-	// generation counts the writes. The copy with the higher generation is the newer one.
+	// generation counts the writes. Of the two copies of the data in the file, the one with the higher generation is newer.
 	generation uint64
-	// Inc is the incarnation that was last read or written. It is 0 in a new file.
+	// Inc is the incarnation (the number of the node's start) that was last read or written. It is 0 in a new file.
 	Inc uint64
-	// Past holds the clock epochs that the file contained when it was opened.
+	// Past holds the periods in which earlier processes may have acted, as the file recorded them when it was opened.
 	Past []Epoch
 	// Leaving is true if the node is leaving the cluster permanently. The file stores this as a different magic number.
 	Leaving bool
@@ -37,22 +38,22 @@ const (
 	// HighWaterName is the name of the high-water file in the limiter's directory.
 	HighWaterName = "limits.mark"
 
-	// HighWaterMagic is the first word of each copy in the file.
+	// HighWaterMagic is the first word of each of the two copies of the data in the high-water file.
 	HighWaterMagic = 0x314b52414d4c5553
 	// leaveMagic replaces HighWaterMagic if the node is leaving permanently.
 	leaveMagic = 0x31455641454c5553
-	// highWaterWords is the number of words at the start of a copy, up to and including the first hash.
+	// highWaterWords is the number of words in the fixed part of the file's data, from the magic number through the first hash.
 	highWaterWords = 5
-	// copyStride is the byte offset of the second copy.
+	// copyStride is the byte offset of the second copy of the data in the file.
 	copyStride = 4096
-	// epochWords is the number of words that one epoch takes.
+	// epochWords is the number of words that one Epoch takes in the file.
 	epochWords = 5
-	// maxCopyLen is the length in bytes of a copy with MaxEpochs epochs.
+	// maxCopyLen is the largest length in bytes of one copy of the file's data. Such a copy holds MaxEpochs epochs.
 	maxCopyLen = 8 * (highWaterWords + 1 + epochWords*MaxEpochs + 1)
 )
 
 // OpenHighWater opens or creates the high-water file in dir, and locks it. fresh is true if the file was missing or empty. The
-// error is [rule.ErrInUse] if the file cannot be locked, and [rule.ErrDamaged] if neither copy is valid.
+// error is [rule.ErrInUse] if the file cannot be locked, and [rule.ErrDamaged] if both copies of its data are invalid.
 func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	path := filepath.Join(dir, HighWaterName)
 	f, err := os.OpenFile(path, os.O_RDWR, 0o600)
@@ -80,7 +81,8 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	return m, fresh, nil
 }
 
-// read loads the newest valid copy into m. found is true if there is a valid copy. empty is true if the file has no content.
+// read loads the newer valid one of the file's two copies of the data into m. found is true if either copy is valid. empty is
+// true if the file has no content.
 func (m *HighWaterFile) read() (found, empty bool, err error) {
 	st, err := m.f.Stat()
 	if err != nil {
@@ -105,21 +107,21 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 		}
 		found = true
 		m.generation, m.Inc, m.Past = w[1], w[2], readEpochs(w[:])
-		// A leave is never undone, so the older copy counts too.
+		// A node that has begun to leave the cluster never stays, so Leaving remains true even if only the older copy says so.
 		m.Leaving = m.Leaving || w[0] == leaveMagic
 	}
 	return found, false, nil
 }
 
-// readEpochs returns the epochs in w, which holds the words of one copy. If the copy has no valid epochs, readEpochs returns a
-// single epoch that covers all time up to the high-water mark.
+// readEpochs decodes the periods in which the node may have acted from w, the words of one copy of the file's data. If w holds no
+// valid list of periods, readEpochs returns a single period that covers all time up to the high-water mark.
 func readEpochs(w []uint64) (list []Epoch) {
 	count := w[highWaterWords]
 	end := highWaterWords + 1 + epochWords*int(min(count, MaxEpochs))
 	if count == 0 || count > MaxEpochs || w[end] != HashWords(w[:end]...) {
 		highWater := int64(w[3])
 		if highWater == 0 {
-			return nil // The first process died before it acted.
+			return nil // No high-water mark was ever set, so the node has never acted.
 		}
 		return []Epoch{{From: LongAgo, To: highWater, Ended: highWater}}
 	}

@@ -14,56 +14,59 @@ import (
 // Each jump begins a new epoch. Each epoch records separately in which windows the node may have acted, and which windows'
 // counters may have been dropped. So a wrong clock costs nothing in the windows that this node's clock never reached.
 //
-// A node with strict isolation decides nothing beyond the horizon, so its epochs cover no window that begins there. An epoch is
-// written to the [HighWaterFile] before it is used.
+// Unless limits.on_isolation is "available", a node decides nothing in windows that begin after the horizon, so its epochs do not
+// cover such windows. An epoch is written to the [HighWaterFile] before it is used.
 //
-// Two simpler designs do not work. The horizon cannot replace the epochs, because a single node raises its own horizon.
-// Distrusting the clock for some minutes after a jump would make a node that boots with a slow clock refuse requests for that
-// long.
+// Two simpler designs do not work. The first is to rely on the horizon to stop a wrong clock, but a cluster of one node raises
+// the horizon by that same clock. The second is to distrust the clock for some minutes after a jump, but a node that boots with a
+// slow clock would then refuse requests for those minutes.
 type Epoch struct {
 	// From is a lower bound on the clock readings at which the node acted in this epoch.
 	From int64
 	// To is an upper bound on the start time of every window in which the node acted in this epoch.
 	To int64
-	// MinWindow is a number of milliseconds. Every window in which the node acted in this epoch is longer. It is 0 unless the
-	// clock was beyond the horizon. In that case, the node acted only in windows long enough to reach from the horizon to the
-	// clock.
+	// MinWindow is a length in milliseconds: in this epoch, the node acted only in longer windows. It is 0 unless the clock was
+	// beyond the horizon. For example, with a clock ten minutes beyond the horizon, the node acts only in windows that began
+	// before the horizon and are still open. These are at least ten minutes long.
 	MinWindow int64
-	// Ended is the time that decides whether this epoch's windows are old enough to be dropped. In the current epoch, it follows
-	// the wall clock. In an earlier epoch, it advances with the monotonic clock, as if the wall clock had not jumped. This keeps
-	// the windows to which the wall clock may jump back. While the wall clock is behind Ended, Ended does not advance.
+	// Ended is the time against which the age of this epoch's windows is measured, to decide when their counters may be dropped.
+	// In the current epoch, it follows the wall clock. After a jump, it advances as if the clock had not jumped. For example, a
+	// minute after a jump from 12:00 to 15:00 it is 12:01, so the windows of 12:01 are kept in case the clock jumps back. While
+	// the wall clock is behind Ended, Ended does not advance.
 	Ended int64
-	// Last is an upper bound on the clock readings at which the node acted. It is set when a jump ends the epoch. It is not
-	// stored on disk, because the spending of an earlier process is never audited.
+	// Last is an upper bound on the clock readings at which the node acted. It is set when a jump of the clock ends the epoch. It
+	// is not stored on disk, because it matters only to the auditor, which skips the spending of earlier processes.
 	Last int64
-	// Boot is a hash of the machine's boot ID during the epoch, or BootUnnamed or BootUnknown.
+	// Boot is a hash of the machine's boot ID (which changes with each reboot) during the epoch, or BootUnnamed or BootUnknown.
 	Boot uint64
-	// EarlierProcess is true if the epoch belongs to an earlier process of this node. Only the records file then proves what the
-	// node spent, and only if the boot ID is still the same.
+	// EarlierProcess is true if the epoch lies before the node's last restart. What the node spent in such an epoch is known only
+	// from the records file, and only if the boot ID is still the same.
 	EarlierProcess bool
 }
 
 const (
-	// StepMillis is how far the wall clock may shift against the monotonic clock between two renewals of the history. A larger
-	// shift is a jump, and begins a new epoch.
+	// StepMillis is the most that the wall clock may shift against the monotonic clock between two renewals of the History. A
+	// larger shift counts as a jump of the clock, and begins a new Epoch.
 	StepMillis = int64(1000)
-	// MaxEpochs is the most epochs that a history holds. MergeExcess merges any further epochs with their neighbours.
+	// MaxEpochs is the most epochs (periods without a jump of the clock) that a History holds. MergeExcess enforces it.
 	MaxEpochs = 12
-	// MaxOpenEpochs limits how many of this process's epochs keep their windows after the clock has jumped forward. The windows
-	// are kept in case the clock jumps back.
+	// MaxOpenEpochs limits the memory that forward jumps of the clock cost. After such a jump, the node keeps the counters of the
+	// period (Epoch) that the clock left, in case it jumps back. It does so for at most this many periods.
 	MaxOpenEpochs = 2
 
 	// LongAgo is a time before every real clock reading. It is far enough from the smallest int64 that sums do not overflow.
 	LongAgo = math.MinInt64 / 4
 
-	// BootUnnamed is the Boot of an epoch from an earlier version, which did not store the boot ID.
+	// BootUnnamed is the Epoch.Boot of an epoch that was written by an earlier release, which did not store the boot ID.
 	BootUnnamed = 0
-	// BootUnknown is the Boot of an epoch that cannot be tied to one boot. No record proves what the node spent in such an epoch.
+	// BootUnknown is the Epoch.Boot of an epoch that cannot be tied to one boot of the machine. Records are valid for only one
+	// boot, so no record proves what the node spent in such an epoch.
 	BootUnknown = 1
 )
 
-// Touches reports whether, during this epoch, the node may have acted in any of the subwindows from first to last, inclusive. It
-// allows a margin of skewMillis, because a node also answers asks for subwindows that lie within the skew bound of its clock.
+// Touches reports whether, during this epoch, the node may have acted in any of the subwindows from first to last, inclusive. A
+// subwindow that ended up to skewMillis before the epoch counts too, because the node may have lent units of it to a peer whose
+// clock was behind.
 func (s *Epoch) Touches(g rule.Grid, first, last, skewMillis int64) bool {
 	return g.Begin(first) <= s.To && g.End(last)+skewMillis >= s.From &&
 		g.End(first)-g.Begin(first)+int64(rule.Bit(first < last)) > s.MinWindow
@@ -74,9 +77,9 @@ func (s *Epoch) Touches(g rule.Grid, first, last, skewMillis int64) bool {
 type History struct {
 	// HighWater is the high-water mark in Unix milliseconds. The node must not act at a later clock reading.
 	HighWater int64
-	// Epochs lists the clock epochs. If EpochNumber is not 0, Epochs[0] is the current epoch.
+	// Epochs holds the periods in which the wall clock did not jump. If EpochNumber is not 0, Epochs[0] is the current one.
 	Epochs []Epoch
-	// EpochNumber counts the epochs of this process. It is 0 until the first epoch begins.
+	// EpochNumber is 0 until this process may first act. It then becomes 1, and rises with each jump of the wall clock.
 	EpochNumber uint64
 	// Millis is the wall clock when the history was created, in Unix milliseconds.
 	Millis int64
@@ -89,14 +92,14 @@ func (h *History) Allows(ms int64) bool {
 	return h.EpochNumber != 0 && ms >= h.Epochs[0].From && ms <= h.HighWater
 }
 
-// BehindHorizon reports whether an earlier horizon cut the current epoch short, and the horizon has advanced since. The node may
-// act in the new windows only after the history has been renewed.
+// BehindHorizon reports whether the history still ends at an old horizon, although the given horizon is later. The node may act
+// in the windows between the two horizons only after the history has been renewed.
 func (h *History) BehindHorizon(horizon int64) bool {
 	return h.EpochNumber != 0 && h.Epochs[0].To < min(h.HighWater, horizon)
 }
 
 // LatestWindow returns an upper bound, in Unix milliseconds, on the start time of every window in which this node has ever acted.
-// It returns 0 if the history has no epoch.
+// It returns 0 if the history is empty.
 func (h *History) LatestWindow() (to int64) {
 	for i := range h.Epochs {
 		to = max(to, h.Epochs[i].To)
@@ -104,7 +107,7 @@ func (h *History) LatestWindow() (to int64) {
 	return to
 }
 
-// MaxMillis returns the latest of the high-water mark and all epochs' To and Ended, in Unix milliseconds.
+// MaxMillis returns the latest time that occurs in the history as HighWater, Epoch.To or Epoch.Ended, in Unix milliseconds.
 func (h *History) MaxMillis() int64 {
 	latest := h.HighWater
 	for i := range h.Epochs {
@@ -113,9 +116,9 @@ func (h *History) MaxMillis() int64 {
 	return latest
 }
 
-// Unproven returns the time, in Unix milliseconds, up to which windows are lost if the node has no valid records file for the
-// given boot. It skips the epochs that are known to belong to other boots, because each of those tells more exactly which windows
-// it lost.
+// Unproven returns the time, in Unix milliseconds, up to which the node cannot prove its spending if the records file of the
+// given boot is missing or invalid. Periods (epochs) from other boots do not raise the result. No record counts for them anyway,
+// and the node gives up exactly the windows that they cover, rather than all windows up to some time.
 func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	for i := range past {
 		if epoch := &past[i]; epoch.Boot == BootUnnamed || epoch.Boot == boot {
@@ -125,9 +128,9 @@ func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	return lostThrough
 }
 
-// Absorb merges an earlier epoch into the current epoch s, and reports whether it did. ms is the wall clock in Unix milliseconds.
-// The earlier epoch must belong to this process, and s must continue it or have passed it. Such a merge loses nothing: the merged
-// epoch touches only windows that one of the two epochs touched.
+// Absorb merges an earlier epoch (a period without a jump of the clock) into the current epoch s, and reports whether it did. ms
+// is the wall clock in Unix milliseconds. The earlier epoch must belong to this process, the clock must have passed its end, and
+// no gap may lie between its end and the start of s. So the merged epoch covers no window that neither of the two covered.
 func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 	if earlier.EarlierProcess || max(earlier.Ended, earlier.Last) > ms || earlier.From < s.From && earlier.To < s.From-skewMillis {
 		return false
@@ -136,12 +139,12 @@ func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 	return true
 }
 
-// MergeExcess merges neighbouring epochs until at most MaxEpochs remain. It leaves list[0], the current epoch, alone. ms is the
-// wall clock in Unix milliseconds.
+// MergeExcess merges neighbouring epochs (periods without a jump of the clock) until at most MaxEpochs remain. It leaves list[0],
+// the current epoch, alone. ms is the wall clock in Unix milliseconds.
 //
-// It prefers pairs on the same side of ms, then pairs from the same boot, then the pair with the smallest gap. The merged epoch
-// also covers the gap, in which the node did nothing. So a merge can cost the node its shares in the gap, but never admits too
-// much.
+// It prefers two epochs that both begin before ms or both after it, then two from the same boot, then the two with the smallest
+// gap between them. The merged epoch also covers the gap, as if the node had spent there. So a merge can cost the node its shares
+// in the gap, but never lets it admit too much.
 func MergeExcess(list []Epoch, ms int64) []Epoch {
 	if len(list) <= MaxEpochs {
 		return list

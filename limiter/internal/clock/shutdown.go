@@ -11,22 +11,22 @@ const CleanShutdownName = "limits.seal"
 
 // CleanShutdown is a note on disk that keeps the mapped files valid across a reboot.
 //
-// Normally a mapped file is valid only during the boot that wrote it, because any of its pages may not have reached the disk. At
-// a clean shutdown, the limiter flushes the files and then sets Closed in this note. After the reboot, the node keeps using the
-// boot ID that the files carry.
+// Normally a mapped file is valid only during the boot that wrote it, because any of its pages may not have reached the disk. So
+// each file carries a boot ID, and is rejected under another ID. At a clean shutdown, the limiter flushes the files and then sets
+// Closed in this note. After the reboot, the node therefore keeps using the old boot ID, and the files stay valid.
 type CleanShutdown struct {
-	Incarnation uint64 `json:"incarnation"` // the incarnation of the process that wrote the note
+	Incarnation uint64 `json:"incarnation"` // the number of the node's start whose process wrote the note
 	Boot        string `json:"boot"`        // the machine's real boot ID while that process ran
 	Name        string `json:"name"`        // the boot ID that the mapped files carry
 	Closed      bool   `json:"closed"`      // true once the mapped files have been flushed to disk
 }
 
-// OpenCleanShutdown returns the note for the starting process, whose incarnation is inc. boot is the machine's boot ID, and
-// before is the incarnation of the previous process. If that process shut down cleanly or ran during the same boot, the new note
-// keeps the Name of the old note.
+// OpenCleanShutdown returns the note for the starting process. boot is the machine's boot ID. The parameters before and inc are
+// the incarnations (the numbers of the starts) of the previous process and of this one. If the previous process shut down cleanly
+// or ran during the same boot, the new note keeps the Name of the old note, so the mapped files stay valid.
 //
-// The old note counts only if it carries the incarnation before. So it becomes invalid as soon as any later process writes its
-// incarnation to the high-water file, even if that process is of a version that writes no notes.
+// The old note counts only if the previous process wrote it. So it becomes invalid as soon as any later process writes its
+// incarnation to the high-water file, even a process of a release that writes no notes.
 func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	s := CleanShutdown{Incarnation: inc, Boot: boot, Name: boot}
 	var old CleanShutdown

@@ -1,8 +1,9 @@
-// Package mapped maps files into memory ([Map]), and has the file in which token buckets outlive a restart ([TokenFile]).
+// Package mapped maps files into memory ([Map]). It also implements the file that keeps token buckets across a restart
+// ([TokenFile]).
 //
 // The guarantee: a store to mapped memory survives the death of the process, without a system call. It survives a reboot only
-// after [Sync]. All blocks of a file are allocated before it is mapped, so a full disk is an error at the start and never a
-// crash later.
+// after [Sync]. All disk blocks of a file are allocated before it is mapped, so a full disk makes Map fail, and never crashes the
+// process later.
 package mapped
 
 const (

@@ -9,9 +9,9 @@ import (
 	"unsafe"
 )
 
-// Map maps the file at path into memory, so that stores to words change the file. If size is -1, Map opens an existing file at
-// its current size. Otherwise it creates a new file of size bytes. If an existing file has an impossible size, Map returns no
-// words and no error.
+// Map maps the file at path into memory, so that a store to the returned slice changes the file. If size is -1, Map opens an
+// existing file at its current size. Otherwise it creates a new file of size bytes. If an existing file has a size that the
+// limiter never writes, Map returns an empty slice and no error.
 //
 // Map allocates all disk blocks of the file. Otherwise the first store to a hole in the file would kill the process on a full
 // disk.

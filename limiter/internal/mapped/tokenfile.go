@@ -18,39 +18,44 @@ import (
 // for twice the time that the bucket takes to fill. The file uses the machine's byte order.
 //
 // Times in the file are nanoseconds on the "file clock". While a process runs, the file clock advances with the monotonic clock.
-// Between two processes, it advances only by the time that has certainly passed. So a jump of the wall clock never adds a token.
+// From the end of one process to the start of the next, it advances only by the time that has certainly passed. So a jump of the
+// wall clock never adds a token.
 
 const (
 	tokensName  = "limits.tokens"
 	tokensMagic = 0x314b4f54_4c554c53
-	// TokenWays is the number of buckets that can have their own record in one set of the hash table.
+	// TokenWays is the number of buckets that can have their own record in one row (a tokenSet) of the token file's hash table.
 	TokenWays = 16
-	// RecordMargin is how many nanoseconds a record stays valid beyond its refill time. The margin covers leases that are still
-	// running, and the time that it takes to collect a spend summary.
+	// RecordMargin is the number of nanoseconds for which a record stays valid after its bucket would have refilled. The margin
+	// covers leases that are still running, and the time that the nodes take after a roster change to tell each other when they
+	// last spent from each bucket.
 	RecordMargin = int64(20e9)
-	// MaxSummarySlots is the largest number of slots in a spend summary. It also limits the number of sets in the token file.
+	// MaxSummarySlots is the largest number of slots in a spend summary, the hash table in which nodes tell each other when they
+	// last spent from each token bucket. It also limits the number of rows in the token file.
 	MaxSummarySlots = 1 << 20
 )
 
 // tokenHeader is the layout of the start of the token file.
 type tokenHeader struct {
 	magic uint64
-	// boot is a hash of the boot ID under which the file is valid.
+	// boot is a hash of the machine's boot ID, which changes with each reboot. The file is valid only under this ID.
 	boot uint64
-	// inc is the incarnation of the last process that used the file. If a later process has run without the file, as other
-	// versions do, the file lacks that process's spending and is invalid.
+	// inc is the incarnation (the number of the start) of the last process that used the file. A later process may have run
+	// without the file, for example an older release. The file then lacks that process's spending, so it is invalid.
 	inc uint64
-	// Since is the time on the file clock at which recording began. The file says nothing about earlier spending.
+	// Since is the time at which recording began, on the file's own clock. The file says nothing about earlier spending.
 	Since int64
-	// clock is the file clock at the last call of Stamp.
+	// clock is the time on the file's own clock, which continues across restarts, at the last call of Stamp. It is in
+	// nanoseconds.
 	clock atomic.Int64
 	// wall is the wall clock at the last call of Stamp, in Unix milliseconds.
 	wall atomic.Int64
 	// uptime is the machine's uptime at the last call of Stamp, in nanoseconds.
 	uptime atomic.Int64
-	// Lent is the time on the file clock by which all leases that this node has given out will have ended.
+	// Lent is the time, on the file's own clock, by which all leases that this node has given out will have ended.
 	Lent atomic.Int64
-	// Used is true once the file has a record. Until then, readers skip the sets, so their pages are never loaded into memory.
+	// Used is true once the file has a record. Until then, readers skip the hash table, so its pages are never loaded into
+	// memory.
 	Used atomic.Bool
 }
 
@@ -58,7 +63,8 @@ type tokenHeader struct {
 type tokenSet struct {
 	tags [TokenWays]atomic.Uint64 // tags[i] is the TokenTag of the bucket that owns ways[i], or 0
 	ways [TokenWays]TokenRecord
-	// Overflow is the shared record of all buckets that found no free record in ways. It counts these buckets as empty.
+	// Overflow is the shared record of all buckets that found no free record in ways. It cannot tell them apart, so it records
+	// that they all had no tokens left.
 	Overflow TokenRecord
 }
 
@@ -66,15 +72,15 @@ type tokenSet struct {
 // process dies between any two stores, the record never shows too many tokens.
 type TokenRecord struct {
 	Content atomic.Int64 // the tokens that the node held at time At, in milliunits
-	At      atomic.Int64 // the time of the last write, on the file clock
+	At      atomic.Int64 // the time of the last write, on the file's own clock (see TokenFile.Ahead)
 	Fill    atomic.Int64 // the nanoseconds that the empty bucket takes to fill; 0 in an unused record
 	Limit   atomic.Int64 // the rule's limit at time At, in units
 	Burst   atomic.Int64 // the rule's burst at time At, in units
-	Roster  atomic.Int64 // roster.Phases.First at time At, which identifies the oldest roster then in force
+	Roster  atomic.Int64 // 1 + the log index of the oldest roster in force at time At, or 0 if there was none
 }
 
-// Within reports whether the record is in use and younger than fills × Fill + RecordMargin. clock is the current time on the file
-// clock.
+// Within reports whether the record is in use and is recent. It is recent for the time that its empty bucket takes to fill the
+// given number of times, plus RecordMargin. clock is the current time on the file's own clock (see TokenFile.Ahead).
 func (r *TokenRecord) Within(fills, clock int64) bool {
 	fill := r.Fill.Load()
 	return fill > 0 && clock-r.At.Load() < fills*fill+RecordMargin
@@ -87,7 +93,7 @@ type TokenFile struct {
 	Sets []tokenSet
 	// Words is the whole mapped file.
 	Words []uint64
-	// Ahead is the file clock minus the monotonic clock, in nanoseconds.
+	// Ahead is the file's own clock, which continues across restarts, minus the monotonic clock. It is in nanoseconds.
 	Ahead int64
 	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
@@ -96,8 +102,8 @@ type TokenFile struct {
 
 const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
-// TokenWords returns the size of a new token file in 64-bit words. The file has space for twice as many buckets as one policy may
-// have in a table of maxBuckets buckets.
+// TokenWords returns the size of a new token file in 64-bit words. One policy may fill a quarter of a table of maxBuckets
+// buckets, and the file has space for twice that number.
 func TokenWords(maxBuckets int) int {
 	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxSummarySlots)
 	return HeaderWords + tokenSetWords<<bits.Len(uint(sets-1))
@@ -108,19 +114,19 @@ type TokenStart struct {
 	rule.Instant
 	Uptime int64  // the nanoseconds since the machine booted; 0 if unknown
 	Boot   uint64 // a hash of the boot ID
-	Before uint64 // the incarnation of the previous process
+	Before uint64 // the previous process's incarnation (a number that rises with each start)
 	Inc    uint64 // the incarnation of this process
 	First  bool   // true if the node has never acted before
 }
 
-// OpenTokens takes over the token file that the previous process left in words. It returns nil if the file is damaged, carries
-// another boot ID, or was not used by the previous process.
+// OpenTokens takes over the token file that the previous process left. words is the file's content. OpenTokens returns nil if the
+// file is damaged, carries another boot ID, or was not used by the previous process.
 func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	f := tokensIn(words)
 	if f == nil || f.magic != tokensMagic || f.boot != s.Boot || f.inc != s.Before {
 		return nil
 	}
-	// If the uptime has fallen, the machine has rebooted, and at least the whole new uptime has passed.
+	// If the uptime is lower than the stored one, the machine has rebooted since, so at least the whole new uptime has passed.
 	passed := s.Uptime
 	if was := f.uptime.Load(); was <= passed {
 		passed -= was
@@ -171,15 +177,17 @@ func tokensIn(words []uint64) *TokenFile {
 	}
 }
 
-// Stamp stores the current readings of the wall clock, the uptime and the file clock. The next process computes from them how
-// much time has passed. The file clock is stored last, so a crash during Stamp can only make the file clock slow.
+// Stamp stores the current readings of the wall clock, the uptime and the file's own clock. The next process computes from them
+// how much time has passed. The file's clock is stored last. So after a crash during Stamp, the next process can only
+// underestimate that time, and refills too few tokens rather than too many.
 func (f *TokenFile) Stamp(t rule.Instant, uptime int64) {
 	f.wall.Store(t.Millis)
 	f.uptime.Store(uptime)
 	f.clock.Store(t.Mono + f.Ahead)
 }
 
-// Each calls visit for every record of the set that has a tag, and then for the overflow record with the tag 0.
+// Each calls visit for every record of the set that belongs to a bucket, with that bucket's TokenTag. It then calls visit for the
+// shared record s.Overflow, with the tag 0.
 func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 	for i := range s.ways {
 		if tag := s.tags[i].Load(); tag != 0 {
@@ -189,14 +197,14 @@ func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 	visit(0, &s.Overflow)
 }
 
-// TokenTag returns the hash under which the token file stores the bucket id. The tag is the same on every node, and never 0. Its
-// low bits are the bucket's shard number.
+// TokenTag returns the tag of the bucket with the given ID: the hash under which the token file stores the bucket. The tag is the
+// same on every node, and never 0. Its low bits are the bucket's shard number.
 func TokenTag(id *rule.BucketID) uint64 {
 	hash := rule.Mix64(rule.LowHash(id) ^ rule.Mix64(binary.LittleEndian.Uint64(id[:])))
 	return hash&^(rule.ShardCount-1) | uint64(rule.ShardOf(id)) | 1<<63
 }
 
-// Find returns the set and the record of the bucket with the given tag. If the bucket has no record, the record is nil.
+// Find returns the row of the hash table and the record for the bucket whose TokenTag is tag. The record is nil if there is none.
 func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	s := &f.Sets[tag&uint64(len(f.Sets)-1)]
 	for i := range s.tags {
@@ -207,9 +215,9 @@ func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	return s, nil
 }
 
-// Claim returns the record of the bucket with the given tag. If the bucket has no record yet, Claim assigns it an unused or
-// expired record. If the set is full, Claim returns the set's overflow record, and own is false. clock is the current time on the
-// file clock.
+// Claim returns the record of the bucket whose TokenTag is tag. If the bucket has no record yet, Claim assigns it an unused or
+// expired record. If the bucket's row of the hash table is full, Claim returns the row's shared overflow record, and own is
+// false. clock is the current time on the file's own clock (see TokenFile.Ahead).
 func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
 	s, r := f.Find(tag)
 	if r != nil {

@@ -6,19 +6,19 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// arena stores the packed buckets of one shard in pages of 4 KiB. Each page is divided into blocks of a single size class. Pages
-// contain no pointers, so the garbage collector does not scan them. When a page becomes empty, the arena normally releases it to
-// the garbage collector.
+// arena stores one shard's packed buckets (idle buckets, serialized into a few bytes) in pages of 4 KiB. Each page is divided
+// into blocks of one size, and each block holds one bucket. Pages contain no pointers, so the garbage collector does not scan
+// them. When a page becomes empty, the arena normally releases it to the garbage collector.
 type arena struct {
 	// Pages holds the pages by their number. Pages[0] and released pages are nil.
 	Pages []*page
-	// Holes lists the numbers of released pages, for reuse.
+	// Holes holds the numbers of released pages, for reuse.
 	Holes []uint16
-	// avail holds, for each size class, the number of the first page in the list of pages with free blocks. 0 means an empty
-	// list.
+	// avail holds, for each block size, the head of a linked list of the pages that have free blocks. The head is a page number,
+	// or 0 if the list is empty.
 	avail [len(blockSizes)]uint16
-	// Dirty counts the dirty blocks of each dirty kind. A block is dirty if the peers have not been sent its bucket's latest
-	// state.
+	// Dirty counts the blocks whose buckets have changes that were not sent to the peers yet. It has one count for each gossip
+	// queue (DirtyUrgent, DirtyNormal, DirtyTokens).
 	Dirty [dirtyKinds]int
 }
 
@@ -56,7 +56,7 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 // page holds up to 256 blocks of one size class.
 type page struct {
 	taken  [4]uint64             // a bitmap of the allocated blocks
-	dirty  [dirtyKinds][4]uint64 // a bitmap of the dirty blocks, for each dirty kind
+	dirty  [dirtyKinds][4]uint64 // for each gossip queue, a bitmap of the blocks with unsent changes
 	Used   uint16                // the number of allocated blocks
 	next   uint16                // the next page of this class that has free blocks, or 0
 	prev   uint16                // the previous page of this class that has free blocks, or 0
@@ -119,7 +119,7 @@ func (a *arena) newPage(class uint8) uint16 {
 	return n
 }
 
-// list puts page n at the front of its class's list of pages with free blocks.
+// list links page n into a.avail, as the first of the pages that have free blocks of its size.
 func (a *arena) list(n uint16) {
 	p := a.Pages[n]
 	p.next, p.prev, p.listed = a.avail[p.class], 0, true
@@ -129,7 +129,7 @@ func (a *arena) list(n uint16) {
 	a.avail[p.class] = n
 }
 
-// unlist removes page n from its class's list of pages with free blocks.
+// unlist removes page n from a.avail, the linked lists of the pages that have free blocks.
 func (a *arena) unlist(n uint16) {
 	p := a.Pages[n]
 	if p.prev != 0 {
@@ -143,7 +143,7 @@ func (a *arena) unlist(n uint16) {
 	p.listed = false
 }
 
-// Free releases a block and clears its dirty bit.
+// Free releases a block, and takes it out of its gossip queue.
 func (a *arena) Free(at block) {
 	a.ClearDirty(at)
 	n := uint16(at >> 8)
@@ -152,8 +152,8 @@ func (a *arena) Free(at block) {
 	if p.Used--; !p.listed {
 		a.list(n)
 	}
-	// An empty page is kept if no other page of its class has free blocks. Otherwise a bucket that is packed and unpacked
-	// repeatedly would allocate a page each time.
+	// An empty page is released only if another page has free blocks of this size. If the last such page were released, a bucket
+	// that is packed and unpacked repeatedly would allocate a page each time.
 	if p.Used == 0 && (p.next != 0 || p.prev != 0) {
 		a.unlist(n)
 		a.Pages[n] = nil
@@ -172,7 +172,7 @@ func (a *arena) Compact(at block) block {
 	}
 	if a.Pages[first].Used < p.Used {
 		a.unlist(n)
-		a.list(n) // This page is the fuller one, so it should receive the next blocks.
+		a.list(n) // Page n is fuller than the first page, so it moves to the front and receives the next blocks.
 		return 0
 	}
 	to := a.Alloc(int(blockSizes[p.class]))
@@ -192,13 +192,13 @@ func (a *arena) Bytes(at block) []byte {
 	return p.data[off : off+size : off+size]
 }
 
-// SetDirty marks a block as dirty with the given dirty kind. The block must not be dirty already.
+// SetDirty puts a block into the gossip queue kind, such as DirtyUrgent. The block must not be in a queue already.
 func (a *arena) SetDirty(at block, kind int) {
 	a.Pages[at>>8].dirty[kind][at>>6&3] |= 1 << (at & 63)
 	a.Dirty[kind]++
 }
 
-// setAllDirty marks every allocated block as dirty. Blocks that are dirty already keep their dirty kind.
+// setAllDirty queues every allocated block for gossip. A block that is queued already stays in its queue.
 func (a *arena) setAllDirty() {
 	for at := a.Next(0); at != 0; at = a.Next(at + 1) {
 		p := a.Pages[at>>8]
@@ -209,7 +209,7 @@ func (a *arena) setAllDirty() {
 	}
 }
 
-// ClearDirty clears a block's dirty bit and returns the dirty kind that the block had. It returns -1 if the block was not dirty.
+// ClearDirty takes a block out of its gossip queue and returns that queue, such as DirtyUrgent, or -1 if it was in no queue.
 func (a *arena) ClearDirty(at block) (kind int) {
 	p := a.Pages[at>>8]
 	for kind := range p.dirty {
@@ -222,7 +222,7 @@ func (a *arena) ClearDirty(at block) (kind int) {
 	return -1
 }
 
-// Next returns the first allocated block whose address is not below at. It returns 0 if there is no such block.
+// Next returns the first allocated block at or after the given address. It returns 0 if there is no such block.
 func (a *arena) Next(at block) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
@@ -235,8 +235,7 @@ func (a *arena) Next(at block) block {
 	return 0
 }
 
-// NextDirty returns the first block of the given dirty kind whose address is not below at. It returns 0 if there is no such
-// block.
+// NextDirty is like Next, but considers only the blocks in the gossip queue kind, such as DirtyUrgent.
 func (a *arena) NextDirty(at block, kind int) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {

@@ -9,19 +9,19 @@ type AuditStats struct {
 	Over uint64
 	// Windows counts the ended windows whose spending the auditor has added up.
 	Windows uint64
-	// Inexact counts the ended windows that the auditor skipped, because their counters were inexact or incomplete.
+	// Inexact counts the ended windows that the auditor skipped because it had no exact counters, as after a refund or a restart.
 	Inexact uint64
 	// Contested counts the audited windows in which this node refused a request.
 	Contested uint64
-	// Unused is the sum, over the contested windows, of the fraction of the limit that stayed unused, in millionths.
+	// Unused adds up, for the windows counted in Contested, how much of the limit stayed unused. A whole limit counts 1,000,000.
 	Unused uint64
 }
 
-// AuditKey identifies the period in which the auditor found an excess: one window of a bucket, or the life of a token bucket from
-// its first request until it is full again.
+// AuditKey identifies a period in which the auditor found a limit exceeded. The period is one window of a bucket, or the life of
+// a token bucket from its first request until it is full again.
 type AuditKey struct {
 	ID rule.BucketID
-	N  int64 // the window's number; for a token bucket, the negative of Tokens.Birth
+	N  int64 // the window's number; for a token bucket, its negated serial number (Tokens.Birth)
 }
 
 const (
@@ -32,8 +32,8 @@ const (
 	MaxSum = int64(1) << 61
 )
 
-// NoteOver records that the limit was exceeded by over milliunits in the period key. If an excess was already recorded for that
-// period, only the increase is added to the statistics.
+// NoteOver records that the limit was exceeded by the given number of milliunits in the period that key identifies. If an excess
+// was already recorded for that period, only the increase is added to the statistics.
 func (sh *Shard) NoteOver(key AuditKey, over int64) {
 	before, known := sh.over[key]
 	if over <= before {
@@ -43,7 +43,7 @@ func (sh *Shard) NoteOver(key AuditKey, over int64) {
 		sh.over = make(map[AuditKey]int64)
 	}
 	if !known && len(sh.over) >= maxOver {
-		return // The statistics already show that limits were exceeded.
+		return // This excess can go uncounted, because the statistics already show that limits were exceeded.
 	}
 	sh.over[key] = over
 	sh.Stats.Audit.Over += uint64(over - before)

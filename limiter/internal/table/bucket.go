@@ -13,7 +13,7 @@ const (
 	// TransferLoan is the kind of transfer counter that counts loans and the returns of unused loans.
 	TransferLoan wire.TransferKind = 0
 
-	// maxTransferCounters is the most transfer counters that one subwindow can have.
+	// maxTransferCounters is the most transfer counters (totals moved to or from a peer) that one subwindow can have.
 	maxTransferCounters = 1024
 
 	// NoSlot is the slot number that means "no slot in the records file".
@@ -23,14 +23,14 @@ const (
 // Subwindow holds this node's counters for one subwindow of a bucket. A sliding window has 16 subwindows, and a fixed window has
 // one.
 type Subwindow struct {
-	// N is the subwindow's number on the bucket's rule.Grid.
+	// N is the subwindow's number. Subwindows are numbered consecutively by Unix time (see rule.Grid).
 	N int64
-	// Used is the milliunits that requests have spent on this node.
+	// Used is the number of milliunits (thousandths of a unit) that requests have spent on this node.
 	Used int64
-	// Given is the milliunits that this node has transferred to peers. It rises before the peer is notified.
+	// Given is the number of milliunits that this node has transferred to peers. It rises before the peer is notified.
 	Given int64
-	// Received is the milliunits that peers have transferred to this process, plus those that the record proves for earlier
-	// processes.
+	// Received is the number of milliunits that peers have transferred to this node. Transfers from before a restart count only
+	// as far as the records file proves them.
 	Received int64
 	// Transfers holds the running total of the transfers to and from each peer.
 	Transfers []wire.TransferCounter
@@ -39,13 +39,13 @@ type Subwindow struct {
 	// Lost is true if this node may have spent in this fixed window but cannot prove how much. Its own share of the window is
 	// then 0.
 	Lost bool
-	// Inexact is true if Used may be too high or may still fall, as after a refund. The auditor then skips the window (see
-	// window/audit.go).
+	// Inexact is true if Used may be too high or may still fall, as after a refund. The auditor skips such a window, because it
+	// could report an excess that never happened (see window/audit.go).
 	Inexact bool
 	// Audited is true once the auditor has made its final check of the ended window.
 	Audited bool
-	// Refused is 0 if this node refused no request. Otherwise it is 1 plus the fraction of the limit that was still unused at the
-	// last refusal, in steps of 1/254. The auditor uses it to measure wasted capacity.
+	// Refused is 0 if this node refused no request. Otherwise it says how much of the limit was still unused at the last refusal,
+	// on a scale from 1 (nothing) to 255 (all of it). The auditor uses it to measure wasted capacity.
 	Refused uint8
 }
 
@@ -55,7 +55,7 @@ func (w *Subwindow) Net() int64 { return w.Used + w.Given - w.Received }
 // touched reports whether this node has spent or given away any units in the subwindow.
 func (w *Subwindow) touched() bool { return w.Used+w.Given > 0 }
 
-// counter returns the transfer counter that has the same peer, incarnation, direction and kind as key, or nil. w may be nil.
+// counter returns the total of the transfers that have key's peer, incarnation, direction and kind, or nil. w may be nil.
 func (w *Subwindow) counter(key wire.TransferCounter) *wire.TransferCounter {
 	for i := 0; w != nil && i < len(w.Transfers); i++ {
 		if c := &w.Transfers[i]; c.Peer == key.Peer && c.Inc == key.Inc && c.Out == key.Out && c.Kind == key.Kind {
@@ -89,8 +89,8 @@ func (w *Subwindow) AddTransfer(key wire.TransferCounter, amount int64) *wire.Tr
 	return c
 }
 
-// Bucket is the unpacked state of one subject (an address, a key or a user) under one policy. The mutex of the bucket's shard
-// guards all fields.
+// Bucket holds the counters of one client (an address, a key or a user) under one policy. An idle bucket is packed into a few
+// bytes instead (see packed.go). The mutex of the bucket's shard guards all fields.
 type Bucket struct {
 	ID   rule.BucketID
 	Span rule.Span
@@ -99,32 +99,32 @@ type Bucket struct {
 	Overflow bool
 	// Live is true while the struct holds a bucket. It is false while the struct waits to be reused.
 	Live bool
-	// Dirty is true if the bucket has changed since its last update was sent to the peers.
+	// Dirty is true if the bucket has changed since its counters were last gossiped to the peers.
 	Dirty bool
-	// recent is true if the bucket was looked up since packNext last visited it. packNext does not pack such a bucket.
+	// recent is true if the bucket was looked up since packNext last visited it. packNext serializes only buckets that were not.
 	recent bool
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
-	// dirtyKind selects the list in Shard.Dirty that holds the bucket while it is dirty.
+	// dirtyKind is the gossip queue, such as DirtyUrgent, in which the bucket waits while Dirty is true.
 	dirtyKind int
-	// ListAt is the bucket's position in Shard.Dirty[dirtyKind] while it is dirty.
+	// ListAt is the bucket's position in its gossip queue, Shard.Dirty[dirtyKind]. It is valid while Dirty is true.
 	ListAt int32
-	// Limit is the limit, in units, that the latest request or ask for this bucket carried.
+	// Limit is the limit, in units, that came with the latest request for this bucket, from a client or from a borrowing peer.
 	Limit int64
 	// Subwindows holds this node's counters, oldest first.
 	Subwindows []Subwindow
-	// Headroom caches the result of the last admission. It is declared next to the fields that the fast path reads with it.
-	// Packing discards it.
+	// Headroom caches the result of the last admission. It is declared next to Subwindows because most requests read both. It is
+	// discarded when the idle bucket is packed.
 	Headroom Headroom
-	// Slots lists the slots of a sliding window in the records file.
+	// Slots holds the numbers of a sliding window's slots in the records file.
 	Slots []int32
-	// rank caches the result of OwnRank, for one roster with an even index and one with an odd index.
+	// rank caches the result of OwnRank for two rosters. The lowest bit of a roster's Index selects the element.
 	rank [2]rankMemo
 	// Peers holds the counters that each peer last reported for this bucket.
 	Peers []PeerState
 	// transfers is the backing array that the subwindows' Transfers share after unpacking.
 	transfers []wire.TransferCounter
-	// Ask holds the requests that wait for a loan, and the timers that pace this node's asks.
+	// Ask holds the requests that wait for a loan, and the timers that limit how often this node asks its peers.
 	Ask ask
 	// Tokens is the state of a token bucket, which has no subwindows. It is nil for the other algorithms.
 	Tokens *Tokens
@@ -134,7 +134,7 @@ type Bucket struct {
 	First [3]Subwindow
 }
 
-// rankMemo caches this node's rank for a bucket under one roster, so that requests need not compute the rendezvous hashes again.
+// rankMemo caches a result of OwnRank for one roster, so that requests need not compute the hashes again.
 type rankMemo struct {
 	roster uint64 // the roster's Index plus 1; 0 if nothing is cached
 	rank   int32
@@ -176,23 +176,23 @@ func (b *Bucket) reset() {
 type PeerState struct {
 	// Peer is the peer's number in Table.Peers.
 	Peer uint16
-	// Denied counts the consecutive asks that the peer denied although its counters showed spare units.
+	// Denied counts how many times in a row the peer denied a loan although its counters showed spare units.
 	Denied uint8
-	// Unanswered is true if the peer has not answered the last ask.
+	// Unanswered is true if the peer has not answered this node's last request for a loan.
 	Unanswered bool
-	// Inc is the incarnation of the peer's process that reported Counters.
+	// Inc is the incarnation (the number of the start) of the peer's process that reported Counters.
 	Inc uint64
 	// Seq is the sequence number of the packet that carried Counters. A packet with a lower number is out of date.
 	Seq uint64
-	// AskSeq is the sequence number of the last ask. It is 0 once the ask has been answered or has timed out.
+	// AskSeq is the sequence number of the last request for a loan. It is 0 once that request is answered or has timed out.
 	AskSeq uint64
-	// AskSubwindow is the number of the subwindow in which the last ask requested a loan.
+	// AskSubwindow is the number of the subwindow for which this node last asked the peer for a loan.
 	AskSubwindow int64
-	// AskWant is the milliunits that this node expects from the last ask.
+	// AskWant is the number of milliunits that this node expects from its last request for a loan.
 	AskWant int64
-	// AskSent is when the last ask was sent, in monotonic nanoseconds.
+	// AskSent is when this node last asked the peer for a loan, in monotonic nanoseconds.
 	AskSent int64
-	// BackoffUntil is a time in monotonic nanoseconds. Until then, this node does not ask the peer again for AskSubwindow.
+	// BackoffUntil is the time, in monotonic nanoseconds, before which the peer is not asked again for a loan in AskSubwindow.
 	BackoffUntil int64
 	wire.Counters
 }
@@ -200,9 +200,9 @@ type PeerState struct {
 // Headroom is the cached result of the last admission in a fixed or sliding window. While it is valid, further requests only
 // subtract their cost from it. The zero value admits no request.
 type Headroom struct {
-	// View is the roster view that the admission used. The headroom is invalid under any other view.
+	// View is the Table.View at the time of the admission. The headroom is invalid once Table.View has been replaced.
 	View *roster.View
-	// History is the clock history that the admission used. The headroom is invalid under any other history.
+	// History is the Table.History at the time of the admission. The headroom is invalid once Table.History has been replaced.
 	History *clock.History
 	// From is the first wall-clock time at which the headroom is valid, in Unix milliseconds.
 	From int64
@@ -210,13 +210,14 @@ type Headroom struct {
 	To int64
 	// Subwindow is the number of the subwindow that requests are charged to.
 	Subwindow int64
-	// Available is how many whole units requests can spend before the node must borrow in advance or send an urgent update.
+	// Available is the number of whole units that requests can take from the headroom. After that, the node has more to do than
+	// to subtract: it must borrow before its share runs out, or gossip its counters urgently.
 	Available int64
 	// Remaining is the value for Verdict.Remaining. Each admission lowers it.
 	Remaining int64
 	// ResetAt is the value for Verdict.ResetAtMillis.
 	ResetAt int64
-	// DirtyKind is the dirty kind with which each admission marks the bucket.
+	// DirtyKind is the gossip queue, such as DirtyUrgent, into which each admission puts the bucket.
 	DirtyKind uint8
 	// Stale is true if other code may have changed the bucket since the admission. The headroom is then invalid.
 	Stale bool
@@ -232,8 +233,9 @@ func OwnRank(b *Bucket, r *roster.Version) int32 {
 	return memo.rank
 }
 
-// OtherID returns the second ID of a sliding-window bucket that is being handed back from its ID after a reset to its original
-// ID. Given either ID in b, it returns the other. ok is false for all other buckets.
+// OtherID returns the other ID of a sliding-window bucket that has two. A reset moves a bucket to a temporary ID, and later back
+// to its original ID. During the move back, both IDs have counters. If b has one of these IDs, OtherID returns the other. ok is
+// false for all other buckets.
 func OtherID(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	if v.Generations != nil && b.Alg == rule.SlidingWindow {
 		id, ok = v.Generations.OtherIDs[b.ID]
@@ -241,8 +243,8 @@ func OtherID(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	return id, ok
 }
 
-// Is reports whether b has the window length and the algorithm of rl. Callers check this because a packet can pair any bucket ID
-// with any rule.
+// Is reports whether b has the window length and the algorithm of rl. Callers must check this for a rule from a peer's packet,
+// because nothing guarantees that the packet's bucket ID belongs to that rule.
 func (b *Bucket) Is(rl *rule.Rule) bool {
 	return b.Span == rule.SpanOf(rl.Window) && b.Alg == rl.Algorithm
 }

@@ -7,8 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A bucket is dirty if it has changed since its last update was sent to the peers. Its dirty kind selects the queue in which it
-// waits for the next update.
+// A bucket is dirty if it has changed since its counters were last gossiped to the peers. A dirty bucket waits in one of these
+// three gossip queues. The code calls the number of a queue a "kind".
 const (
 	DirtyUrgent = 0 // a window bucket that is near its limit or has transfers
 	DirtyNormal = 1 // any other window bucket
@@ -16,8 +16,8 @@ const (
 	dirtyKinds  = 3
 )
 
-// MarkDirty queues b for an update to the peers after a change in its subwindow win. The update is urgent if b is near its limit,
-// because the peers need its counters most then. limit is in units. Overflow buckets are never queued.
+// MarkDirty queues b for gossip after a change in its subwindow win. If b is near its limit, it goes into the urgent queue,
+// because the peers then need its counters most. limit is in units. Overflow buckets are never queued.
 func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 	if b.Overflow || b.Dirty && b.dirtyKind == DirtyUrgent {
 		return
@@ -26,7 +26,7 @@ func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 	sh.MarkDirtyAs(b, kind)
 }
 
-// MarkDirtyAs queues b for an update with the given dirty kind. If b is already queued at least as urgently, nothing changes.
+// MarkDirtyAs puts b into the gossip queue kind, such as DirtyUrgent. If b is already queued at least as urgently, it stays.
 func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	if b.Dirty {
 		if kind == DirtyNormal || b.dirtyKind == DirtyUrgent {
@@ -37,9 +37,9 @@ func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	sh.ListDirty(b, kind)
 }
 
-// Urgency returns the dirty kind that b needs after a change in its subwindow win. The kind is DirtyUrgent if win has transfers,
-// or if this node has used and given at least an eighth of limit. Otherwise it is DirtyNormal, and margin is how many more
-// milliunits the node can spend before the kind becomes DirtyUrgent.
+// Urgency returns the gossip queue that b belongs in after a change in its subwindow win. The queue is DirtyUrgent if win has
+// transfers, or if this node has used and given at least an eighth of limit. Otherwise it is DirtyNormal, and margin is the
+// number of milliunits that the node can still spend before the bucket becomes urgent.
 func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 	if margin = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || margin < 0 {
 		return DirtyUrgent, 0
@@ -48,7 +48,7 @@ func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 }
 
 // Load returns the milliunits that this node has used and given in the window that ends with subwindow n, and in all later
-// subwindows.
+// subwindows. For a sliding window and n = 100, these are the subwindows from 85 on.
 func (b *Bucket) Load(n int64) (sum int64) {
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= b.Grid().First(n); i-- {
 		sum += b.Subwindows[i].Used + b.Subwindows[i].Given
@@ -65,8 +65,8 @@ type UpdatePacket struct {
 	Count uint8  // the number of entries so far
 }
 
-// BeginPacket appends to p.Buf everything that precedes the entries. A relay or levels packet also gets the header of one group
-// of entries, which names this node as their origin.
+// BeginPacket appends to p.Buf everything that precedes the entries. Packets that peers may forward (wire.TypeRelay and
+// wire.TypeLevels) group their entries by origin, so they also get a group header that names this node.
 func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	seq := tb.Seq.Add(1)
 	h := wire.Header{Kind: p.Kind, Sender: tb.SelfHash, Inc: tb.Inc, Seq: seq, Clock: t.Millis}
@@ -87,7 +87,7 @@ func (p *UpdatePacket) HasSpace() bool {
 	return len(p.Buf)+wire.MaxEntry <= rule.MaxPacket && p.Count < wire.MaxEntries
 }
 
-// MarkAllDirty queues every bucket for an update to the peers. It locks each shard itself.
+// MarkAllDirty queues every bucket for gossip to the peers. It locks each shard itself.
 func (tb *Table) MarkAllDirty() {
 	for i := range tb.Shards {
 		sh := &tb.Shards[i]
@@ -102,14 +102,14 @@ func (tb *Table) MarkAllDirty() {
 	}
 }
 
-// MarkDirtyNormal queues b for an update that is not urgent. It does nothing if b is already queued or is an overflow bucket.
+// MarkDirtyNormal queues b for gossip that is not urgent. It does nothing if b is already queued or is an overflow bucket.
 func (sh *Shard) MarkDirtyNormal(b *Bucket) {
 	if !b.Dirty && !b.Overflow {
 		sh.ListDirty(b, normalKind(b.Alg))
 	}
 }
 
-// normalKind returns the dirty kind of a bucket with the algorithm alg whose update is not urgent.
+// normalKind returns the gossip queue for a change that is not urgent, in a bucket with the algorithm alg.
 func normalKind(alg rule.Algorithm) int {
 	if alg == rule.TokenBucket {
 		return DirtyTokens
@@ -117,7 +117,7 @@ func normalKind(alg rule.Algorithm) int {
 	return DirtyNormal
 }
 
-// Pending reports whether the shard has updates to send or borrowed tokens to return. The caller holds the shard's lock.
+// Pending reports whether the shard has changes to gossip or borrowed tokens to return. The caller holds the shard's lock.
 func (sh *Shard) Pending() bool {
 	for kind := range sh.Dirty {
 		if len(sh.Dirty[kind]) > 0 || sh.Arena.Dirty[kind] > 0 {

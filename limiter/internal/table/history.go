@@ -15,7 +15,8 @@ import (
 const HighWaterLead = 5 * time.Second
 
 // NextHistory returns a renewed clock history, which lets the node act from t until HighWaterLead after t. If the wall clock has
-// jumped, the new history begins a new epoch. The caller must write the history to disk before storing it in tb.History.
+// jumped, the new history begins a new epoch (a period without jumps). The caller must write the history to disk before storing
+// it in tb.History.
 func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	old := tb.History.Load()
 	next := &clock.History{HighWater: t.Millis + HighWaterLead.Milliseconds(), EpochNumber: old.EpochNumber, Millis: t.Millis, Mono: t.Mono}
@@ -36,7 +37,7 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	}
 	to, minWindow := next.HighWater, int64(0)
 	if horizon := tb.View.Load().Horizon; !tb.Available && horizon != 0 && horizon < t.Millis {
-		// A node with strict isolation decides nothing in windows that begin after the horizon.
+		// Unless limits.on_isolation is "available", the node decides nothing in windows that begin after the horizon.
 		to, minWindow = horizon, max(t.Millis-horizon-tb.SlackMillis, 0)
 	}
 	current.To, current.MinWindow = max(current.To, to), min(current.MinWindow, minWindow)
@@ -60,13 +61,13 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	return next
 }
 
-// Gone reports whether subwindow n of b ended so long ago that its counters may have been dropped. By then, no clock within the
-// skew bound can still be in that subwindow. The node must not act in a gone subwindow, because a loan that it has spent and
-// forgotten would be credited again.
+// Gone reports whether subwindow n of b ended so long ago that its counters may have been dropped. This happens one window length
+// plus SlackMillis after its end. The node must not act in a gone subwindow. It has forgotten which loans it received there, so a
+// repeated packet would credit a loan that is already spent.
 func (tb *Table) Gone(b *Bucket, n int64) bool { return tb.GoneBy(b.Grid(), n) != nil }
 
-// GoneBy returns the clock epoch in which the counters of subwindow n may have been dropped. It returns nil if the subwindow is
-// not gone. See [Table.Gone].
+// GoneBy is like [Table.Gone], but returns the clock epoch (a period in which the wall clock did not jump) during which the
+// counters of subwindow n may have been dropped. It returns nil if the subwindow is not gone.
 func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
 	goneAt := g.End(n) + g.Length() + tb.SlackMillis
 	epochs := tb.History.Load().Epochs
@@ -78,16 +79,17 @@ func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
 	return nil
 }
 
-// Acted reports whether, according to the clock history, this node may have acted in subwindow n of b.
+// Acted reports whether this node may have spent or lent in subwindow n of b, judging by the times that its clock has shown.
 func (tb *Table) Acted(b *Bucket, n int64) bool {
 	epochs := tb.History.Load().Epochs
 	return slices.ContainsFunc(epochs, func(epoch clock.Epoch) bool { return epoch.Touches(b.Grid(), n, n, tb.SkewMillis) })
 }
 
-// expired reports whether the counters of subwindow n may be dropped. Normally this is so once the subwindow is gone.
+// expired reports whether the counters of subwindow n may be dropped. Normally they may once [Table.Gone] reports true.
 //
-// In a sliding window, a return or a grant can also be booked in an earlier subwindow that this node's clock was never in. Such a
-// subwindow never becomes gone. It expires once all the later subwindows from which it can be written are gone.
+// A sliding window has a second case. Transfers can be booked up to 15 subwindows back, so n can have counters although this
+// node's clock was never in n. Gone never reports true for such a subwindow. It expires once subwindow n+15, the last from which
+// a transfer can be booked in n, is old enough to be gone.
 func (tb *Table) expired(b *Bucket, n int64) bool {
 	g, epochs := b.Grid(), tb.History.Load().Epochs
 	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
@@ -121,14 +123,14 @@ func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	return found
 }
 
-// lostWindow reports whether the fixed window n, for which b has no counters in memory, is lost: the node may have spent in it
-// anyway. It returns false for a sliding window.
+// lostWindow reports whether the node may have spent in the fixed window n, although b has no counters for that window. It
+// returns false for a sliding window.
 func (tb *Table) lostWindow(b *Bucket, n int64) bool {
 	return b.Alg != rule.SlidingWindow && tb.lastLost(b.Grid(), n, n) == n
 }
 
-// LostFor returns for how many subwindows, starting with n, this node has no share of b because it cannot prove what it spent. It
-// returns 0 if nothing is lost.
+// LostFor returns the number of subwindows, starting with n, in which this node has no share of b because it cannot prove what it
+// spent. For example, 2 means that the node has a share again in subwindow n+2, and 0 that it has one now.
 func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
@@ -137,7 +139,8 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	}
 	first := g.First(n)
 	if v.Generations != nil && g.Aligned(first) < v.Generations.Names[b.ID].Earlier {
-		// Part of the window was counted under the ID of an earlier reset, and that ID is no longer known.
+		// An earlier reset had moved the bucket to a temporary ID. Part of this window was counted under that ID, which is no
+		// longer known, so the node cannot tell what it spent.
 		return g.Subwindows
 	}
 	if tb.Disabled&rule.LostForAWindow != 0 {
@@ -146,8 +149,8 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	return tb.lastLost(g, first, g.Last(n)) + 1 - first
 }
 
-// ComesBack reports whether the clock was in subwindow n before it jumped, and the subwindow would still be open without the
-// jump. If the clock jumps back, the node can spend in that subwindow again.
+// ComesBack reports whether the node may yet spend in subwindow n again, because the clock may return to it. This is so if the
+// clock jumped out of the subwindow, and the subwindow would not have ended yet without that jump.
 func (tb *Table) ComesBack(b *Bucket, n int64) bool {
 	epochs := tb.History.Load().Epochs
 	return slices.ContainsFunc(epochs[min(len(epochs), 1):], func(epoch clock.Epoch) bool {
@@ -155,10 +158,10 @@ func (tb *Table) ComesBack(b *Bucket, n int64) bool {
 	})
 }
 
-// GoneUntil returns the time at which this node can decide again in one-minute windows. It returns 0 if the node can decide at
-// the time ms. Both times are in Unix milliseconds.
+// GoneUntil returns the time until which this node cannot decide in one-minute windows, or 0 if it can decide at the time ms.
+// Both times are in Unix milliseconds.
 //
-// The result is not 0 only after the clock was minutes ahead and then jumped back. The node has then spent in windows that are
+// The node cannot decide if its clock was minutes ahead and then jumped back. In that case, it has spent in windows that are
 // still to come, and has already dropped their counters.
 func (tb *Table) GoneUntil(ms int64) (until int64) {
 	const minute = rule.Span(60_000)

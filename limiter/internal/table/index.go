@@ -10,11 +10,11 @@ type index struct {
 	depth uint8        // the number of hash bits that index Dir
 }
 
-// Entry is an entry of the index. It holds a bucket's location, seven bits of its hash, and whether the bucket is packed.
+// Entry is an entry of the index. It holds a bucket's location, seven bits of its hash, and whether it is packed (serialized).
 type Entry uint32
 
 const (
-	// EntryUnpacked is set in the entry of an unpacked bucket.
+	// EntryUnpacked is set in the entry of a bucket that is a struct in Shard.Slab, and not packed in Shard.Arena.
 	EntryUnpacked Entry = 1 << 31
 	// entryTag masks the seven hash bits, which let a lookup skip most other buckets without reading their IDs.
 	entryTag Entry = 0x7f << 24
@@ -41,8 +41,8 @@ type indexPage struct {
 	live    uint8 // the number of entries, excluding tombstones
 }
 
-// IndexHash returns the hash of id that the index uses. IDs that this node computes are keyed hashes already, but an ID in a
-// peer's packet can be anything.
+// IndexHash returns the hash under which the index stores an ID. IDs that this node computes are well distributed already, but an
+// ID in a peer's packet can be anything, so all IDs are hashed again.
 func IndexHash(id *rule.BucketID) uint64 {
 	hi, lo := getWords(id)
 	return rule.Mix64(lo ^ rule.Mix64(hi))
@@ -55,8 +55,8 @@ func (p *indexPage) place(h uint64) int { return int(uint64(uint32(h)) * indexSl
 
 func (x *index) page(h uint64) *indexPage { return x.Dir[h>>(64-x.depth)] }
 
-// Lookup returns a pointer to the index entry of the bucket id, or nil if the shard has no such bucket. The pointer is valid
-// until the next insert.
+// Lookup returns a pointer to the index entry of the bucket with the given ID, or nil if the shard has no such bucket. The
+// pointer is valid until the next insert.
 func (sh *Shard) Lookup(id *rule.BucketID) *Entry {
 	if sh.Index.Dir == nil {
 		return nil
@@ -107,8 +107,8 @@ func (p *indexPage) put(h uint64, e Entry) {
 	p.live++
 }
 
-// split frees space in the page that the hash h belongs to. If at least half of the page's entries are tombstones, split removes
-// them. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
+// split frees space in the page that the hash h belongs to. If at least half of the page's entries mark deleted buckets, split
+// removes those entries. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)
@@ -150,8 +150,8 @@ func (sh *Shard) split(h uint64) bool {
 	return true
 }
 
-// Change replaces a bucket's entry. h is the hash of the bucket's ID, and from is its current entry, which must exist. If to is
-// Tombstone, the bucket is removed from the index.
+// Change replaces a bucket's index entry. h is the hash of the bucket's ID. The entry "from" must exist, and "to" takes its
+// place. If the new entry is Tombstone, the bucket is removed from the index.
 func (x *index) Change(h uint64, from, to Entry) {
 	tag := tagOf(h)
 	p := x.page(h)

@@ -36,20 +36,23 @@ import (
 const (
 	// packedAlg masks the algorithm in the first byte of a packed bucket.
 	packedAlg = 0x07
-	// packedSlot is set in the first byte if the ID and the window length are in the bucket's first record slot, its main slot.
+	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
+	// bucket's first slot in the records file, its main slot.
 	packedSlot = 0x10
-	// packedMore replaces the number of peers if the bucket has more than two peers or more than one sliding-window slot.
+	// packedMore is stored in place of the number of peers if the bucket has more than two peers, or more than one slot in
+	// Bucket.Slots. The real numbers follow it.
 	packedMore = 3
 
-	// maxPacked is the bound below which every packed amount must lie, so that the encoding has a spare bit for its flag.
+	// maxPacked is the exclusive upper bound on a packed amount. It leaves space for the bit that tells units from milliunits.
 	maxPacked = int64(1) << 60
-	// forgetAsk is the age in nanoseconds at which an unanswered ask no longer prevents packing. Packing then discards the ask.
+	// forgetAsk is the number of nanoseconds for which an unanswered request for a loan keeps a bucket from being packed. After
+	// that time, packing discards the request.
 	forgetAsk = int64(1e9)
 )
 
 // These are the flags of a packed subwindow. Most of them say that the Subwindow field of the same name is not zero.
 const (
-	winSlotMain  = 1 << 0 // Slot is the bucket's main slot.
+	winSlotMain  = 1 << 0 // Slot is the bucket's main slot (its first in the records file), so its number is omitted.
 	winGiven     = 1 << 1
 	winReceived  = 1 << 2
 	winTransfers = 1 << 3
@@ -65,11 +68,12 @@ const (
 	peerSubwindow = 1 << 0 // The peer's subwindow number differs from the number that was packed before it.
 	peerLimit     = 1 << 1 // The peer's limit differs from the bucket's limit.
 	peerDenied    = 1 << 2 // Denied is not 0.
-	peerDense     = 1 << 3 // The units used are stored in the dense form.
+	peerDense     = 1 << 3 // The units used are stored as bit fields (see packed_dense.go).
 )
 
-// Packable reports whether b can be packed without losing state. Waiting requests, recent unanswered asks, running backoffs and
-// oversized counters prevent packing. mono is the current time in monotonic nanoseconds.
+// Packable reports whether b can be serialized without losing state. It cannot while a request waits, a peer's answer is
+// expected, or a pause between attempts to borrow is running, nor if a counter is too large. mono is the current time in
+// monotonic nanoseconds.
 func (b *Bucket) Packable(mono int64) bool {
 	if b.Ask.Waiters != nil || b.Ask.BackoffUntil > mono || b.Ask.SearchFrom > mono {
 		return false
@@ -108,7 +112,7 @@ func appendMilliunits(p []byte, amount int64) []byte {
 	return binary.AppendUvarint(p, uint64(amount)<<1|1)
 }
 
-// AppendPacked appends the packed form of b to p. b must be packable.
+// AppendPacked appends the packed (serialized) form of b to p. b.Packable must be true.
 func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if b.Alg == rule.TokenBucket {
 		return b.appendPackedTokens(p)
@@ -153,8 +157,8 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 
 func flagIf(set bool, flag uint64) uint64 { return uint64(rule.Bit(set)) * flag }
 
-// appendSubwindow appends the packed form of w to p. main is the bucket's main slot. before is the number of the previous
-// subwindow.
+// appendSubwindow appends the packed form of w to p. The parameter main is the bucket's first slot in the records file, and
+// before is the number of the previous subwindow.
 func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	flags := flagIf(w.Given != 0, winGiven) | flagIf(w.Received != 0, winReceived) | flagIf(len(w.Transfers) > 0, winTransfers) |
 		flagIf(w.Inexact, winInexact) | flagIf(w.Audited, winAudited) | flagIf(w.Refused != 0, winRefused) | flagIf(w.Lost, winIsLost)
@@ -189,8 +193,8 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	return p
 }
 
-// appendPeerState appends the packed form of k to p. limit is the bucket's limit. before is the subwindow number that was packed
-// last.
+// appendPeerState appends the packed form of k to p. The parameter limit is the bucket's limit, and before is the subwindow
+// number that was packed last. k's own limit and subwindow number are stored only if they differ from these.
 func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	width := k.DenseWidth()
 	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) |

@@ -11,8 +11,8 @@ import (
 //	dense  (bits per subwindow − 1) <<5 | number of subwindows (1 byte) ·
 //	       the units used in each subwindow, with the newest subwindow in the lowest bits
 
-// appendDense appends the counts of c without the units used. It then appends the units used in the dense form, with width bits
-// for each subwindow.
+// appendDense appends the counts of c to p in two parts. First come all counts except the units used, in the usual encoding. The
+// units used follow as bit fields, with width bits for each subwindow.
 func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	rest := *c
 	for age, counts := range c.Subwindows[:c.Ages] {
@@ -33,7 +33,7 @@ func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	return p
 }
 
-// dense decodes the units used from the dense form and adds them to c. The other counts of c must already be decoded.
+// dense decodes the bit fields that appendDense wrote, and adds these units used to c. c's other counts must already be decoded.
 func (u *unpacker) dense(c *wire.Counters) {
 	head := int(u.byte())
 	width := head>>5 + 1

@@ -15,7 +15,8 @@ import (
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
 //	        each if the flags require it: Highest · At − SpentAt and SpentLimit · Generation ·
-//	        Counted and its age in milliseconds · Lost (1) and YieldTo − At · number of leases given out, and each lease ·
+//	        Counted and its age in milliseconds · FailedBorrows (1) and YieldTo − At ·
+//	        number of leases given out, and each lease ·
 //	        always: each peer
 //	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
@@ -28,13 +29,13 @@ import (
 
 // These flags share the first byte of a packed token bucket with the algorithm.
 const (
-	tokensLost  = 0x08 // TokenLoans.Lost is not 0.
+	tokensLost  = 0x08 // TokenLoans.FailedBorrows is not 0.
 	tokensHeld  = 0x20 // Bucket.Tokens is not nil.
 	tokensSpent = 0x40 // Tokens.Spent is true.
 	tokensLent  = 0x80 // TokenLoans.Out is not empty.
 )
 
-// These constants describe the flag byte that follows the window length.
+// These constants describe the flag byte that follows the window length in a packed token bucket.
 const (
 	tokBurst      = 1 << 0 // Burst equals Limit, and is omitted.
 	tokHighest    = 1 << 1 // Highest equals Burst, and is omitted.
@@ -45,10 +46,10 @@ const (
 	manyPeers     = 7      // This value in a three-bit field means that the real number follows as a varint.
 )
 
-// These constants describe the first byte of a packed Level.
+// These constants describe the first byte of a packed Level (a peer's report on a token bucket).
 const (
-	levelHeard     = 1 << 0 // The peer has sent an update.
-	levelServed    = 1 << 1 // This node has answered an ask from the peer.
+	levelHeard     = 1 << 0 // The peer has reported its tokens.
+	levelServed    = 1 << 1 // This node has answered a request for a lease from the peer.
 	levelServedInc = 1 << 2 // ServedInc equals Inc, and is omitted.
 	levelDenied    = 1 << 3 // Denied is not 0.
 	levelCounted   = 1 << 4 // Counted is not 0.
@@ -79,8 +80,8 @@ func (b *Bucket) TokenMemory() *Tokens {
 	return b.Spare
 }
 
-// tokensPackable implements Packable for a token bucket. An unanswered ask does not prevent packing once it is older than a lease
-// lasts, because its answer could no longer be used.
+// tokensPackable implements Packable for a token bucket. An unanswered request for a lease prevents packing only for the duration
+// of a lease, because a lease that arrives later has already ended.
 func (b *Bucket) tokensPackable(mono int64) bool {
 	tk := b.Tokens
 	if tk == nil {
@@ -185,9 +186,9 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendMissing appends tk.Missing to p. Usually Content + Missing is the burst divided by the number of nodes, rounded down or
-// up. For up to 127 nodes, one byte then suffices: the number of nodes <<1, plus 1 if rounded up. Otherwise appendMissing appends
-// a zero byte and the amount.
+// appendMissing appends tk.Missing to p, in one byte if possible. Content + Missing is this node's capacity, which is usually the
+// burst divided by the number of nodes, rounded down or up. So Missing can be computed from that number, and for up to 127 nodes
+// the byte is: number of nodes <<1, plus 1 if rounded up. Otherwise appendMissing appends a zero byte and the amount.
 func appendMissing(p []byte, tk *Tokens) []byte {
 	if n := tk.nodes(); n != 0 {
 		roundedUp := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
@@ -196,7 +197,7 @@ func appendMissing(p []byte, tk *Tokens) []byte {
 	return appendMilliunits(append(p, 0), tk.Missing)
 }
 
-// nodes returns the number of nodes n for which Content + Missing is an n-th of the burst. It returns 0 if no n up to 127 fits.
+// nodes returns the n for which this node's capacity (Content + Missing) is the burst divided by n, or 0 if no n up to 127 fits.
 func (tk *Tokens) nodes() int64 {
 	burst := tk.Burst * rule.Unit
 	if capacity := tk.Content + tk.Missing; capacity > 0 {
@@ -224,7 +225,7 @@ func appendLoan(p []byte, o *Lease, at int64) []byte {
 	return binary.AppendUvarint(p, uint64(o.Peer))
 }
 
-// appendLevel appends the packed form of k to p. k.Heard is stored relative to before, which is in monotonic milliseconds.
+// appendLevel appends the packed form of k to p. It stores k.Heard as its distance from the time before (monotonic milliseconds).
 func appendLevel(p []byte, k *Level, before int64) []byte {
 	var flags byte
 	if k.Seq != 0 || k.Inc != 0 {

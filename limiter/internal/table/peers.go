@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// AskAgainNanos is how long a node waits for the answer to an ask. Then it asks again, if possible at another peer.
+	// AskAgainNanos is the time for which a node waits for the answer to a request for a loan. After that time it asks again, if
+	// possible another peer.
 	AskAgainNanos = int64(5e6)
 	// AheadShare is the smallest share, in units, for which a node borrows in advance, before requests have to wait. With smaller
 	// shares, borrowing in advance does more harm than good.
@@ -16,17 +17,17 @@ const (
 	AheadDivisor = 8
 	// AheadNanos is the shortest time between two attempts to borrow in advance for one bucket.
 	AheadNanos = int64(10e6)
-	// PollNanos is the shortest time between two asks to a peer that, according to its last update, has nothing to lend.
+	// PollNanos is the shortest time between two requests for a loan to a peer that last reported having nothing to lend.
 	PollNanos = int64(1e6)
-	// StaleNanos is the assumed age of a peer's last update. The update lacks whatever the peer has spent during that time.
+	// StaleNanos is the assumed age of the counters that a peer last reported. The peer may have spent more during that time.
 	StaleNanos = int64(20e6)
 )
 
-// Sender returns the number of the peer that sent a packet, and records that the peer is alive. from is the sending node
-// according to the transport. receiver is the hash of the node to which the packet is addressed.
+// Sender returns the number of the peer that sent a packet, and records that the peer is alive. The parameter from is the
+// sender's name according to the transport, and receiver is the hash of the node to which the packet is addressed.
 //
-// Sender returns false if the packet names a different sender or receiver. This can happen after an address has passed to another
-// node.
+// Sender returns false if the packet's header and the transport name different senders, or if the packet is not addressed to this
+// node. Both can happen after a network address has passed to another node.
 func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uint64) (uint16, bool) {
 	p, ok := tb.Peers.Add(from)
 	if !ok || from == tb.Self || tb.Peers.At(p).Hash != h.Sender || receiver != tb.SelfHash {
@@ -41,7 +42,8 @@ func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uin
 }
 
 // ObtainRemote returns the bucket that a peer's packet refers to, and creates it if necessary. If the bucket has no limit yet, it
-// gets limit. ObtainRemote returns nil if the shard is closed or nearly full, or if the bucket does not match the packet's rule.
+// gets the given limit. ObtainRemote returns nil if the shard is closed or nearly full, or if the bucket does not match the
+// packet's rule.
 func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t rule.Instant) *Bucket {
 	if sh.Closed {
 		return nil
@@ -58,8 +60,8 @@ func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t r
 }
 
 // OutranksAsker reports whether this node keeps its remaining units of b for its own waiting requests, instead of lending them to
-// the node with the hash asker. If two nodes each need the other's units, one of them must win. Both nodes compute the same
-// winner from the hashes.
+// a peer. asker is the hash of that peer's name. If two nodes each need the other's units, one must give way, or neither could
+// admit its request. Both nodes compute the same winner from the hashes.
 func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 	low := rule.LowHash(&b.ID)
 	return b.Ask.Waiting > 0 && rule.Mix64(low^tb.SelfHash) < rule.Mix64(low^asker)

@@ -17,8 +17,8 @@ import (
 )
 
 // The records file keeps the counters of windows of a minute or more, so that they survive the death of the process. It consists
-// of one page of header, followed by slots of 48 bytes. All values are 64-bit words in the machine's byte order. The file never
-// moves to another machine, because it is valid under only one boot ID.
+// of one page of header, followed by slots of 48 bytes. All values are 64-bit words in the machine's byte order. That is safe
+// because the file is valid under only one boot ID, so no other machine accepts it.
 //
 // A slot holds two fixed windows of one bucket, one with an even number and one with an odd number. They are usually consecutive.
 // Sliding windows use a different slot format, which records_subwindows.go describes.
@@ -38,13 +38,12 @@ import (
 //	shape   window length in seconds | algorithm <<22 | overflow bucket <<26
 //	window  present <<63 | lost <<62 | ceiling <<31 | either received, or winLent | given
 //
-// The ceiling is an upper bound on used + given. Given and received are first offset against each other, so one of them is 0.
-// Given is stored only to tell how much of the ceiling was not spent on this node.
+// The ceiling is an upper bound on used + given. Only the difference of given and received is stored: 5 given and 2 received
+// become 3 given and 0 received. Given is stored only to tell how much of the ceiling was not spent on this node.
 //
 // A window is a single word, so it changes atomically. Whenever the process dies, the file holds either the old record or the new
-// record. The node stores the record before it answers a request or an ask with the units, and before it relies on received
-// units. The ceiling is rounded up (scaleUp) and received is rounded down (scaleDown), so ceiling − received is at least the true
-// net.
+// record. The node stores the record before it admits a request, lends units, or relies on received units. The ceiling is rounded
+// up (scaleUp) and received is rounded down (scaleDown), so ceiling − received is never below the true used + given − received.
 //
 // The other words of a slot change only while the window that they describe is absent. Word 0 is written last when a slot is
 // assigned, and cleared first when the slot is freed.
@@ -56,20 +55,21 @@ const (
 	recordVersion = 2
 	minSlots      = 1 << 10
 
-	wordLost = 6 // the index of the header word that holds lostThrough
+	wordLost = 6 // the index of the header word with the time up to which records may be missing
 	wordUsed = 7 // the index of the header word that counts the slots ever used
 
-	shapeAlg      = 22      // the bit position of the algorithm in a slot's shape
+	shapeAlg      = 22      // the bit position of the algorithm in a slot's shape (the upper half of its word 0)
 	shapeOverflow = 1 << 26 // the bit in a slot's shape that marks an overflow bucket
 
 	winPresent = 1 << 63
 	winLost    = 1 << 62
-	winCeiling = 31        // the bit position of the ceiling in a window's word
+	winCeiling = 31        // the bit position, in a window's word, of the upper bound on used + given
 	winCount   = 1<<31 - 1 // the mask of one encoded count
-	// winLent marks the low count of a window as given instead of received. It is the exponent 31, which no real count has.
-	// Earlier versions consider a file with this exponent damaged, and trust nothing in it.
+	// winLent is set in the low 31 bits of a window's word if they hold the amount given, and not the amount received. It is the
+	// exponent 31, which no real count has. Earlier releases consider a file with this exponent damaged, and trust nothing in it.
 	winLent = 31 << scaleBits
-	// lentBits is the width of the mantissa of a given amount, which is stored in whole units. Up to two million units are exact.
+	// lentBits is the width of the mantissa in which scaleLent stores the units given to peers. Up to two million units are
+	// exact.
 	lentBits = scaleBits - 5
 )
 
@@ -83,16 +83,16 @@ type recordFile struct {
 
 	// mu guards free, inUse, and the header words wordLost and wordUsed.
 	mu sync.Mutex
-	// free is the head of the list of freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of each
-	// freed slot links to the next in the same way. So the list needs no extra memory, and slots that were never used are never
-	// touched.
+	// free is the head of a linked list of the freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of
+	// each freed slot holds the next slot's number plus 1. So the list needs no extra memory, and slots that were never used are
+	// never touched.
 	free uint64
 	// inUse is the number of slots that hold records.
 	inUse int
 }
 
-// slotCount returns the number of slots in a records file for maxBuckets buckets. It adds half, because a bucket can need two
-// slots for a while: when window n opens, window n-2 may not have expired yet.
+// slotCount returns the number of slots in a records file for maxBuckets buckets. It allows 1.5 slots for each bucket. A slot
+// holds two fixed windows, and a bucket needs a second slot while window n is open and window n-2 has not expired yet.
 func slotCount(maxBuckets int) int {
 	return min(max(maxBuckets+maxBuckets/2, minSlots), mapped.MaxSlots)
 }
@@ -103,8 +103,9 @@ func BootWords(boot string) (uint64, uint64) {
 	return rule.Sip128(&zero, []byte(boot))
 }
 
-// NewRecords initializes an empty records file with the given number of slots in words, which must be all zero. Windows that
-// begin at or before lostThrough, in Unix milliseconds, count as lost unless they get a record.
+// NewRecords initializes an empty records file in words, which must be all zero. The file has the given number of slots.
+// lostThrough is a time in Unix milliseconds: for a window that begins at or before it, a missing record does not prove that the
+// node spent nothing.
 func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *recordFile {
 	r := &recordFile{Words: words, slots: slots}
 	b0, b1 := BootWords(boot)
@@ -117,8 +118,8 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 	return r
 }
 
-// OpenRecords reads the records file that an earlier process left in words. restored holds all its records. ok is false if words
-// is not a records file, is damaged, or has another version or boot ID.
+// OpenRecords reads the records file that an earlier process left. words is the file's content, and restored returns all its
+// records. ok is false if the content is not a records file, is damaged, or has another version or boot ID.
 func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
 	if len(words) < mapped.HeaderWords || words[0] != clock.RecordMagic || words[1] != recordVersion ||
 		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots ||
@@ -190,8 +191,8 @@ func scaleDown(v int64) uint64 {
 func scaleUp(v int64) uint64 {
 	x := scaleDown(v)
 	if unscale(x) < v {
-		// If the mantissa overflows, it carries into the exponent and becomes 0. unscale restores the mantissa's top bit in that
-		// case.
+		// If this increment overflows the mantissa, the exponent rises by 1 and the mantissa becomes 0. The correct mantissa
+		// would have only its top bit set, so unscale sets that bit.
 		x++
 	}
 	return x
@@ -206,7 +207,7 @@ func unscale(x uint64) int64 {
 	return int64(m << e)
 }
 
-// scaleLent encodes v given milliunits as winLent | exponent | mantissa. It rounds down, and stores whole units.
+// scaleLent encodes v, the milliunits given to peers, as winLent | exponent | mantissa. It rounds down, and stores whole units.
 func scaleLent(v int64) uint64 {
 	units := uint64(v / rule.Unit)
 	e := max(bits.Len64(units)-lentBits, 0)
@@ -218,7 +219,8 @@ func unscaleLent(x uint64) int64 {
 	return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * rule.Unit
 }
 
-// slotCheck returns the checksum of a slot's shape and bucket ID. It is never 0, so a used slot differs from an empty slot.
+// slotCheck returns the checksum of a slot's bucket ID and shape (its window length, algorithm and flags). The checksum is never
+// 0, so a used slot differs from an empty slot.
 func slotCheck(shape uint32, id0, id1 uint64) uint32 {
 	return uint32(clock.HashWords(uint64(shape), id0, id1)) | 1
 }
@@ -253,8 +255,8 @@ func (r *recordFile) pushFree(slot int32) {
 	r.free = uint64(slot) + 1
 }
 
-// popFree allocates a slot for a window that starts at begin, in Unix milliseconds. If the file is full, popFree calls NoteLost
-// for the window and returns NoSlot.
+// popFree allocates a slot for a window. begin is the window's start in Unix milliseconds. If the file is full, popFree notes in
+// the header that the window has no record (see NoteLost), and returns NoSlot.
 func (r *recordFile) popFree(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -275,7 +277,7 @@ func (r *recordFile) popFree(begin int64) int32 {
 }
 
 // NoteLost notes in the header that a window could not be recorded. begin is the window's start in Unix milliseconds. After a
-// restart, every window that starts at or before begin and has no record counts as lost. The caller holds r.mu.
+// restart, the node has no share in any window without a record that starts at or before that time. The caller holds r.mu.
 func (r *recordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
@@ -290,10 +292,10 @@ func (r *recordFile) Usage() (used, total int) {
 }
 
 // LoadRecords opens the records file in dir and returns the records in it. If the file's size does not fit maxBuckets,
-// LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file, and
-// lostThrough is unproven.
+// LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file.
 //
-// A window that begins at or before lostThrough and has no record is lost. Both times are in Unix milliseconds.
+// The result lostThrough is the time up to which records may be missing, in Unix milliseconds. It comes from the old file's
+// header. Without a valid old file, it equals the parameter unproven (see clock.Unproven).
 func LoadRecords(
 	dir string, maxBuckets int, boot string, unproven int64,
 ) (r *recordFile, restored []Record, lostThrough int64, err error) {
@@ -327,8 +329,8 @@ func LoadRecords(
 	r = NewRecords(words, slots, boot, lostThrough)
 	r.Unmap = unmap
 	r.CopyFrom(restored)
-	// The new file must reach the disk before the rename, because the previous process's clean-shutdown note may still promise
-	// that the records are on disk.
+	// The new file must reach the disk before the rename. The previous process may have left a note (clock.CleanShutdown) that
+	// says that the records are on disk, and after a power cut that note would make the node trust an incomplete file.
 	if err := mapped.Sync(words); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
@@ -338,13 +340,14 @@ func LoadRecords(
 	return r, restored, lostThrough, nil
 }
 
-// AsidePrefix is the start of the name of a records file that an earlier version set aside. While its cluster was below level 4,
-// a node of that level renamed its records file at shutdown, and left a file in the older format under RecordsName. The name ends
-// with that node's incarnation, so the file is used only if no other process has run since.
+// AsidePrefix is the start of the name of a records file that an earlier release set aside. During an upgrade (while the
+// cluster's level was below 4), that release renamed its records file at shutdown, and left a file in the older format under
+// RecordsName. The name ends with the incarnation (the number of the start) of the process that renamed the file. So the file can
+// be ignored if another process has run since.
 const AsidePrefix = RecordsName + "-"
 
-// TakeBackRecords renames the records file that incarnation inc set aside back to RecordsName. It removes the files that other
-// incarnations set aside.
+// TakeBackRecords restores the records file that an earlier release renamed at shutdown (see AsidePrefix). It takes only the file
+// of the process with the incarnation inc, and removes the files of other processes.
 func TakeBackRecords(dir string, inc uint64) error {
 	files, err := os.ReadDir(dir)
 	for _, f := range files {
@@ -363,16 +366,16 @@ type Record struct {
 	Span     rule.Span
 	Alg      rule.Algorithm
 	Overflow bool  // true if the record belongs to an overflow bucket
-	Lost     bool  // the fixed window's Subwindow.Lost
+	Lost     bool  // true if the node cannot prove what it spent in the fixed window
 	N        int64 // the number of the fixed window, or of the first subwindow in Digits
 	Ceiling  int64 // an upper bound on the milliunits used and given in the fixed window
-	Given    int64 // the milliunits of Ceiling that were given to peers
+	Given    int64 // a lower bound on the milliunits received minus those given
 	Received int64 // a lower bound on the milliunits received, after subtracting those given
 	Slot     int32 // the slot that holds the record
-	// Sliding is true for the record of a sliding window. It uses Lane and Digits instead of Ceiling, Given and Received.
+	// Sliding is true for the record of a sliding window. Such a record uses Lane and Digits, not Ceiling, Given and Received.
 	Sliding bool
-	// Lane says which byte of which count Digits holds.
+	// Lane says which count (used, lent or borrowed) Digits belongs to, and which byte of that count it holds.
 	Lane lane
-	// Digits[i] is one byte of a count of subwindow N+i.
+	// Digits[i] is one byte of a count of subwindow N+i. The count's other bytes are in other records.
 	Digits [RingLen]byte
 }

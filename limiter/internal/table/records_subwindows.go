@@ -8,7 +8,7 @@ import (
 )
 
 // This file stores sliding windows in the records file. Each subwindow has three counts, in whole units: used, lent and borrowed.
-// Lent and borrowed are offset against each other, so one of them is 0.
+// Only the difference of lent and borrowed is stored, so one of the two is 0.
 //
 // A count is split into bytes, called digits. A slot holds one digit of one count for 20 consecutive subwindows. So most buckets
 // need one slot. A bucket needs more if it has loans, or more than 255 units in a subwindow.
@@ -16,18 +16,20 @@ import (
 //	words 0 to 2  as in records.go; the shape has algSubwindows as its algorithm, plus count <<30 | digit position <<27
 //	words 3 to 5  the number of the first subwindow (4 bytes), then a ring of 20 bytes: subwindow n uses byte n mod 20
 //
-// The digits of a count cannot change atomically. They are stored in an order that keeps the recorded net at or above the smaller
-// of its old and new values at every moment. The ring advances only if all subwindows that drop out of it have the digit 0.
+// The digits of a count lie in different slots, so they cannot change atomically. They are stored in an order that keeps the
+// recorded used + lent − borrowed at or above the smaller of its old and new values at every moment. For example, when used rises
+// from 255 to 256, the high digit is stored first, so a crash in between leaves 511 and not 0. The ring advances only if all
+// subwindows that drop out of it have the digit 0.
 
 const (
-	// algSubwindows is the algorithm number in the slots of sliding windows. Versions without subwindows consider a file with
+	// algSubwindows is the algorithm number in the slots of sliding windows. Releases from before subwindows consider a file with
 	// this number damaged, and trust nothing in it.
 	algSubwindows = 10
-	// shapeLane is the bit position of the lane in a slot's shape.
+	// shapeLane is the bit position of a slot's lane (which byte of which count it holds) in the upper half of the slot's word 0.
 	shapeLane = 27
-	// RingLen is the number of consecutive subwindows in a slot.
+	// RingLen is the number of consecutive subwindows that one slot of the records file covers.
 	RingLen = 20
-	// countBytes is the number of digits in a count.
+	// countBytes is the number of bytes (digits) into which a subwindow's count is split.
 	countBytes = 6
 )
 
@@ -38,21 +40,21 @@ const (
 	CountBorrowed = 2
 )
 
-// lane says which digit of which count a slot holds: the count's number <<3 | the digit's position. Position 0 is the lowest
-// byte.
+// lane says what a slot of a sliding window holds: which count (such as CountUsed), and which byte of that count. Its value is
+// the count's number <<3 | the byte's position. Position 0 is the lowest byte.
 type lane uint8
 
 func (r *recordFile) lane(slot int32) lane { return lane(r.slot(slot)[0] >> (32 + shapeLane)) }
 
 func (r *recordFile) firstSubwindow(slot int32) int64 { return int64(uint32(r.slot(slot)[3])) }
 
-// ringPlace returns where a slot stores the digit of subwindow n: the index of the word, and the bit position in that word.
+// ringPlace returns where a slot stores its byte for subwindow n: the index of the word, and the bit position in that word.
 func ringPlace(n int64) (word int, shift uint64) {
 	at := 4 + uint64(n)%RingLen
 	return 3 + int(at/8), at % 8 * 8
 }
 
-// digit returns the digit that a slot holds for subwindow n. It returns 0 if n is outside the slot's ring.
+// digit returns the byte of a count that a slot holds for subwindow n. It returns 0 if the slot does not cover n.
 func (r *recordFile) digit(slot int32, n int64) byte {
 	if uint64(n-r.firstSubwindow(slot)) >= RingLen {
 		return 0
@@ -85,8 +87,9 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	}
 }
 
-// putDigit stores one digit of subwindow n and returns the slot that it used. A slot whose digits are all 0 afterwards is freed.
-// If no slot is available, putDigit returns NoSlot, and the subwindow counts as lost after a restart.
+// putDigit stores one byte of a count of subwindow n, and returns the slot that it used. ln says which byte of which count. If
+// the slot holds only zeros afterwards, it is freed. If no slot is available, putDigit returns NoSlot, and after a restart the
+// node has no share in the subwindow.
 func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
@@ -105,11 +108,12 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	return slot
 }
 
-// slotFor returns the index in b.Slots of a slot of lane ln whose ring includes subwindow n. If necessary, it advances a ring or
-// allocates a slot. If that fails, it notes the loss in the header and returns -1.
+// slotFor returns the index in b.Slots of a slot for subwindow n and lane ln (one byte of one count). If necessary, it shifts a
+// slot forward to cover n, or allocates a slot. If both fail, it notes in the header that a record is missing, and returns -1.
 func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
-	// A return or a grant can still be booked in subwindow n until subwindow g.Last(n), so a loss must cover that time too.
+	// Transfers can still be booked in subwindow n until subwindow g.Last(n). So if n gets no slot, the header must declare the
+	// records incomplete up to that later subwindow.
 	reach := g.Begin(g.Last(n))
 	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()
@@ -131,8 +135,9 @@ func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	return len(b.Slots) - 1
 }
 
-// rotate advances a slot's ring until it includes subwindow n. It returns false if that would drop a digit other than 0, or if n
-// lies before the ring.
+// rotate shifts the range of subwindows that a slot covers forward until it includes n. For example, a slot for 100 to 119 covers
+// 102 to 121 after a call with n = 121. rotate returns false if the shift would drop a byte other than 0, or if n lies before the
+// range.
 func (r *recordFile) rotate(slot int32, n int64) bool {
 	first, to := r.firstSubwindow(slot), n-RingLen+1
 	for k := first; k < min(to, first+RingLen); k++ {
@@ -146,8 +151,8 @@ func (r *recordFile) rotate(slot int32, n int64) bool {
 	return n >= first
 }
 
-// appendDigits fills in w.N and w.Digits from the slot w.Slot, and appends w to restored. If all digits are 0, it appends
-// nothing.
+// appendDigits reads the sliding-window slot w.Slot into w.N and w.Digits, and appends w to restored. If the slot holds only
+// zeros, it appends nothing.
 func (r *recordFile) appendDigits(restored []Record, w Record) []Record {
 	w.N = r.firstSubwindow(w.Slot)
 	for i := range w.Digits {

@@ -8,8 +8,8 @@ import (
 )
 
 // Claim writes the first record of the fixed window win and returns its slot. If possible, it shares a slot with another window
-// of b. If the file is full, Claim returns NoSlot. After a restart, this window and all earlier windows without a record then
-// count as lost.
+// of b. If the file is full, Claim returns NoSlot. After a restart, the node then has no share in this window, nor in any earlier
+// window without a record.
 func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	if win.N < 0 || win.N > math.MaxUint32 { // The clock shows a time before 1970 or in the far future.
 		r.mu.Lock()
@@ -39,8 +39,8 @@ func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	return slot
 }
 
-// assign writes b's ID, the shape and the content (words 3 to 5) into a newly allocated slot. It writes word 0 last, which makes
-// the slot valid.
+// assign fills a newly allocated slot with b's ID, the shape (the algorithm and flags) and the content (words 3 to 5). It writes
+// word 0 last, because that word makes the slot valid.
 func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
 	shape |= uint32(b.Span.Window())
 	if b.Overflow {
@@ -56,7 +56,8 @@ func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint
 	r.set(at, uint64(shape)<<32|uint64(slotCheck(shape, id0, id1)))
 }
 
-// windowPair returns a slot's word of window numbers, old, with n in place of the number that has the same parity as n.
+// windowPair returns old with the window number n stored in it. old is word 3 of a slot, which holds an even window number in its
+// lower half and an odd one in its upper half.
 func windowPair(old uint64, n int64) uint64 {
 	shift := 32 * (n & 1)
 	return old&^(math.MaxUint32<<shift) | uint64(n)<<shift
@@ -106,8 +107,9 @@ func (r *recordFile) vacate(slot int32) {
 	r.mu.Unlock()
 }
 
-// compact moves an even and an odd window of b into one slot if each has a slot to itself. It copies a record before it erases
-// the original, so a crash in between leaves two identical records.
+// compact saves slots. A slot has space for one even-numbered and one odd-numbered window, so if two such windows of b each have
+// a slot to themselves, compact moves them into one. It copies a record before it erases the original, so a crash in between
+// loses nothing.
 func (r *recordFile) compact(b *Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
@@ -139,7 +141,7 @@ func (r *recordFile) CopyFrom(restored []Record) {
 			b = &Bucket{ID: w.ID, Span: w.Span, Alg: w.Alg, Overflow: w.Overflow}
 		}
 		if w.Sliding {
-			b.Slots = nil // This forces a new slot, so that the record's digits stay in one slot.
+			b.Slots = nil // This forces a new slot, because a Record can refer to only one slot.
 			for k, digit := range w.Digits {
 				if digit != 0 {
 					w.Slot = r.putDigit(b, w.Lane, w.N+int64(k), digit)
@@ -157,8 +159,8 @@ func (r *recordFile) CopyFrom(restored []Record) {
 // Persist writes the counters of win to the records file. The caller must call it before a client or a peer learns of the change.
 // Windows shorter than roster.RecordedMillis are not recorded.
 //
-// Persist records every change and reserves nothing in advance. A store to mapped memory is cheap, whereas reserved units would
-// be wasted after a restart.
+// Persist records every change, instead of recording a larger amount in advance. A store to mapped memory is cheap, whereas units
+// that were recorded but not spent would be wasted after a restart.
 func (tb *Table) Persist(b *Bucket, win *Subwindow) {
 	if tb.Records == nil || tb.Disabled&rule.WriteRecords != 0 || int64(b.Span) < roster.RecordedMillis {
 		return

@@ -7,7 +7,7 @@ import "sluice/limiter/internal/rule"
 // the struct.
 
 const (
-	// UnpackedPerShard is the number of buckets that a shard keeps unpacked, so that frequently used buckets need no unpacking.
+	// UnpackedPerShard is the number of buckets that a shard keeps as structs, so that frequently used buckets need no decoding.
 	UnpackedPerShard = 160
 	// trimTries is the most buckets that one call of Trim examines.
 	trimTries = 8
@@ -15,7 +15,7 @@ const (
 	warmSpares = 64
 )
 
-// named reports whether the index entry e belongs to the bucket id.
+// named reports whether the index entry e belongs to the bucket with the given ID.
 func (sh *Shard) named(e Entry, id *rule.BucketID) bool {
 	if e&EntryUnpacked != 0 {
 		return sh.Slab[e&entryAt].ID == *id
@@ -32,8 +32,8 @@ func (sh *Shard) hashAt(e Entry) uint64 {
 	return IndexHash(&id)
 }
 
-// nearby is a small cache of recently found buckets. A lookup in the index takes three more memory reads, and each of them must
-// wait for the previous read.
+// nearby is a small cache of recently found buckets. It saves a lookup in the index, which is slow because it takes three more
+// memory reads, each of which must wait for the previous one.
 type nearby [64]hint
 
 // hint is an entry of the nearby cache. It can be out of date, because the struct may have been reused for another bucket.
@@ -44,7 +44,7 @@ type hint struct {
 
 func (n *nearby) hint(id *rule.BucketID) *hint { return &n[int(id[13])%len(n)] }
 
-// Get is like Find, but also invalidates the bucket's cached headroom, so that the caller may change the bucket.
+// Get is like Find, but also invalidates the cached result of the last admission (Headroom), so the caller may change the bucket.
 func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	b := sh.Find(id)
 	if b != nil {
@@ -53,10 +53,10 @@ func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Find returns the bucket id, and unpacks it if necessary. It returns nil if the bucket does not exist or the shard is closed. A
-// caller that changes the bucket must update or invalidate its Headroom.
+// Find returns the bucket with the given ID, and unpacks it if necessary. It returns nil if the bucket does not exist or the
+// shard is closed. A caller that changes the bucket must update or invalidate Bucket.Headroom, which caches the last admission.
 func (sh *Shard) Find(id *rule.BucketID) *Bucket {
-	if sh.Closed { // Packed buckets refer to the records file, which is no longer mapped.
+	if sh.Closed { // Unpacking would read the records file, which a closed limiter no longer maps.
 		return nil
 	}
 	h := sh.near.hint(id)
@@ -71,7 +71,7 @@ func (sh *Shard) Find(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// getIndexed is like Find, but bypasses the nearby cache.
+// getIndexed is like Find, but does not use sh.near, the cache of recently found buckets.
 func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	e := sh.Lookup(id)
 	if e == nil {
@@ -91,8 +91,8 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Peek returns the bucket id for reading, or nil. It changes nothing in the shard. If the bucket is packed, Peek returns an
-// unpacked copy.
+// Peek returns the bucket with the given ID for reading, or nil. It changes nothing in the shard. If the bucket is packed
+// (serialized), Peek returns a decoded copy.
 func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	if sh.Closed {
 		return nil
@@ -150,7 +150,7 @@ func (sh *Shard) recycle(b *Bucket) {
 	}
 }
 
-// Drop removes an unpacked bucket from the shard.
+// Drop removes b from the shard. b must be in sh.Slab, and not a copy of a packed bucket.
 func (sh *Shard) Drop(b *Bucket) {
 	sh.unlistDirty(b)
 	sh.Index.Change(IndexHash(&b.ID), EntryUnpacked|Entry(b.Index), Tombstone)
@@ -168,8 +168,8 @@ func (sh *Shard) Forget(b *Bucket) {
 	}
 }
 
-// Pack moves b into the arena, and reports whether it did. It fails if b is not packable or the arena has no space for it. mono
-// is the current time in monotonic nanoseconds.
+// Pack serializes b into sh.Arena and frees its struct. It returns false, and leaves b as it is, if b.Packable is false or the
+// arena has no space. mono is the current time in monotonic nanoseconds.
 func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false
@@ -198,14 +198,15 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	return true
 }
 
-// Trim packs a few idle buckets if the shard has more than tb.UnpackedPerShard unpacked buckets.
+// Trim saves memory by packing (serializing) a few idle buckets, if the shard holds more than tb.UnpackedPerShard as structs.
 func (tb *Table) Trim(sh *Shard, mono int64) {
 	for tries := trimTries; tries > 0 && len(sh.Slab)-len(sh.Free) > tb.UnpackedPerShard && !sh.Closed; tries-- {
 		tb.packNext(sh, mono)
 	}
 }
 
-// PackIdle examines up to n unpacked buckets, and packs each one that has not been used since it was last examined.
+// PackIdle examines up to n buckets in sh.Slab, and packs (serializes) each one that has not been used since its last
+// examination.
 func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
@@ -228,14 +229,14 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 	}
 }
 
-// ListDirty marks the unpacked bucket b as dirty, and appends it to the shard's list for the given dirty kind. b must not be
-// dirty already.
+// ListDirty marks b as changed, and appends it to the gossip queue kind, such as DirtyUrgent. b must be in sh.Slab, and must not
+// be queued already.
 func (sh *Shard) ListDirty(b *Bucket, kind int) {
 	b.Dirty, b.dirtyKind, b.ListAt = true, kind, int32(len(sh.Dirty[kind]))
 	sh.Dirty[kind] = append(sh.Dirty[kind], b.Index)
 }
 
-// unlistDirty removes b from its list of dirty buckets, if it is in one.
+// unlistDirty removes b from its gossip queue, if it is in one.
 func (sh *Shard) unlistDirty(b *Bucket) {
 	if !b.Dirty {
 		return
@@ -248,8 +249,8 @@ func (sh *Shard) unlistDirty(b *Bucket) {
 	sh.Dirty[b.dirtyKind] = list[:len(list)-1]
 }
 
-// Open decodes the packed bucket in the block at into sh.Scratch, and returns this copy. The copy is valid until the next call.
-// The bucket itself stays packed.
+// Open decodes the packed bucket at the given arena address into sh.Scratch, and returns this copy. The copy is valid until the
+// next call. The bucket itself stays packed.
 func (sh *Shard) Open(at block) *Bucket {
 	b := sh.Scratch
 	if b == nil {

@@ -27,14 +27,14 @@ import (
 // overflow bucket, which it shares with other buckets of the same policy, window length and algorithm. An overflow bucket's share
 // is the limit divided by the number of nodes, rounded down. It neither borrows nor lends.
 //
-// If the bucket fits later, it is charged with everything that its overflow bucket has counted. So a flood of clients makes the
-// limit stricter for new clients of the same policy, and never looser.
+// If the table has space for the bucket later, the bucket is charged with everything that its overflow bucket has counted. So a
+// flood of clients makes the limit stricter for new clients of the same policy, and never looser.
 
 const (
 	// OverflowsPerShard is the most overflow buckets that a shard can have.
 	OverflowsPerShard = 64
-	// maxWindows is the most windows for which one bucket keeps counters. It allows for the windows that clocks within the skew
-	// bound can be in, and for additional windows after a jump of the clock.
+	// maxWindows is the most windows for which one bucket keeps counters. A bucket needs several, because the nodes' clocks can
+	// be in different windows, and because a jump of the clock leaves further windows open.
 	maxWindows = 12
 )
 
@@ -44,32 +44,33 @@ type Table struct {
 	Self string
 	// SelfHash is the hash of Self, which identifies this node in packets.
 	SelfHash uint64
-	// Inc is the incarnation of this process, a number that rises with each start of the node.
+	// Inc is this process's incarnation: a number that rises with each start of the node.
 	Inc uint64
 	// Available is true if the node keeps spending its share beyond the horizon, when it is cut off from the leader.
 	Available bool
 	// Disabled is the set of safeguards that a test has switched off. It is 0 in production.
 	Disabled rule.Safeguards
-	// SkewMillis is the most that the nodes' clocks may differ. The node lends in a window only while its clock is within this
-	// distance of the window.
+	// SkewMillis is the most that the nodes' clocks may differ. The node lends units of a window only from SkewMillis before the
+	// window begins until SkewMillis after it ends.
 	SkewMillis int64
-	// SlackMillis is the extra time for which old counters are kept, for peers whose clocks are behind.
+	// SlackMillis is the extra time for which old counters are kept, because a peer whose clock is behind may still refer to
+	// them.
 	SlackMillis int64
 	// MaxPerShard is the most buckets that a shard holds, not counting overflow buckets.
 	MaxPerShard int
-	// UnpackedPerShard is the number of unpacked buckets in a shard above which Trim packs buckets.
+	// UnpackedPerShard is the number of buckets that a shard keeps as structs. If it has more, Trim packs (serializes) idle ones.
 	UnpackedPerShard int
 	// Sweep examines up to n buckets of a locked shard, and frees the buckets whose state no longer matters. The table calls it
 	// when a shard is full. The ledger sets it, because only the algorithms know which buckets can be freed.
 	Sweep func(sh *Shard, n int)
 
-	// RanBefore is true if an earlier process of this node may have acted.
+	// RanBefore is true if this node has run before, and may have spent or lent units in that earlier process.
 	RanBefore bool
-	// LostThrough is a time in Unix milliseconds. The records file may be incomplete for windows that begin at or before it. Such
-	// a window is lost if it has no record and an earlier process may have acted in it. The same holds for every window that is
-	// too short to be recorded.
+	// LostThrough is the time, in Unix milliseconds, up to which the records file may be incomplete. If a window began at or
+	// before this time and has no record, an earlier process may still have spent in it. Unless the clock history rules that out,
+	// the window is lost: the node has no share in it. Windows too short to be recorded are treated the same way.
 	LostThrough int64
-	// Boot is a hash of the boot ID under which the mapped files are valid.
+	// Boot is a hash of the machine's boot ID, which changes with each reboot. The mapped files are valid only under this ID.
 	Boot uint64
 	// Records is the records file, or nil if the node keeps no files.
 	Records *recordFile
@@ -80,10 +81,10 @@ type Table struct {
 	View atomic.Pointer[roster.View]
 	// Peers assigns a number to each node, and tracks when each node last sent a packet.
 	Peers *roster.PeerTable
-	// Seq is the last sequence number that this node has used for a packet or an ask.
+	// Seq is the last sequence number that this node has used for a packet or an ask (a request for a loan).
 	Seq atomic.Uint64
-	// Restarted is set when this node or a peer turns out to have restarted. The restarted node has lost the updates that it had
-	// received, so the ledger sends all buckets again.
+	// Restarted is set when this node or a peer turns out to have restarted. A restart loses all counters that gossip had
+	// brought, so the ledger then gossips all its buckets again.
 	Restarted atomic.Bool
 	// Foreign counts the packets that were dropped because they named a wrong sender or receiver.
 	Foreign atomic.Uint64
@@ -100,7 +101,7 @@ type Config struct {
 	Pledges     bool // true if calendar weeks, months and years use pledges
 	SkewMillis  int64
 	MaxBuckets  int           // the most buckets in all shards together
-	Past        []clock.Epoch // the clock epochs in which earlier processes of this node may have acted
+	Past        []clock.Epoch // the periods of wall-clock time in which this node's earlier processes may have acted
 	Boot        uint64
 	LostThrough int64
 	StartMono   int64 // the monotonic clock when the process started, in nanoseconds
@@ -131,21 +132,21 @@ func New(c *Config) *Table {
 	return tb
 }
 
-// Shard holds the buckets whose IDs rule.ShardOf maps to it.
+// Shard is one separately locked part of the table. rule.ShardOf says which shard holds a bucket.
 type Shard struct {
 	// Mu guards all fields of the shard and all its buckets.
 	Mu sync.Mutex
-	// MaxMillis is the latest wall-clock time at which the shard has acted in the current clock epoch, in Unix milliseconds.
+	// MaxMillis is the latest time at which the shard has acted since the wall clock last jumped, in Unix milliseconds.
 	MaxMillis int64
-	// epoch is the number of the clock epoch that MaxMillis belongs to.
+	// epoch is the History.EpochNumber under which MaxMillis was set. That number rises with each jump of the wall clock.
 	epoch uint64
 	// Closed is true once the limiter is closed. The shard must then neither decide nor write records.
 	Closed bool
 	// Left is true once this node is leaving the cluster permanently. The shard then neither spends nor lends.
 	Left bool
-	// Slab holds the unpacked buckets. The elements at the indexes in Free are unused, and may be nil.
+	// Slab holds the unpacked buckets, which are ready for use. The elements at the indexes in Free are unused, and may be nil.
 	Slab []*Bucket
-	// Free lists the unused indexes of Slab.
+	// Free holds the unused indexes of Slab.
 	Free  []int32
 	Stats shardStats
 	near  nearby
@@ -155,36 +156,37 @@ type Shard struct {
 	Arena   arena
 	// Live is the number of packed and unpacked buckets, not counting overflow buckets.
 	Live int
-	// classes counts the buckets of each rule.Class, so that one policy cannot fill the whole shard.
+	// classes counts the buckets by rule.Class, a hash of their policy. Obtain caps each count, so no policy fills the shard.
 	classes [256]int32
 	// Overflows holds the overflow buckets by their rule.OverflowID.
 	Overflows map[rule.BucketID]*Bucket
 	Pledges   map[PledgeKey]Pledge
-	// SweepAt is the index in Slab at which the next sweep continues.
+	// SweepAt is the index in Slab at which Table.Sweep continues its search for buckets to free.
 	SweepAt int
 	// trimAt is the index in Slab that packNext examined last.
 	trimAt int
 	// crowded counts the new buckets that found the shard full since evictIdle last freed a bucket.
 	crowded uint
-	// SweepBlock is the arena address at which the next sweep of packed buckets continues.
+	// SweepBlock is the address in Arena at which the search for packed buckets to free continues.
 	SweepBlock block
-	// DirtyBlock holds, for each dirty kind, the arena address at which gossip continues to search for dirty buckets.
+	// DirtyBlock holds the address in Arena at which gossip continues its search for changed buckets. It has one address for each
+	// gossip queue (DirtyUrgent, DirtyNormal, DirtyTokens).
 	DirtyBlock [dirtyKinds]block
-	// Dirty lists, for each dirty kind, the Slab indexes of the buckets that have changed since their last update to the peers.
-	// The arena tracks dirty packed buckets itself.
+	// Dirty holds the three gossip queues (DirtyUrgent, DirtyNormal, DirtyTokens). Each holds the Slab indexes of buckets whose
+	// changes have not been sent to the peers yet. Changed packed buckets are marked in Arena instead.
 	Dirty [dirtyKinds][]int32
-	// Borrowers lists the Slab indexes of the token buckets that hold borrowed tokens. An index may refer to a bucket that has
+	// Borrowers holds the Slab indexes of the token buckets that have borrowed tokens. An index may refer to a bucket that has
 	// since been removed.
 	Borrowers []int32
-	// ForgotMono is the latest Tokens.At of any token bucket that was removed from the shard. A new token bucket starts no
-	// earlier, so a bucket that is removed and created again cannot refill twice for the same time.
+	// ForgotMono is the latest refill time (Tokens.At) of any token bucket that was removed from the shard. A new token bucket
+	// refills only from this time on, so a bucket that is removed and created again cannot refill twice for one period.
 	ForgotMono int64
 	// Buf is a reusable buffer for packing.
 	Buf []byte
 	// Scratch is the struct into which Open decodes packed buckets.
 	Scratch  *Bucket
 	refusals [refusalSlots]RefusalNote
-	// over holds the excess in milliunits that the auditor has found in each window. It is nil until the first excess.
+	// over holds the milliunits by which the auditor has found the limit exceeded in each window. It is nil until the first find.
 	over map[AuditKey]int64
 }
 
@@ -192,15 +194,15 @@ type Shard struct {
 type shardStats struct {
 	Admitted, Refused, Undecided uint64 // the number of charges, by the outcome of their request
 
-	Asks           uint64 // asks that this node sent
-	AsksAnswered   uint64 // asks from peers that this node answered
+	Asks           uint64 // requests for a loan that this node sent
+	AsksAnswered   uint64 // peers' requests for a loan that this node answered
 	Given          uint64 // milliunits that this node transferred to peers
 	Received       uint64 // milliunits that peers transferred to this node
-	Merged         uint64 // entries that this node merged from the peers' updates
+	Merged         uint64 // bucket reports that this node took from the peers' gossip
 	Overflow       uint64 // decisions that used an overflow bucket
 	OverflowFull   uint64 // decisions for which not even an overflow bucket was available
-	AsksUnanswered uint64 // asks of this node that timed out
-	Answers        uint64 // answers that this node received
+	AsksUnanswered uint64 // this node's requests for a loan that timed out
+	Answers        uint64 // answers to this node's requests for a loan
 	Audit          AuditStats
 }
 
@@ -216,11 +218,11 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 	}
 }
 
-// Obtain returns the bucket id, and creates it if necessary. If the shard has no capacity for the bucket, Obtain returns its
-// overflow bucket instead. If no overflow bucket is available either, Obtain returns nil.
+// Obtain returns the bucket with the given ID, and creates it if necessary. If the shard has no capacity for the bucket, Obtain
+// returns its overflow bucket instead. If no overflow bucket is available either, Obtain returns nil.
 //
-// remote is true if a peer's packet needs the bucket, rather than a local request. Obtain then leaves the last eighth of the
-// capacity free, and returns nil instead of an overflow bucket.
+// remote is true if a peer's packet needs the bucket. In that case, Obtain leaves the last eighth of the capacity to local
+// requests, and returns nil instead of an overflow bucket.
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool) *Bucket {
 	if b := sh.Get(id); b != nil {
 		return b
@@ -251,8 +253,8 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool)
 	return b
 }
 
-// evictIdle sweeps a few buckets to make space for a new bucket. After eight calls in a row have freed nothing, only every eighth
-// call sweeps.
+// evictIdle examines a few buckets and frees the idle ones, to make space for a new bucket. After eight calls in a row have freed
+// nothing, it saves time by working only on every eighth call.
 func (tb *Table) evictIdle(sh *Shard) {
 	const every = 8
 	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
@@ -280,19 +282,20 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
 			continue
 		}
-		// b needs no record until it spends again, because a restart repeats this charge from the overflow bucket's record.
-		// However, b may have spent earlier while the records file was full. That spending is unknown, so the window is then
-		// lost.
+		// This charge needs no record, because a restart repeats it from the overflow bucket's record.
 		//
-		// In a sliding window, a crash may have left b's own record incomplete, so the greater of the two counts is used.
+		// b may also have spent in a fixed window before a restart, while the records file was full. The amount is unknown, so
+		// lostWindow takes away the node's share of such a window.
+		//
+		// In a sliding window, b may have a count already. A crash may have left that count too low, so the greater one is used.
 		own := b.Open(w.N)
 		own.Used, own.Lost, own.Inexact = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
 	}
 }
 
-// overflowBucket returns the overflow bucket that counts for the bucket id, and creates it if necessary. It returns nil if the
-// shard already has OverflowsPerShard other overflow buckets. Sharing a counter can only make a client reach its limit sooner,
-// never later.
+// overflowBucket returns the overflow bucket that stands in for the bucket with the given ID, and creates it if necessary. It
+// returns nil if the shard already has OverflowsPerShard other overflow buckets. Sharing a counter can only make a client reach
+// its limit sooner, never later.
 func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {
 	overflowID := rule.OverflowID(id, rule.SpanOf(rl.Window), rl.Algorithm)
 	if b := sh.Overflows[overflowID]; b != nil {
@@ -319,7 +322,7 @@ func (sh *Shard) AddOverflow(id rule.BucketID, s rule.Span, alg rule.Algorithm) 
 }
 
 // Subwindow returns the counters of subwindow n of b, and creates them if necessary. It returns nil if the subwindow has expired,
-// or if b has too many subwindows. The latter happens only if the clock jumps repeatedly.
+// or if b has too many subwindows, which happens only if the clock jumps repeatedly.
 func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	if w := b.Find(n); w != nil {
 		return w
@@ -334,9 +337,9 @@ func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	return w
 }
 
-// DropExpired removes the subwindows of b that no clock within the skew bound can reach any more, and erases their records. A
-// removed subwindow counts as lost from then on (see lastLost). So a clock that jumps back even further cannot spend its units
-// again.
+// DropExpired removes the subwindows of b that are too old for any node to use, and erases their records. From then on, the node
+// has no share in a removed subwindow (see lastLost). So even if the clock jumps back into that subwindow, its units cannot be
+// spent twice.
 func (tb *Table) DropExpired(b *Bucket) {
 	old := tb.oldSubwindows(b)
 	keep := b.Subwindows[:0]
