@@ -45,7 +45,7 @@ type (
 	State = rule.State
 	// Roster is one version of the list of nodes that hold shares.
 	Roster = rule.Roster
-	// Reset records that a bucket's counters were set back to zero.
+	// Reset records that a bucket's counters were set back to zero, so that its client has the whole limit again.
 	Reset = rule.Reset
 	// Leave records that a node has left the cluster permanently, and which node has inherited its shares.
 	Leave = rule.Leave
@@ -68,8 +68,9 @@ const (
 // MaxPacket is the maximum length in bytes of a packet that the limiter sends.
 const MaxPacket = rule.MaxPacket
 
-// PacketNumber returns the sender's incarnation and the sequence number of a packet. A sender never uses the same pair twice, and
-// both numbers only rise. ok is false if the bytes are not a packet of this protocol version.
+// PacketNumber returns the sender's incarnation (the number of its process, which rises with each start) and the sequence number
+// of a packet. A sender never uses the same pair twice, and both numbers only rise. ok is false if the bytes are not a packet of
+// this protocol version.
 //
 // A transport can use the numbers to detect replayed packets. The limiter itself tolerates replays.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
@@ -97,8 +98,8 @@ type (
 )
 
 // Sum combines the explanations of one bucket that the nodes gave at about the same time. The result is exact if parts has an
-// explanation from every node. If the nodes are in different fixed windows, only the window of parts[0] counts. cost is the cost
-// of the next request, in units.
+// explanation from every node. For a fixed window, Sum skips the explanations that describe a different window than parts[0].
+// cost is the cost of the next request, in units.
 func Sum(parts []Explanation, cost int64) Total { return ledger.Sum(parts, cost) }
 
 // The reasons for Refused.
@@ -107,7 +108,7 @@ const (
 	ReasonWait     = rule.ReasonWait     // the peers reported units to spare, but none arrived in time
 	ReasonCost     = rule.ReasonCost     // the request costs more than the limit
 	ReasonLost     = rule.ReasonLost     // this node does not know what it spent before its start, so it has no share
-	ReasonOverflow = rule.ReasonOverflow // memory is full, and the counter that the bucket shares with others is exhausted
+	ReasonOverflow = rule.ReasonOverflow // memory is full, and the overflow bucket that counts this client is exhausted
 	ReasonQueue    = rule.ReasonQueue    // too many requests wait for this bucket
 	ReasonSilent   = rule.ReasonSilent   // this node's share is used up, and some peers do not answer
 	ReasonDebt     = rule.ReasonDebt     // the bucket has a debt from Limiter.Spend that must be paid first
@@ -117,9 +118,9 @@ const (
 const (
 	ReasonMark     = rule.ReasonMark     // the clock has passed the high-water mark, the time on disk up to which the node may act
 	ReasonRoster   = rule.ReasonRoster   // this node knows no roster for the window
-	ReasonHorizon  = rule.ReasonHorizon  // the node does not receive the log, so the window begins after its roster's horizon
+	ReasonHorizon  = rule.ReasonHorizon  // the window begins beyond the horizon, because the node does not receive the log
 	ReasonGone     = rule.ReasonGone     // the clock stepped back into a window whose counters may have been dropped
-	ReasonRoom     = rule.ReasonRoom     // the memory for counters is full, including the shared counters
+	ReasonRoom     = rule.ReasonRoom     // the memory for counters is full, and no overflow bucket is available
 	ReasonOpenNext = rule.ReasonOpenNext // the next window begins beyond the horizon; only earlier versions report this reason
 	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
 	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently
@@ -129,13 +130,14 @@ const (
 var (
 	// ErrConfig is returned by Open for an invalid Config. A retry does not help.
 	ErrConfig = rule.ErrConfig
-	// ErrDamaged is returned by Open if the file limits.mark is unreadable, or is missing although records of spending exist. The
-	// node then cannot know in which windows it has spent. Remove the limiter's files only after all those windows have ended.
+	// ErrDamaged is returned by Open if the file limits.mark, which holds the high-water mark, is unreadable, or is missing
+	// although records of spending exist. Without the mark, the node cannot know in which windows it has spent. Remove the
+	// limiter's files only after all those windows have ended.
 	ErrDamaged = rule.ErrDamaged
 	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = rule.ErrInUse
-	// ErrNotLeaving is returned by WriteBequest before Leave was called. A node cannot hand over shares that it is still
-	// spending.
+	// ErrNotLeaving is returned by WriteBequest if Leave has not been called, because a node cannot hand over shares that it is
+	// still spending.
 	ErrNotLeaving = rule.ErrNotLeaving
 	// ErrLeaving is returned by StoreBequest if this node cannot be an heir, usually because it is leaving too. Try another node.
 	ErrLeaving = rule.ErrLeaving

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// sweepRounds is the number of gossip rounds between two sweeps. If that many rounds pass without work, the gossip goroutine
-	// becomes idle.
+	// sweepRounds is the number of gossip rounds between two sweeps, which free expired buckets. If sweepRounds rounds in a row
+	// have no work, the gossip goroutine becomes idle.
 	sweepRounds = 4
 	// idleRounds is the number of gossip intervals for which the idle gossip goroutine sleeps at a time.
 	idleRounds = 10
-	// maxIdleSleep is the longest sleep of the idle gossip goroutine. It ensures that heartbeats reach the peers well within
-	// window.MaxHolderSilence.
+	// maxIdleSleep is the longest sleep of the idle gossip goroutine. This goroutine sends the heartbeats, so it must wake well
+	// within window.MaxHolderSilence. After a silence of that length, peers no longer expect this node to answer.
 	maxIdleSleep = time.Duration(window.MaxHolderSilence / 2)
 )
 
 // gossipSignal tells the gossip goroutine whether there is work. Gossip rounds only send updates and free memory, so slower
 // rounds never let a limit be exceeded.
 type gossipSignal struct {
-	pending atomic.Bool   // true if wakeGossip was called since the current series of sweepRounds rounds began
+	pending atomic.Bool   // set by wakeGossip; gossipLoop clears it once in every sweepRounds rounds
 	wake    chan struct{} // receives a signal when pending becomes true; its capacity is 1
 }
 
@@ -39,7 +39,7 @@ func (l *Limiter) wakeGossip() {
 	}
 }
 
-// gossipLoop is the goroutine that sends updates to the peers and sweeps the buckets. It runs until Close.
+// gossipLoop is the goroutine that sends updates to the peers and frees expired buckets. It runs until Close.
 func (l *Limiter) gossipLoop() {
 	defer l.done.Done()
 	every := l.cfg.GossipInterval
@@ -62,8 +62,9 @@ func (l *Limiter) gossipLoop() {
 	}
 }
 
-// sleepWhileIdle runs gossip rounds at a slower pace, and returns when there is work or the limiter closes. It runs a round
-// whenever the clock reaches a multiple of every, so that it wakes together with the node's other periodic work.
+// sleepWhileIdle runs gossip rounds at a slower pace, and returns when there is work or the limiter closes. The parameter every
+// is the time between two rounds. The rounds are aligned to the wall clock, so that the goroutine wakes together with the node's
+// other periodic work.
 func (l *Limiter) sleepWhileIdle(every time.Duration) {
 	timer := stoppedTimer()
 	defer timer.Stop()
@@ -83,14 +84,15 @@ func (l *Limiter) sleepWhileIdle(every time.Duration) {
 	}
 }
 
-// untilMultiple returns the time until the wall clock next reaches a multiple of every.
+// untilMultiple returns the time until the wall clock next reaches a multiple of the given interval. For an interval of 2 s, the
+// result at 12:00:00.5 is 1.5 s.
 func untilMultiple(every time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(every).Add(every).Sub(now)
 }
 
-// repeat calls work whenever the clock reaches a multiple of every, and whenever kick receives a signal. It returns when stop is
-// closed. If work runs past a multiple, the next call follows at once.
+// repeat calls work whenever the clock reaches a multiple of the given interval, and whenever kick receives a signal. It returns
+// when stop is closed. If the next multiple passes while work is running, the next call follows at once.
 func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
 	due := time.NewTimer(untilMultiple(every))
 	defer due.Stop()
@@ -106,8 +108,8 @@ func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
 	}
 }
 
-// tidy does the sweeping that is due after the given number of gossip intervals. It reports whether the next interval has work
-// even if wakeGossip is not called.
+// tidy calls sweep for the given number of elapsed gossip intervals. It reports whether gossip must continue at full pace even
+// without new requests, for example because updates are still unsent.
 func (l *Limiter) tidy(intervals int) (busy bool) {
 	return l.sweep(intervals) || !l.ledger.Steady(l.instant())
 }
@@ -137,16 +139,17 @@ func (l *Limiter) sendGossip(peer uint16, packet []byte) {
 	l.cfg.Transport.Send(l.ledger.Peers.At(peer).ID, packet)
 }
 
-// tick does the periodic work of the token buckets. They notice a change of the roster, and return unused loans.
+// tick does the periodic work of the token buckets: it applies any change of the roster, and returns unused loans.
 func (l *Limiter) tick() {
 	var out wire.Outbox
 	l.ledger.Tokens.Tick(l.instant(), &out)
 	l.flush(&out)
 }
 
-// sweep audits, frees and packs a few buckets of each shard, and logs any excess that the auditor has found. intervals is the
-// number of gossip intervals since the last sweep. It scales the work, so that every bucket is examined about once a minute and
-// no lock is held for long. sweep reports whether any update still waits to be sent to a peer.
+// sweep examines a few buckets of each shard. It audits them, frees the expired ones, and packs (serializes) the idle ones to
+// save memory. It logs an error if the auditor has found a limit exceeded. sweep reports whether any update is still unsent. The
+// parameter intervals is the number of gossip intervals since the last sweep. The work grows with that number, so that every
+// bucket is examined about once a minute and no lock is held for long.
 func (l *Limiter) sweep(intervals int) (unsent bool) {
 	now := l.instant()
 	var over uint64

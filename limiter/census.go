@@ -22,12 +22,12 @@ func (l *Limiter) Census() []byte {
 	return nil
 }
 
-// TakeCensus restores the tokens that token buckets have lost through changes of the roster. It does so by collecting the spend
-// summaries of all nodes, which prove which buckets are full. It reports whether nothing is left to do. Call it about once a
-// second, from one goroutine.
+// TakeCensus restores the tokens that token buckets have lost through changes of the roster. It collects each node's spend
+// summary, which says when the node last spent from each bucket. A bucket from which no node has spent for long enough must be
+// full. TakeCensus reports whether nothing is left to do. Call it about once a second, from one goroutine.
 //
-// If summaries are needed, TakeCensus calls ask. Within ten seconds, ask must call Census on all other nodes and pass their
-// answers to add, one at a time.
+// If TakeCensus needs summaries, it calls the function ask. Within ten seconds, that function must call Census on all other nodes
+// and pass their answers to add, one at a time.
 func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) bool {
 	v, summaries := l.ledger.View.Load(), l.ledger.Tokens.Summaries()
 	if len(v.Rosters) < 2 || len(summaries) > 0 && summaries[0].Roster == v.Newest() {
@@ -48,8 +48,9 @@ func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) boo
 	return l.ledger.Tokens.EndSummary(l.instant(), summary, running)
 }
 
-// StoreCensus durably stores b, the Census that the node leaver made after its Leave. From then on, this node's own Census also
-// covers the leaver's spending. StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
+// StoreCensus durably stores the spend summary of a leaving node, which says when that node last spent from its token buckets.
+// leaver is the node's ID, and b is what its Census returned after its Leave. From then on, this node's own Census also covers
+// the leaver's spending. StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
 func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -64,7 +65,7 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(summary))
 }
 
-// loadSummary reads the spend summary that StoreCensus stored in an earlier process, if there is one.
+// loadSummary reads the file that StoreCensus wrote before this node's last restart, if the file exists.
 func (l *Limiter) loadSummary() error {
 	if l.cfg.Dir == "" {
 		return nil

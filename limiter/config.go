@@ -25,14 +25,14 @@ type Config struct {
 	Incarnation uint64
 	// BucketKey is the key of the hash that computes bucket IDs. It must be the same on every node, and must never change.
 	BucketKey [16]byte
-	// Dir is the directory for the limiter's files, such as the records of spending. The directory must exist. If it has no such
-	// files, the limiter assumes a first start, unless Incarnation is above 1.
+	// Dir is the directory for the limiter's files, such as the records of spending. The directory must exist. If it holds none
+	// of the limiter's files, the limiter assumes that the node has never run before, unless Incarnation is above 1.
 	//
-	// If Dir is "", nothing is stored. Incarnation 1 is then a first start, and a later incarnation has no share in the windows
-	// that are already open.
+	// If Dir is "", nothing is stored. With an Incarnation above 1, the node then has no share in the windows that are already
+	// open, because it cannot know what it spent in them before the restart.
 	Dir string
-	// BootID identifies the current boot of the machine. The limiter trusts records from another boot only if Close has synced
-	// them. If BootID is "", the limiter reads it from the operating system.
+	// BootID identifies the current boot of the machine. A reboot can lose unsynced writes, so the limiter trusts records from an
+	// earlier boot only if Close has synced them. If BootID is "", the limiter reads it from the operating system.
 	BootID string
 	// Clock returns the wall-clock time. The default is time.Now.
 	Clock func() time.Time

@@ -9,7 +9,7 @@ import (
 
 // Spend charges units that have been used already, such as the tokens of a language model's answer. The cost may exceed the
 // limit. If the bucket cannot pay the whole cost now, the rest becomes a debt. All nodes then refuse the bucket's requests until
-// the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt.
+// the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt, because it could never pay.
 //
 // The charge cannot be refunded. Spend may wait for loans from peers, several times as long as Take.
 //
@@ -42,7 +42,7 @@ func (l *Limiter) debtLoop() {
 		sleep := l.collector.Collect()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
-			// Always pause for the minimum time, however often the goroutine is woken.
+			// Wake signals cannot shorten this first part of the pause, so a flood of new debts cannot keep the loop busy.
 			select {
 			case <-l.stop:
 			case <-time.After(debt.MinCollectPause * time.Millisecond):

@@ -20,11 +20,11 @@ func bootID() string {
 	return id
 }
 
-// load opens the files in Config.Dir, and adds the state that earlier processes left there to lc.
+// load opens the files in Config.Dir. It fills lc with the state that this node left in them before its restart.
 func (l *Limiter) load(lc *table.Config) error {
 	if l.cfg.Dir == "" {
 		if lc.Inc > 1 {
-			// Without files, it is unknown what the earlier incarnations spent, and what their clocks showed.
+			// The node has run before. Without files, it cannot know what it spent then, or what its clock showed.
 			lc.Past = l.unknownPast()
 		}
 		return nil
@@ -43,8 +43,9 @@ func (l *Limiter) load(lc *table.Config) error {
 	return nil
 }
 
-// loadFiles chooses the incarnation, makes it durable, and maps the records file and the token file. The high-water file must be
-// open. fresh is true if that file did not exist before this start.
+// loadFiles chooses the incarnation (the number of this process) and writes it to disk. It then maps the records file and the
+// token buckets' file into memory. l.highWater must be open. fresh is true if the high-water mark's file did not exist before
+// this start.
 func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	highWater := l.highWater
 	switch {
@@ -67,16 +68,17 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	}
 	for i := range lc.Past {
 		if epoch := &lc.Past[i]; epoch.Boot == clock.BootUnnamed && lc.LostThrough < epoch.To {
-			// An older version wrote this epoch without a boot ID. The records cover the epoch, so it belongs to this boot.
+			// An older version stored this epoch (a period without a jump of the wall clock) without a boot ID. The records are
+			// still valid for that period, so the epoch counts as part of the current boot.
 			epoch.Boot = lc.Boot
 		}
 	}
 	if fresh && len(lc.Restored) > 0 {
-		// The high-water file was removed, but the records were not. The incarnation would restart at 1, and old loans to that
-		// incarnation would count again.
+		// The high-water file was removed, but the records were not. The node would number its processes from 1 again, so it
+		// would accept old loans that were made to the earlier process 1.
 		return errors.Join(ErrDamaged, lc.Records.Unmap())
 	}
-	// The incarnation must be durable before the node acts under it.
+	// Store the incarnation (the number of this process) before the node acts, so that no later process reuses the number.
 	if err := highWater.Write(lc.Inc, &clock.History{Epochs: lc.Past}); err != nil {
 		return errors.Join(err, lc.Records.Unmap())
 	}
@@ -93,8 +95,9 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	return nil
 }
 
-// unknownPast returns the clock history for a node that has run before but has no files. Such a node may have acted at any time
-// up to now, plus a margin for the high-water mark's lead and for clock skew.
+// unknownPast returns the period in which a node may have spent, if the node has run before but has no files. The period covers
+// all of the past. It also reaches a few seconds into the future, because the lost high-water mark was ahead of the clock, and
+// because clocks differ.
 func (l *Limiter) unknownPast() []clock.Epoch {
 	now := l.clock().Add(table.HighWaterLead + 2*l.cfg.MaxClockSkew).UnixMilli()
 	return []clock.Epoch{{From: clock.LongAgo, To: now, Ended: now, Boot: clock.BootUnknown}}
@@ -115,8 +118,8 @@ func (l *Limiter) raiseHighWater() error {
 	return nil
 }
 
-// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also drops the clock epochs that no
-// longer matter. The goroutine runs until Close.
+// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also drops the clock epochs (periods
+// without a jump of the wall clock) that no longer matter. The goroutine runs until Close.
 func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
 	failing := false
@@ -154,8 +157,8 @@ func (l *Limiter) closeFiles() error {
 	return errors.Join(errs...)
 }
 
-// noteCleanShutdown syncs the mapped files, and then writes the note that lets the next process trust them after a reboot. It
-// must run after the last store to the mapped files.
+// noteCleanShutdown syncs the mapped files, and then notes on disk that they are complete. With that note, the next process
+// trusts the files even after a reboot. So nothing may write to the mapped files after this call.
 func (l *Limiter) noteCleanShutdown() error {
 	if l.highWater == nil {
 		return nil

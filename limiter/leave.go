@@ -20,12 +20,12 @@ import (
 const (
 	// handoffPrefix begins the name of a handoff's file. The handoff's SHA-256 follows in hexadecimal.
 	handoffPrefix = "limits.list-"
-	// maxStored is the maximum number of stored handoffs that no Leave in the log has confirmed yet.
+	// maxStored is the maximum number of handoffs that this node stores before the log has confirmed it as their heir.
 	maxStored = 16
-	// handoffKeepMillis is how long a handoff's file is kept after the last time at which the leaver acted. By then, every window
-	// in the handoff has ended, and so has the window after it.
+	// handoffKeepMillis is how long a handoff's file is kept after the node that wrote it stopped spending. It is twice the
+	// longest window, so that every window in the handoff has ended, and the following window too.
 	handoffKeepMillis = 2 * calendar.MaxSeconds * 1000
-	// entriesPerBucket, multiplied by Config.MaxBuckets, is the maximum number of entries in a handoff that this node accepts.
+	// entriesPerBucket limits the size of a handoff. This node accepts at most entriesPerBucket × Config.MaxBuckets entries.
 	entriesPerBucket = 2 * table.RingLen
 )
 
@@ -55,8 +55,9 @@ func (l *Limiter) Leaving() bool { return l.left.Load() }
 // WriteBequest writes this node's handoff to w. The handoff lists what the node has spent, and the heir must store it with
 // StoreBequest. The result describes the handoff, for the Leave entry in the log.
 //
-// WriteBequest holds only a small part of the handoff in memory at a time. After SetState has passed a newer state, a second call
-// may write a different handoff. WriteBequest returns ErrNotLeaving before Leave was called, and any error from w.
+// WriteBequest holds only a small part of the handoff in memory at a time. A second call may write a different handoff if the
+// replicated state has changed in between. WriteBequest returns ErrNotLeaving if Leave has not been called. It also returns any
+// error from w.
 func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	if !l.left.Load() {
 		return Bequest{}, ErrNotLeaving
@@ -64,9 +65,9 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	return ledger.WriteHandoff(w, l.ledger)
 }
 
-// StoreBequest reads the handoff of the node leaver from r, and stores it durably. list is the handoff's SHA-256, from
-// Bequest.List. The handoff takes effect once SetState passes a Leave that names it, with this node as the heir. Storing a
-// handoff twice is harmless.
+// StoreBequest reads a leaving node's handoff from r, and stores it durably. The parameter leaver is that node's ID, and the
+// parameter list is the handoff's SHA-256 (Bequest.List). The handoff takes effect when SetState receives a Leave that has this
+// SHA-256 and names this node as the heir. Storing a handoff twice is harmless.
 //
 // StoreBequest returns ErrLeaving, ErrBequest or a file error if it fails, and ErrConfig if Config.Dir is empty.
 func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {
@@ -111,8 +112,8 @@ func (l *Limiter) handoffPath(sum [32]byte) string {
 	return filepath.Join(l.cfg.Dir, handoffPrefix+hex.EncodeToString(sum[:]))
 }
 
-// loadHandoffs reads the handoffs that earlier processes stored. It logs and skips a handoff that cannot be read. The leaver's
-// share then stays unused in the windows that the handoff covered.
+// loadHandoffs reads the handoffs that earlier processes stored. It logs and skips a handoff that cannot be read. This node then
+// does not know what the departed node spent, so it leaves that node's share unused in the windows that the handoff covered.
 func (l *Limiter) loadHandoffs() error {
 	if l.cfg.Dir == "" {
 		return nil
@@ -158,7 +159,7 @@ func (l *Limiter) loadHandoff(path string, want [32]byte) (*roster.Handoff, erro
 }
 
 // pruneHandoffs removes the obsolete handoffs and their files. A handoff is obsolete if all its windows have ended, or if the log
-// has confirmed a different heir or a different handoff for its leaver. now is in Unix milliseconds.
+// has confirmed a different heir or a different handoff for the same leaving node. now is in Unix milliseconds.
 func (l *Limiter) pruneHandoffs(leaves []Leave, now int64) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()

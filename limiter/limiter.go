@@ -1,8 +1,8 @@
 // Package limiter enforces rate limits over a whole cluster, and decides on the node that took the request.
 //
 // Start with [Open] and [Limiter.Take]. Every node holds a share of each limit and spends only that share. Messages move shares
-// between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never admits a request
-// too many; at worst a share stays idle until its window ends. DESIGN.md is the guide to the code.
+// between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never lets a limit be
+// exceeded. At worst, a share stays unused until its window ends. DESIGN.md is the guide to the code.
 //
 // The package knows nothing of consensus or HTTP. The caller supplies the replicated state and carries the packets.
 //
@@ -42,8 +42,9 @@ import (
 const (
 	// highWaterEvery is how often the high-water mark is raised.
 	highWaterEvery = 2 * time.Second
-	// packEach is how many unpacked buckets each shard examines in a gossip interval, to pack the idle ones. At this rate, a pass
-	// through a full shard takes four seconds. So the bucket of a client that calls every second or two stays unpacked.
+	// packEach is the number of buckets that each shard examines per gossip interval, to pack (serialize) the idle ones and save
+	// memory. At this rate, each bucket of a full shard is examined every four seconds. So a client that calls every second or
+	// two never looks idle.
 	packEach = 2
 )
 
@@ -66,7 +67,7 @@ type Limiter struct {
 	shutdown         clock.CleanShutdown
 	kick             chan struct{} // wakes highWaterLoop
 	left             atomic.Bool   // true if Leave was called, in this process or an earlier one
-	handoffMu        sync.Mutex    // serializes storing and removing handoffs and inherited spend summaries
+	handoffMu        sync.Mutex    // held while files from leaving nodes are stored or removed
 
 	stopped  sync.Once
 	done     sync.WaitGroup
@@ -78,13 +79,14 @@ type Limiter struct {
 	transferBytes, transferPackets atomic.Uint64
 	bytesIn, packetsIn             atomic.Uint64
 	recent                         recent
-	// overadmitted is the auditor's total excess in milliunits when it was last logged. Only gossipLoop uses it.
+	// overadmitted is the total amount admitted beyond the limits, in milliunits, as of the last log message about it. Only
+	// gossipLoop uses it.
 	overadmitted uint64
-	// overLogged is when the excess was last logged, in monotonic nanoseconds. Only gossipLoop uses it.
+	// overLogged is when an exceeded limit was last logged, in monotonic nanoseconds. Only gossipLoop uses it.
 	overLogged int64
 }
 
-// Open starts a limiter. Every Take is Undecided until SetState has passed a roster.
+// Open starts a limiter. Every Take is Undecided until SetState has received a roster.
 //
 // Open returns ErrConfig, ErrInUse, ErrDamaged or a file error if it fails. A full disk causes a file error.
 func Open(cfg Config) (*Limiter, error) {
@@ -111,7 +113,8 @@ func Open(cfg Config) (*Limiter, error) {
 	l.ledger = ledger.New(lc)
 	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip}
 	if lc.Tokens != nil && lc.Tokens.Continued {
-		// Every token bucket would look empty until the leases of the previous process have ended, so wait for that.
+		// Tokens that this node lent before its restart may still be in use, so its token buckets count as empty until those
+		// leases have ended. Wait here, instead of refusing the first requests.
 		time.Sleep(time.Duration(l.ledger.Tokens.EmptyUntil - l.instant().Mono))
 	}
 	if l.highWater != nil && l.highWater.Leaving {
@@ -130,7 +133,7 @@ func Open(cfg Config) (*Limiter, error) {
 }
 
 // instant returns the current wall-clock and monotonic times. One call of time.Now provides both. Config.Clock replaces only the
-// wall-clock time, because that clock may not be monotonic.
+// wall-clock time, because Config.Clock may jump.
 func (l *Limiter) instant() rule.Instant {
 	now := time.Now()
 	mono := l.monotonic.At(l.monotonic.Split(now))
@@ -146,13 +149,13 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 	return rule.NewBucketID(&l.cfg.BucketKey, policy, rl, subject)
 }
 
-// Take decides one request. It charges either all of the charges or none, and fills verdicts, which must be as long as charges.
+// Take decides one request. It applies either all of the charges or none, and fills verdicts, which must be as long as charges.
 // It returns the worst of the verdicts' outcomes: Undecided is worse than Refused, and Refused is worse than Admitted. Take also
 // stores in charges the data that Refund needs.
 //
-// Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms or
-// nine round trips. It waits for up to half a second while a live peer's answer is overdue, while borrowed tokens keep arriving,
-// or if this node has no share in the window.
+// Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms, or
+// for nine round trips on a slow network. The wait can last up to half a second in three cases: a live peer's answer is overdue,
+// borrowed tokens keep arriving, or this node has no share in the window.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.collector.Debts.MayCover(charges, verdicts) {
 		if l.collector.RefusedForDebt(charges, verdicts) {
@@ -185,19 +188,20 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	return outcome
 }
 
-// takeCharge is like take for a single charge. The debt collector pays debts with it.
+// takeCharge is like take for a single charge. l.collector calls it to pay debts, the unpaid parts of Spend's charges.
 func (l *Limiter) takeCharge(c Charge) Verdict {
 	var verdicts [1]Verdict
 	l.take([]Charge{c}, verdicts[:])
 	return verdicts[0]
 }
 
-// probe is the waiter that TryTake passes to the ledger. It is never queued, so all requests can share it.
+// probe is the waiter that TryTake passes to the ledger, to learn whether a request would have to wait. The ledger never queues
+// or modifies it, so all requests can share it.
 var probe = table.Waiter{Probe: true}
 
 // TryTake is like Take, but never waits. wouldWait is true if the request needs a loan, and the peers have reported enough spare
-// units. In that case TryTake has neither charged nor asked for anything, and the verdicts are meaningless. The caller can then
-// call Take to decide the request.
+// units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless. The caller can
+// then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
@@ -219,7 +223,8 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 	return outcome, wouldWait
 }
 
-// flush sends the packets in out, and counts them as transfer traffic. The caller must not hold a shard's lock.
+// flush sends the packets in out, and counts them in Stats.TransferPackets and Stats.TransferBytes. The caller must not hold a
+// shard's lock.
 func (l *Limiter) flush(out *wire.Outbox) {
 	if len(out.To) == 0 {
 		return
@@ -238,8 +243,9 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
 }
 
-// Refund gives back the units that Take charged for a request that was then answered with 503. charges must be the slice that was
-// passed to Take, or hold copies of its elements that were made after Take. A second Refund of the same elements does nothing.
+// Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. charges must be
+// the slice that was passed to Take, or hold copies of its elements that were made after Take. A second Refund of the same
+// elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.Refund(charges)
 	l.wakeGossip()
@@ -291,7 +297,7 @@ func (l *Limiter) Close() error {
 }
 
 // Explain returns the state of a bucket on this node, and changes nothing. If rule.Window is 0, Explain uses the rule that this
-// node last used for the bucket. ok is false if that rule is unknown, or if the rule is invalid.
+// node last used for the bucket. ok is false if the node remembers no such rule, or if the rule is invalid.
 func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
 	if rule.Window == 0 {
 		rule = l.collector.Debts.Rule(bucket)

@@ -15,14 +15,14 @@ type Stats struct {
 	Waits                        uint64 // requests that waited for a loan or a pledge
 	WaitTimeouts                 uint64 // requests that waited until their time was up
 	WaitsSkipped                 uint64 // always 0; the field remains for compatibility
-	// WaitTimes is a histogram of the waits. Element i counts the waits that were longer than the previous bound and at most
+	// WaitTimes is a histogram of the waits. Element i counts the waits that were longer than WaitBounds[i−1] and at most
 	// WaitBounds[i]. The last element counts all longer waits.
 	WaitTimes                  [len(WaitBounds) + 1]uint64
 	WaitTime                   time.Duration // the total duration of all waits
 	Asks                       uint64        // asks (requests for a loan) that this node sent
-	AsksUnanswered             uint64        // asks of this node that were not answered in time
-	AsksAnswered               uint64        // asks from peers that this node answered
-	Answers                    uint64        // answers that this node received, including late ones
+	AsksUnanswered             uint64        // requests for a loan that peers did not answer in time
+	AsksAnswered               uint64        // peers' requests for a loan that this node answered
+	Answers                    uint64        // answers to this node's requests for a loan, including late ones
 	UnitsGiven, UnitsReceived  uint64        // whole units that this node transferred to peers, and received from peers
 	PacketsReceived            uint64
 	BytesReceived              uint64
@@ -30,7 +30,7 @@ type Stats struct {
 	PacketsForeign             uint64 // well-formed packets dropped because they named a wrong sender or receiver
 	GossipPackets, GossipBytes uint64 // traffic sent for counter updates, heartbeats and debts
 	TransferPackets            uint64 // packets sent for loans, such as asks and answers
-	TransferBytes              uint64 // the total length of the TransferPackets
+	TransferBytes              uint64 // the total length of the packets that TransferPackets counts
 	OverflowDecisions          uint64 // decisions that used a shared overflow bucket, because memory was full
 	OverflowFull               uint64 // decisions for which not even an overflow bucket was available
 	DebtsEvicted               uint64 // unpaid debts that were dropped because the table of debts was full
@@ -40,13 +40,13 @@ type Stats struct {
 	RecordsUsed, Records       int    // the used slots and all slots of the records file
 	MarkMillis                 int64  // the high-water mark in Unix milliseconds; the node decides nothing after it
 	MarkFailing                bool   // true if the high-water mark cannot be written, so that decisions will stop
-	// GoneUntilMillis is normally 0. Otherwise this node's clock has stepped back, and the node cannot decide in one-minute
-	// windows until this time in Unix milliseconds.
+	// GoneUntilMillis is normally 0. If this node's clock has stepped back into windows whose counters may have been dropped, it
+	// is the time, in Unix milliseconds, at which the node can decide in one-minute windows again.
 	GoneUntilMillis int64
 	// Held is true if the clock has passed the high-water mark, or if a jump of the clock is not on disk yet. The node decides
 	// nothing while Held is true.
 	Held          bool
-	HorizonMillis int64  // the newest State.HorizonMillis that SetState has passed
+	HorizonMillis int64  // the newest State.HorizonMillis that SetState has received
 	RosterIndex   uint64 // the log index of the newest roster
 	RosterNodes   int    // the number of nodes in the newest roster
 	Incarnation   uint64
@@ -60,9 +60,9 @@ type Stats struct {
 type AuditStats struct {
 	Overadmitted uint64 // units that the cluster admitted beyond the limits
 	Windows      uint64 // ended windows that the auditor added up
-	Skipped      uint64 // ended windows that the auditor skipped because their counters were inexact
+	Skipped      uint64 // ended windows that the auditor skipped, as after a restart or a refund
 	Contested    uint64 // audited windows in which this node refused a request
-	Unused       uint64 // the sum of the unused fractions of the contested windows' limits, in millionths
+	Unused       uint64 // the unused fraction of the limit, in millionths, summed over the windows counted in Contested
 	// RecentContested and RecentUnused are like Contested and Unused, but cover only the last five to ten minutes.
 	RecentContested, RecentUnused uint64
 }
@@ -98,7 +98,8 @@ type recent struct {
 // recentNanos is the time between two snapshots of the auditor's counters.
 const recentNanos = int64(300e9)
 
-// turn takes a new snapshot by calling current, if the last snapshot is at least recentNanos old at the monotonic time mono.
+// turn takes a new snapshot of the auditor's counters if the last one is at least recentNanos old. mono is the monotonic time,
+// and the function current reads the counters.
 func (r *recent) turn(mono int64, current func() AuditStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,14 +191,14 @@ type PeerStats struct {
 	Node string
 	// Incarnation is the number of the peer's process, or 0 if no packet has arrived from the peer.
 	Incarnation uint64
-	// ClockAheadMillis is how far the peer's clock was ahead of this node's clock at the last packet, minus the packet's travel
-	// time.
+	// ClockAheadMillis is the timestamp of the peer's last packet minus this node's clock at the packet's arrival. If the peer's
+	// clock is 10 ms ahead and the packet took 2 ms, the value is 8.
 	ClockAheadMillis int64
-	// Silent is true if the peer has left asks unanswered, so that this node does not borrow from it for now.
+	// Silent is true if the peer has left requests for loans unanswered, so that this node does not borrow from it for now.
 	Silent bool
 	// Unheard is the time since the peer's last packet, or since the peer got a share if that was later. A busy node sends a
-	// packet to each peer about every 200 ms, and an idle node at least every 500 ms. A node with more than 16 peers does so
-	// every second.
+	// packet to each peer about every 200 ms, and an idle node at least every 500 ms. With more than 16 peers, the interval is
+	// one second.
 	Unheard time.Duration
 }
 

@@ -7,7 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// waitSlot is a waiter together with the timer for its retries. Limiter.waiters pools the slots, so a request allocates none.
+// waitSlot holds the state of a request that waits for a loan, and the timer for its retries. Limiter.waiters pools the slots, so
+// a request allocates none.
 type waitSlot struct {
 	table.Waiter
 	timer *time.Timer
@@ -21,8 +22,8 @@ func stoppedTimer() *time.Timer {
 }
 
 // wait retries a pending request until it is decided, and returns the outcome. It retries whenever the ledger wakes the request.
-// It also retries after each pause, because a packet may have been lost. When the time is up, a last try without a waiter decides
-// the request.
+// It also retries on a timer, because a packet may have been lost. When the time is up, it makes a last try, which must admit or
+// reject the request without waiting.
 func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Outcome {
 	l.waits.Add(1)
 	began := time.Now()

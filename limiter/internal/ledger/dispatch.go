@@ -11,8 +11,8 @@ import (
 // linter finds the places where a new algorithm must be added. The caller of each function except Receive holds the lock of the
 // bucket's shard.
 
-// try spends c in memory if the limit allows it. So if a request names a bucket twice, the second charge sees the first. The
-// caller must call undo or commit before it releases the lock.
+// try subtracts c's cost from the bucket's counters in memory, if the limit allows it. It subtracts at once, so that a second
+// charge of the same request to the same bucket sees the first. The caller must call undo or commit before it releases the lock.
 func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcome {
 	if !rule.ValidCharge(c) {
 		return rule.Refused
@@ -31,7 +31,7 @@ func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcom
 	return rule.Undecided
 }
 
-// undo takes back the units that try spent for c, if any.
+// undo takes back the units that [Ledger.try] spent for c, if any.
 func (l *Ledger) undo(c *rule.Charge) {
 	if rule.TicketOf(c).Charged == 0 {
 		return
@@ -47,7 +47,8 @@ func (l *Ledger) undo(c *rule.Charge) {
 	rule.TicketOf(c).Charged = 0
 }
 
-// commit makes the spending of try final. The algorithm records it and marks the bucket dirty, and may add packets to out.
+// commit makes the charge c final, after [Ledger.try] has admitted it. The algorithm writes the bucket's record, queues the
+// bucket for gossip, and may add packets to out.
 func (l *Ledger) commit(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	sh, b := l.BucketOf(c)
 	switch b.Alg {
@@ -75,8 +76,8 @@ func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) 
 // report fills all fields of the verdict except its outcome, and counts the decision in the statistics. It returns the reason why
 // the charge is not admitted, or 0 if it is admitted.
 //
-// overall is the outcome of the whole request. It is 0 for a Peek, which is not counted. last is true if the request has waited
-// without success.
+// The parameter overall is the outcome of the whole request, or 0 for a Peek, which the statistics do not count. The parameter
+// last is true on a request's last try, after it has waited for a loan without success.
 func (l *Ledger) report(
 	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, overall rule.Outcome, last bool,
 ) rule.Reason {
@@ -105,7 +106,7 @@ func (l *Ledger) report(
 }
 
 // mayBorrow reports whether the peers, according to their last updates, can lend what this node lacks for charges[i]. If the
-// request should wait even though the peers answer promptly, mayBorrow sets w.LongWait. w may be nil.
+// request should wait longer than usual, for example because this node has no share, mayBorrow sets w.LongWait. w may be nil.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
 	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {
@@ -124,7 +125,7 @@ func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.
 	return false
 }
 
-// borrow asks peers for the units that b lacks to pay cost, which is in milliunits. It adds the asks to out.
+// borrow asks peers to lend what b lacks to pay the given cost, which is in milliunits. It adds the packets to out.
 func (l *Ledger) borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -169,8 +170,8 @@ func (l *Ledger) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule
 	return true
 }
 
-// idle reports whether b holds no state that still matters, so that it can be freed. An unsent update does not keep a bucket
-// alive.
+// idle reports whether b holds no state that still matters, so that it can be freed. b can be idle even if its last change has
+// not been gossiped yet.
 func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 	if b.Ask.Waiters != nil {
 		return false

@@ -19,7 +19,8 @@ func NewBucket(id rule.BucketID, rl rule.Rule) *table.Bucket {
 	return b
 }
 
-// Explain implements limiter.Limiter.Explain, apart from debts. id is the bucket's original ID, from before any reset.
+// Explain implements limiter.Limiter.Explain, apart from debts. The parameter id is the bucket's original ID, even if a reset has
+// given the bucket a new one.
 func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule.Explanation, ok bool) {
 	v := l.View.Load()
 	sh := &l.Shards[rule.ShardOf(&id)]
@@ -55,8 +56,9 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	return e, true
 }
 
-// ruleInMemory returns the rule that this node last used for the bucket id. It looks for the bucket's current generation first,
-// and then for its original ID. It returns false if neither is in memory.
+// ruleInMemory returns the rule that this node last used for the bucket with the given ID. A reset gives a bucket a new ID, so
+// ruleInMemory tries the ID from the latest reset first, and then the original ID. It returns false if neither bucket is in
+// memory.
 func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule, bool) {
 	ids := []rule.BucketID{*id}
 	if v.Generations != nil {
@@ -81,15 +83,15 @@ type Total struct {
 	Used       rule.Milli // the amount that all nodes have spent in the current window
 	UsedBefore rule.Milli // the amount that all nodes spent in the previous fixed window
 	Remaining  int64      // the whole units that can still be spent
-	Debt       int64      // the whole units by which the bucket is below zero
+	Debt       int64      // the whole units that were charged beyond the limit and are still unpaid
 	// NextMillis is the earliest time at which the next request would pass if nothing else is spent, in Unix milliseconds. It is
 	// 0 if the request can never pass, or if no node can decide.
 	NextMillis int64
 }
 
 // Sum combines the explanations of one bucket that the nodes gave at about the same time. The result is exact if every node gave
-// an explanation. If the nodes are in different fixed windows, only the window of the first explanation counts. cost is the cost
-// of the next request, in units.
+// an explanation. For a fixed window, Sum skips the explanations that describe a different window than the first one. cost is the
+// cost of the next request, in units.
 func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	defer deductDebt(&total, explanations)
 	if len(explanations) == 0 || !rule.ValidRule(&explanations[0].Rule) {

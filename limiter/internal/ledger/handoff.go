@@ -25,9 +25,9 @@ func (l *Ledger) Depart() {
 	}
 }
 
-// handoffLists returns the lists that make up this node's handoff. own is the node's own list, still without its entries. others
-// are the lists that the node has inherited. applied is the log index of the newest leave that the lists take into account. If a
-// later leave makes this node an heir, the lists are incomplete.
+// handoffLists returns the lists of spending that make up this node's handoff. The result own is this node's list, still without
+// its entries, and others holds the lists that it has inherited as an heir. The result applied is the log index of the newest
+// rule.Leave that this node knows. If a later Leave makes this node an heir, the handoff lacks that inheritance.
 func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
@@ -38,7 +38,9 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 		case epoch.EarlierProcess:
 			own.LostThrough = max(own.LostThrough, min(epoch.To, l.LostThrough))
 		}
-		// Only windows of at least roster.RecordedMillis have records. A shorter epoch cannot have lasted through such a window.
+		// own.Ended tells the heir which windows this node may have dropped as expired. A handoff covers only windows of at least
+		// roster.RecordedMillis. A shorter epoch (a period without a jump of the wall clock) cannot have lasted through such a
+		// window, so it is skipped.
 		if epoch.Ended-epoch.From > roster.RecordedMillis {
 			own.Ended = max(own.Ended, epoch.Ended)
 		}
@@ -53,7 +55,7 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 }
 
 // handoffEntries appends the handoff entries of one shard to out, and returns the result. It adds an entry for each subwindow
-// that the list own covers, if the subwindow is lost or has counters other than 0.
+// whose counters are not 0 or were lost. It skips the subwindows for which own.Covers is false.
 func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster.HandoffEntry) []roster.HandoffEntry {
 	sh := &l.Shards[shard]
 	sh.Mu.Lock()
@@ -79,7 +81,8 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 	return out
 }
 
-// AddHandoff stores a leaver's handoff under its SHA-256. The handoff takes effect when SetState passes a leave that names it.
+// AddHandoff stores a leaving node's handoff under its SHA-256. The handoff takes effect when SetState receives a rule.Leave with
+// that SHA-256.
 func (l *Ledger) AddHandoff(sum [32]byte, handoff *roster.Handoff) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -117,8 +120,8 @@ func (l *Ledger) Handoff(sum [32]byte) *roster.Handoff {
 	return l.handoffs[sum]
 }
 
-// ExpireHandoffs frees the entries of each inherited handoff list whose windows have all ended. The windows must have ended both
-// by this node's clock and by the cluster's horizon.
+// ExpireHandoffs frees the entries of each inherited handoff whose windows have all ended. Both this node's clock and the horizon
+// must have passed those windows, so that a clock that is far ahead does not free entries that are still needed.
 func (l *Ledger) ExpireHandoffs() {
 	v := l.View.Load()
 	now := min(l.History.Load().Millis, v.Horizon)
@@ -133,11 +136,12 @@ func (l *Ledger) ExpireHandoffs() {
 	}
 }
 
-// announce marks buckets dirty after the view has changed from old to v, so that gossip sends the peers what they lack:
-//   - If this node has inherited a handoff list, announce marks the list's buckets. The peers know the leaver's counters, but
-//     from now on they borrow from this node.
-//   - If the roster has a new node, announce marks all buckets, because the new node has received no updates yet. It does the
-//     same if the inherited list was built from pledges.
+// announce queues buckets for gossip after the replicated state has changed from old to v, so that the peers get the counters
+// that they lack:
+//   - If this node has become an heir, announce queues the buckets in the handoff. The peers must learn that they can now borrow
+//     the departed node's spare units from this node.
+//   - If the roster has a new node, announce queues all buckets, because the new node has received no updates yet. It also queues
+//     all buckets if this node has inherited a handoff that was built from pledges.
 func (l *Ledger) announce(old, v *roster.View) {
 	for k := range v.InheritedLeaves {
 		list := v.InheritedLeaves[k].List
@@ -146,7 +150,8 @@ func (l *Ledger) announce(old, v *roster.View) {
 			continue
 		}
 		for _, e := range *list.Entries.Load() {
-			// Overflow buckets are never gossiped. An entry built from a pledge has no limit, so it cannot create a bucket.
+			// Overflow buckets are never gossiped. An entry built from a pledge does not say what the bucket's limit is, so no
+			// bucket can be created from it.
 			if e.Overflow || list.OfPledges() {
 				continue
 			}
@@ -173,7 +178,8 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
 	own, others, applied := l.handoffLists()
 	if len(others) >= roster.MaxLists {
-		// Drop the oldest lists. This is safe, because the heir gets no share from a list that it does not receive.
+		// Drop the oldest lists. No limit can be exceeded by this, because the heir does not use the share of a node whose list
+		// it lacks.
 		others = others[len(others)-roster.MaxLists+1:]
 	}
 	out.Bytes([]byte(roster.HandoffMagic))

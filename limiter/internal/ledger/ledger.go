@@ -35,11 +35,11 @@ type Ledger struct {
 	Malformed atomic.Uint64 // counts the received packets that could not be parsed
 
 	handoffMu sync.Mutex
-	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leavers sent to this node, by SHA-256; guarded by handoffMu
+	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leaving nodes sent to this node, by SHA-256; guarded by handoffMu
 }
 
 // New returns a ledger with the buckets that it has restored from the files in c. The ledger cannot decide until the caller has
-// called SetState and has stored a clock history.
+// called SetState, and has stored a high-water mark in the ledger's History.
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
 	l.Relay.Updates.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
@@ -52,13 +52,14 @@ func New(c table.Config) *Ledger {
 // HighWaterMillis returns the high-water mark, which is the latest time at which the node may act, in Unix milliseconds.
 func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
-// Take charges either all of the charges or none, and fills verdicts. It adds the packets to send to out.
+// Take applies either all of the charges or none, and fills verdicts. It adds the packets to send to out.
 //
-// If w is not nil and the peers have reported enough spare units for the request, Take asks them for a loan. It then queues w at
-// the first bucket that lacks units, and returns with pending set to true. The caller must call Take again when w is woken, or
-// after w.Pause. To give up, the caller calls CancelWait, and then calls Take a last time with a nil w.
+// w holds the state of a request that may wait. If w is not nil and the request needs units that the peers have reported as
+// spare, Take asks the peers for a loan. It then queues w at the first bucket that lacks units, and returns with pending set to
+// true. The caller must call Take again when w is woken, or after w.Pause. To give up, the caller calls CancelWait, and then
+// calls Take a last time with a nil w.
 //
-// Concurrent calls must not share w, unless w.Probe is true.
+// Concurrent calls must not share w, unless w.Probe is true. Take never queues or modifies such a waiter.
 func (l *Ledger) Take(
 	t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox,
 ) (outcome rule.Outcome, pending bool) {
@@ -81,7 +82,8 @@ func (l *Ledger) takeLocked(
 		l.Advance(sh, t.Millis)
 		closed = closed || sh.Closed
 	}
-	// Dequeue w only now that the shards are locked. Otherwise the units that arrived for it could be lent away first.
+	// Keep the waiting request w queued until the shards are locked. Otherwise a peer could borrow the units that arrived for w,
+	// before w spends them.
 	if w != nil && w.On != nil {
 		w.On.DropWaiter(w)
 	}
@@ -108,8 +110,8 @@ func (l *Ledger) takeLocked(
 	return outcome, pending
 }
 
-// decide evaluates all charges without using cached headroom, and fills verdicts. It returns the same results as Take. The caller
-// holds the locks of the charges' shards.
+// decide is the slow path of Take. It evaluates all charges from the buckets' counters, and fills verdicts. It returns the same
+// results as Take. The caller holds the locks of the charges' shards.
 func (l *Ledger) decide(
 	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter,
 	out *wire.Outbox,
@@ -148,16 +150,16 @@ func (l *Ledger) decide(
 			}
 		}
 	}
-	// If commit sent a packet, it may have given units away. The spare units that try found are then out of date, and must not be
-	// cached as headroom.
+	// Cache each bucket's spare units (its headroom) for the next requests. Skip this if l.commit added a packet to out, because
+	// the packet may give away units that l.try counted as spare.
 	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
 		l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
 	}
 	return outcome, pending
 }
 
-// Peek returns the verdict that Take would give for one charge, but does not charge, wait or borrow. It counts the spare units
-// that the peers have reported as available.
+// Peek returns the verdict that Take would give for one charge, but does not charge, wait or borrow. If the peers have reported
+// enough spare units for a loan, the outcome is Admitted.
 func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	var verdict rule.Verdict
 	charges := [1]rule.Charge{charge}
@@ -192,8 +194,8 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		}
 		sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
-		// If the charge was counted in an overflow bucket, or its bucket has been replaced by one, the units stay spent. In a
-		// closed shard, BucketOf does not read the records file, so the call is safe.
+		// An overflow bucket gives no refund, so the units stay spent if the client is counted in one. It is safe to call
+		// BucketOf before checking sh.Closed, because in a closed shard BucketOf does not read the unmapped records file.
 		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
 		}

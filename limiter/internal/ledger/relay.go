@@ -12,28 +12,30 @@ import (
 // maxQueuedBytes is the maximum size of each of the two buffers in a relayQueue.
 const maxQueuedBytes = 1 << 16
 
-// relay holds the state of the gossip rounds, including the updates that this node must forward for its peers.
+// relay holds the state that Gossip keeps between its rounds, including the updates that this node must forward for its peers.
 //
 // A node with more than tokenbucket.MaxDirectPeers peers does not send its updates to every peer. Instead, it divides the roster
 // into segments of about √n nodes. It sends its updates to its "mates", which are the other nodes of its own segment, and to one
 // "relay" in each other segment. Each relay forwards the updates to its own mates.
 type relay struct {
 	Updates relayQueue // window counters to forward
-	levels  relayQueue // token bucket levels to forward
+	levels  relayQueue // token bucket levels (the tokens held) to forward
 
 	// Only the goroutine that calls Gossip uses the fields below.
 
-	// turn counts the gossip rounds. It rotates the choice of relays.
+	// turn counts the gossip rounds, so that each round picks different peers to forward this node's updates.
 	turn uint64
-	// credit is how many bytes this node may still send to all peers together, if it uses relays. The last packet of a round can
-	// make it negative.
+	// credit is the number of bytes that this node may still send to all peers together. It is used only in large clusters, where
+	// nodes forward updates. The last packet of a round can make it negative.
 	credit int
-	// own is how many bytes of its own updates this node may still send to each peer. It can become negative like credit.
+	// own is the number of bytes that this node may still send to each peer with its own updates. The last packet of a round can
+	// make it negative.
 	own int
-	// packet is a reusable buffer for forward.
+	// packet is the buffer in which Ledger.forward builds its packets.
 	packet []byte
 	// batching is true if the buckets that are far from their limit must wait for the next round. A busy node sends their updates
-	// only in every second round, which halves its packets. If the budget is too small for all updates, the node skips no round.
+	// only in every second round, which halves its packets. If the byte budget is too small for all updates, batching stays
+	// false, so that no round's budget is wasted.
 	batching bool
 }
 
@@ -42,24 +44,25 @@ type relay struct {
 type relayQueue struct {
 	kind   uint8      // the type of the packets that carry the groups
 	mu     sync.Mutex // guards groups and Ends
-	groups []byte     // the groups that have arrived since the last gossip round, concatenated
-	Ends   []int      // the offset in groups at which each group ends
+	groups []byte     // the groups of updates that have arrived since the last gossip round, concatenated
+	Ends   []int      // the end offset of each group in the field groups
 
-	// Sending holds the groups that are ready to be sent, concatenated. Only the goroutine that calls Gossip uses it.
+	// Sending holds the groups of updates that are ready to be sent, concatenated. Only the goroutine that calls Gossip uses it.
 	Sending []byte
 	// cuts holds the offset in Sending at which each group ends.
 	cuts []int
 }
 
-// Gossip runs one gossip round. It sends this node's updates, and forwards the updates that it relays for its peers. On average,
-// a call sends at most budget bytes to all peers together. Gossip calls send with no lock held. send must not retain the packet.
+// Gossip runs one gossip round. It sends this node's updates, and forwards the updates that it relays for its peers. The
+// parameter budget limits the bytes that a call sends, on average, to all peers together. Gossip calls send with no lock held.
+// send must not retain the packet.
 func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packet []byte)) {
 	if l.Restarted.Swap(false) {
 		l.MarkAllDirty()
 	}
 	to := l.GossipPeers()
 	if len(to) == 0 {
-		return // The buckets stay dirty until another node joins.
+		return // The changed buckets stay queued for gossip until another node joins.
 	}
 	l.Relay.turn++
 	l.Tokens.AskClocks(t, to, send)
@@ -78,11 +81,12 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 		l.Relay.batching = !l.Relay.batching && sent > rule.MaxPacket && l.Relay.own > 0
 		return
 	}
-	l.Relay.batching = false // Relaying already delays each update by one round.
+	l.Relay.batching = false // Skip no round, because forwarding already delays each update by one round.
 	r := &v.Rosters[len(v.Rosters)-1]
 	mates, relays := l.routes(r, to, t.Mono)
-	// This node sends each byte of its own updates to its mates and to the relays, and the relays send it to all other nodes. In
-	// return, this node forwards about as much for its peers. So each byte costs about len(to)+len(relays) bytes of budget.
+	// This node sends its updates directly to the peers in mates and relays, and the relays forward them to all other nodes. In
+	// return, this node forwards about as much for its peers. So one byte of its own updates costs it about len(to)+len(relays)
+	// bytes of the budget.
 	each := max(budget/(len(to)+len(relays)), 1)
 	l.Relay.own = min(l.Relay.own+each, each)
 	l.Relay.credit = min(l.Relay.credit+max(budget, 1), max(budget, 1))
@@ -100,8 +104,8 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	}
 	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, emit(&l.Relay.levels))
 	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, emit(&l.Relay.Updates))
-	// Neither queue may starve the other. Levels get half of the credit first. Window counters get the rest, and levels then get
-	// whatever is still left.
+	// Share the remaining bytes so that neither queue starves. The token buckets' updates (levels) may use half. The windows'
+	// updates may use all that remains, and anything still left goes to the token buckets again.
 	rest := l.Relay.credit / 2
 	l.Relay.credit -= rest
 	l.forward(t, &l.Relay.levels, mates, send)
@@ -113,7 +117,8 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 }
 
 // SendHeartbeats sends a heartbeat to each gossip peer to which this node has sent no gossip recently. In a large cluster, most
-// updates travel through relays, so nearly every peer would be due all the time. The interval is therefore longer there.
+// peers get this node's updates only through other nodes, so nearly all of them need heartbeats. Large clusters therefore use a
+// longer interval.
 func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []byte)) {
 	to := l.GossipPeers()
 	quiet := int64(heartbeatEvery)
@@ -132,9 +137,10 @@ func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []
 	}
 }
 
-// routes returns the peers to which this node sends updates in a large cluster. mates are the other nodes in this node's segment
-// of the roster r, and the peers in to that r does not list. relays has one node of each other segment. routes prefers a relay
-// that has sent a packet shortly before the monotonic time mono.
+// routes returns the peers to which this node sends updates in a large cluster. The roster r is divided into segments of about √n
+// nodes. The result mates holds the other nodes of this node's segment, and any gossip peers (the parameter to) that r does not
+// list. The result relays holds one node of each other segment, which forwards the updates within its segment. If possible, that
+// node has sent a packet shortly before the monotonic time mono.
 func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
 	size := segmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
@@ -176,7 +182,7 @@ func segmentSize(n int) int {
 	return size
 }
 
-// take moves the newly arrived groups to r.Sending, where Gossip can use them without the lock.
+// take moves the newly arrived groups of updates to r.Sending, where Gossip can use them without the lock.
 func (r *relayQueue) take() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,7 +194,8 @@ func (r *relayQueue) take() {
 	r.groups, r.Ends = r.groups[:0], r.Ends[:0]
 }
 
-// push queues one group for forwarding. If the queue is full, push drops the group, which has the same effect as a lost packet.
+// push queues one node's group of updates for forwarding. If the queue is full, push drops the group, which has the same effect
+// as a lost packet.
 func (r *relayQueue) push(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -199,7 +206,8 @@ func (r *relayQueue) push(group []byte) {
 	r.Ends = append(r.Ends, len(r.groups))
 }
 
-// forward sends the groups in r.Sending to all mates, until no group is left or l.Relay.credit is used up.
+// forward sends the groups of updates in r.Sending to every peer in mates. It stops when no group is left, or when the byte
+// budget l.Relay.credit is used up.
 func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
 	for done < len(r.cuts) && l.Relay.credit > 0 {
@@ -219,7 +227,7 @@ func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send fun
 	r.drop(from, done)
 }
 
-// shed drops the oldest groups from r.Sending until at most maxQueuedBytes remain.
+// shed drops the oldest groups of updates from r.Sending until at most maxQueuedBytes remain.
 func (r *relayQueue) shed() {
 	from, done := 0, 0
 	for done < len(r.cuts) && len(r.Sending)-from > maxQueuedBytes {
@@ -231,7 +239,7 @@ func (r *relayQueue) shed() {
 	}
 }
 
-// drop removes the given number of groups from the front of r.Sending. bytes is their total length.
+// drop removes the given number of groups from the front of r.Sending. The parameter bytes is their total length.
 func (r *relayQueue) drop(bytes, groups int) {
 	r.Sending = append(r.Sending[:0], r.Sending[bytes:]...)
 	left := r.cuts[:0]
@@ -241,9 +249,9 @@ func (r *relayQueue) drop(bytes, groups int) {
 	r.cuts = left
 }
 
-// onRelay merges a packet of groups, which hold window counters or token bucket levels. The groups may come from the sender or
-// from other nodes. If the sender asks for it, onRelay also queues the groups for forwarding. It reports whether the packet was
-// well-formed. A malformed packet has no effect.
+// onRelay merges a packet that holds groups of updates. Each group has the window counters or token bucket levels of one node,
+// which need not be the packet's sender. If the packet is marked for forwarding, onRelay also queues the groups to be sent on. It
+// reports whether the packet was well-formed. A malformed packet has no effect.
 func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
 	mustForward := r.Byte()
 	count := int(r.Byte())
@@ -270,8 +278,8 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	return true
 }
 
-// mergeGroup reads one group of window counters or token bucket levels from r. If the group comes from a peer that v knows,
-// mergeGroup merges its entries. It reports whether it merged any entry.
+// mergeGroup reads one node's group of updates from r: either window counters or token bucket levels. If that node is a peer in
+// v's two newest rosters, mergeGroup merges the group's entries. It reports whether it merged any entry.
 func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (merged bool) {
 	if kind == wire.TypeLevels {
 		r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {
@@ -291,8 +299,8 @@ func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roste
 	return merged
 }
 
-// find returns the number of the peer whose node ID has the given hash. It returns false if neither of the two newest rosters has
-// such a node.
+// find returns the index in Ledger.Peers of the peer whose node ID has the given hash. It returns false if neither of the two
+// newest rosters has such a node.
 func find(v *roster.View, hash uint64) (uint16, bool) {
 	for i := len(v.Rosters) - 1; i >= max(len(v.Rosters)-2, 0); i-- {
 		for pos, h := range v.Rosters[i].Hashes {

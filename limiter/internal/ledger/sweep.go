@@ -2,8 +2,9 @@ package ledger
 
 import "sluice/limiter/internal/table"
 
-// sweepPacked examines up to n packed buckets. It audits them, drops their expired subwindows, and frees the buckets whose state
-// no longer matters. It moves the unchanged buckets to fuller pages of the arena, so that nearly empty pages can be released.
+// sweepPacked examines up to n packed buckets, which are idle buckets that are stored in serialized form in sh.Arena. It audits
+// them, drops their expired subwindows, and frees the buckets whose state no longer matters. It moves the unchanged buckets to
+// fuller pages of the arena, so that nearly empty pages can be released.
 func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 	for ; n > 0; n-- {
 		at := sh.Arena.Next(sh.SweepBlock)
@@ -23,8 +24,8 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 			}
 			continue
 		}
-		// The bucket's record may now be reused by another bucket. The old block may refer to that record, so it must not be read
-		// again.
+		// The sweep may have released the bucket's record in the file, for another bucket to reuse. The old serialized form may
+		// refer to that record, so it must not be read again.
 		hash := table.IndexHash(&b.ID)
 		if idle {
 			sh.Arena.Free(at)
@@ -36,8 +37,8 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 		sh.Arena.Free(at)
 		sh.Buf = l.Records.AppendPacked(sh.Buf[:0], b)
 		to := sh.Arena.Alloc(len(sh.Buf))
-		// The packed form has grown, because it now holds the ID that was in the record. If the arena has no space for it, the
-		// bucket stays unpacked.
+		// The new serialized form can be longer than the old one, because a bucket without a record must store its own ID. If the
+		// arena has no space for it, keep the bucket as an ordinary struct instead.
 		if to == 0 {
 			unpacked := sh.Alloc()
 			i := unpacked.Index
@@ -59,8 +60,8 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 	}
 }
 
-// SweepShard examines up to n packed and n unpacked buckets. It audits them, and frees the buckets whose state no longer matters.
-// The caller holds the shard's lock.
+// SweepShard examines up to n packed (serialized) buckets and up to n unpacked ones. It audits them, and frees the buckets whose
+// state no longer matters. The caller holds the shard's lock.
 func (l *Ledger) SweepShard(sh *table.Shard, n int) {
 	if sh.Closed {
 		return

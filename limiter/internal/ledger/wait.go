@@ -11,19 +11,19 @@ import (
 )
 
 // borrowOrRefuse asks the peers for the units that the refused charges lack, and queues w. It reports whether the request is
-// pending. If w is a probe, borrowOrRefuse neither asks nor queues.
+// pending. If w.Probe is true (for TryTake, which never waits), borrowOrRefuse only reports whether the request would wait.
 //
-// The peers must have reported enough spare units for this request and for the requests that already wait. Otherwise the request
-// is refused at once, unless it can move on to the next subwindow. The verdict of each charge that a loan could have covered then
-// becomes Admitted, because its policy is not the reason for the refusal.
+// A request may wait only if the peers have reported enough spare units for it and for the requests that already wait. Otherwise
+// it is refused at once, unless it has already waited and can retry in the next subwindow. In a refused request, a charge that a
+// loan could have covered gets the verdict Admitted, so that only the exhausted policies are blamed.
 func (l *Ledger) borrowOrRefuse(
 	v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) bool {
-	if !w.Probe { // All requests share one probe, so it must not be modified.
+	if !w.Probe { // All calls of TryTake share one waiter, which has Probe set, so it must not be modified.
 		w.LongWait = false
 	}
-	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit, so they stay refused
-	// if the request is refused.
+	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit, so in a refused
+	// request their verdicts stay Refused even if a loan could cover them.
 	var borrowable uint64
 	exhausted := false
 	for i := range charges {
@@ -77,8 +77,7 @@ func (l *Ledger) borrowOrRefuse(
 	return true
 }
 
-// CancelWait removes w from the queue of the bucket that it waits for. charges must be the charges that were passed to Take with
-// w.
+// CancelWait removes the waiting request w from its bucket's queue. The caller must pass the same charges as it passed to Take.
 func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	var mask uint64
 	for i := range charges {
@@ -94,14 +93,15 @@ func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 }
 
 // Arrival returns the instant at which to retry the waiting request w, given the current instant t. It sets the wall-clock time
-// back to when the request arrived, or to where window.Windows.MoveOn has moved it. If that time is too long ago, Arrival returns
-// t unchanged.
+// back to w.Millis: the request's arrival, or the start of a later subwindow to which the request was moved. If w.Millis is too
+// long ago, Arrival returns t unchanged.
 //
-// There are two reasons for this. The request's loans belong to the subwindow of its arrival. And if the request counted in a
-// later subwindow, it would still count when its client returns one window later.
+// The request must count in the subwindow of its arrival, because its loans belong to that subwindow. A later subwindow would
+// also be unfair. With a limit of 1 a minute, a request that arrived in subwindow 0 but counted in subwindow 1 would block the
+// client's next request a minute later, in subwindow 16.
 func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant) rule.Instant {
 	w.NowMillis = t.Millis
-	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6) // Peers do not lend in an older subwindow.
+	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6) // Peers do not lend in a subwindow that is older than this.
 	if slices.ContainsFunc(charges, func(c rule.Charge) bool { return c.Rule.Algorithm == rule.TokenBucket }) {
 		maxAge = roster.MaxPause / 1e6 // The wall clock selects a token bucket's roster, so the time must stay nearly current.
 	}

@@ -11,8 +11,8 @@ var (
 	ErrDamaged = errors.New("limiter: mark file is damaged")
 	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = errors.New("limiter: directory is in use by another process")
-	// ErrNotLeaving is returned by WriteBequest before Leave was called. A node cannot hand over shares that it is still
-	// spending.
+	// ErrNotLeaving is returned by WriteBequest if Leave has not been called, because a node cannot hand over shares that it is
+	// still spending.
 	ErrNotLeaving = errors.New("limiter: this node does not leave")
 	// ErrLeaving is returned by StoreBequest if this node cannot take over the shares of a leaving node, usually because this
 	// node is leaving too. Try another node.

@@ -56,7 +56,7 @@ type Milli int64
 // this type or of the types in it.
 type Explanation struct {
 	Bucket     BucketID // the bucket's original ID, before any reset
-	Generation uint64   // the log index of the reset in force, or 0 if there is none
+	Generation uint64   // the log index of the reset that last cleared the bucket, or 0 if no reset is in force
 	Rule       Rule
 	AtMillis   int64 // when the node made this explanation
 	// Known is true if the node has counters for the bucket. Otherwise it has spent, given and received nothing.
@@ -72,8 +72,8 @@ type Explanation struct {
 	RosterIndex   uint64 // the log index of the roster that governs the window
 	HorizonMillis int64  // the time up to which the node knows that the roster does not change
 
-	// The next six fields are the terms of the share rule: Used + Given − Received + Charge ≤ Base. They include what this node
-	// has inherited from nodes that left.
+	// Each node keeps Used + Given − Received + Charge ≤ Base. These fields, and Room, include what this node has inherited from
+	// nodes that left.
 
 	Base       Milli // this node's share of the limit
 	Used       Milli // what this node has admitted in the window
@@ -90,15 +90,16 @@ type Explanation struct {
 	// Undecided is the reason why the node cannot decide requests now, or 0 if it can.
 	Undecided Reason
 
-	// Debt is the number of units that were charged after the answer and are still unpaid in the whole cluster, as far as this
-	// node knows.
+	// Debt is the number of units that were charged after their requests were answered (Limiter.Spend), and are still unpaid in
+	// the whole cluster, as far as this node knows.
 	Debt int64
 
-	// Cells lists the transfers between this node and its peers in the window. It does not include inherited transfers.
+	// Cells holds the totals that this node has given to each peer, and received from it, in the window. It omits the transfers
+	// of nodes whose shares this node has inherited.
 	Cells []CellView
 	// Ask is a request for a loan that awaits its answer, or nil.
 	Ask *AskView
-	// Peers lists what the other nodes last reported about the bucket.
+	// Peers holds what the other nodes last reported about the bucket.
 	Peers []PeerView
 	// Refusal is this node's last refusal for the bucket, or nil. The node remembers only a few refusals, so a refusal for
 	// another bucket may have replaced it.
@@ -118,7 +119,7 @@ type CellView struct {
 // AskView is a request for a loan that this node has sent to a peer, and that has no answer yet.
 type AskView struct {
 	Peer      string
-	AgeMillis int64 // how long ago the ask was sent
+	AgeMillis int64 // how long ago the request for the loan was sent
 	Waiting   int   // the number of requests that wait for the answer
 	Units     Milli // the total cost of the waiting requests
 }
@@ -130,8 +131,8 @@ type PeerView struct {
 	Base        Milli // the peer's share of the limit
 	Used        Milli // what the peer has admitted
 	Net         Milli // the peer's used + given − received
-	Owing       bool  // true if the last ask has had no answer, so the peer may have debited units that never arrived
-	Silent      bool  // true if the peer has left several asks unanswered, so this node does not ask it for now
+	Owing       bool  // true if a loan request is unanswered, so the peer may have lent units that never arrived
+	Silent      bool  // true if the peer has left several loan requests unanswered, so it is not asked for now
 	QuietMillis int64 // how much longer this node waits before it asks the peer again, after the peer denied a loan
 }
 

@@ -42,8 +42,8 @@ func (g Grid) End(n int64) int64 {
 	return g.Begin(n + 1)
 }
 
-// Aligned returns the beginning of the fixed window that contains subwindow n. For a sliding window, it rounds the beginning of
-// n down to a multiple of the window's length.
+// Aligned returns the beginning of the fixed window that contains subwindow n. A sliding window is treated like a fixed one of
+// the same length. With a length of one minute, all subwindows from 12:00:00 to 12:01:00 give 12:00:00.
 func (g Grid) Aligned(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
@@ -57,7 +57,8 @@ func (g Grid) First(n int64) int64 { return n - g.Subwindows + 1 }
 // Last returns the last subwindow of the window that begins with subwindow n.
 func (g Grid) Last(n int64) int64 { return n + g.Subwindows - 1 }
 
-// Nearest returns the subwindow that is nearest to the time ms, among those of the fixed window with the number n.
+// Nearest returns the subwindow that contains the time ms, clamped to the subwindows of fixed window number n. On a sliding grid
+// with n = 2, for example, the result is between 32 and 47.
 func (g Grid) Nearest(n, ms int64) int64 {
 	return min(max(g.At(ms), n*g.Subwindows), g.Last(n*g.Subwindows))
 }

@@ -45,7 +45,8 @@ func Sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 
 type sipState struct{ v0, v1, v2, v3 uint64 }
 
-// word mixes the message word m into the state. Like round, it passes the state by value, so that the state stays in registers.
+// word mixes the message word m into the state. Like sipState.round, it takes and returns the state by value, so that the state
+// stays in registers.
 func (s sipState) word(m uint64) sipState {
 	s.v3 ^= m
 	s = s.round().round()
@@ -72,16 +73,16 @@ func Mix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// NodeHash returns the hash that represents a node in packets and in rendezvous hashing. The hash needs no secret key, because
-// clients cannot choose node IDs.
+// NodeHash returns the hash that represents a node in packets, and that ranks the nodes for each bucket (rendezvous hashing). The
+// hash needs no secret key, because clients cannot choose node IDs.
 func NodeHash(id string) uint64 {
 	var zero [16]byte
 	lo, _ := Sip128(&zero, []byte(id))
 	return lo
 }
 
-// LowHash returns the last eight bytes of a bucket ID. They determine the bucket's shard, and its rendezvous order of the
-// nodes.
+// LowHash returns the last eight bytes of a bucket ID. They determine the bucket's shard, and the order in which the nodes get
+// the remainder if the limit does not divide evenly (rendezvous hashing).
 func LowHash(id *BucketID) uint64 { return binary.LittleEndian.Uint64(id[8:]) }
 
 // Class returns the first byte of a bucket ID, which depends only on the policy. The table uses it to cap the number of buckets
@@ -120,8 +121,8 @@ const (
 // ShardOf returns the index of the shard that holds the bucket.
 func ShardOf(id *BucketID) int { return int(id[15] & (ShardCount - 1)) }
 
-// OverflowID returns the ID of the overflow bucket in which the bucket id is counted while memory is full. Both buckets are in
-// the same shard.
+// OverflowID returns the ID of the overflow bucket that counts for the bucket with the given ID while memory is full. Both
+// buckets are in the same shard.
 func OverflowID(id *BucketID, s Span, alg Algorithm) BucketID {
 	var overflow BucketID
 	overflow[0] = Class(id)

@@ -46,16 +46,18 @@ type Charge struct {
 // TicketOf returns a pointer to c's ticket. It is not a method, so that it stays out of the public API.
 func TicketOf(c *Charge) *Ticket { return &c.ticket }
 
-// Ticket holds the notes that a decision keeps in a Charge for its later steps, and for a refund.
+// Ticket is the private part of a Charge. The ledger notes there what it has charged, so that it can commit, undo or refund the
+// charge later.
 type Ticket struct {
 	// ID is the bucket's ID at the time of the decision. It differs from Charge.Bucket if the bucket was reset.
 	ID BucketID
-	// Charged tells where the cost was charged, or is 0 if it was not charged. For a window, it is the subwindow's number plus
-	// 1. For a token bucket, it is the bucket's table.Tokens.Birth. With it, even a late Refund returns the units to the right
-	// place. Refund clears it, so a second Refund of the same Charge does nothing.
+	// Charged tells where the cost was charged, or is 0 if it was not charged. For a window, it is the subwindow's number plus 1.
+	// For a token bucket, it is the bucket's serial number (table.Tokens.Birth). With this value, even a late Refund finds the
+	// counter that was charged. Refund sets Charged to 0, so a second Refund of the same Charge does nothing.
 	Charged int64
-	// RefundUntil is the value of table.Tokens.Filled at which the token bucket would be full again. A refund returns at most
-	// RefundUntil − Filled milliunits, because any more would have overflowed.
+	// RefundUntil limits a refund to a token bucket. table.Tokens.Filled counts the milliunits that the bucket has gained, and
+	// RefundUntil is the count at which the bucket is full again after this charge. A refund returns at most RefundUntil −
+	// Filled, because without the charge the bucket would have been full sooner, and would have gained less.
 	RefundUntil int64
 	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
 	Spare int64
@@ -89,13 +91,13 @@ type Verdict struct {
 	RetryAfter int64
 	// Waited is true if the decision waited for a message from another node.
 	Waited bool
-	// Debt is the number of units by which the bucket is below zero. See Limiter.Spend.
+	// Debt is the number of units that Limiter.Spend has charged beyond the limit, and that are still unpaid.
 	Debt int64
 	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
 	ResetAtMillis int64
 }
 
-// SetReset sets v.ResetAt and v.ResetAtMillis from ms, a time in Unix milliseconds.
+// SetReset sets v.ResetAtMillis to ms, a time in Unix milliseconds, and v.ResetAt to that time rounded up to seconds.
 func SetReset(v *Verdict, ms int64) { v.ResetAt, v.ResetAtMillis = CeilDiv(ms, 1000), ms }
 
 // Calendar returns the rule's calendar window, if it has one.
@@ -113,8 +115,8 @@ func (r Rule) Seconds(unix int64) int64 {
 	return c.Begin(n+1) - c.Begin(n)
 }
 
-// Length returns a length in seconds by which rules can be compared. It is r.Window, except for a calendar window, which counts
-// with its longest period (31 days for a month).
+// Length returns the length of the rule's window in seconds, for comparing rules. For a calendar window, it returns the longest
+// possible length, such as 31 days for a month.
 func (r Rule) Length() int64 {
 	if c, ok := r.Calendar(); ok {
 		return c.Seconds()

@@ -1,7 +1,7 @@
 package rule
 
-// Safeguards is a bit set of the precautions that keep limits from being exceeded, and keep clients within their limit from
-// being refused.
+// Safeguards is a bit set of precautions. Each one prevents a failure, such as an exceeded limit, or the refusal of a client that
+// keeps its limit.
 //
 // Only tests switch a safeguard off, by setting its bit in table.Table.Disabled. TestLedger_SafeguardsMatter_Long does so for
 // every bit, and expects the simulator to find a violation. That shows that the safeguard is needed, and that the simulator
@@ -10,22 +10,25 @@ type Safeguards uint64
 
 // The comment of each safeguard says what holds while the safeguard is on.
 const (
-	// LoanInItsSubwindow: the unused rest of a loan cannot be spent in other subwindows.
+	// LoanInItsSubwindow: borrowed units can be spent only in the subwindow for which they were lent.
 	LoanInItsSubwindow Safeguards = 1 << iota
-	// ShareOfEachWindow: in each window, a node's share comes from the roster of the window's first subwindow.
+	// ShareOfEachWindow: a node's share of a sliding window comes from the roster that was in force when that window began.
 	ShareOfEachWindow
-	// CountSubwindowsAhead: when a node spends in a subwindow, its usage in later subwindows counts too.
+	// CountSubwindowsAhead: when a node spends in a subwindow, it also counts what it has already spent in later subwindows, as
+	// after its clock stepped back.
 	CountSubwindowsAhead
 	// LostForAWindow: if a node has lost the counters of a subwindow, it has no share in any window that contains the
 	// subwindow.
 	LostForAWindow
 	// DebitReturns: a node that returns a loan debits itself, so it cannot spend the returned units.
 	DebitReturns
-	// DebitGrants: a node that grants units after a roster change debits itself, so it cannot spend them.
+	// DebitGrants: a node that gives units to a peer after a roster change (a grant) debits itself, so it cannot spend them too.
 	DebitGrants
-	// GrantFromItsSubwindow: a grant does not count in windows that had ended when the grant was made.
+	// GrantFromItsSubwindow: units that a peer gives after a roster change (a grant) do not count in windows that had already
+	// ended at that time.
 	GrantFromItsSubwindow
-	// ChargeHandedBack: when a reset bucket returns to its original ID, the usage under its other ID still counts.
+	// ChargeHandedBack: a reset gives a bucket a temporary ID. When the bucket returns to its original ID, what was spent under
+	// the temporary ID still counts.
 	ChargeHandedBack
 	// LoanUnderItsName: a loan from before a reset does not pay for units that were spent after the reset.
 	LoanUnderItsName
@@ -33,33 +36,36 @@ const (
 	RememberPastStarts
 	// RememberEpochs: a node remembers which times its wall clock showed before a jump.
 	RememberEpochs
-	// ObeyHorizon: a roster governs only from its beginning up to the horizon.
+	// ObeyHorizon: a node uses a roster only for windows that begin between the roster's FromMillis and the horizon.
 	ObeyHorizon
 	// WriteRecords: a node writes its spending to the records file.
 	WriteRecords
-	// DebitFirst: a donor records a transfer before it answers.
+	// DebitFirst: a node that lends units writes the debit to its records file before it answers.
 	DebitFirst
 	// MatchIncarnation: a node ignores loans that were made to one of its earlier processes.
 	MatchIncarnation
-	// MergeByMaximum: a receiver keeps the maximum of the totals that a donor reports, and does not add them up.
+	// MergeByMaximum: a lender reports its total loan in every answer. The borrower keeps the highest total, so a repeated answer
+	// adds nothing.
 	MergeByMaximum
 	// AdoptOverflow: a new bucket starts with the count of the overflow bucket in which it may have been counted.
 	AdoptOverflow
-	// NoHandBackToOverflow: a reset bucket that has just returned to its original ID is not decided in an overflow bucket.
+	// NoHandBackToOverflow: if a bucket has recently returned from the temporary ID of a reset to its original ID, no overflow
+	// bucket decides for it. An overflow bucket does not know what was spent under the temporary ID.
 	NoHandBackToOverflow
-	// PackTransfers: a packed bucket keeps its transfers and leases.
+	// PackTransfers: a bucket keeps its loans and leases when it is packed (serialized to save memory).
 	PackTransfers
-	// InvalidateHeadroom: a bucket's cached headroom becomes invalid when code that may change the bucket looks it up.
+	// InvalidateHeadroom: every lookup that may change a bucket invalidates the bucket's headroom, the cached number of units
+	// that it can still admit.
 	InvalidateHeadroom
 	// LeaverStops: a node that is leaving stops spending and lending.
 	LeaverStops
-	// InheritCovered: an heir gets a leaver's share only in windows that the leaver's handoff list covers.
+	// InheritCovered: an heir gets a departed node's share only in windows for which the handoff shows all that the node spent.
 	InheritCovered
 	// InheritWithCounters: an heir inherits nothing in a window for which it has lost its own counters.
 	InheritWithCounters
 	// RestartEmpty: after a restart, a token bucket holds only the tokens that its record proves.
 	RestartEmpty
-	// DonorWaits: a donor does not take lent tokens back before the lease has ended.
+	// DonorWaits: a lender does not take its tokens back before the lease has ended.
 	DonorWaits
 	// LendOwnOnly: a node does not lend tokens that it has borrowed.
 	LendOwnOnly
@@ -75,43 +81,51 @@ const (
 	RecordSpentTokens
 	// RecordLentTokens: a node records a token bucket's content after it lends tokens.
 	RecordLentTokens
-	// RecordCrowdedTokens: a token bucket whose record did not fit into the file counts as empty.
+	// RecordCrowdedTokens: after a restart, a token bucket whose record did not fit into the file counts as empty.
 	RecordCrowdedTokens
-	// ReplayRosters: to prove a token bucket's content, a node replays every roster since the time at which the proof starts.
+	// ReplayRosters: when a node computes a token bucket's refill since its last known content, it applies every roster that was
+	// in force in between, and not only the newest.
 	ReplayRosters
-	// SummaryOfSpending: a spend summary refills only token buckets from which no node has spent.
+	// SummaryOfSpending: after a roster change, the nodes exchange summaries of their spending. A token bucket is refilled only
+	// if the summaries show that no node has spent from it.
 	SummaryOfSpending
-	// SummaryOfAll: if a node is missing from a spend summary, the others assume that it has spent everything.
+	// SummaryOfAll: if a node has not reported when it last spent from its token buckets, the others assume that it has emptied
+	// them.
 	SummaryOfAll
 	// KeepPledges: a node takes no more from its share than it has pledged.
 	KeepPledges
 	// PledgeTransfers: units that a node lends count towards its pledge.
 	PledgeTransfers
-	// ResumePledges: a lost window stays lost until the node knows the pledges of its earlier processes.
+	// ResumePledges: a node that has lost a window's counters has no share in that window until it has read its earlier pledges
+	// from the log.
 	ResumePledges
 	// InheritUnpledged: the heir of a removed node gets only the part of the share that the node had not pledged.
 	InheritUnpledged
-	// ChargeLostHeir: if an heir is lost too, its pledge also counts against the shares that it had inherited.
+	// ChargeLostHeir: if an heir is itself removed without a handoff, its pledge also counts against the shares that it had
+	// inherited, because it may have spent from them.
 	ChargeLostHeir
-	// AwaitOverdue: a request keeps waiting for a busy peer. Otherwise clients that keep their limit would be refused.
+	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise clients that keep their limit would be
+	// refused.
 	AwaitOverdue
-	// NoteLateAnswers: an answer that arrives late also counts as a sign that the peer is busy.
+	// NoteLateAnswers: if a peer's answer arrives late, the peer counts as slow, so the bucket's requests wait longer.
 	NoteLateAnswers
-	// NewestDenial: if a peer has sent newer counters since it denied a loan, the denial does not pause the asks to that peer.
+	// NewestDenial: a node normally stops asking a peer for a while after the peer has denied a loan. It ignores the denial if
+	// the peer has sent newer counters since.
 	NewestDenial
-	// AwaitRoundTrips: a request's short wait lasts several round trips, however long a round trip takes.
+	// AwaitRoundTrips: on a slow network, a request waits several round trips for a loan, even if that exceeds the usual 18 ms.
 	AwaitRoundTrips
 	// AwaitProgress: a request keeps waiting while fractions of the tokens that it needs keep arriving.
 	AwaitProgress
 	// MoveOvertaken: if a waiting request finds no units in a subwindow that has ended, it tries the next subwindow.
 	MoveOvertaken
-	// SaveDebts: a debt is written to the file before Limiter.Spend returns.
+	// SaveDebts: a debt (the part of a charge that the bucket could not pay) is written to disk before Limiter.Spend returns.
 	SaveDebts
-	// RepeatNotes: the node on which a debt arose sends its note about the debt repeatedly.
+	// RepeatNotes: the node on which a debt arose reports it to its peers repeatedly, because packets can be lost.
 	RepeatNotes
-	// NewestNote: a note about a debt that arrives late does not replace a newer note.
+	// NewestNote: a report about a debt that arrives late does not replace a newer report.
 	NewestNote
-	// ExpireUnused: units that pay off one debt do not also reduce another debt by expiring unused.
+	// ExpireUnused: a debt shrinks by the units that expire unused. Units that pay another debt of the same bucket do not count
+	// as unused.
 	ExpireUnused
 
 	// SafeguardsEnd is the first unused bit.

@@ -40,8 +40,8 @@ func (w Span) At(ms int64) int64 {
 }
 
 // Begin returns the beginning of window n in Unix milliseconds. This time selects the window's roster, and no node enters the
-// window earlier. For a calendar window, Begin(n) may lie before End(n−1), because nodes with different time-zone tables must
-// still select the same roster.
+// window earlier. For a calendar window, the result does not depend on the node's time-zone table, so that all nodes select the
+// same roster. It can therefore be an hour or two before the local midnight that End(n−1) returns.
 func (w Span) Begin(n int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Earliest(n) * 1000

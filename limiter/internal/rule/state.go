@@ -23,21 +23,22 @@ const (
 type Roster struct {
 	// Index is the index of the log entry that set the roster. A later roster has a higher index.
 	Index uint64
-	// FromMillis is when the roster takes effect, in Unix milliseconds. It is the highest horizon in the log before the
-	// roster's entry, or 0 for a cluster's first roster.
+	// FromMillis is when the roster takes effect, in Unix milliseconds. It equals the horizon at the moment when the roster was
+	// committed, because no node has opened a window beyond that horizon. It is 0 for a cluster's first roster.
 	FromMillis int64
 	Nodes      []string
 }
 
-// Reset describes the current generation of a bucket that was reset. Each reset starts a new generation, which counts from zero
-// under a new bucket ID.
+// Reset describes the latest reset of a bucket. A reset gives the bucket a new ID, under which it counts from zero. The time
+// under that ID is called a generation.
 type Reset struct {
 	Bucket     BucketID // the original ID, as Limiter.Bucket returns it
 	Generation uint64   // the index of the log entry that reset the bucket
-	// UntilMillis is when the generation ends, in Unix milliseconds, or 0 if no end is set. Windows that begin then or later
-	// count under the original ID again. The value must be the highest horizon in the log before the entry that set it.
+	// UntilMillis is when the bucket returns to its original ID, in Unix milliseconds, or 0 if no such time is set. Windows that
+	// begin at or after UntilMillis use the original ID. The value must equal the horizon at the moment when it was committed, so
+	// that no node has opened such a window yet.
 	UntilMillis int64
-	// EarlierMillis is the highest UntilMillis of the bucket's previous generations, or 0 if none of them had an end.
+	// EarlierMillis is the highest UntilMillis of the bucket's earlier resets, or 0 if none of them had one.
 	EarlierMillis int64
 }
 
@@ -51,7 +52,7 @@ type Leave struct {
 	Heir string
 	// MarkMillis is the leaver's high-water mark in Unix milliseconds. The leaver did not act in any window that begins later.
 	MarkMillis int64
-	// List is the SHA-256 of the leaver's list of spending, which the heir has stored (Bequest.List).
+	// List is the SHA-256 of the handoff that the heir has stored (Bequest.List).
 	List [32]byte
 }
 
@@ -60,17 +61,18 @@ type Leave struct {
 type State struct {
 	// Downgradable has no effect.
 	//
-	// Deprecated: Every version that a node can go back to reads the same records.
+	// Deprecated: The field is not needed, because every version to which a node can be downgraded reads the same record format.
 	Downgradable bool
 	// HorizonMillis is the newest horizon that this node has applied, in Unix milliseconds. The roster does not change before
-	// that time. A node has a share only in windows that begin before it.
+	// that time. A node has a share only in windows that begin before the horizon.
 	HorizonMillis int64
-	// Rosters lists, oldest first, every roster that governs a window that may still be open, or the window before an open one.
+	// Rosters holds the rosters that are still needed, oldest first. A roster is needed if it governs a window that may be open,
+	// or the window just before an open one.
 	Rosters []Roster
-	// Resets lists the resets in force, one per bucket, always in the same order.
+	// Resets holds the resets in force, one per bucket, always in the same order.
 	Resets []Reset
-	// Leaves lists the leaves that still matter, oldest first. A leave matters if its leaver is in one of the rosters, or is
-	// the heir in another leave that matters.
+	// Leaves holds the departures that still matter, oldest first. A departure matters if the departed node is in one of the
+	// Rosters, or if that node had inherited shares through another departure that matters.
 	Leaves []Leave
 }
 
@@ -90,9 +92,9 @@ const (
 	DefaultGossipBytes = 3 << 18
 )
 
-// Idle returns the percentage of the rule's limit that no node can spend at the time ms. That part belongs to nodes that are no
-// longer in the newest roster and have no heir in it. Idle also returns when the whole limit is usable again. Times are Unix
-// milliseconds. If no share is idle, both results are 0.
+// Idle returns the percentage of the rule's limit that no node can spend at the time ms. Such idle shares belong to nodes that
+// are no longer in the newest roster and have no heir in it. Idle also returns when the whole limit is usable again. Times are
+// Unix milliseconds. If no share is idle, both results are 0.
 func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	if len(s.Rosters) == 0 || !ValidRule(&rule) || rule.Algorithm == TokenBucket {
 		return 0, 0
@@ -117,7 +119,8 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	return percent, untilMillis
 }
 
-// FinalHeir returns the node that now holds the shares of node. If node has not left, the result is node itself.
+// FinalHeir returns the ID of the node that now holds the given node's shares. If the given node has not left, FinalHeir returns
+// its own ID.
 func FinalHeir(leaves []Leave, node string) string {
 	// An heir may have left in turn, so follow the chain. The loop is bounded in case of a cycle, which a valid log never has.
 	for range leaves {

@@ -10,7 +10,7 @@ const (
 	MaxWindow = int64(2_678_400)
 	// MaxCost is the highest cost of a charge, in units.
 	MaxCost = MaxLimit
-	// MaxRefill caps the time that a token bucket is computed to need for a refill, in nanoseconds (about 31 years).
+	// MaxRefill is the upper bound on any computed refill time of a token bucket, in nanoseconds (about 31 years).
 	MaxRefill = int64(1e18)
 	// MaxWireUnit is the highest amount or time that a node accepts from a packet or a file.
 	MaxWireUnit = int64(1) << 56
@@ -29,7 +29,7 @@ func FloorToUnit(milli int64) int64 { return milli - milli%Unit }
 type Instant struct {
 	// Millis is the wall clock in Unix milliseconds. It selects windows.
 	Millis int64
-	// Mono is the monotonic clock in nanoseconds. It refills token buckets and measures the age of asks. It keeps counting
+	// Mono is the monotonic clock in nanoseconds. It refills token buckets and times the requests for loans. It keeps counting
 	// while the machine is suspended.
 	Mono int64
 }
@@ -50,9 +50,9 @@ func MulFloor(a, b, c int64) int64 {
 // These durations govern leases, the loans of token buckets. They are measured on clocks that keep counting while the machine
 // is suspended.
 const (
-	// LeaseNanos is how long a borrower may hold borrowed tokens, counted from the moment at which it sent its ask.
+	// LeaseNanos is how long a borrower may hold borrowed tokens, counted from the moment at which it asked for them.
 	LeaseNanos = int64(1e9)
-	// GraceNanos is how much longer than LeaseNanos the donor waits before it takes the tokens back. The margin covers a
+	// GraceNanos is the extra time that a lender waits after LeaseNanos before it takes its tokens back. The margin covers a
 	// borrower that acts on an old clock reading, and clocks that run at different speeds.
 	GraceNanos = int64(250e6)
 )

@@ -49,8 +49,9 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 	}
 }
 
-// checkVerdict checks that the verdict for the i-th charge of r is consistent with the charge. overall is the outcome of the
-// whole request. In a calm schedule, checkVerdict also checks that Remaining does not rise without cause (I4).
+// checkVerdict checks that the verdict for the i-th charge of r is consistent with the charge. The parameter overall is the
+// outcome of the whole request. If SimOptions.Calm is set, checkVerdict also checks that Remaining does not rise without cause
+// (I4).
 func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcome) {
 	c, v := &r.Charges[i], &r.Verdicts[i]
 	most, maxRetryAfter := c.Rule.Limit, c.Rule.Seconds((s.Clock(n)-r.stale)/1000)
@@ -74,8 +75,8 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcom
 	if !s.opt.Calm || v.Outcome != rule.Admitted || c.Rule.Algorithm == rule.TokenBucket {
 		return
 	}
-	// I4: within one subwindow, Remaining may rise only by the units that have slid out of the window according to the clock that
-	// is furthest ahead.
+	// Check invariant I4: within one subwindow, Remaining must not rise. The exception is a sliding window, because a peer whose
+	// clock is ahead may already have dropped the oldest subwindows from its reports.
 	b := r.on[i]
 	now := simSaid{r.windows[i].N, v.Remaining, s.Clock(n) - r.stale, c.Rule.Limit}
 	if old, ok := n.said[b]; ok && old.n == now.n && old.limit == now.limit && now.ms >= old.ms {
@@ -96,13 +97,13 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcom
 	n.said[b] = now
 }
 
-// check checks that no window that contains the subwindow k has admitted more than its limit (I1).
+// check verifies the limit (invariant I1) in every window that contains the subwindow k.
 func (s *Sim) check(k SimKey) {
 	rl := s.Buckets[k.Bucket].Rule
 	g := rule.GridOf(&rl)
 	for end := k; end.N <= g.Last(k.N); end.N++ {
 		if t := s.tally[end]; t == nil || t.Used <= 0 {
-			continue // An earlier window holds at least as much.
+			continue // The window's last subwindow is empty, so the previous window holds at least as much.
 		}
 		var used, limit int64
 		for n := g.First(end.N); n <= end.N; n++ {

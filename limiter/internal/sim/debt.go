@@ -21,11 +21,11 @@ func (*simDisk) Sync() error { return nil }
 
 func (*simDisk) Close() error { return nil }
 
-// debtSim is a simulation of one bucket with debts, which arise from charges after the answer. Payments of debts are checked
-// against the limit like all admissions (I1).
+// debtSim is a simulation of one bucket with debts, which arise if Limiter.Spend charges more than the bucket has left. Payments
+// of debts are checked against the limit like all admissions (I1).
 //
 // debtSim also checks that no charge is lost. Whenever a node that has heard from its peers admits a request, enough time must
-// have passed for the limit to cover all charges so far.
+// have passed for the limit to cover all charges so far. For example, 500 units at 100 a minute take about five minutes.
 type debtSim struct {
 	*Sim
 	off     rule.Safeguards // the safeguards that are switched off
@@ -80,7 +80,7 @@ func (s *debtSim) request(n *SimNode) bool {
 	if n.debts.RefusedForDebt([]rule.Charge{c}, make([]rule.Verdict, 1)) || n.debts.TakeOne(c).Outcome != rule.Admitted {
 		return false
 	}
-	// The check allows one additional limit as a margin, because a node may count on units that a silent peer has already spent.
+	// The check allows a margin of one whole limit, because a node may count on units that a silent peer has already spent.
 	g := rule.GridOf(&c.Rule)
 	covered := c.Rule.Limit * (2 + (g.At(s.Now)-g.At(s.began))/g.Subwindows)
 	if c.Rule.Algorithm == rule.TokenBucket {
@@ -92,7 +92,8 @@ func (s *debtSim) request(n *SimNode) bool {
 	return true
 }
 
-// DebtSchedule runs the debt simulation for a seed with the safeguards in off switched off. It returns the failure, or "".
+// DebtSchedule runs the debt simulation for a seed. The parameter off holds the safeguards to disable. It returns the failure, or
+// "".
 //
 // First, the simulation creates debts while packets are lost and nodes are killed. Then packets are no longer lost, but old
 // packets are replayed, and nodes restart or stay down.
@@ -126,7 +127,7 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 		s.Advance(debt.MaxCollectPause)
 		s.collect()
 	}
-	// By the time end, even a single node would have paid all debts.
+	// end is the deadline. By that time, even a single node would have paid all debts from its own share.
 	end := s.Now + int64(len(s.Nodes)+2)*(s.charged/rl.Limit+3)*rl.Window*1000
 	for round, owed := 0, s.charged; s.Failure == ""; round++ {
 		switch n := s.Nodes[g.rng.IntN(len(s.Nodes))]; {
@@ -140,8 +141,8 @@ func DebtSchedule(seed uint64, off rule.Safeguards) string {
 			s.post(s.old[g.rng.IntN(len(s.old))], 0)
 		}
 		s.Advance(debt.MaxCollectPause)
-		// In most rounds, a request arrives before the collectors run. Some rounds have no request. Otherwise a small debt might
-		// never be paid, because a dead node's share would always seem to cover it.
+		// Send a request before the nodes pay their debts, but not in every round. A dead node's share can seem to cover a small
+		// debt, so requests still pass. If one came in every round, it could take the units that should pay the debt.
 		if g.rng.IntN(4) > 0 && s.request(s.anyNode()) &&
 			!slices.ContainsFunc(s.running(), func(n *SimNode) bool { return n.debts.Debts.Count() > 0 }) {
 			break

@@ -7,8 +7,9 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// end brings the cluster to rest, and then checks the invariants that hold only there. At rest, all members run and reach each
-// other, their clocks agree, and they have applied the whole log. end checks one bucket, in a window that begins after that:
+// end brings the cluster to rest, and then checks the invariants that hold only at rest. At rest, all members run and reach each
+// other, their clocks agree, and they have applied the whole log. end checks one bucket, in a window that begins after the
+// cluster has come to rest:
 //   - A client can use the whole limit (I2).
 //   - Remaining equals what the cluster has left (I4).
 //   - Once the limit is used up, refused requests no longer wait for peers (I3).
@@ -77,8 +78,9 @@ func calmDown(s *Sim) {
 	Tick(s, 30)
 }
 
-// longest returns the longest time in milliseconds that any bucket needs to recover. For a window, this is its length. For a
-// token bucket, it is the time to fill under the lowest limit and the largest burst that the bucket ever had.
+// longest returns the longest time, in milliseconds, that any used-up bucket needs to regain its whole limit. For a window, this
+// is its length. For a token bucket, it is the time to fill under the lowest limit and the largest burst that the bucket ever
+// had.
 func longest(s *Sim) (longest int64) {
 	for i := range s.Buckets {
 		r, k := s.Buckets[i].Rule, &s.force[i]
@@ -108,7 +110,8 @@ func endWaits(s *Sim) {
 	}
 }
 
-// staying returns the indexes of the members that have not left. The shares of a member that has left belong to its heir.
+// staying returns the indexes of the members that have not left. A node that has left may still be in the roster, but its heir
+// holds its shares.
 func staying(s *Sim) (stay []int) {
 	for _, i := range s.Members {
 		if !s.Nodes[i].left {
@@ -118,8 +121,9 @@ func staying(s *Sim) (stay []int) {
 	return stay
 }
 
-// pourInto sends requests for the window bucket b to a cluster at rest, until the limit is used up. It checks that nearly the
-// whole limit is admitted (I2), that Remaining is exact (I4), and that later refusals do not wait (I3).
+// pourInto sends requests for bucket b, which has a fixed or sliding window, until the limit is used up. The cluster must have no
+// faults. It checks that nearly the whole limit is admitted (I2), that Remaining is exact (I4), and that later refusals do not
+// wait (I3).
 func pourInto(s *Sim, b int, rl rule.Rule) {
 	w := rl.Window * 1000
 	begin := s.Now - s.Now%w + 3*w
@@ -134,7 +138,8 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 		return sum
 	}
 	gossip := func() {
-		// Large clusters need a second round for the relays. A node that has left but still runs may be a relay.
+		// In a large cluster, some nodes forward the updates of others, which takes a second round. A node that has left but
+		// still runs may forward too, so all members gossip.
 		for range 2 {
 			for _, i := range s.Members {
 				s.SendUpdates(s.Nodes[i])
@@ -190,8 +195,8 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 	if used() < rl.Limit || s.Now-begin > w/2 {
 		return
 	}
-	// A node first repeats any ask that was never answered, even one from another window. So a request may wait once for each
-	// pair of nodes.
+	// Before a node refuses, it repeats any request for a loan that a peer never answered, even one from another window. So each
+	// node may make one request wait for each of its peers.
 	waits := make([]int, len(stay))
 	for range 2 * len(stay) {
 		if s.Now-begin > w-int64(2*len(stay)+100) {

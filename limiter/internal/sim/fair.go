@@ -9,8 +9,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// keeper describes a client that stays exactly within its limit. It sends the whole limit in every window, but never more than
-// the limit in any period of one window's length.
+// keeper describes a client that stays exactly within its limit. With a limit of 10 a minute, it sends 10 units every minute, and
+// never more than 10 in any 60 seconds.
 type keeper struct {
 	bursts  int64                   // the number of evenly spaced bursts in each window
 	windows int64                   // the number of windows for which the client runs
@@ -40,8 +40,8 @@ func (s *Sim) keepLimit(b int, c keeper) {
 	}
 }
 
-// RunUntil advances the time to the Unix millisecond to, with a gossip round every 50 ms. After two rounds, it skips ahead as
-// soon as no packet is in flight and no request waits.
+// RunUntil advances the clock to the given time in Unix milliseconds, with a gossip round every 50 ms. After two rounds, it skips
+// ahead as soon as no packet is in flight and no request waits.
 func (s *Sim) RunUntil(to int64) {
 	for rounds := 0; s.Now < to; {
 		switch {
@@ -87,7 +87,7 @@ func BusySchedule(seed uint64, alg rule.Algorithm, off rule.Safeguards) string {
 }
 
 // keeperSchedule runs a random client that stays within its limit. It returns the failure, or "" if no request was refused. delay
-// is the maximum delay of a packet in milliseconds, and sizes lists the cluster sizes to choose from.
+// is the maximum delay of a packet in milliseconds, and sizes holds the cluster sizes to choose from.
 func keeperSchedule(seed uint64, alg rule.Algorithm, delay int64, sizes []int, off rule.Safeguards) string {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 8))}
 	rl := rule.Rule{
@@ -96,12 +96,13 @@ func keeperSchedule(seed uint64, alg rule.Algorithm, delay int64, sizes []int, o
 	c := keeper{bursts: min(int64(g.pick(1, 1, 2, 7, 100)), rl.Limit), windows: 3, atOnce: g.rng.IntN(5) == 0}
 	if alg == rule.TokenBucket {
 		rl.Burst = rl.Limit
-		// The client needs a margin, because a full bucket gains no tokens while a request waits for a loan.
+		// The client must send slightly slower than its limit. While a request waits for a loan, the full bucket gains no tokens,
+		// so that refill is lost.
 		c.slack = min(25*delay, roster.LongWait/1e6)
 	}
 	if alg == rule.SlidingWindow && delay > 1 {
-		// The client needs a margin, because a later request may overtake a waiting one and take the units that become free
-		// first.
+		// The client must send slightly slower than its limit, because a later request may overtake a waiting one and take the
+		// units that it waits for.
 		c.slack = 5 * delay
 	}
 	name := [...]string{"one node", "round robin", "random", "two nodes", "in turn", "hopping"}[g.rng.IntN(6)]

@@ -78,8 +78,8 @@ func SamplePackets() [][]byte {
 		wire.AppendAnswer(nil, wire.Header{Kind: wire.TypeAnswer, Sender: a, Inc: 1, Seq: 2, Clock: 0}, &answer), updates)
 }
 
-// NewTestLedger returns a ledger without files for the node self, in a roster of "a", "b" and "c". inc is the node's incarnation.
-// The ledger can decide at the time TestStart.
+// NewTestLedger returns a ledger without files for the node whose ID is self, in a roster of "a", "b" and "c". inc is the number
+// of the node's process. The ledger can decide at the time TestStart.
 func NewTestLedger(self string, inc uint64) *ledger.Ledger {
 	l := ledger.New(table.Config{Self: self, Inc: inc, SkewMillis: 1000, MaxBuckets: 6400})
 	Allow(l, rule.Instant{Millis: TestStart})
@@ -87,9 +87,10 @@ func NewTestLedger(self string, inc uint64) *ledger.Ledger {
 	return l
 }
 
-// BusyBuckets sends requests to three buckets up to their limits, and seldom raises the high-water mark, so that cached headroom
-// stays valid. change may modify each ledger. seen lists every verdict and packet, and its last line is the failure or "".
-// covered is the number of requests that were admitted from cached headroom.
+// BusyBuckets exercises the fast path, which admits requests from a bucket's cached spare units (its headroom). It sends requests
+// to three buckets up to their limits. It seldom raises the high-water mark, because a raise invalidates the cache. The function
+// change may modify each ledger. The result seen holds every verdict and packet, followed by the failure or "". The result
+// covered is the number of requests that took the fast path.
 func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, covered int) {
 	rng := rand.New(rand.NewPCG(seed, 9))
 	opt := SimOptions{Nodes: 1 + int(seed%3), Slots: 64, Delay: 1, Full: 8, Unsafely: change}
@@ -144,8 +145,8 @@ func LeaveSim(nodes int, rl rule.Rule) *Sim {
 	return s
 }
 
-// Replace adds a new node to the cluster and returns it. The member with the index node then leaves, and is removed. The function
-// heir gets the new node, and returns the node that inherits the shares.
+// Replace adds a new node to the cluster and returns it. The member with the given index then leaves, and is removed. Replace
+// calls the function heir with the new node, to choose the node that inherits the shares.
 func (s *Sim) Replace(t *testing.T, node int, heir func(joined *SimNode) *SimNode) *SimNode {
 	t.Helper()
 	joined := s.AddNode()
@@ -215,7 +216,8 @@ func (s *Sim) Live(ms int) {
 	}
 }
 
-// Ask sends count requests of one unit for bucket 0 to node n. It returns how many were admitted and how many were undecided.
+// Ask sends the given number of requests to node n, each for one unit of bucket 0. It returns how many were admitted and how many
+// were undecided.
 func (s *Sim) Ask(n *SimNode, count int) (admitted, undecided int) {
 	a, u := s.Admitted, s.Undecided
 	for range count {
@@ -236,8 +238,8 @@ var LoadPatterns = map[string]func(s *Sim, i int) int{
 	"in turn":     func(s *Sim, i int) int { return i / 40 % len(s.Nodes) },
 }
 
-// AppendLevels appends a packet to b in which a node reports the levels of its token buckets. mono is the sender's monotonic
-// time.
+// AppendLevels appends to b a packet in which a node reports how many tokens its token buckets hold. mono is the sender's
+// monotonic time.
 func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntry) []byte {
 	b = wire.AppendGroup(append(wire.AppendHeader(b, h), 0, 1), h)
 	b = append(binary.LittleEndian.AppendUint64(b, uint64(mono)), byte(len(levels)))
@@ -247,7 +249,7 @@ func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntr
 	return b
 }
 
-// Each calls visit for every packed and unpacked bucket of the shard, except overflow buckets.
+// Each calls visit for every bucket of the shard, including the packed (serialized) ones. It skips overflow buckets.
 func Each(sh *table.Shard, visit func(b *table.Bucket)) {
 	for _, b := range sh.Slab {
 		if b != nil && b.Live {
@@ -268,7 +270,7 @@ func (s *Sim) WaitOf() int64 {
 	return s.Now - began
 }
 
-// Scribble damages the file at path by overwriting eight bytes at the offset at.
+// Scribble damages the file at path by overwriting eight bytes at the given offset.
 func Scribble(path string, at int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

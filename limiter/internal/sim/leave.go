@@ -39,8 +39,8 @@ func restoreLeaves(s *Sim, n *SimNode) {
 	}
 }
 
-// HandOff sends the handoff of the leaving node n to heir, which stores and acknowledges it. If lost is true, the heir stores
-// the handoff but the acknowledgement is lost. Bequeath does nothing if either node cannot take part.
+// HandOff sends the handoff of the leaving node n to heir, which stores and acknowledges it. If lost is true, the heir stores the
+// handoff but the acknowledgement is lost. HandOff does nothing if either node cannot take part.
 func HandOff(s *Sim, n, heir *SimNode, lost bool) {
 	if !n.Leaving || !n.Up || n.paused || n == heir || !heir.Up || heir.paused || heir.Leaving || heir.left {
 		return
@@ -68,8 +68,8 @@ func HandOff(s *Sim, n, heir *SimNode, lost bool) {
 	}
 }
 
-// CommitLeave appends n's leave to the log, if the rules of the replicated state allow it. back selects one of n's acknowledged
-// handoffs: 0 is the newest, 1 the one before it, and so on.
+// CommitLeave appends a rule.Leave for n to the log, if the rules of the replicated state allow it. The parameter back selects
+// one of n's acknowledged handoffs: 0 is the newest, 1 the one before it, and so on.
 func CommitLeave(s *Sim, n *SimNode, back int) {
 	i := len(n.offers) - 1 - back
 	if i < 0 {
@@ -93,9 +93,9 @@ func CommitLeave(s *Sim, n *SimNode, back int) {
 	s.logf("%s left its shares to %s", n.ID, heir.ID)
 }
 
-// finishLeaves removes the nodes that are leaving or have left from the roster. In half of the schedules, it keeps a node that
-// has left if its heir is a member that stays. That heir then holds the node's shares permanently. If every member is leaving,
-// finishLeaves sets s.Members to nil.
+// finishLeaves removes the nodes that are leaving or have left from the roster. In half of the schedules, a departed node stays
+// in the roster if its heir is a member that is not leaving. The heir then keeps holding that node's shares. If every member is
+// leaving, finishLeaves sets s.Members to nil.
 func finishLeaves(s *Sim) {
 	st := s.Log[len(s.Log)-1]
 	keep := s.Rng.IntN(2) == 0
@@ -119,8 +119,8 @@ func finishLeaves(s *Sim) {
 	}
 }
 
-// leave adds the steps in which node leaves the cluster, with random faults between them. Sometimes a new node joins first, and
-// sometimes the heir leaves too.
+// leave adds the steps in which the given node leaves the cluster, with random faults between them. Sometimes a new node joins
+// first, and sometimes the heir leaves too.
 func (g *planner) leave(node int) {
 	heir := g.rng.IntN(g.total)
 	pause := func() {
@@ -148,7 +148,7 @@ func (g *planner) leave(node int) {
 			bucket, ahead = i, true
 		}
 	}
-	// Sometimes the leaver's clock is ahead, so that it spends in a window that has not yet begun for its heir.
+	// Sometimes the leaving node's clock is ahead, so that it spends in a window that has not yet begun for its heir.
 	if ahead = ahead && g.rates.skew > 0 && g.rng.IntN(2) == 0; ahead {
 		by, edge := 1+g.rng.Int64N(g.rates.skew), int64(0)
 		if by > 6000 && g.rng.IntN(2) == 0 {
@@ -172,7 +172,7 @@ func (g *planner) leave(node int) {
 		}
 	}
 	if g.rng.IntN(4) == 0 {
-		return // The leave stays uncommitted, unless a step of a later leave commits it.
+		return // The log does not commit this departure, unless a later opLeave step names the same node.
 	}
 	g.add(Step{Op: opLeave, Node: node, a: int64(g.pick(0, 0, 0, 1, 2))})
 	if ahead {

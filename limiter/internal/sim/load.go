@@ -66,8 +66,8 @@ func (s *Sim) zipf(n int) int {
 	return i
 }
 
-// load adds a step with a few requests. pattern is a number from 0 to 7 that selects how they are spread over the nodes. sticky
-// is the node that the client prefers.
+// load adds a step with a few requests. pattern is a number from 0 to 7 that selects how they are spread over the nodes. The
+// parameter sticky is the node that the client prefers.
 func (g *planner) load(pattern, sticky int) {
 	st := Step{Op: opTake, Node: sticky, other: g.pick(someBucket, someBucket, zipfBucket, manyBuckets), a: 1 + g.rng.Int64N(4)}
 	if g.rng.IntN(100) < g.rates.stale {

@@ -28,7 +28,7 @@ func (s *Script) Below(n int64) int64 {
 	return v % n
 }
 
-// ModelWindows lists the window lengths, in seconds, that the model tests choose from.
+// ModelWindows holds the window lengths, in seconds, that the model tests choose from.
 var ModelWindows = [...]int64{1, 2, 10, 60, 3600, 2_592_000}
 
 // Limit returns the next choice as a limit. Most limits are small, but some are 0 or close to rule.MaxLimit.
@@ -44,7 +44,8 @@ func (s *Script) Limit() int64 {
 	return 1 + s.Below(30)
 }
 
-// Charges returns the next choices as the one to three charges of a request. on holds each charge's index in rules and ids.
+// Charges builds a request of one to three charges from the script's next choices. For each charge, the result on holds the index
+// of its bucket in rules and ids.
 func (s *Script) Charges(rules []rule.Rule, ids []rule.BucketID) (charges []rule.Charge, on []int) {
 	for range 1 + max(s.Below(8)-5, 0) {
 		b := int(s.Below(int64(len(rules))))

@@ -26,7 +26,7 @@ func (s *Sim) Transmit(from *SimNode, out *wire.Outbox) {
 	}
 }
 
-// Put sends data to the node whose ID is to. The network may lose, repeat or delay the packet. Put retains data.
+// Put sends data to the node with the given ID. The network may lose, repeat or delay the packet. Put retains data.
 func (s *Sim) Put(from *SimNode, to string, data []byte) {
 	i, err := strconv.Atoi(to[1:])
 	if err != nil {

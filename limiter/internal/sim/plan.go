@@ -17,7 +17,7 @@ type op uint8
 const (
 	opAdvance      op = iota // time advances by `a` milliseconds
 	opEdge                   // time advances to `a` milliseconds before the end of the current window of bucket `other`
-	opTake                   // Node gets requests for bucket `other`; `a` is their number, `b` the age of the clock reading in ms
+	opTake                   // Node gets requests for bucket `other`; `a` is their number; the node read its clock `b` ms ago
 	opHorizon                // the leader commits a horizon `a` milliseconds ahead of its clock
 	opLeader                 // Node becomes the leader
 	OpJoin                   // Node joins the roster; a new node starts first, with its clock `a` milliseconds ahead
@@ -42,9 +42,9 @@ const (
 	opRefund                 // Node refunds one of the requests that it has admitted
 	opReset                  // bucket `other` is reset
 	opHandBack               // bucket `other` returns to its original ID after a reset
-	opForget                 // the log drops the reset of bucket `other`, if the bucket was handed back long ago
+	opForget                 // the log drops the reset of bucket `other`, if the bucket has long had its original ID again
 	opStall                  // if `a` is 1, Node's disk stalls and its high-water mark stops rising; if `a` is 0, the disk recovers
-	opDie                    // Node will be killed at the `a`-th store to its records file from now
+	opDie                    // Node will be killed at the `a`-th write to its records file from now
 	opDepart                 // Node begins to leave permanently, and stops spending and lending
 	opHandOff                // the leaving Node sends its handoff to node `other`; if `a` is 1, the acknowledgement is lost
 	opLeave                  // the log commits Node's leave; `a` selects the handoff, counting back from the newest
@@ -52,7 +52,7 @@ const (
 	opHoard                  // Node gets one request that costs `a` % of the limit or burst of bucket `other`
 	opDrain                  // every node gets requests for bucket `other` until it refuses them
 	opGovern                 // time advances to `a` milliseconds after the newest roster takes effect
-	opSummarize              // Node collects the spend summaries of all nodes that it reaches
+	opSummarize              // Node asks all nodes that it reaches when they last spent from their token buckets
 	opWriteOff               // node `other` inherits the part of the removed Node's shares that Node has not pledged
 )
 
@@ -307,8 +307,8 @@ type rates struct {
 	reboot   int   // the percentage of restarts at which the records are invalid or missing
 	rosters  int   // the roster changes
 	limits   int   // a bucket's limit changes
-	resets   int   // a bucket is reset or handed back
-	clocks   int   // a node's clock is set to a new offset within skew
+	resets   int   // a bucket is reset, or returns to its original ID after a reset
+	clocks   int   // a node's clock is set to a new offset of at most rates.skew
 	skew     int64 // the maximum offset of a clock from the true time, in milliseconds
 	late     int   // the leader changes, or a node starts or stops lagging behind the log
 	stalls   int   // a disk stalls or recovers
@@ -319,7 +319,7 @@ type rates struct {
 	refunds  int   // a node refunds a request
 	stale    int   // the percentage of opTake steps that use an old reading of the clock
 	leaves   int   // a node leaves permanently
-	jumps    int   // a node's clock jumps far beyond skew
+	jumps    int   // a node's clock jumps by far more than rates.skew
 }
 
 func (g *planner) pick(v ...int) int { return v[g.rng.IntN(len(v))] }
@@ -332,8 +332,7 @@ func (g *planner) add(st Step) {
 	g.p.Steps = append(g.p.Steps, st)
 }
 
-// RandomSchedule returns the schedule that belongs to a seed. The seed determines the cluster, the buckets, the load and the
-// faults.
+// RandomSchedule generates a schedule from a seed. The seed determines the cluster, the buckets, the load and the faults.
 func RandomSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 5)), p: schedule{Seed: seed}}
 	switch g.rng.IntN(12) {
@@ -384,8 +383,8 @@ func RandomSchedule(seed uint64) *schedule {
 		r.stalls, r.refunds, r.stale = g.pick(0, 0, 20), g.pick(0, 30), g.pick(0, 0, 5)
 		r.leaves = g.pick(0, 0, 0, 10, 40)
 		r.jumps = g.pick(0, 0, 0, 10, 30)
-		// The log normally refuses a leave with an outdated handoff. That only protects inherited shares from being lost, so the
-		// limit must hold without it.
+		// The log normally does not let a node leave with an outdated handoff. That check only keeps inherited shares from being
+		// wasted, so the limit must also hold without the check.
 		o.anyLeave = g.rng.IntN(4) == 0
 	}
 	o.Skew = r.skew
@@ -409,10 +408,10 @@ func RandomSchedule(seed uint64) *schedule {
 		o.Buckets = append(o.Buckets, b)
 	}
 	if len(tokens) > 0 && (r.skew > 900 || r.jumps > 0) {
-		r.rosters, r.leaves = 0, 0 // Token buckets support roster changes only while the clocks are within the skew bound.
+		r.rosters, r.leaves = 0, 0 // Token buckets support roster changes only while the clocks differ little.
 	}
 	if len(tokens) > 0 && r.limits > 0 {
-		r.stale = 0 // The check of token buckets uses the true time to find the rule that was in force.
+		r.stale = 0 // With an old clock reading, the check of token buckets would apply the wrong rule.
 	}
 	for round := 0; round < rounds; {
 		// Each phase uses one load pattern for several rounds.
@@ -507,7 +506,7 @@ func (g *planner) faults() {
 	}
 	if r.skew > 0 && g.chance(r.clocks) {
 		g.add(Step{Op: opClock, Node: node, a: g.offset()})
-		// Replay old loans, which the node may have forgotten by now.
+		// Deliver old packets again. The node must not credit a loan twice, even if it has dropped the loan's window.
 		if r.replays > 0 && g.rng.IntN(2) == 0 {
 			g.add(Step{Op: opReplay, a: 16})
 			g.add(Step{Op: opAdvance, a: 10})
@@ -570,8 +569,8 @@ func (g *planner) offset() int64 {
 	return g.rng.Int64N(2*g.rates.skew+1) - g.rates.skew
 }
 
-// jump adds steps in which node's clock is wrong for a while, by up to months. Meanwhile, the node may become the leader or
-// restart. After the clock is corrected, the true time may advance to the time that the wrong clock showed.
+// jump adds steps in which the given node's clock is wrong for a while, by up to months. Meanwhile, the node may become the
+// leader or restart. After the clock is corrected, the true time may advance to the time that the wrong clock showed.
 func (g *planner) jump(node int) {
 	b := g.anyBucket()
 	w := g.p.Opt.Buckets[b].Rule.Length() * 1000
@@ -634,7 +633,7 @@ func (g *planner) jump(node int) {
 	}
 }
 
-// crash adds steps that kill node, sometimes in the middle of writing a record. Usually the node then restarts.
+// crash adds steps that kill the given node, sometimes in the middle of writing a record. Usually the node then restarts.
 func (g *planner) crash(node int) {
 	if g.rng.IntN(2) == 0 {
 		g.add(Step{Op: opDie, Node: node, a: 1 + g.rng.Int64N(int64(g.pick(2, 20)))})

@@ -12,8 +12,8 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// Pledge commits n's pending pledges to the log, if n is running and reaches the log. After a start, it first passes the pledges
-// of n's earlier processes to the ledger.
+// Pledge commits n's pending pledges to the log, if n is running and reaches the log. After a restart, it first tells the ledger
+// what n had pledged before.
 func (s *Sim) Pledge(n *SimNode) {
 	if !s.opt.Pledges || !n.Up || n.paused || n.Late {
 		return
@@ -55,7 +55,7 @@ func (s *Sim) WriteOff(n, heir *SimNode) {
 	CommitLeave(s, n, 0)
 }
 
-// CalendarSchedule returns the schedule for calendar windows that belongs to a seed.
+// CalendarSchedule generates a schedule for calendar windows from a seed.
 func CalendarSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 8)), p: schedule{Seed: seed}}).calendars()
 }

@@ -16,7 +16,7 @@ func (s *Sim) Drain(b int) {
 		for cost := rule.MaxAtOnce(&s.Buckets[b].Rule); cost > 0; cost /= 2 {
 			r := s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 			r.W = nil
-			// The loop is bounded, because a loan from before the limit was lowered can hold billions of times the new burst.
+			// The loop is bounded, because after the limit was lowered, an old loan can cover billions of requests.
 			for left := 1000; left > 0 && s.Failure == "" && s.Attempt(n, r) == rule.Admitted; left-- {
 				r = s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 				r.W = nil
@@ -25,12 +25,12 @@ func (s *Sim) Drain(b int) {
 	}
 }
 
-// SceneSchedule returns the schedule of token bucket scenes that belongs to a seed (see planner.bout).
+// SceneSchedule generates a schedule from a seed. It consists of scripted faults during loans of tokens (see planner.bout).
 func SceneSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 6)), p: schedule{Seed: seed}}).scenes()
 }
 
-// scenes returns a schedule that consists only of the scenes that bout stages. Its token bucket refills quickly.
+// scenes returns a schedule that consists only of the scripted faults of planner.bout. Its token bucket refills quickly.
 func (g *planner) scenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 2 + g.rng.IntN(4)
@@ -48,8 +48,8 @@ func (g *planner) scenes() *schedule {
 	return &g.p
 }
 
-// bout adds a staged scene for the token bucket b. Typically, a node borrows more tokens than its own capacity, and then a fault
-// hits that node or its donors. Finally, every node is asked for all tokens that it holds.
+// bout adds a scripted sequence of steps for the token bucket b. Typically, a node borrows more tokens than its own capacity, and
+// then a fault hits that node or its lenders. Finally, every node is asked for all tokens that it holds.
 func (g *planner) bout(b int) {
 	x, y := g.rng.IntN(g.total), g.rng.IntN(g.total)
 	rl := g.p.Opt.Buckets[b].Rule
@@ -60,7 +60,8 @@ func (g *planner) bout(b int) {
 	hoard := func(node int, percent ...int) {
 		g.add(Step{Op: opHoard, Node: node, other: b, a: int64(g.pick(percent...))})
 	}
-	// asleep pauses nodes while their loans are in flight. The pause lasts a random time between from and to milliseconds.
+	// asleep pauses the given nodes while their loans are in flight. The pause has a random length in the range [from, to], in
+	// milliseconds.
 	asleep := func(from, to int64, nodes ...int) {
 		for _, node := range nodes {
 			g.add(Step{Op: OpPause, Node: node})
@@ -75,8 +76,8 @@ func (g *planner) bout(b int) {
 	}
 	switch k := g.rng.IntN(7); {
 	case k == 0 && g.rates.pauses > 0:
-		// Node x lends to w. Then x borrows, and keeps the loan while it waits for a peer that does not receive its ask.
-		// Meanwhile, y asks x for tokens.
+		// Node x lends to w. Then x borrows, and keeps the loan while it waits for a peer that never receives x's request for a
+		// loan. Meanwhile, y asks x for tokens.
 		w := g.rng.IntN(g.total)
 		hoard(w, 30, 40, 50)
 		g.add(Step{Op: OpPause, Node: w})

@@ -21,10 +21,10 @@ type simTotals struct {
 	counts   atomic.Int64
 }
 
-// RunSchedules runs up to count schedules in parallel, and stops early if one fails. plan makes the schedule for each seed. If
-// unsafely is not nil, it changes each schedule's options to provoke a failure.
+// RunSchedules runs the given number of schedules in parallel, and stops early if one fails. The function plan makes the schedule
+// for each seed. If the function unsafely is not nil, it changes each schedule's options to provoke a failure.
 //
-// failed is the failing schedule with the lowest seed among those that ran, or nil if all passed.
+// The result failed is the failing schedule with the lowest seed among those that ran, or nil if all passed.
 func RunSchedules(
 	count int, plan func(seed uint64) *schedule, unsafely func(*SimOptions),
 ) (failed *schedule, failure string, total *simTotals) {

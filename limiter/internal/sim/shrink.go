@@ -12,8 +12,8 @@ func Kind(failure string) string {
 	return k
 }
 
-// Shrink returns a smaller schedule that fails in the same way as p, and that schedule's failure. It runs at most tries
-// schedules.
+// Shrink returns a smaller schedule that fails in the same way as p, and that schedule's failure. The parameter tries limits the
+// number of schedules that it runs.
 //
 // Shrink first removes ever shorter sequences of steps (delta debugging, Zeller and Hildebrandt 2002). It then makes the
 // remaining steps smaller, and simplifies the options. It repeats these stages until none of them makes progress.

@@ -21,22 +21,24 @@ import (
 )
 
 // The simulator drives 1 to 200 ledgers through a schedule (plan.go), with the load of load.go and the network of net.go. Packets
-// are lost, repeated, delayed and reordered. Nodes pause, leave, and die between any two stores to their records. Clocks jump,
-// disks stall, and rosters and limits change. Each step has its own random seed, so shrink.go can leave steps out.
+// are lost, repeated, delayed and reordered. Nodes pause, leave, and die between any two writes to their records files. Clocks
+// jump, disks stall, and rosters and limits change. Each step has its own random seed, so shrink.go can leave steps out.
 //
 // Failures and comments refer to these invariants by their labels:
 //   - I1: No limit is exceeded. At each admission, no window may hold more than the highest limit that was in force in it
 //     (check.go). A token bucket is compared with an exact bucket that runs on the true time (token.go).
 //   - I2: A client can use nearly the whole limit.
 //   - I3: Once all nodes know that a limit is used up, they refuse requests without waiting.
-//   - I4: Remaining is correct after gossip. In a calm schedule, it rises only by the units that slide out of the window.
+//   - I4: Remaining is correct after gossip. In a schedule with SimOptions.Calm, it rises only by the units that slide out of the
+//     window.
 //   - I5: Memory is bounded, and expired buckets are freed.
 //   - I6: A client that stays within its limit is not refused (fair.go).
 //
-// I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by bringing the cluster to rest (end.go).
+// I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by removing all faults and then checking these
+// three (end.go).
 //
-// scene.go stages the loans of token buckets. The roster of a token bucket changes only while the clocks are within the skew
-// bound.
+// scene.go scripts faults that hit the loans of token buckets. A schedule with token buckets changes the roster only if the
+// clocks differ by no more than the limiter allows.
 
 // SimOptions describes a simulated cluster and its faults.
 type SimOptions struct {
@@ -48,9 +50,9 @@ type SimOptions struct {
 	Skew     int64 // the maximum initial offset of a clock from the true time, in milliseconds
 	Slots    int   // the number of slots in each node's records file
 	perShard int   // the maximum number of buckets in a shard; 0 means more than enough
-	Full     int   // the number of unpacked buckets in a shard above which the ledger packs buckets
+	Full     int   // a shard with more unpacked buckets than this packs (serializes) some of them
 	Calm     bool  // true if the schedule has no fault that could make Remaining rise
-	Ending   bool  // true if the schedule ends with the checks of a cluster at rest
+	Ending   bool  // true if the schedule ends by removing all faults and checking the cluster (end.go)
 
 	// Unsafely, if not nil, modifies each ledger when its node starts. Tests use it to switch safeguards off.
 	Unsafely func(l *ledger.Ledger)
@@ -58,12 +60,12 @@ type SimOptions struct {
 	anyBoot       bool // true if nodes wrongly trust their records after a reboot
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
 	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
-	oneEpoch      bool // true if only the newest clock epoch is stored on disk
+	oneEpoch      bool // true if the disk keeps only the period since the last jump of the clock
 	Pledges       bool // true if calendar weeks, months and years use pledges
 	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
 	noUptime      bool // true if the machines do not report their uptime
-	anyLeave      bool // true if the log accepts a leave whose handoff lacks shares that the leaver inherited later
+	anyLeave      bool // true if a node may leave with a handoff that it wrote before it became an heir
 }
 
 // SimBucket is a bucket that the simulation sends requests to.
@@ -97,7 +99,7 @@ type SimNode struct {
 	Offset   int64           // how far the node's wall clock is ahead of the true time, in milliseconds
 	dozed    int64           // how far the node's monotonic clock is behind the true time, in milliseconds
 	since    int64           // the true time at which the current pause began
-	past     []clock.Epoch   // the clock epochs that are stored on disk
+	past     []clock.Epoch   // the clock epochs (periods without a jump of the clock) that are on disk
 	words    []uint64        // the contents of the records file
 	synced   []uint64        // the contents of the records file when it was last synced to disk
 	slots    int             // the number of slots in the records file
@@ -106,8 +108,8 @@ type SimNode struct {
 	paused   bool
 	Late     bool                // true if the node applies log entries only in opLearn steps
 	stalled  bool                // true if the disk has stalled, so that the high-water mark cannot rise
-	dying    int                 // the number of stores to the records file until the node is killed; 0 means never
-	corpse   []uint64            // the contents of the records file at the store that killed the node
+	dying    int                 // the number of writes to the records file until the node is killed; 0 means never
+	corpse   []uint64            // the contents of the records file at the write at which the node was killed
 	Leaving  bool                // true if the node has stored on disk that it is leaving
 	left     bool                // true if the log has committed the node's leave
 	offers   []simOffer          // the node's handoffs that an heir has acknowledged, oldest first
@@ -119,8 +121,8 @@ type SimNode struct {
 	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
 }
 
-// simSaid is the last Remaining that a node reported for a bucket. It also holds the subwindow n, the node's clock ms and the
-// limit of that decision.
+// simSaid is the last Remaining that a node reported for a bucket. The other fields describe that decision: n is its subwindow,
+// ms is the node's clock, and limit is the limit in force.
 type simSaid struct{ n, remaining, ms, limit int64 }
 
 // simTally is the simulator's own, exact count for one subwindow of a bucket.
@@ -144,7 +146,7 @@ type Sim struct {
 	earlier []rule.Rule // each bucket's rule before its last change
 	tokens  map[SimName]*simTokens
 	force   []simForce                // each bucket's history of rules
-	names   map[rule.BucketID]SimName // the bucket and generation that each bucket ID stands for
+	names   map[rule.BucketID]SimName // the bucket that each ID stands for; a reset adds a new ID
 	handed  []simHandBack
 	Cut     map[[2]int]bool // the pairs of sender and receiver whose packets are lost
 	loss    int
@@ -157,10 +159,10 @@ type Sim struct {
 	Trace   []string
 	tracing bool
 	Failure string // the first violation of an invariant, or ""
-	turn    int    // the node that got the last toTurns request
-	victim  int    // the node that gets the next toAttacker request
+	turn    int    // the node that got the last request of a round-robin client (toTurns)
+	victim  int    // the current node of a client that moves on after each refusal (toAttacker)
 	audits  int    // counts the calls of Advance, each of which audits the next node
-	packed  [2]int // how often Audit found a packed window bucket (index 0) or token bucket (index 1)
+	packed  [2]int // how often Audit found a packed (serialized) window bucket (index 0) or token bucket (index 1)
 	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
 
 	Admitted, Refused, Undecided int // the number of requests with each outcome
@@ -228,7 +230,7 @@ const (
 	StartResized = 3 // the records are copied to a new file of a different size
 )
 
-// Start starts a new incarnation of n with a new ledger. how is a start mode, such as StartKeep.
+// Start starts a new process of node n, with a new ledger. The parameter how is a start mode, such as StartKeep.
 func (s *Sim) Start(n *SimNode, how int) {
 	n.Inc++
 	if how == StartReboot {
@@ -299,7 +301,7 @@ func (s *Sim) tear(n *SimNode) {
 	}
 }
 
-// raise raises n's high-water mark, and stores its clock history on the simulated disk.
+// raise raises n's high-water mark, and stores on the simulated disk the periods in which n may have acted.
 func (s *Sim) raise(n *SimNode) {
 	Allow(n.Led, s.Instant(n))
 	n.past = slices.Clone(n.Led.History.Load().Epochs)
@@ -319,8 +321,8 @@ func (s *Sim) Instant(n *SimNode) rule.Instant {
 	return rule.Instant{Millis: s.Clock(n), Mono: (s.Now - n.dozed) * 1e6}
 }
 
-// CommitHorizon commits a horizon that is lease milliseconds ahead of the leader's clock. It does nothing if the leader is down
-// or paused.
+// CommitHorizon commits a horizon that is the given number of milliseconds ahead of the leader's clock. It does nothing if the
+// leader is down or paused.
 func (s *Sim) CommitHorizon(lease int64) {
 	leader := s.Nodes[s.Leader%len(s.Nodes)]
 	if !leader.Up || leader.paused {
@@ -355,7 +357,7 @@ func (s *Sim) CommitRoster() {
 	s.logf("roster %v from %d", r.Nodes, r.FromMillis)
 }
 
-// learn makes n apply up to count more entries of the log.
+// learn makes n apply the next entries of the log, at most the given number.
 func (s *Sim) learn(n *SimNode, count int) {
 	to := min(n.Applied+count, len(s.Log))
 	if to == n.Applied || !n.Up || n.paused {
@@ -368,15 +370,15 @@ func (s *Sim) learn(n *SimNode, count int) {
 	}
 }
 
-// Key returns the subwindow in which node n counts a request for bucket b when its clock shows ms. The key has the newest
-// generation of the bucket that n knows.
+// Key returns the subwindow in which node n counts a request for bucket b when its clock shows ms. If the bucket was reset, the
+// key refers to the newest reset that n knows.
 func (s *Sim) Key(n *SimNode, b int, ms int64) SimKey {
 	rl := s.Buckets[b].Rule
 	name := n.Led.View.Load().Name(s.Buckets[b].ID, rl.Window, ms)
 	return SimKey{s.names[name], rule.GridOf(&rl).At(ms)}
 }
 
-// At returns the simulator's count for the subwindow k, and creates the count if necessary.
+// At returns the simulator's own tally for the subwindow k, and creates the tally if necessary.
 func (s *Sim) At(k SimKey) *simTally {
 	t := s.tally[k]
 	if t == nil {
@@ -386,8 +388,9 @@ func (s *Sim) At(k SimKey) *simTally {
 	return t
 }
 
-// NewRequest returns a request for the buckets whose indexes are in on. The function cost gets the most units that can pass at
-// once in a bucket, and returns the charge's cost. If old is true, the request uses each bucket's previous rule.
+// NewRequest returns a request that charges the buckets with the given indexes in s.Buckets. For each bucket, it calls the
+// function cost with the highest cost that the bucket can admit, and charges the result. If old is true, the request uses each
+// bucket's previous rule.
 func (s *Sim) NewRequest(on []int, cost func(limit int64) int64, old bool) *simRequest {
 	r := &simRequest{on: on, W: &table.Waiter{}, since: s.Now}
 	for _, i := range on {
@@ -468,7 +471,7 @@ func (s *Sim) retry(n *SimNode) {
 }
 
 // died reports whether n was killed in the middle of its last operation (see opDie). If so, died stops the node, and resets its
-// records to their contents at that moment. The caller must then discard the operation's results and packets.
+// records to their contents at the moment of the kill. The caller must then discard the operation's results and packets.
 func (s *Sim) died(n *SimNode) bool {
 	if n.corpse == nil {
 		return false

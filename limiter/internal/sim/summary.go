@@ -35,8 +35,8 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	return f
 }
 
-// TakeSummary simulates Limiter.TakeCensus: n collects the spend summaries of all nodes that it reaches. n also inherits the summary
-// of each leaving node, as in Limiter.StoreCensus.
+// TakeSummary simulates Limiter.TakeCensus: n collects a spend summary from each node that it reaches. The summary says when that
+// node last spent from its token buckets. n also inherits the summary of each leaving node, as in Limiter.StoreCensus.
 func TakeSummary(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
@@ -59,13 +59,13 @@ func TakeSummary(s *Sim, n *SimNode) {
 	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndSummary(s.Instant(n), summary, running))
 }
 
-// SlowSchedule returns the schedule for a slowly refilling token bucket that belongs to a seed.
+// SlowSchedule generates a schedule for a slowly refilling token bucket from a seed.
 func SlowSchedule(seed uint64) *schedule {
 	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{Seed: seed}}).slowScenes()
 }
 
-// slowScenes returns a schedule for a token bucket that refills slowly enough to have records. Nodes restart, join and are
-// removed while the bucket is full, half used or empty.
+// slowScenes returns a schedule for a token bucket that refills so slowly that the nodes write its content to their token files.
+// Nodes restart, join and are removed while the bucket is full, half used or empty.
 func (g *planner) slowScenes() *schedule {
 	o, r := &g.p.Opt, &g.rates
 	o.Nodes = 1 + g.rng.IntN(4)

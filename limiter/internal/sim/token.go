@@ -10,11 +10,11 @@ import (
 	"sluice/limiter/internal/tokenbucket"
 )
 
-// simTokens holds all admissions from one generation of a token bucket.
+// simTokens holds all admissions from one token bucket. After a reset, the bucket gets a new simTokens.
 type simTokens struct {
 	list   []*simSpend // the admissions in the order of their decisions, which may differ from the order of their times
 	order  []*simSpend // the admissions sorted by time, without the refunded ones
-	sorted bool        // false if order must be rebuilt
+	sorted bool        // false if the field order must be rebuilt
 	rules  []simExact  // one exact bucket for each combination of a limit and a burst that were ever in force
 }
 
@@ -24,21 +24,22 @@ type simExact struct {
 	limit, burst int64
 	content      int64 // the tokens in the bucket, in milliunits
 	frac         int64 // the remainder of the division in the last refill
-	at           int64 // the true time of the last admission in nanoseconds, or 0 if the bucket starts again full
+	at           int64 // the true time of the last admission in nanoseconds, or 0 if the bucket is full at the next one
 }
 
-// simSpend is one admission from a token bucket. at is the true time in nanoseconds at which the node read its clock. limit and
-// burst are the highest values that were in force at that time.
+// simSpend is one admission from a token bucket. The field at is the true time, in nanoseconds, at which the node read its clock.
+// The fields limit and burst are the highest values that were in force at that time.
 type simSpend struct{ at, cost, limit, burst int64 }
 
-// simForce is the history of a token bucket's rules. rules is empty if the rule has never changed.
+// simForce is the history of a token bucket's rules. The field rules is empty if the rule has never changed.
 type simForce struct {
 	rules   []simRule
 	lowest  int64 // the lowest limit of all the rules
 	largest int64 // the largest burst of all the rules
 }
 
-// simRule holds the highest limit and burst that any node may use from the time since, in nanoseconds of true time.
+// simRule holds the highest limit and burst that any node may use from a certain time on. The field since is that time, in
+// nanoseconds of true time.
 type simRule struct{ since, limit, burst int64 }
 
 // inForce records that bucket b's current rule applies from now on, although some nodes may still use the previous rule.
@@ -56,8 +57,8 @@ func inForce(s *Sim, b int) {
 	k.rules = append(k.rules, simRule{s.Now * 1e6, max(r.Limit, e.Limit), max(r.Burst, e.Burst)})
 }
 
-// highest returns the highest limit and burst that were in force at the time at, in nanoseconds, or during one lease before it.
-// The earlier rules matter because a change of the rule does not end a lease.
+// highest returns the highest limit and burst that were in force at the given time, in nanoseconds, or up to one lease's duration
+// earlier. The earlier rules matter because tokens that were lent under them can still be spent.
 func (k *simForce) highest(at int64) (limit, burst int64) {
 	for i := len(k.rules) - 1; i >= 0; i-- {
 		r := &k.rules[i]
@@ -99,8 +100,8 @@ func drawn(s *Sim, n *SimNode, r *simRequest, i int) {
 	checkTokens(s, name, k, sp)
 }
 
-// checkTokens checks the new admission sp against the exact buckets. If sp is out of order or has a new limit or burst, or after
-// a refund, checkTokens replays all admissions.
+// checkTokens checks the new admission sp against the exact buckets. It replays all admissions from the start in three cases: sp
+// is older than the last admission, sp has a new limit or burst, or a refund has happened.
 func checkTokens(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	if k.known(sp) && k.sorted && sp.at >= k.order[len(k.order)-1].at {
 		k.order = append(k.order, sp)
@@ -149,8 +150,8 @@ func (k *simTokens) known(sp *simSpend) bool {
 }
 
 // draw subtracts the admission sp from the exact buckets, and fails the simulation if one falls below zero. Each exact bucket
-// checks only the periods in which no higher limit or burst was in force. After an admission under a higher rule, it starts again
-// full.
+// checks only the periods in which no higher limit or burst was in force. An admission under a higher limit or burst therefore
+// resets that exact bucket to full.
 func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	nanos := s.Buckets[name.Bucket].Rule.Window * 1e9
 	for i := range k.rules {
@@ -185,20 +186,20 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 	}
 }
 
-// pourTokens sends more requests than the full token bucket b can admit to a cluster at rest. It checks that nearly all of the
-// burst and the refill is admitted (I2), that Remaining is correct (I4), and that later refusals do not wait (I3).
+// pourTokens sends more requests than the full token bucket b can admit. The cluster must have no faults. It checks that nearly
+// all of the burst and the refill is admitted (I2), that Remaining is correct (I4), and that later refusals do not wait (I3).
 func pourTokens(s *Sim, b int, rl rule.Rule) {
 	stay := staying(s)
 	members := func(i int) *SimNode { return s.Nodes[stay[i%len(stay)]] }
 	gossip := func() {
-		for _, i := range s.Members { // A node that has left may still be a relay.
+		for _, i := range s.Members { // A node that has left may still forward the updates of others.
 			s.SendUpdates(s.Nodes[i])
 		}
 		Tick(s, 4)
 	}
 	gossip()
-	// Create the bucket on every node, and then wait. A peer that left an ask unanswered is asked again only after a while, and a
-	// bucket that was handed back to its original ID needs time to fill.
+	// Create the bucket on every node, and then wait. The wait is needed because a peer that once failed to answer is not asked
+	// for loans for a while. Also, a bucket that has returned to its original ID after a reset needs time to fill.
 	for _, i := range stay {
 		s.Nodes[i].Led.Peek(s.Instant(s.Nodes[i]), s.One(b).Charges[0])
 	}
@@ -247,9 +248,9 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 			checked = true
 			Tick(s, 25)
 			gossip()
-			gossip() // The first round returned the unused loans. In this round, their donors report the new levels.
+			gossip() // The first round returned the unused loans. In this round, the lenders report how many tokens they hold.
 			if len(members(0).Led.GossipPeers()) > tokenbucket.MaxDirectPeers {
-				gossip() // The relays need another round to forward those reports.
+				gossip() // In a large cluster, forwarding the lenders' reports takes another round.
 			}
 			// Each node's Remaining should equal the sum of the tokens that all nodes hold.
 			var left int64
@@ -270,11 +271,11 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 			}
 		}
 	}
-	// Allow for 60 ms of lost refill. A node whose share is full gains no tokens until a request or a peer takes some. This
-	// happens at the start, and again after the pause for the check above.
+	// Allow for 60 ms of lost refill. A node whose share is full gains no tokens until a request or a peer takes some. Shares are
+	// full at the start, and again after the loop above has paused to check Remaining.
 	want := due() - rule.MulFloor(rl.Limit, 60, rl.Window*1000)
 	if rl.Burst*rl.Window < rl.Limit || rl.Burst < 2*int64(len(stay)) {
-		want = rl.Burst // The nodes' shares are full again before one node has collected them, so refill is lost.
+		want = rl.Burst // Expect no refill, because the tiny shares are full again before one node has collected them.
 	}
 	least := (want - 2) * 99 / 100
 	if rl.Limit*2 < rl.Window { // The bucket gains almost nothing during the test, so no fraction of a token arrives late.
@@ -308,8 +309,8 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 	}
 }
 
-// Counting returns the number of nodes that are known to have admitted requests in the current audit of the token bucket b. It
-// returns 0 if b is not a token bucket.
+// Counting returns the number of nodes that, as far as the auditor knows, have admitted requests from the token bucket b in the
+// period that it is checking. It returns 0 if b is not a token bucket.
 func Counting(b *table.Bucket) (nodes int) {
 	if b.Tokens == nil {
 		return 0
