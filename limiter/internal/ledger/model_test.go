@@ -52,7 +52,7 @@ func (m *model) left(b int, rl rule.Rule, n int64) int64 {
 	return left
 }
 
-// keeps reports whether the bucket's client keeps its limit with cost more units at ms, the latest time so far. It ignores subwindows.
+// keeps reports whether the bucket's client stays within its limit with cost more units at ms, the latest time so far. It ignores subwindows.
 func (m *model) keeps(b int, rl rule.Rule, ms, cost int64) bool {
 	for _, s := range m.sent {
 		if s.bucket == b && s.ms > ms-rl.Window*1000 {

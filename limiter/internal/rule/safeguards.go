@@ -1,7 +1,7 @@
 package rule
 
 // Safeguards is a bit set of precautions. Each one prevents a failure, such as an exceeded limit, or the refusal of a client that
-// keeps its limit.
+// stays within its limit.
 //
 // Only tests switch a safeguard off, by setting its bit in table.Table.Disabled. TestLedger_SafeguardsMatter_Long does so for
 // every bit, and expects the simulator to find a violation. That shows that the safeguard is needed, and that the simulator
@@ -104,7 +104,7 @@ const (
 	// ChargeLostHeir: if an heir is itself removed without a handoff, its pledge also counts against the shares that it had
 	// inherited, because it may have spent from them.
 	ChargeLostHeir
-	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise clients that keep their limit would be
+	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise clients that stay within their limit would be
 	// refused.
 	AwaitOverdue
 	// NoteLateAnswers: if a peer's answer arrives late, the peer counts as slow, so the bucket's requests wait longer.

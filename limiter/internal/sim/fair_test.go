@@ -9,7 +9,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// fairSchedule runs a client that keeps its limit, drawn from a seed.
+// fairSchedule runs a client that stays within its limit, drawn from a seed.
 func fairSchedule(seed uint64, alg rule.Algorithm) string {
 	return keeperSchedule(seed, alg, 1, []int{1, 2, 3, 3, 5, 10, 20}, 0)
 }

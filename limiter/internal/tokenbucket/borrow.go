@@ -227,7 +227,7 @@ func (bs *Buckets) Borrow(
 		}
 	}
 	if !bs.WithinLimit(b, t) || bs.Disabled&rule.AwaitProgress != 0 {
-		w.Borrowed = 0 // Arriving loans extend the wait only for a client that keeps its limit.
+		w.Borrowed = 0 // Arriving loans extend the wait only for a client that stays within its limit.
 	}
 }
 

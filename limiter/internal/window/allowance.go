@@ -14,7 +14,7 @@ import (
 //	Σ max(0, used + given − received) ≤ the node's share under the roster of the window's first subwindow
 //
 // Summed over all nodes, the transfers cancel out, and the shares add up to the limit. So no window admits more than the limit.
-// The 16 subwindows last exactly one window length, so a client that keeps its limit never overfills them.
+// The 16 subwindows last exactly one window length, so a client that stays within its limit never overfills them.
 //
 // The max(0, …) ties a loan to its subwindow. If a node borrows 5 units in a subwindow and uses 3, that subwindow counts as 0,
 // not as −2. So the 2 unused units cannot be spent in other subwindows.
