@@ -14,9 +14,9 @@ import (
 // returns.
 //
 // The cluster cannot remember every reset for ever, but simply forgetting one would change the ID again, and so reset the bucket
-// a second time. Instead, the bucket is handed back: from an agreed horizon on, it counts under its original ID again (see
-// raftfsm/rules/resets.go). For one window after that horizon, a sliding window adds up the subwindows of both IDs, and cannot be
-// decided in an overflow bucket. A token bucket that is handed back starts empty.
+// a second time. Instead, the bucket is handed back: from an agreed time on, it counts under its original ID again (see
+// raftfsm/rules/resets.go). For one window after that time, a sliding window adds up the usage under both IDs. An overflow bucket
+// cannot do that, so it leaves such requests undecided. A token bucket that is handed back starts empty.
 
 // generations is an immutable index of the buckets that were reset.
 type generations struct {
@@ -24,13 +24,13 @@ type generations struct {
 	newest uint64       // the log index of the newest of these resets
 	// Names maps the original ID of each reset bucket to the result of its latest reset.
 	Names map[rule.BucketID]generation
-	// OtherIDs links the two IDs of each reset bucket for which a return to the original ID is set. It maps the original ID to
-	// the ID that the reset gave the bucket, and the other way round.
+	// OtherIDs maps a bucket's original ID to the temporary ID that a reset gave it, and the other way round. It has a bucket
+	// only once the time of its return to the original ID is set.
 	OtherIDs map[rule.BucketID]rule.BucketID
 }
 
-// generation describes the latest reset of a bucket. The reset gives the bucket a new ID, which it uses until it returns to its
-// original ID. Times are Unix milliseconds, and 0 means that there is no such time.
+// generation describes the latest reset of a bucket. The reset gives the bucket a temporary ID, and later the bucket returns to
+// its original ID. Times are Unix milliseconds, and 0 means that there is no such time.
 type generation struct {
 	ID      rule.BucketID // the bucket's ID since the reset
 	Number  uint64        // the log index of the reset
@@ -98,11 +98,11 @@ func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	return g.ID
 }
 
-// HandedBack reports whether a window starts before the time at which a reset bucket returned to its original ID. If so, the
-// window's usage was counted under another ID. The parameters are the original ID and the window's start in Unix milliseconds.
+// HandedBack reports whether a reset has put part of a window's usage under a temporary ID. That is so if the window starts
+// before the bucket's return to its original ID. The parameter id is the original ID, and begin is the window's start in Unix
+// milliseconds.
 //
-// The result stays true after a further reset, because nodes that have not learned of that reset still spend and borrow under the
-// original ID.
+// The result stays true after a further reset. Some nodes may not know of that reset yet, and still use the original ID.
 func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
 	if v.Generations == nil {
 		return false

@@ -19,15 +19,15 @@ import (
 //   - Otherwise the leaver's spending is unknown, and the heir gets nothing.
 //
 // Lists are never merged, because each covers different windows. An heir that leaves in turn passes on the lists that it holds,
-// together with its own. A share that has passed through several nodes counts only if the lists of all these nodes cover the
-// window.
+// together with its own. If a share went from A to B and then to C, C may use it only in windows that both A's and B's lists
+// cover.
 //
-// A sliding window is listed by subwindows. The heir may use the share in a subwindow only if the list is complete for every
-// window that contains this subwindow. Windows shorter than a minute are not listed, because they end before the list arrives.
+// A sliding window is listed by subwindows. To use the share in subwindow 20, the heir needs a complete list for all windows
+// around it, so for subwindows 5 to 35. Windows shorter than a minute are not listed, because they end before the list arrives.
 
-// RecordedMillis is the length of the shortest window whose counters are written to the records file. A restart loses the
-// counters of shorter windows. In those, the node has no share until a window begins after its old high-water mark, which takes
-// some seconds.
+// RecordedMillis is one minute. Windows of this length or longer keep their counters in the records file, so they survive a
+// restart. In shorter windows, a restarted node has no share until a window begins after its old high-water mark. That takes some
+// seconds.
 const RecordedMillis = int64(60_000)
 
 // HandoffList is the heir's copy of what one removed node (the leaver) has spent. All fields but Entries are immutable. Times are
@@ -37,8 +37,8 @@ type HandoffList struct {
 	// LostThrough is the time up to which the leaver had lost its counters. The list is incomplete for windows that begin at or
 	// before this time.
 	LostThrough int64
-	// Ended is the latest clock reading at which the leaver acted. The list is incomplete for windows that were so old at this
-	// time that the leaver may have dropped their counters.
+	// Ended is the latest clock reading at which the leaver acted. By then the leaver may have dropped the counters of old
+	// windows (see Slack), so the list is incomplete for those.
 	Ended int64
 	// Slack is the leaver's margin for clock differences, in milliseconds. The leaver kept a window's counters for one window
 	// length plus Slack after the window's end. With a Slack of 2 s, it kept the minute that ends at 12:00:00 until 12:01:02.
@@ -58,8 +58,8 @@ type HandoffEntry struct {
 	Limit int64 // the bucket's limit in units, as the leaver last saw it
 	Span  rule.Span
 	Alg   rule.Algorithm
-	// Overflow is true for the entry of an overflow bucket. Such an entry applies to every bucket that maps to this overflow
-	// bucket and has no entry of its own.
+	// Overflow is true for the entry of an overflow bucket. If one of the buckets that it stands for has no entry, this entry
+	// applies instead.
 	Overflow bool
 	// Lost is true if the leaver could not prove what it had spent in the window.
 	Lost bool
@@ -68,7 +68,7 @@ type HandoffEntry struct {
 	WholeWindow bool
 }
 
-// Grid returns the division of time into windows or subwindows to which the number e.N refers.
+// Grid returns the grid on which e.N counts: whole windows, or the subwindows of a sliding window.
 func (e *HandoffEntry) Grid() rule.Grid {
 	if e.WholeWindow {
 		return rule.Grid{Span: e.Span, Subwindows: 1}
@@ -101,7 +101,7 @@ func (h *Handoff) of(leaver string) *HandoffList {
 // such a list, because a node that lists its own counters always writes a positive Slack. l may be nil.
 func (l *HandoffList) OfPledges() bool { return l != nil && l.Slack == 0 }
 
-// Covers reports whether the list is complete for subwindow n of the grid g, so that it shows all that the leaver spent there.
+// Covers reports whether the list shows all that the removed node spent in subwindow n of the grid g.
 func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
 	if l.OfPledges() && !g.Span.Pledged() {
 		return false
@@ -135,7 +135,7 @@ type InheritedLeave struct {
 	Next int
 }
 
-// inheritedSlot tells where one roster has the share of a removed node (the leaver) that this node has inherited.
+// inheritedSlot locates an inherited share in one roster. The share belonged to a removed node (the leaver).
 type inheritedSlot struct {
 	Leave int // an index in View.InheritedLeaves
 	Slot  int // the leaver's position in the roster, or -1 if the roster gives the leaver no share
@@ -152,7 +152,8 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 	var highWater int64
 	for _, f := range leaves {
 		if highWater = max(highWater, f.MarkMillis); f.Heir == self {
-			// Use the highest mark of all nodes removed so far, because f.Leaver may have passed on the shares of any of them.
+			// f.Leaver may have passed on the shares of any node removed before it. So use the latest of all their high-water
+			// marks.
 			v.InheritedTo = highWater + 1
 		}
 		if _, twice := index[f.Leaver]; twice || rule.FinalHeir(leaves, f.Leaver) != self {
@@ -261,8 +262,7 @@ func (l *HandoffList) setEntries(list []HandoffEntry) {
 	l.Entries.Store(&list)
 }
 
-// AddsNode reports whether a node has joined since the view old: v's newest roster contains a node that is not in old's newest
-// roster. It ignores this node itself.
+// AddsNode reports whether another node has joined since the view old. It compares the newest rosters of the two views.
 func (v *View) AddsNode(old *View) bool {
 	if len(v.Rosters) == 0 || len(old.Rosters) == 0 {
 		return false

@@ -40,13 +40,13 @@ const (
 )
 
 // Bequest describes a handoff, which is a leaving node's list of what it has spent. Its values go to the heir, and into the log
-// entry that hands the shares over (rule.Leave).
+// entry for the removal (rule.Leave).
 type Bequest struct {
 	List       [32]byte // the SHA-256 of the handoff
 	MarkMillis int64    // the leaving node's high-water mark in Unix milliseconds, for Leave.MarkMillis
-	// Applied is the log index of the latest node removal that this node knew of when it wrote the handoff. If a later removal
-	// has made this node an heir, the handoff lacks the newly inherited counts. In that case the log must refuse the handoff, and
-	// the node must write it again.
+	// Applied is the log index of the latest node removal known when the handoff was written. If a later removal has made this
+	// node an heir, the handoff lacks the newly inherited counts. In that case the log must refuse the handoff, and the node must
+	// write it again.
 	Applied uint64
 	// Bytes is the size of the handoff.
 	Bytes int64
@@ -196,8 +196,8 @@ func (in *listReader) bytes(n int) []byte {
 
 func (in *listReader) int64() int64 { return int64(binary.LittleEndian.Uint64(in.bytes(8))) }
 
-// fail returns the reader's I/O error, unless there was none or the input merely ended. In those cases the handoff is malformed,
-// and fail returns an error that wraps rule.ErrBequest and names the bad part.
+// fail returns the error for a handoff that cannot be read. That is the reader's I/O error, if there was one other than an early
+// end. Otherwise the error wraps rule.ErrBequest, and names the malformed part (the parameter what).
 func (in *listReader) fail(what string) error {
 	if in.err != nil && !errors.Is(in.err, io.EOF) && !errors.Is(in.err, io.ErrUnexpectedEOF) {
 		return in.err

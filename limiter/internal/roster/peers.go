@@ -52,8 +52,8 @@ type Peer struct {
 	HeardAt atomic.Int64
 	// SentAt is the monotonic time at which this node last gossiped to the peer. Only the gossip goroutine uses it.
 	SentAt int64
-	// AwaitedAt is the monotonic time at which this node first saw the peer in the newest rosters, and so began to expect packets
-	// from it. It is 0 if the peer is not in those rosters.
+	// AwaitedAt is the monotonic time since which this node expects packets from the peer, because the newest rosters list it. It
+	// is 0 if they do not.
 	AwaitedAt atomic.Int64
 	// Bound relates the peer's monotonic clock to this node's. It is nil if the relation is unknown.
 	Bound atomic.Pointer[ClockBound]
@@ -65,7 +65,7 @@ type Peer struct {
 }
 
 // NoteHeard records that a packet from the peer arrived at the monotonic time mono, so the peer is no longer suspected to be
-// down. The parameters inc and ahead are the packet's values for p.Inc and p.Ahead.
+// down. The parameter inc is the number of the peer's process, and ahead is how many milliseconds the peer's clock is ahead.
 func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	if mono-p.HeardAt.Load() > heardStep {
 		p.HeardAt.Store(mono)
@@ -94,9 +94,9 @@ func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 // prove that this node's requests reach the peer.
 func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 
-// NoteUnanswered records, at the monotonic time mono, that a loan request got no answer in time. It reports whether the peer may
-// merely be busy: it showed signs of life within AliveNanos, and has kept this node waiting for less than LongWait. If the peer
-// is not merely busy, repeated timeouts make it suspected to be down.
+// NoteUnanswered records, at the monotonic time mono, that a loan request got no answer in time. The result busy is true if the
+// peer may merely be slow. For that, it must have been heard within AliveNanos, and have kept this node waiting for less than
+// LongWait. Otherwise, repeated timeouts make the peer suspected to be down.
 func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
 	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
@@ -164,8 +164,8 @@ func (t *PeerTable) Add(id string) (uint16, bool) {
 	return i, true
 }
 
-// ClockBound relates a peer's monotonic clock to this node's. When the peer's clock showed Theirs, this node's clock showed at
-// least Mine, because the peer read its clock to answer a question that was sent at Mine.
+// ClockBound relates a peer's monotonic clock to this node's. This node sent a question at the time Mine, and the peer answered
+// at its time Theirs. So when the peer's clock showed Theirs, this node's clock showed at least Mine.
 type ClockBound struct {
 	Inc    uint64 // the number of the peer's process; the bound is invalid after the peer restarts
 	Mine   int64  // when this node sent the question, in its monotonic nanoseconds
@@ -176,7 +176,7 @@ type ClockBound struct {
 const DriftDivisor = 1000
 
 // At converts a reading of the peer's monotonic clock to this node's monotonic clock. The clocks may have drifted apart, so it
-// returns the earliest time at which the peer's clock can have shown that reading.
+// returns the earliest possible time.
 func (c *ClockBound) At(theirs int64) int64 {
 	d := theirs - c.Theirs
 	return c.Mine + d - max(d, -d)/DriftDivisor

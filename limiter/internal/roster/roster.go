@@ -14,8 +14,8 @@ import (
 )
 
 // Version is one version of the roster, converted from a rule.Roster for fast decisions. A node's position is its index in Peers.
-// The first Size positions are the nodes that the roster lists, each with one share. Any further positions are heirs that hold an
-// inherited share although the roster does not list them.
+// The first Size positions are the nodes that the roster lists, each with one share. Any further positions belong to heirs from
+// outside the roster.
 type Version struct {
 	Index  uint64   // the index of the roster's log entry
 	From   int64    // when the roster takes effect, in Unix milliseconds
@@ -23,10 +23,11 @@ type Version struct {
 	Peers  []uint16 // the nodes' indexes in the PeerTable, in the roster's order
 	Hashes []uint64 // the rule.NodeHash of each node in Peers
 	Self   int      // this node's position, or -1 if it holds no share
-	// Holds[p] contains the positions whose shares the node at position p holds now, starting with its own. For example, if node
-	// 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is nil if no node of the roster has left.
+	// Holds tells who holds which share after nodes have left. Holds[p] names the shares of the node at position p by their
+	// original positions, its own first. For example, if node 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is
+	// nil if no node of the roster has left.
 	Holds [][]int
-	// InheritedSlots has one element for each removed node whose shares this node has inherited.
+	// InheritedSlots locates this node's inherited shares in the roster, with one element for each removed node.
 	InheritedSlots []inheritedSlot
 }
 
@@ -36,13 +37,12 @@ type View struct {
 	Rosters     []Version    // oldest first
 	Generations *generations // the buckets that were reset, or nil if there are none
 	Leave       uint64       // the log index of the latest handover from a removed node to an heir, or 0
-	// InheritedLeaves describes the nodes that left and whose shares this node holds now, oldest first.
+	// InheritedLeaves describes the removed nodes whose shares this node holds now, oldest first.
 	InheritedLeaves []InheritedLeave
 	// Leavers holds the PeerTable indexes of all nodes that have left their shares to an heir.
 	Leavers []uint16
-	// InheritedTo is the Unix time, in milliseconds, from which windows contain no inherited usage. The removed nodes whose
-	// shares this node holds, or once held, acted only in windows that begin before this time. It is 0 if this node is not known
-	// to be an heir.
+	// InheritedTo is a Unix time in milliseconds. Only windows that begin before it can contain usage that this node has ever
+	// inherited from a removed node. It is 0 if this node is not known to be an heir.
 	InheritedTo int64
 }
 
@@ -66,8 +66,8 @@ func (v *View) IndexAt(ms int64) int {
 	return -1
 }
 
-// Rank returns how many nodes come before the node at position pos in a bucket's rendezvous order. That order sorts the nodes
-// by a hash of the node and the bucket, so all nodes compute it without a message. low is the bucket's rule.LowHash.
+// Rank returns the place, from 0, of the node at position pos when the nodes are sorted for one bucket. They are sorted by a hash
+// of the node and the bucket, so all nodes compute the same order without a message. low is the bucket's rule.LowHash.
 func (r *Version) Rank(low uint64, pos int) int {
 	mine := rule.Mix64(low ^ r.Hashes[pos])
 	rank := 0
@@ -109,8 +109,8 @@ func (r *Version) Position(peer uint16) int {
 }
 
 // NewView builds the View of the state s for the node with the ID self, and adds all nodes to the peer table. If a roster names a
-// node twice, the node counts once. The function lists must return the stored handoff with the given SHA-256, or nil if this node
-// does not have that handoff.
+// node twice, the node counts once. The parameter lists looks up a stored handoff by its SHA-256, and returns nil if this node
+// does not have it.
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis}
 	for _, r := range s.Rosters {
@@ -169,12 +169,12 @@ func (v *View) Newest() uint64 {
 
 // A token bucket has no windows that could select a roster, so a node switches rosters by its wall clock. The nodes' clocks may
 // differ by up to limits.max_clock_skew, so two nodes may use different rosters at the same moment. Their shares must still not
-// add up to more than the limit. So for a while after a new roster begins, a node holds the smallest share that any roster of
-// that period gives it. If a node's share grows, the added capacity starts empty, until a [SpendSummary] proves that it holds
-// tokens.
+// add up to more than the limit. So for a while after a roster change, a node holds the smaller of its shares: 4 if its share
+// goes from 6 to 4, or from 4 to 6. If a node's share grows, the added capacity starts empty. It is filled at once only if a
+// [SpendSummary] proves that the bucket has been idle long enough.
 
-// Phase is a period in which the set of rosters that determines this node's share of the token buckets does not change. A phase
-// begins when the node notices a new set. It is timed by the monotonic clock, so a jump of the wall clock never adds a token.
+// Phase is a period in which the same rosters determine this node's share of the token buckets. A new phase begins when the node
+// notices that other rosters apply. It is timed by the monotonic clock, so a jump of the wall clock never adds a token.
 type Phase struct {
 	// Mono is when the phase began, in monotonic nanoseconds.
 	Mono int64
@@ -207,8 +207,8 @@ type Phases struct {
 	Last uint64
 	// Leave is the log index of the latest known handover from a removed node to an heir.
 	Leave uint64
-	// HeirMono is the monotonic time from which this node may use inherited shares. After each handover it waits until all leases
-	// that the removed node gave have ended.
+	// HeirMono is the monotonic time from which this node may use inherited shares. After each handover it waits until the
+	// removed node's leases have ended.
 	HeirMono int64
 	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
 	Wall int64

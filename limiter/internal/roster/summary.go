@@ -5,18 +5,17 @@ import "bytes"
 // SpendSummary records when a set of nodes last spent from each token bucket. After a roster change, it proves which buckets have
 // been idle long enough to be full. Durations are nanoseconds, relative to the moment at which the summary was made.
 type SpendSummary struct {
-	// Nodes holds the IDs of the nodes whose spending the summary covers. The first node made the summary. Until the summaries of
-	// the cluster are merged, any further IDs are those of nodes that have left.
+	// Nodes holds the IDs of the nodes that the summary covers, starting with its author. In a single node's summary, any further
+	// IDs belong to removed nodes.
 	Nodes []string
 	// Known is how far into the past the summary reaches.
 	Known int64
-	// Due is how long it takes until all buckets from which the nodes have spent are full again.
+	// Due is the time that the nodes' buckets need until all are full again.
 	Due int64
 	// Taken is when the summary was made, in Unix milliseconds.
 	Taken int64
-	// Ages holds one byte for each group of buckets: the time since the last spending from any bucket of the group, encoded by
-	// ageCode in package tokenbucket. A bucket's index in Ages is its hash (mapped.TokenTag) modulo the length, which is a power
-	// of two.
+	// Ages holds one byte for each group of buckets. The byte encodes the time since the group's last spending (see ageCode in
+	// package tokenbucket). A bucket's group is its hash (mapped.TokenTag) modulo len(Ages), which is a power of two.
 	Ages []byte
 
 	// The remaining fields are set only in a summary of the whole cluster.

@@ -7,9 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The share rule. Time is divided into subwindows (see rule.Grid). A window is one subwindow if it is fixed, and any 16
-// consecutive subwindows if it slides. For every window, each node keeps this sum over the window's subwindows within its
-// share:
+// The share rule. Time is divided into subwindows (see rule.Grid). A fixed window is one subwindow. A sliding window is any 16
+// consecutive subwindows. In every window, each node obeys this rule, where Σ adds up the window's subwindows:
 //
 //	Σ max(0, used + given − received) ≤ the node's share under the roster of the window's first subwindow
 //
@@ -21,7 +20,7 @@ import (
 
 // allowance says how much this node may spend in one subwindow under the share rule above. Amounts are in milliunits.
 type allowance struct {
-	// base is the part of this node's share that the node can use in the subwindow.
+	// base is this node's share in the subwindow, before its spending is subtracted. A restart or a roster change can reduce it.
 	base int64
 	// available is how much the node may spend or lend now. If it is negative, the node must borrow that much before it can
 	// spend.
@@ -58,7 +57,7 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 	return 0
 }
 
-// evaluate returns how much this node may spend in subwindow n of b, so that it stays within its share in every window that
+// evaluate returns how much this node may spend in subwindow n of b. The amount fits the node's share in every window that
 // contains n.
 func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) allowance {
 	if why := ws.blockedBy(sh, v, b, n, t); why != 0 {
@@ -82,8 +81,8 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
-	// All windows that contain n have the same roster, and so the same share. No subwindow after n has counters. So the window
-	// that ends with n is the fullest, and it is enough to check that window.
+	// Checking the window that ends with n is enough. The later windows around n have the same roster, and so the same share.
+	// They are no fuller, because no subwindow after n has counters.
 	s := allowance{base: ws.share(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
@@ -97,15 +96,16 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	return s
 }
 
-// ownCountersOnly reports whether b's counters show all usage that counts against this node's share. They do not if this node is
-// an heir, because the removed node's usage counts too. Nor do they if b was reset and has counters under a second ID.
+// ownCountersOnly reports whether b's counters are all that counts against this node's share. The result is false on an heir,
+// where the removed node's usage counts too. It is also false if a reset has split b's usage between its original ID and a
+// temporary ID.
 func ownCountersOnly(v *roster.View, b *table.Bucket) bool {
 	_, renamed := table.OtherID(v, b)
 	return !renamed && len(v.InheritedLeaves) == 0
 }
 
 // evaluateAll is the general case of evaluate: it checks every window that contains subwindow n. It handles roster changes,
-// counters in later subwindows, inherited shares, and buckets that have counters under two IDs after a reset.
+// counters in later subwindows, inherited shares, and usage under the temporary ID that a reset gives a bucket.
 func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (s allowance) {
 	g := b.Grid()
 	var usage usageBySubwindow
@@ -126,13 +126,13 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return s
 }
 
-// usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers every window that contains a
-// given subwindow: that subwindow is in the middle, with up to 15 others on either side.
+// usageBySubwindow holds all usage that counts against this node's share, in milliunits. It covers one subwindow and up to 15 on
+// either side. For subwindow 20 of a sliding window, these are subwindows 5 to 35.
 type usageBySubwindow struct {
 	first int64                               // the number of the subwindow at index 0
 	used  [2*rule.SlidingSubwindows - 1]int64 // what was admitted in each subwindow
 	net   [2*rule.SlidingSubwindows - 1]int64 // used + given − received in each subwindow
-	// foreign is true if the usage includes counters of a removed node, or those under the second ID of a reset bucket.
+	// foreign is true if some of the usage comes from a removed node, or was counted under another ID because of a reset.
 	foreign bool
 }
 
@@ -153,8 +153,8 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 	ws.addOtherID(s, sh, v, b, n)
 }
 
-// freeByWindow returns how many milliunits each window leaves free for the middle subwindow of s. The result has one element for
-// each window that contains the middle subwindow, earliest first. Each element is
+// freeByWindow returns the milliunits that may still be spent in the middle subwindow of s. Up to 16 windows contain that
+// subwindow, so the result has one element for each of them, earliest first. Each element is
 //
 //	share + grants received after a roster change − Σ max(0, used + given − received) over the other subwindows
 func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64) (free [rule.SlidingSubwindows]int64) {
@@ -200,8 +200,8 @@ func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 
 	}
 	n := int64(r.Size)
 	q, rest := limit/n, limit%n
-	// Which nodes get the remainder of the division depends on the bucket. An overflow bucket counts for many buckets, so it
-	// cannot assume that this node gets any of the remainder.
+	// Of a limit of 10, one of three nodes gets 4 instead of 3, and the bucket's ID decides which. An overflow bucket counts for
+	// many IDs, so it must assume the smaller share.
 	if rest == 0 || b.Overflow {
 		return q * rule.Unit
 	}

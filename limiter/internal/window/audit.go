@@ -11,23 +11,22 @@ import (
 // that computes shares, so it can reveal a fault in that code. Every node audits the buckets that it knows, so several nodes may
 // find the same excess.
 //
-// A peer's report is always somewhat old, and updates get lost. So the auditor uses only terms that a newer update can raise
-// but never lower. The sum is then never above the true sum, and every excess that it shows is real. If a term could be too
-// high, the reporting node marks it as inexact, and the auditor skips the windows that contain it. A term is inexact in these
-// cases:
+// A peer's report is always somewhat old, and updates get lost. So the auditor uses only counts that never fall. Its sum is then
+// never above the true sum, and every excess that it shows is real. If a count could be too high, the reporting node marks it as
+// inexact, and the auditor skips its windows. A count is inexact in these cases:
 //
 //   - A request was refunded, so the used count fell.
 //   - The limit changed while the window was open, so some units were spent under a limit that is no longer reported.
 //   - The used count comes from a record or an overflow bucket, so it may exceed what this node spent on this bucket.
-//   - The node is the heir of a node that left during the window. A handoff list does not say which counters were inexact.
+//   - The node is the heir of a node that left during the window. The handoff does not say which counters were inexact.
 //
 // A refunded unit may be lent and spent on another node, while the update that reports the refund is lost. The auditor would then
 // count that unit twice. So a subwindow that receives units from inexact counters becomes inexact too.
 //
 // The auditor therefore raises no false alarms, but it has blind spots. It trusts what nodes report. It skips overflow buckets,
-// and windows in which a node restarted or was removed. It runs during the periodic sweep over all buckets, so it misses some of
-// the windows that are shorter than one sweep. No single node is chosen to audit a bucket, because that node might be the one
-// that is cut off.
+// and windows in which a node restarted or was removed. It runs during the periodic sweep over all buckets, so it can miss
+// windows that are shorter than one sweep. No single node is chosen to audit a bucket, because that node might be the one that is
+// cut off.
 
 // million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
 const million = 1_000_000
@@ -52,7 +51,8 @@ func (a *tally) add(used, limit int64, inexact bool) {
 	}
 }
 
-// mayBeInherited reports whether this node is or was the heir of a node that may have acted in subwindow n or later.
+// mayBeInherited reports whether this node's counts for subwindow n may include a removed node's usage. They may if this node is
+// or was an heir, and the removed node could still act in n.
 func mayBeInherited(v *roster.View, g rule.Grid, n int64) bool {
 	return v.InheritedTo != 0 && g.Begin(n) < v.InheritedTo
 }
@@ -89,8 +89,8 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		newest = max(newest, w.N)
-		// Sliding windows overlap, so the statistics count only one of them for each aligned period, such as each clock minute.
-		// They count the window that ends with the period's last subwindow that has counters.
+		// Sliding windows overlap, so the statistics count only one of them for each window length. For a limit per minute, they
+		// count one window for each minute of the clock. That window ends with the minute's last subwindow that has counters.
 		if w.Audited || i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
 			continue
 		}
@@ -123,15 +123,14 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 		return
 	}
 	st.Contested++
-	// Count as unused at most what was left when the request was refused. A sliding window may have freed more units since, but
-	// the refused request could not have had them.
+	// The unused amount is at most what was left at the refusal. A sliding window may have freed more units since, but they came
+	// too late for the refused request.
 	left := min(int64(w.Refused-1)*million/refusedSteps, rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit))
 	st.Unused += uint64(left)
 }
 
-// noteRefusal records for the auditor that c was refused in subwindow n. The parameter left is the number of units that the
-// cluster still had, as far as this node knows. If left is below c's cost, the refusal was right, so the auditor does not count
-// the units as wasted.
+// noteRefusal records for the auditor that c was refused in subwindow n. The parameter left is the cluster's remaining units, as
+// far as this node knows. If left is below c's cost, the refusal was right, so the auditor does not count the units as wasted.
 func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	if len(b.Subwindows) == 0 || b.Overflow {
 		return

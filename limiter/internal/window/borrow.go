@@ -10,16 +10,17 @@ import (
 // A node borrows by sending asks, which are requests for a loan. It asks for everything that its waiting requests lack. If one
 // peer cannot spare that much, it asks several peers at once. It has at most one unanswered ask per peer and bucket.
 //
-// The donor (the peer that lends) gives the wanted amount if it can. It adds an extra amount for future requests, as long as the
-// total stays within half of what it can spare. If a peer does not answer (see roster.Peer) or denies loans, the node stops
-// asking that peer for a time that grows with each failure.
+// The donor (the peer that lends) gives the wanted amount if it can. It adds an extra amount for future requests, up to a total
+// of half of what it can spare. For example, a donor with 20 spare units is asked for 3: it lends between 3 and 10. If a peer
+// does not answer (see roster.Peer) or denies loans, the node stops asking that peer for a time that grows with each failure.
 
 // wakePeers limits needless retries in large clusters, where a retry is expensive because it iterates over all peers. If more
-// than wakePeers peers have reported on a bucket, waiting requests are not woken by an answer from which no loan was expected.
+// than wakePeers peers have reported on a bucket, an answer wakes the waiting requests only if a loan was expected or has
+// arrived.
 const wakePeers = 32
 
-// MayBorrow reports whether a request that costs the given milliunits should wait for a loan. It should if the peers' gossip
-// suggests that they have the units that this node lacks.
+// MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
+// node lacks. The parameter cost is in milliunits.
 //
 // If the node has no share or is waiting for a pledge, MayBorrow also sets w.LongWait, which lets the request wait for up to half
 // a second. w may be nil.
@@ -50,9 +51,9 @@ func (ws *Windows) MayBorrow(
 		ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
 }
 
-// Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to cover the cost of the
-// request w and of the requests that are already waiting. If the peers have not reported enough spare units, Borrow starts a
-// search: it asks every node that holds a share (see stranded.go).
+// Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to pay for the request w
+// and for all requests that already wait. If the peers have not reported enough spare units, Borrow starts a search: it asks
+// every node that holds a share (see stranded.go).
 func (ws *Windows) Borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -114,7 +115,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
 // to what it lacks. In a fixed window the estimate is generous, because the node can lend unused units to another peer. In a
-// window with pledges it is small, because the unused rest of a loan is lost if the borrower loses its counters.
+// window with pledges it is small, because a borrower's power loss would waste the unused rest of the loan.
 func expectedDemand(b *table.Bucket, n int64) int64 {
 	if b.Span.Pledged() {
 		return b.Limit / pledgedLoans * rule.Unit
@@ -146,8 +147,8 @@ func (ws *Windows) SendAsk(
 		k.AskWant = 0 // a search asks peers that may have nothing, so no units are expected
 	}
 	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
-	// Known is the total that this node has received from the peer in this subwindow. The peer lends only until its own total
-	// reaches Known plus the requested amount, so a repeated or replayed request gets nothing more.
+	// Known is the total that this node has received from the peer in this subwindow. It makes a repeated request harmless. If
+	// Known is 5 and the peer has already lent 8, a request for 3 gets nothing more.
 	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
@@ -259,7 +260,7 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 }
 
 // lend decides how much to lend for the loan request m, debits that amount, and writes the result into answer. The loan counts in
-// m.N, the subwindow that the borrower named, even if this node's clock is in another subwindow.
+// the borrower's subwindow m.N, even if this node's clock is in another one.
 func (ws *Windows) lend(
 	sh *table.Shard, v *roster.View, b *table.Bucket,
 	t rule.Instant, from uint16, h wire.Header, m *wire.AskMessage, answer *wire.AnswerMessage,
@@ -275,8 +276,8 @@ func (ws *Windows) lend(
 	if m.KnownInc == ws.Inc {
 		confirmed = min(m.Known, answer.Total)
 	}
-	// An earlier answer may have been lost. So subtract the units that were already lent but that the borrower has not confirmed.
-	// This answer delivers them, because it carries the total of all loans.
+	// An earlier answer may have been lost. So subtract the loans that the borrower has not confirmed. This answer delivers them,
+	// because it carries the total of all loans.
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
 		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
@@ -295,8 +296,8 @@ func (ws *Windows) lend(
 	}
 }
 
-// debit records that this node gives amount milliunits of the subwindow win to a peer. It raises the running total of transfers
-// that the parameter to identifies, and returns that counter. If win has no room for a new counter, debit gives nothing and
+// debit records that this node gives amount milliunits of the subwindow win to a peer. The parameter "to" selects the counter of
+// all that was given to that peer. The result is that counter. If win has no room for a new counter, debit gives nothing and
 // returns nil.
 func (ws *Windows) debit(
 	sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, amount int64,
@@ -371,9 +372,9 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 	if ws.Disabled&rule.MergeByMaximum == 0 {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
-	// Accept a transfer only if this node's clock has been in the subwindow. After the node has dropped the counters of such a
-	// subwindow, it refuses to act there (see Table.Gone). Other subwindows lack that protection, so a packet that is repeated
-	// after their counters were dropped would be credited again.
+	// Accept a transfer only if this node's clock has been in the subwindow. Once a subwindow's counters are dropped, a repeated
+	// packet would be credited a second time. The node guards against that by no longer acting in old subwindows, but only in
+	// those that its clock has been in (see Table.Gone).
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
@@ -398,8 +399,8 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 // MoveOn moves the waiting request w to the next subwindow of a sliding window, if that subwindow has begun. It reports whether
 // it moved the request.
 //
-// Moving helps because a request needs units that are free in every window that contains its subwindow. While it waited, later
-// requests may have taken those units. The units that remain may be free only from the next subwindow on.
+// Moving helps if later requests have overtaken w. Suppose that w waits in subwindow 20, and the window from 5 to 20 is full. The
+// units spent in subwindow 5 are free again in subwindow 21, but never in 20.
 //
 // But a moved request counts against the client's limit until a later time. So moving is the last resort, and advances by only
 // one subwindow at a time.

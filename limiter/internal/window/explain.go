@@ -7,8 +7,7 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// whyUndecided returns why Try could not decide c. It repeats Try's work, which is acceptable because speed matters little on a
-// node that cannot decide.
+// whyUndecided returns why Try could not decide c. It repeats Try's work, because speed matters little in this case.
 func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) rule.Reason {
 	if sh, b := ws.BucketOf(c); b != nil {
 		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {

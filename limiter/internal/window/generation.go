@@ -6,10 +6,11 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// addOtherID adds the usage that was counted under b's other ID to s, which holds the usage around subwindow n.
+// addOtherID completes s, the usage around subwindow n, for a bucket that was reset.
 //
-// A reset moves a bucket to a new ID, and later the bucket returns to its original ID. A sliding window that spans the return has
-// counters under both IDs. Only the subwindows in which the other ID was in force are added.
+// A reset moves a bucket to a temporary ID, and later the bucket returns to its original ID. A sliding window that spans the
+// return has counters under both IDs. b has one of them, and addOtherID adds the usage under the other. It adds only the
+// subwindows from the time when the bucket used that other ID.
 func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	id, ok := table.OtherID(v, b)
 	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {

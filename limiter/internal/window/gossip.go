@@ -7,8 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Merge stores the counters c that a peer has gossiped for one bucket. It ignores them if their subwindow is more than a window
-// old, or begins further in the future than the nodes' clocks may differ.
+// Merge stores the counters c that a peer has gossiped for one bucket. It ignores counters that are more than a window old. It
+// also ignores counters from the future, unless the allowed clock skew explains them.
 func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters) {
 	if g := rule.GridOf(&name.Rule); name.N < g.At(t.Millis)-g.Subwindows || g.Begin(name.N) > t.Millis+ws.SkewMillis {
 		return
@@ -22,8 +22,8 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 		headroom = b.Headroom
 	}
 	if b := ws.ObtainRemote(sh, name, c.Limit, t); b != nil {
-		// A peer that has had no request for the bucket since it started sends a limit of 0, and cannot compute its share. Such
-		// an update must not replace an earlier one that has a limit.
+		// After a restart, a peer does not know the bucket's limit until it gets a request. It sends a limit of 0 and no usable
+		// share. Such an update must not replace an earlier one that has a limit.
 		if k := peerState(b, from); c.Limit != 0 || k == nil || k.Limit == 0 {
 			ws.mergeUpdate(b, headroom, from, h, c, t)
 		}
@@ -33,7 +33,7 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 
 // Encode appends b's counters for the current window to the gossip packet p. It reports false if they do not fit.
 //
-// If b has no counters in the current window, Encode appends nothing, unless this node is an heir and may have to report a
+// If b has no counters in the current window, Encode appends nothing. An heir is the exception, because it also reports the
 // removed node's usage. If b has had no request since this node started, its limit is unknown, and is sent as 0.
 func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	g := b.Grid()

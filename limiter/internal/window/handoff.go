@@ -6,9 +6,8 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// eachInherited calls visit for each entry that a removed node's handoff has for b, in all windows that contain subwindow n. It
-// passes the entry and its subwindow. If the handoff has no entry for b in some subwindow, eachInherited uses the entry of b's
-// overflow bucket instead.
+// eachInherited calls visit for each subwindow of b that a removed node's handoff lists, and passes the handoff's entry. It
+// covers all windows that contain subwindow n. If b has no entry for a subwindow, the entry of b's overflow bucket is used.
 func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry)) {
 	g := b.Grid()
 	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
@@ -31,8 +30,8 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 }
 
 // inherits reports whether this node may use the share of the removed node v.InheritedLeaves[k] for b in subwindow n. The share
-// may have passed through several heirs. Each node that held it must have handed over its counts for all windows that contain n,
-// because a node whose counts are unknown may have spent the whole share.
+// may have passed through several heirs. Each earlier holder must have handed over its counts for all windows that contain n.
+// Otherwise that holder may have spent the whole share.
 func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) bool {
 	g := b.Grid()
 	// An overflow bucket inherits nothing. The removed node may have counted its buckets separately, and those counts cannot be
@@ -48,13 +47,13 @@ func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) boo
 	return ok
 }
 
-// addInheritedUsage adds the spending of the removed nodes whose shares this node inherits to s, which holds the usage around
-// subwindow n.
+// addInheritedUsage adds the spending of removed nodes to s, the usage around subwindow n. It counts a removed node only if this
+// node inherits its share.
 func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
 	for k := range v.InheritedLeaves {
 		if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() {
-			// inheritedShare subtracts the removed node's pledge from the share, so adding the pledge to s.net would count it
-			// twice. Add it only to s.used, so that Verdict.Remaining does not promise those units.
+			// The removed node's pledge is already subtracted from the inherited share, so adding it to s.net would count it
+			// twice. Add it only to s.used, so that clients are not told that those units remain.
 			r := v.Governing(b.Span.Begin(n))
 			s.used[0] += min(taken(leave.List, b, n), r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit)*rule.Unit)
 			s.foreign = true
@@ -71,8 +70,8 @@ func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *tab
 	}
 }
 
-// inheritedShare returns the milliunits that this node has inherited from removed nodes under the roster r, and may use in
-// subwindow n.
+// inheritedShare returns the sum of the shares that this node has inherited under the roster r, in milliunits. It counts only
+// what the node may use in subwindow n.
 func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {
 	for i := 0; r != nil && i < len(r.InheritedSlots); i++ {
 		if slot := r.InheritedSlots[i]; ws.inherits(v, slot.Leave, b, n) {
@@ -81,8 +80,9 @@ func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bu
 				share = max(share-taken(list, b, n), 0)
 			}
 			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && ws.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
-				// The share came here through another heir, which may also have been removed with only its pledges known. If that
-				// heir pledged more than its own share, it may have taken the excess from this share. So subtract the excess.
+				// The share came here through another heir, which was removed too. If only that heir's pledges are known, it may
+				// have taken from this share whatever it pledged beyond its own. For example, with an own share of 100 and a
+				// pledge of 130, subtract 30.
 				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.LatestWindow {
 					share -= max(taken(leave.List, b, n)-r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), limit)*rule.Unit, 0)
 				}

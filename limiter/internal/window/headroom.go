@@ -10,20 +10,19 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Checking a request against the share reads all subwindows of a window, and computing Verdict.Remaining reads every peer's
-// report on them. That touches about thirty cache lines, although the result for a busy bucket hardly ever changes. So an
-// admission caches in the bucket how many more units may be spent. This amount is the headroom, and the next requests only
-// subtract from it.
+// A full decision reads all subwindows of a window, and every peer's report on them. That touches about thirty cache lines,
+// although the result for a busy bucket hardly ever changes. So an admission caches in the bucket how many more units may be
+// spent. This amount is the headroom, and the next requests only subtract from it.
 //
-// The cache changes no decision and no packet. Headroom becomes invalid when its subwindow ends, when the roster.View or the
-// clock.History is replaced, and whenever other code obtains the bucket with table.Shard.Get. Only gossip updates the headroom
-// instead of invalidating it.
+// The cache changes no decision and no packet. Headroom becomes invalid when its subwindow ends, or when the replicated state
+// (roster.View) or the clock's history changes. Looking up the bucket with table.Shard.Get invalidates it too. Only gossip
+// updates the headroom instead of invalidating it.
 //
-// The shard's Slab, All and Peek do not invalidate the headroom. So code that reaches a bucket through them must not change
-// anything that evaluate reads. The periodic sweep is safe, because it drops only expired subwindows.
+// The shard's other ways to a bucket (Slab, All and Peek) do not invalidate the headroom. So code that uses them must not change
+// how much the bucket may spend. The periodic sweep is safe, because it drops only expired subwindows.
 
-// SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache is valid only for v and history, so
-// both must be the values that the caller loaded before it began the decision.
+// SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache is valid only while v and history
+// are current. The caller must pass the values that it loaded before the decision.
 func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
 	_, b := ws.BucketOf(c)
 	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b) || ws.NoHeadroom {
@@ -79,9 +78,9 @@ func (ws *Windows) TakeHeadroom(
 	return true
 }
 
-// mergeUpdate stores a peer's gossiped counters like mergePeer, but keeps b's cached headroom valid. That is safe because gossip
-// moves no units, so only Headroom.Remaining has to change. The parameter headroom is a copy of b.Headroom from before the lookup
-// of b invalidated it.
+// mergeUpdate stores a peer's gossiped counters, and keeps b's headroom (its cached spare units) valid. That is safe because
+// gossip moves no units: it changes only the remaining units that clients are told. Looking up b has invalidated b.Headroom, so
+// the caller passes an earlier copy as headroom.
 func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) {
 	if headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
 		ws.mergePeer(b, peer, h, m, t)

@@ -14,14 +14,14 @@ import (
 // least half of the limit is left, the client is not at fault. So the request waits for up to roster.LongWait, even if the peers
 // promptly deny the loan.
 
-// MaxHolderSilence is a duration in nanoseconds. If no node of the roster has sent a packet for this long, a node without a
-// share expects no answer, and does not extend the wait of its requests.
+// MaxHolderSilence is a duration in nanoseconds. A node without a share normally lets requests wait longer for a loan. It does
+// not if all nodes of the roster have been silent for this long.
 const MaxHolderSilence = int64(time.Second)
 
 // waitsWithoutShare reports whether a request should wait longer because this node has no share. It should if both of these
 // conditions hold:
 //
-//   - This node is missing from the roster at the start or at the end of the window that ends with subwindow n.
+//   - The roster did not list this node at the start of the current window, or does not list it in the current subwindow n.
 //   - According to their gossip, the running nodes have at least half of the limit left, and enough for c.
 func (ws *Windows) waitsWithoutShare(
 	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// denyNanos is the pause before this node asks a peer again that reported spare units but denied a loan. The pause doubles
-	// with each further denial.
+	// denyNanos is how long this node leaves a peer alone after the peer has denied a loan despite reporting spare units. The
+	// pause doubles with each further denial.
 	denyNanos = int64(25e6)
 	// denyMaxNanos is the longest pause after a denial.
 	denyMaxNanos = int64(800e6)
@@ -59,8 +59,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
 		return k
 	}
-	// Ignore a report for an earlier subwindow than the stored report. But replace a stored report that lies in the future,
-	// because it dates from a time when the peer's clock or this node's clock was ahead.
+	// Ignore a report for an earlier subwindow than the stored one. The exception is a stored report from the future, which means
+	// that one of the two clocks was ahead.
 	if m.N < k.N && g.Begin(k.N) <= t.Millis+ws.SkewMillis {
 		return k
 	}
@@ -113,8 +113,7 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	}
 }
 
-// ownCounters fills c, which must be zero, with this node's full report for its peers: the counts of ownCounts, the limit and
-// the node's share.
+// ownCounters fills c, which must be zero, with this node's full report for its peers: its usage, the limit and its share.
 func (ws *Windows) ownCounters(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	ws.ownCounts(c, sh, v, b, n)
@@ -136,8 +135,8 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	o.Base = o.full
 	switch {
 	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows:
-		// The reported share may have been computed from an older limit. If the limit has changed and the peer reported its full
-		// share, keep the full share under the new limit. Otherwise use the reported share.
+		// Use the share that the peer reported. The exception is a full share of a limit that has changed since: the peer then
+		// has its full share of the new limit.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
@@ -149,7 +148,7 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	return o
 }
 
-// spare returns the milliunits that a peer with the share o has free in subwindow n. k is the peer's last report, or nil.
+// spare returns the milliunits of a peer's share o that are free in subwindow n. k is the peer's last report, or nil.
 func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	if k == nil {
 		return o.Base
@@ -176,7 +175,7 @@ func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version,
 }
 
 // spareElsewhere returns the milliunits that all peers together can lend, according to their last updates. To save time, it stops
-// adding once the sum is at least the value of the parameter enough.
+// adding when the sum reaches the parameter enough.
 func (ws *Windows) spareElsewhere(
 	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant, enough int64,
 ) (sum int64) {
@@ -212,8 +211,8 @@ func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Versio
 	return pos, spare
 }
 
-// usedInWindow returns the milliunits used in the window that ends with subwindow n. The first result is this node's usage. The
-// second is the whole cluster's usage, according to the peers' last updates.
+// usedInWindow returns the milliunits used in the window that ends with subwindow n. The result own is this node's usage. The
+// result all is the whole cluster's usage, according to the peers' last updates.
 func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket, n int64) (own, all int64) {
 	g := b.Grid()
 	if ownCountersOnly(v, b) {
@@ -266,8 +265,8 @@ func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	}
 }
 
-// When returns the earliest time, not before ms, at which the forecast has enough free milliunits to pay cost. Times are Unix
-// milliseconds. The forecast must start at subwindow n, and ms must lie in n.
+// When returns the earliest time at which the forecast can pay cost (in milliunits). The result is never before ms. Times are
+// Unix milliseconds. The forecast must start at subwindow n, and ms must lie in n.
 func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	i := int64(0)
 	for i < g.Subwindows && f[i] < cost {
@@ -276,8 +275,8 @@ func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	return max(g.End(n+i-1), ms)
 }
 
-// ownForecast returns how much of this node's share will be free in subwindow n and in the following ones. s is the result of
-// evaluate for n.
+// ownForecast returns how much of this node's share will be free in subwindow n and in the following ones. The parameter s is the
+// node's allowance in n.
 func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast) {
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
@@ -289,8 +288,8 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return f
 }
 
-// retryMillis returns the Unix time, in milliseconds, at which the cluster will have enough free milliunits to pay cost, if
-// nothing else is spent.
+// retryMillis returns when the cluster will be able to pay cost (in milliunits), if nothing else is spent. The result is in Unix
+// milliseconds.
 func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, limit, cost int64, t rule.Instant) int64 {
 	g := b.Grid()
 	n := g.At(t.Millis)

@@ -12,14 +12,14 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// A calendar week, month or year is so long that losing a node's share together with its machine would cost too much. So before
-// a node spends, it pledges in the cluster's log how much of its share it may take:
+// If a node loses its counters, it normally loses its share until the window ends. In a calendar week, month or year, that would
+// cost too much. So before a node spends, it pledges in the cluster's log how much of its share it may take:
 //
 //	used + given − received ≤ max(unpledged, the node's highest committed pledge)
 //
 // If the node loses its counters, it continues as if it had taken the pledged amount. If the node is removed, an heir gets the
-// part of its share that it has not pledged. That is safe even if the removed node is still running, because the log accepts no
-// more pledges from it.
+// rest of its share: 940 units of a share of 1,000, if 60 were pledged. That is safe even if the removed node is still running,
+// because the log accepts no more pledges from it.
 
 const (
 	// unpledged is the number of milliunits that a node may take from any bucket without a pledge. All releases must use the same
@@ -40,11 +40,12 @@ const (
 // needsPledge reports whether this node must pledge before it spends from b.
 func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
 
-// pledgedAvailable returns the milliunits that this node's committed pledge still lets it take from window n of b. The result
-// late is true if a queued pledge has not been committed within pledgeTimeout.
+// pledgedAvailable returns how many more milliunits this node may take from window n of b under its committed pledge. The result
+// late is true if a higher pledge has been waiting for the log for pledgeTimeout or longer.
 //
 // The parameter need is the milliunits that the caller wants to take. If taking them would nearly use up the pledge,
-// pledgedAvailable queues a higher pledge. That pledge never exceeds the node's current net plus s.available.
+// pledgedAvailable queues a higher pledge. That pledge never exceeds what the node has taken plus what it may still spend
+// (s.available).
 func (ws *Windows) pledgedAvailable(
 	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
 ) (available int64, late bool) {
@@ -105,8 +106,9 @@ func (ws *Windows) awaitsPledge(
 	return need <= 0
 }
 
-// recoverable returns an upper bound on the milliunits that this node took from window n before it lost the window's counters.
-// The bound comes from the node's pledges. ok is false if the pledges are not known, or if the bound exceeds the node's share.
+// recoverable returns the most that this node can have taken from window n before it lost its counters. The result taken is in
+// milliunits, and comes from the node's pledges. The result ok is false if the pledges are not known, or if taken exceeds the
+// node's share.
 func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
 	known := ws.Book.Resumed.Load()
 	if !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
@@ -195,8 +197,8 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 // ResumePledges stores the pledges that this node committed before it restarted. With them, the node can spend again in windows
 // whose counters it has lost.
 //
-// The log drops expired pledges as its horizon advances, so the node trusts the given list only for pledges that expire after the
-// given horizon (Unix milliseconds). The caller must therefore read the list first and the horizon second.
+// The log drops a pledge once the horizon has passed the pledge's expiry. So the given list is complete only for pledges that
+// expire after the given horizon (Unix milliseconds). The caller must therefore read the list first and the horizon second.
 func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
 	ws.Pledged(t, list)
 	ws.Book.Resumed.Store(max(horizon, 1))
@@ -205,8 +207,8 @@ func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int
 	}
 }
 
-// taken returns an upper bound on the milliunits that a removed node took from window n of b. The given list holds that node's
-// pledges.
+// taken returns the most milliunits that a removed node can have spent or lent in window n of b. The parameter list holds that
+// node's pledges.
 func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	most := int64(unpledged)
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
@@ -219,8 +221,8 @@ func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	return most
 }
 
-// PledgeList encodes the pledges of a removed node as a handoff for its heir. It rounds horizon up to the next day, so that
-// repeated attempts on one day produce the same bytes, and the heir stores only one file.
+// PledgeList encodes the pledges of a removed node as a handoff for its heir. It rounds horizon up to the next day. Repeated
+// attempts on one day thus produce the same bytes, and the heir stores only one file.
 func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) {
 	var b bytes.Buffer
 	out := roster.ListWriter{W: bufio.NewWriter(&b), Digest: sha256.New()}

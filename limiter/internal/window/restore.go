@@ -20,8 +20,8 @@ func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 		}
 	}
 	for _, r := range c.Restored {
-		// A new bucket starts with the count of its overflow bucket, but that count is not in the bucket's record until the
-		// bucket spends in that window. The restart may have lost the count, so copy it from the overflow bucket again.
+		// A new bucket starts with the count of its overflow bucket. That count reaches the bucket's record only when the bucket
+		// spends in the window. So the restart may have lost the count, and it is copied again here.
 		sh := &ws.Shards[rule.ShardOf(&r.ID)]
 		if b := sh.Get(&r.ID); b != nil {
 			ws.ChargeOverflow(sh, b)
@@ -48,13 +48,13 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		if b = sh.Overflows[r.ID]; b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
 		}
-		// If some records did not fit into the file, the buckets that this overflow bucket stands for may have spent more than it
-		// shows. In that case the node cannot prove what it spent in the window.
+		// If the records file was full, this overflow bucket's count may be too low. The node then cannot prove what it spent in
+		// the window.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
 	} else if b = sh.Get(&r.ID); b == nil {
 		if b = sh.Add(&r.ID, r.Span, r.Alg); b == nil {
-			// The shard's index has rejected the ID, which happens only if IDs were crafted to collide. The record's counters
-			// cannot be stored, so the node gives up its share in all windows up to the record's last one.
+			// The shard's index has rejected the ID, which happens only if IDs were crafted to collide. The record cannot be
+			// restored, so the node gives up its share in every window that begins up to the record's end.
 			tb.LostThrough = max(tb.LostThrough, g.Begin(r.N+table.RingLen*int64(rule.Bit(r.Sliding))))
 			return
 		}
@@ -109,8 +109,8 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 }
 
 // restoreWholeWindow restores a record in the old format, which has one count for a whole sliding window. Releases below level 4
-// (see docs/upgrade.md) wrote that format. The record does not say when its units were spent, so they count in the last subwindow
-// in which the node can have acted.
+// (see docs/upgrade.md) wrote that format. The record does not say when its units were spent. So they count as late as possible:
+// in the last subwindow in which the node can have acted.
 func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 	g := b.Grid()
 	n := g.Nearest(r.N, tb.History.Load().LatestWindow())

@@ -13,33 +13,33 @@ import (
 //
 //   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
 //     donor.
-//   - The roster changed less than a window ago, and moved units from node A's share to node B's. A has those units only in
-//     windows that begin before the change, and B only in windows that begin after it. A subwindow shortly after the change
-//     lies in windows of both kinds, so neither node can spend the units there. A must therefore grant B the units that it has
-//     not spent in the earlier windows.
+//   - The roster changed less than a window ago. For example, C joins A and B under a limit of 12. Windows that begin before the
+//     change have the shares 6, 6 and 0, and later windows have 4, 4 and 4. A subwindow shortly after the change lies in windows
+//     of both kinds, so the nodes may spend only 4, 4 and 0 there. To free the other 4 units, A and B each give C 2 unspent units
+//     of the earlier windows. Such a transfer is called a grant.
 //   - The packet with a loan, a return or a grant was lost.
 //
 // No timer looks for stranded units. A node passes them on whenever it sends or receives a loan request. If a request needs
-// stranded units, its node starts a search: it asks every node that holds a share, and each of those nodes also resends its
-// earlier transfers. A search also finds units that have moved since the last gossip.
+// stranded units, its node starts a search: it asks every node that holds a share. Each of those nodes also resends its earlier
+// transfers. A search also finds units that have moved since the last gossip.
 //
 // A return is booked like a loan in the opposite direction, in the subwindow of the original loan. A grant is debited in the last
-// subwindow under the old roster, and raises the receiver's share in the windows that contain that subwindow. The giver checks
-// that the units are free only in the windows that have not ended yet, so it may have spent them in earlier windows. The receiver
-// may therefore use a grant only in the subwindow in which the grant was made, and in later ones.
+// subwindow under the old roster, say 20. It raises the receiver's share in the windows that contain 20. A grant that is made in
+// subwindow 23 may be used only from 23 on. The reason is that the giver checks only the windows that have not ended. It may have
+// spent the same units in the windows that end with 21 or 22.
 
 const (
 	// searchPause is the pause, in nanoseconds, after a search for a bucket's stranded units has found too few.
 	searchPause = int64(100e6)
 	// maxFailedSearches is the maximum number of times that searchPause doubles while searches keep failing.
 	maxFailedSearches = 5
-	// repeatNanos is the minimum time between two calls of ResendTransfers for a bucket.
+	// repeatNanos is the minimum time before a node resends a bucket's transfers again.
 	repeatNanos = int64(4e6)
 )
 
-// holders calls visit once for each other node that holds a share in a window that contains subwindow n. It passes a roster that
-// lists the node, and the node's position in that roster. If several rosters list the node, it passes the newest one that is in
-// force by subwindow n.
+// holders calls visit once for each peer that has a share in any part of the window ending with subwindow n. The roster may have
+// changed during that window. So visit gets the newest of the window's rosters that lists the peer, and the peer's position in
+// it.
 func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version, pos int)) {
 	last := v.IndexAt(g.Begin(n))
 	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); i <= last; i++ {
@@ -57,8 +57,8 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 }
 
 // worthSearch reports whether asking all peers (a search) could yield the needed milliunits in subwindow n. The parameter left is
-// the milliunits that the cluster has not used. Of those, a search cannot get the shares of nodes that have lost their counters,
-// or of peers that cannot be asked. During the pause after a failed search, the result is false.
+// the milliunits that the cluster has not used. Some of them are out of reach: a node may have lost its counters, or a peer
+// cannot be asked now. During the pause after a failed search, the result is false.
 func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
@@ -94,9 +94,9 @@ func noteFailedWait(b *table.Bucket, t rule.Instant) {
 	}
 }
 
-// passOnStranded sends the units that this node holds but cannot spend in subwindow n to the nodes that can. It gives back the
-// unused loans of earlier subwindows. After a roster change, it also gives the part of its share that it lost to the nodes that
-// gained it. If search is true, it resends the totals of its earlier transfers too, in case a packet was lost.
+// passOnStranded sends peers the units that this node holds but cannot spend in subwindow n. It gives back the unused loans of
+// earlier subwindows. If a roster change has reduced its share, it gives the difference to the nodes whose shares grew. If search
+// is true, it resends the totals of its earlier transfers too, in case a packet was lost.
 func (ws *Windows) passOnStranded(
 	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, search bool, t rule.Instant, out *wire.Outbox,
 ) {
@@ -136,8 +136,9 @@ func (ws *Windows) passOnStranded(
 // returnRest gives the unused loans of subwindow j back to the peers that lent them. The parameter rest is the unused amount in
 // milliunits.
 //
-// The lenders are unknown if this node has restarted, or has inherited the loan from a removed node. So if search is true, any
-// amount that is left goes to the peers that have used or lent more in j than they received.
+// The lenders are unknown if this node has restarted, or has inherited the loan from a removed node. So if search is true (a
+// request needs the units now), the rest goes to likely lenders. These are the peers that have used or lent more in j than they
+// received.
 func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
 	w := ws.Subwindow(b, j)
 	if w == nil {
@@ -176,8 +177,8 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 }
 
 // grant gives the units that this node loses in a roster change to the nodes that gain them. The parameter change is the first
-// subwindow under the new roster, and n is the current subwindow. The node gives only what is still free in the windows that
-// begin before the change.
+// subwindow under the new roster, and n is the current subwindow. The node gives only units that are still free in the windows of
+// the old roster.
 //
 // All nodes agree without a message on who gives to whom. The losses are laid end to end in the order of the old roster, and the
 // gains in the order of the new roster. A node gives to the nodes whose gains overlap its loss. For example, A loses 2 units and

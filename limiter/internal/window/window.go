@@ -37,8 +37,8 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	n := g.At(t.Millis)
 	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 &&
 		v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
-		// The bucket was reset, and has just returned to its original ID. Part of the window was therefore counted under another
-		// ID, and the overflow bucket does not know how much.
+		// A reset had moved the bucket to a temporary ID, and it has just returned to its original ID. Part of the window was
+		// counted under the temporary ID, and the overflow bucket does not know how much.
 		return rule.Undecided
 	}
 	SetLimit(b, c.Rule.Limit)
@@ -72,8 +72,7 @@ func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 }
 
 // Commit makes the charge of Try final. If the share is nearly used up, it may also ask a peer for a loan. It writes the bucket's
-// record at once, because the response goes out as soon as the locks are released, and a crash must not lose the count of an
-// admitted request.
+// record at once, because the response goes out right afterwards and a crash must not lose the count.
 func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
@@ -97,8 +96,8 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 // Report fills in the verdict's remaining units, reset time and retry time. It returns why the charge was not admitted, or 0 if
 // it was admitted.
 //
-// The parameter counted is false if the caller only looks at the bucket; a refusal is then not recorded for the auditor. The
-// parameter last is true if the request has waited for a loan without success.
+// The parameter counted is false if the caller only inspects the bucket. The auditor then records no refusal. The parameter last
+// is true if the request has waited for a loan without success.
 func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
@@ -120,7 +119,7 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		if last {
 			noteFailedWait(b, t)
 		}
-		// Remaining stays below the cost, so that the client is not promised units that this node could not borrow in time.
+		// Tell the client that less than the cost remains. Peers may have more, but this node could not borrow it in time.
 		verdict.Remaining = min(left, c.Cost-1)
 		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
