@@ -17,8 +17,8 @@ const (
 	MaxCollectPause = 1000
 	// notesPerSecond bounds how many reports of unchanged debts a node resends in a second, to all peers together.
 	notesPerSecond = 2000
-	// silentRounds is the number of a peer's periodic reports of a debt that may fail to arrive in a row. After that many, this
-	// node asks the peer for the debt's state, or drops the debt if it is paid.
+	// silentRounds is the number of reporting intervals for which this node waits for news of a peer's debt. After that, this
+	// node asks the peer about the debt, or drops the debt if it is paid.
 	silentRounds = 3
 )
 
@@ -70,12 +70,12 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 	return paid
 }
 
-// schedule sets the time of d's next payment, and d.Idle, the time from which the bucket's units would go unused without a
-// payment. v is the ledger's verdict for a cost of one unit at the Unix millisecond ms.
+// schedule sets the time of d's next payment. It also sets d.Idle, the time from which the bucket's units would go unused without
+// a payment. The parameter v is the ledger's verdict for a cost of one unit at the Unix millisecond ms.
 func (d *debt) schedule(v *rule.Verdict, ms int64) {
 	s := rule.SpanOf(d.Rule.Window)
-	// Pay soon after units become available. In a sliding window, a payment counts for one window from when it is made, so a late
-	// payment would block the client for longer.
+	// Pay soon after units become available. In a sliding window, a payment stays counted for a whole window, so a late payment
+	// would block the client for longer.
 	step := s.Length() / 64
 	switch d.Rule.Algorithm {
 	case rule.FixedWindow:
@@ -211,9 +211,9 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 	co.sendNotes(packets, peers...)
 }
 
-// reviewDebts drops the shard's debts that have ended, reports this node's debts to the peers again, and queries peers whose
-// reports are overdue. The parameter round is the interval between two reports of a debt, in nanoseconds. reviewDebts returns the
-// time of the shard's next payment in Unix milliseconds, at most MaxCollectPause from now.
+// reviewDebts drops the shard's ended debts, resends this node's debts to the peers, and queries peers whose reports are overdue.
+// The parameter round is the interval between two reports of a debt, in nanoseconds. The result due is the time of the shard's
+// next payment in Unix milliseconds, at most MaxCollectPause from now.
 func (co *Collector) reviewDebts(sh *debtShard, peers []uint16, round int64) (due int64) {
 	t, v := co.Now(), co.Ledger.View.Load()
 	due = t.Millis + MaxCollectPause

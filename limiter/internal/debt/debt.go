@@ -173,9 +173,9 @@ func (d *debt) worth(self uint64) int {
 	return worthCharge
 }
 
-// victim returns the debt to evict to make space for a new debt in the given bucket. It chooses the least recently used debt
-// among those with the lowest [debt.worth]. If the bucket's policy has used up its capacity, the victim is a debt of that policy,
-// so that a flood of invented keys under one policy cannot cancel the debts of other policies.
+// victim returns the debt to evict to make space for a new debt in the given bucket. It prefers paid debts, then the debts of
+// peers, and among equals the least recently used. If the bucket's policy has used up its capacity, the victim is a debt of that
+// policy. So a flood of invented keys under one policy cannot cancel the debts of other policies.
 func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *debt) {
 	classFull := ds.classFull(sh, id)
 	for _, d := range sh.slots {
@@ -189,12 +189,12 @@ func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *
 	return victim
 }
 
-// Add creates and returns an empty debt in the bucket with the given ID. The parameters origin and self are the hashes of the IDs
-// of the owing node and of this node, and mono is the monotonic time. The caller holds sh.mu.
+// Add creates and returns an empty debt in the bucket with the given ID. The parameter origin is the hash of the owing node's ID,
+// self is the hash of this node's ID, and mono is the monotonic time. The caller holds sh.mu.
 //
 // A node can store as many debts as buckets. If there is no space left, Add evicts another debt. The alternative, refusing
-// requests until there is space, would let an attacker block a policy for years with huge charges on invented keys. If a peer's
-// debt could only be stored by evicting one of this node's own unpaid debts, Add returns nil.
+// requests until there is space, would let an attacker block a policy for years with huge charges on invented keys. Add never
+// evicts this node's own unpaid debt for a peer's debt, and returns nil instead.
 func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono int64) *debt {
 	if ds.full(sh, &id) {
 		victim := ds.victim(sh, &id, self)
@@ -244,8 +244,8 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 }
 
 // postpone delays the shrinking of the other debts in d's bucket. Debts shrink by themselves as the bucket's units expire unused.
-// But the node that owes d takes all units until the time in the parameter idle, so none expire before that time. Both idle and
-// the current time ms are Unix milliseconds. The caller holds sh.mu, and must call postpone before it changes d.Units.
+// But while d is being paid, its node takes all units, so none expire. The parameter idle is the end of that period, and ms is
+// the current time, both in Unix milliseconds. The caller holds sh.mu, and must call postpone before it changes d.Units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
 	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
@@ -266,11 +266,11 @@ func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 // owing is the sum of all debts in one bucket.
 type owing struct {
 	units int64 // the total of the unpaid units
-	idle  int64 // the latest Idle time of the debts, in Unix milliseconds
+	idle  int64 // payments of the debts use up the bucket until this time, in Unix milliseconds
 }
 
-// Owed returns the total of the debts in c's bucket at t. It also updates the debts to c's rule, because the limit may have
-// changed since they arose.
+// Owed returns the total of the debts in c's bucket at t. It also stores c.Rule in each of these debts, because the limit may
+// have changed since they arose.
 func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	sh := co.Debts.Shard(&c.Bucket)
 	if sh.count.Load() == 0 || !rule.ValidCharge(c) || c.Rule.Limit == 0 {

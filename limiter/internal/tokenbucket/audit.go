@@ -18,38 +18,40 @@ import (
 // Here, now is the time at which the last of their updates arrived. A lost, late or repeated update makes the left side smaller
 // or the right side greater, and so does leaving out a node. So neither can cause a false alarm.
 //
-// The auditor needs a time, on this node's clock, before which a peer had not begun to count. Wall clocks may differ by any
-// amount, so the node asks the peer for a reading of its monotonic clock (see roster.ClockBound).
+// To compare a peer's count with S, the auditor needs the count's earliest possible start on this node's clock. Wall clocks may
+// differ by any amount, so the node asks the peer for a reading of its monotonic clock (see roster.ClockBound).
 //
-// After a refund or a change of the rule, a node's count could exceed this bound although the limit holds: the count is inexact.
-// So the node stops counting for as long as an empty bucket takes to fill. A node that borrows from it meanwhile, or gets lent
-// tokens back from it, stops counting for the same duration.
+// After a refund or a change of the rule, the counts could exceed burst + rate · (now − S) although the limit holds. So the node
+// stops counting for as long as an empty bucket takes to fill. If it lends or returns tokens to a peer meanwhile, that peer
+// pauses its count for the same duration.
 //
 // Tokens that were left unused after S hide an excess of the same size: if 5 went unused and 8 too many were admitted later, the
 // auditor sees an excess of 3. It does not see an excess that a restart has caused.
 
 const (
-	// clockEvery is the interval, in nanoseconds, at which a node asks for the clock of a peer that sends token bucket updates.
+	// clockEvery is the interval, in nanoseconds, at which the auditor asks a peer for a reading of its monotonic clock.
 	clockEvery = int64(10e9)
 	// clockAgain is the shorter interval, in nanoseconds, at which a node asks for a peer's clock until the peer has answered.
 	clockAgain = int64(1e9)
 	// maxClockAsks bounds the peers that are asked for their clock in one gossip interval.
 	maxClockAsks = 16
-	// countFills is the age at which a node restarts its count of admitted units, in multiples of the time that the bucket takes
-	// to fill. Counts must restart because the tokens that go unused add up during a long attack, and would hide from the auditor
-	// an excess of the same size.
+	// countFills is the age at which a node restarts the auditor's count of admitted units. The unit is the time that an empty
+	// bucket takes to fill. Without restarts, unused tokens would add up during a long attack, and hide an excess of the same
+	// size.
 	countFills = 64
-	// countNanos is the minimum age, in nanoseconds, at which a count is restarted for being too old. It applies if countFills
-	// gives a shorter time.
+	// countNanos is the minimum age, in nanoseconds, at which the auditor's count restarts, however fast the bucket fills.
 	countNanos = int64(60e9)
-	// auditStarts bounds the number of start times that one audit tries.
+	// auditStarts bounds the work of one audit, which checks the limit from the start of each node's count. At most this many
+	// starts are checked.
 	auditStarts = 16
 )
 
-// SetClockBound stores c, which converts readings of the peer p's monotonic clock to this node's clock. It keeps the stored bound
-// instead if that bound is more precise or belongs to a newer process of the peer. The parameter now is the monotonic time at
-// which the peer's answer arrived. If the stored bound says that the peer read its clock after the answer arrived, the stored
-// bound is wrong and is replaced. This happens if one of the clocks stood still, as in a frozen virtual machine.
+// SetClockBound stores c, which converts readings of the peer p's monotonic clock to this node's clock. It keeps the old
+// conversion instead if that is more precise or belongs to a newer process of the peer.
+//
+// The parameter now is the monotonic time at which the peer's answer arrived. The peer must have read its clock before now, so an
+// old conversion that gives a later time is wrong and is replaced. This happens if a clock stood still, as in a frozen virtual
+// machine.
 func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
@@ -156,10 +158,11 @@ func countAge(tk *table.Tokens, mono int64) int64 {
 	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
 }
 
-// mergeCount stores a peer's count for the auditor in k. The parameter counted is the units that the peer has admitted, age is
-// the milliseconds since it began to count, and theirs is its monotonic clock when it sent the update. A count under another
-// limit or burst than b's is ignored, because it is unknown which rule was in force on which node. A count is also ignored until
-// the peer has reported its clock, because the count's start cannot be converted to this node's time before that.
+// mergeCount stores a peer's count for the auditor in k. The peer has admitted "counted" units in the last "age" milliseconds.
+// The parameter theirs is the peer's monotonic clock when it sent the count.
+//
+// The count is ignored if the peer's limit or burst differs from b's, because the auditor cannot tell which rule applied. It is
+// also ignored until the peer has reported its clock, which is needed to convert the count's start to this node's time.
 func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
 	p := bs.Peers.At(k.Peer)
 	k.Counted = 0

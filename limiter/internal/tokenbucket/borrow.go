@@ -20,20 +20,20 @@ import (
 // refill rate is not lent, because a client that moves to another node would leave the rate unused for the rest of the lease.
 
 const (
-	// maxAsks bounds the number of peers that are chosen as lenders at once. It is this high because the fractions of one token
+	// maxAsks bounds the number of peers that a node asks for tokens at once. It is this high because the fractions of one token
 	// may be spread over many peers.
 	maxAsks = 24
 	// maxLeases bounds the active leases of one bucket, separately for lent and for borrowed leases.
 	maxLeases = 1024
-	// denyTokensNanos is how long a node waits before it asks a peer again that has refused to lend. Each further refusal doubles
-	// the pause.
+	// denyTokensNanos is how long a node stops asking a peer after the peer has refused to lend. Each further refusal doubles the
+	// pause.
 	denyTokensNanos = int64(10e6)
 	// denyTokensMaxNanos is the longest pause after a peer has refused to lend.
 	denyTokensMaxNanos = int64(80e6)
 )
 
-// level returns the entry with the peer's last reported content and the state of the asks for loans, or nil if tr has no entry
-// for the peer.
+// level returns this node's entry about peer, or nil if tr has none. The entry holds the peer's last reported tokens, and the
+// state of the loan requests between the two nodes.
 func level(tr *table.TokenLoans, peer uint16) *table.Level {
 	if i := levelAt(tr, peer); i < len(tr.Levels) && tr.Levels[i].Peer == peer {
 		return &tr.Levels[i]
@@ -66,7 +66,7 @@ func EnsureLevel(tr *table.TokenLoans, peer uint16) *table.Level {
 	return &tr.Levels[i]
 }
 
-// portionOf returns the share of the given units that the node at position pos of the roster holds, in milliunits. The share is
+// portionOf returns a node's share of the given units, in milliunits. The node is at position pos of the roster r. The share is
 // rounded up, which is accurate enough for estimates about peers.
 func portionOf(r *roster.Version, pos int, units int64) int64 {
 	n, slots := int64(r.Size), int64(1)
@@ -92,9 +92,9 @@ func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *r
 	return tk.Content
 }
 
-// expectedAtMost is like [expected], but estimates optimistically. It adds one milliunit, because a peer reports its content
-// rounded down. In a large cluster it also adds the refill of two gossip intervals, because updates travel through other nodes
-// there and arrive later.
+// expectedAtMost is an optimistic estimate of the milliunits that a peer holds. It adds one milliunit to the result of
+// [expected], because peers round their reports down. In a large cluster it also adds the refill of two gossip intervals, because
+// updates are relayed there and arrive later.
 func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
 	if len(r.Peers) > MaxDirectPeers+1 && k != nil && mono-k.Heard > table.StaleNanos {
 		mono += 2 * int64(rule.DefaultGossipInterval)
@@ -117,7 +117,7 @@ func HeldElsewhere(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64
 	return sum
 }
 
-// levelOf is like [level], but also accepts a bucket whose Loans field is nil.
+// levelOf returns this node's entry about peer, or nil if there is none. Unlike [level], it accepts a bucket whose Loans is nil.
 func levelOf(tk *table.Tokens, peer uint16) *table.Level {
 	if tk.Loans == nil {
 		return nil
@@ -125,8 +125,8 @@ func levelOf(tk *table.Tokens, peer uint16) *table.Level {
 	return level(tk.Loans, peer)
 }
 
-// forgettable reports whether b's entries about the peers can be dropped. That is the case if no ask for a loan is unanswered, b
-// is not in its shard's Borrowers list, and every peer's share is estimated to be full.
+// forgettable reports whether b's entries about the peers can be dropped. That requires that every peer's share is estimated to
+// be full. Also, b must not await the answer to a loan request, or be queued for returning borrowed tokens.
 func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 	tk := b.Tokens
 	r := ps.Roster()
@@ -157,9 +157,9 @@ type lender struct {
 	tie   uint64 // a hash that orders peers with equal estimates
 }
 
-// lenders returns the peers that are estimated to hold the most tokens, the richest first. It appends them to the slice best, and
-// never exceeds that slice's capacity. The second result is the milliunits that all available peers are estimated to hold. A peer
-// that has been asked and has not answered yet counts towards this sum, but is not returned.
+// lenders appends the peers with the most tokens to best, the richest first, and never exceeds that slice's capacity. The result
+// sum is the estimated milliunits of all available peers. A peer with an unanswered loan request counts towards sum, but is not
+// appended.
 func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender) (_ []lender, sum int64) {
 	withinLimit, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
 	for pos, peer := range r.Peers {
@@ -205,9 +205,9 @@ func (c *lender) before(d *lender) bool {
 	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
 }
 
-// MayBorrow reports whether a request with the given cost, in milliunits, should wait for a loan. That is the case if the peers
-// are estimated to hold the tokens that b lacks. Estimates can be wrong, so a request that has already waited also goes on
-// waiting if this node has not refused its client in the last second. w may be nil.
+// MayBorrow reports whether a request with the given cost, in milliunits, should wait for a loan. It should if the peers are
+// estimated to hold the tokens that b lacks. Estimates can be wrong, so a waiting request also goes on waiting if its client
+// seems to be within its limit. That means that this node has not refused the client in the last second. w may be nil.
 func (bs *Buckets) MayBorrow(
 	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
@@ -231,10 +231,11 @@ func (bs *Buckets) Borrow(
 	}
 }
 
-// tokensElsewhere reports whether the peers are estimated to hold enough for the given cost, in milliunits, and for the requests
-// that are already waiting. It reports false while this node leaves the tokens to competing nodes (see contest.go). That pause
-// does not apply if the request has already begun to borrow (begun is true), because the request's own loans have drained the
-// peers and would be mistaken for competition.
+// tokensElsewhere reports whether the peers are estimated to hold enough tokens for this request and all waiting requests. The
+// cost is in milliunits. The result is false while this node pauses its borrowing in favor of competing nodes (see contest.go).
+//
+// The parameter begun is true if the request has already begun to borrow. Such a request ignores the pause, because its own loans
+// have drained the peers, which would look like competition.
 func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
@@ -246,8 +247,8 @@ func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rul
 	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono))
 }
 
-// askLenders asks peers to lend the milliunits in need, minus the amounts of earlier asks that still await an answer. If the
-// peers' estimated tokens are not enough, it also asks the known peers that seem to have none.
+// askLenders asks peers to lend the missing milliunits, given in need. It first subtracts the amounts of unanswered loan
+// requests. If the peers' estimated tokens are not enough, it also asks the known peers that seem to have none.
 func (bs *Buckets) askLenders(
 	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, need int64, t rule.Instant, out *wire.Outbox,
 ) {
@@ -313,8 +314,8 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 }
 
 // askTokens queues a packet that asks the peer at roster position pos for a loan. The parameter want is the needed amount, and
-// more is the amount up to which the peer may raise the loan, both in milliunits. If an earlier ask is unanswered and less than
-// half a lease's duration old, the new ask reuses its sequence number, so that the peer does not lend twice.
+// the peer may raise the loan up to the parameter more. Both are in milliunits. A repetition of an unanswered ask keeps its
+// sequence number for half a lease's duration, so that the peer does not lend twice.
 func (bs *Buckets) askTokens(
 	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
 ) {

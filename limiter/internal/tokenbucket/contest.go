@@ -24,10 +24,10 @@ const (
 	// yieldNanos is how long a node stops asking for tokens after it has failed to borrow enough for a request. The pause doubles
 	// with each further failure in a row.
 	yieldNanos = int64(25e6)
-	// maxYield bounds the pause, in nanoseconds, for buckets that cannot save up tokens because they refill slowly or hold only
-	// one request's cost. Without the bound, a token that a client wants could stay unused for a long time.
+	// maxYield bounds the pause in borrowing, in nanoseconds, if a bucket refills slowly or holds only one request's cost. Tokens
+	// do not pile up in such a bucket, so a long pause would only leave a wanted token unused.
 	maxYield = int64(150e6)
-	// MaxLost is the number of consecutive failures to borrow after which the pause of yieldNanos stops doubling.
+	// MaxLost is the number of consecutive failures to borrow after which a node's pause in borrowing stops doubling.
 	MaxLost = 9
 )
 
@@ -79,8 +79,8 @@ func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr.YieldTo = mono + pause + pause*int64(jitter)/256
 }
 
-// NoteLoss finds the token buckets that refused their charge although this node had tried to borrow. In each of these buckets,
-// the node pauses its borrowing, so that other nodes get the tokens. w is nil if the request may not wait any longer.
+// NoteLoss pauses this node's borrowing in each token bucket that refused its charge despite an attempt to borrow. The pause lets
+// other nodes get the tokens. w is nil if the request may not wait any longer.
 func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]

@@ -88,7 +88,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 }
 
 // Encode appends this node's gossip update about b to p. The update holds b's content, and the number of admitted units for the
-// auditor. Encode always returns true, because the caller must make sure that p has space for one entry.
+// auditor. The result is always true, meaning that the update fitted: the caller must leave space in p for one entry.
 func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	if b.Tokens == nil {
 		return true

@@ -8,8 +8,8 @@ import (
 )
 
 // onLeaseAsk handles a peer's ask for tokens. This node lends the tokens that it can spare, and debits itself before it answers.
-// It answers even if it lends nothing, so that the asker need not wait. It ignores an ask that is older than the last one it
-// answered for this peer, and an ask whose timestamp is too far from this node's clock.
+// It answers even if it lends nothing, so that the asker need not wait. It ignores the ask if it has already answered a newer one
+// from this peer, or if the ask's timestamp is too far from this node's clock.
 func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAsk, out *wire.Outbox) {
 	if age := t.Millis - h.Clock; age > bs.pauseMillis() || age < -bs.pauseMillis() {
 		return
@@ -44,8 +44,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
 			}
 			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
-				// The asker has priority over this node, and may need the tokens that this node has borrowed. Borrowed tokens may
-				// not be lent on, so return them to their owners, where the asker can get them.
+				// No request of this node has priority over the asker, which may need the tokens that this node has borrowed.
+				// Borrowed tokens may not be lent on, so return them to their owners. The asker can get them there.
 				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
@@ -64,8 +64,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	})
 }
 
-// findLent returns the index in tr.Out of the lease that answered a peer's ask, or -1 if no such lease is active. inc and seq are
-// the ask's incarnation and sequence number.
+// findLent returns the index in tr.Out of the lease that answered a peer's ask, or -1 if no such lease is active. The ask is
+// identified by inc, the number of the peer's process, and by its sequence number seq.
 func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	for i := range tr.Out {
 		if o := &tr.Out[i]; o.Peer == peer && o.Inc == inc && o.Seq == seq {
@@ -176,8 +176,8 @@ func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.
 	markDirty(sh, b)
 }
 
-// ReturnUnused ends the leases that were borrowed for a request that was not admitted after all. It does nothing while other
-// requests wait for the bucket. The caller holds the lock of the bucket's shard.
+// ReturnUnused ends the borrowed leases of c's bucket after c's request has failed. It does nothing while other requests wait for
+// the bucket. The caller holds the lock of the bucket's shard.
 func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	sh, b := bs.BucketOf(c)
 	if b == nil || b.Tokens == nil || b.Ask.Queued > 0 || b.Tokens.Loans == nil || len(b.Tokens.Loans.In) == 0 {
@@ -227,9 +227,9 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	}
 }
 
-// leasedBucket returns the bucket that a lease packet names, and this node's own capacity in milliunits. It first refills the
-// bucket up to t, with the limit and burst stored in the bucket and not those in the packet. It returns nil if the bucket does
-// not exist or may not be used now.
+// leasedBucket returns the bucket that a lease packet names, or nil if the bucket does not exist or may not be used now. It first
+// refills the bucket up to t under the bucket's stored rule, not the packet's. The result own is this node's share of the burst
+// minus its lent tokens, in milliunits.
 func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.Instant) (b *table.Bucket, own int64) {
 	bs.Advance(sh, t.Millis)
 	b = sh.Get(&name.ID)
@@ -259,8 +259,8 @@ func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	}
 }
 
-// returnLoans ends the borrowed leases of the buckets in sh.Borrowers. A bucket with waiting requests keeps its leases and stays
-// on the list.
+// returnLoans ends the leases that this node has borrowed for the shard's buckets. A bucket with waiting requests keeps its
+// leases and stays in sh.Borrowers.
 func (bs *Buckets) returnLoans(sh *table.Shard, v *roster.View, t rule.Instant, out *wire.Outbox) {
 	keep := sh.Borrowers[:0]
 	for _, index := range sh.Borrowers {

@@ -7,16 +7,16 @@ import (
 )
 
 const (
-	// maxPhases is the number of phases (periods with unchanged rosters) that a node remembers. The node's share before the
-	// oldest remembered phase is unknown, so buckets count as empty at the start of that phase, unless its Full field is set.
+	// maxPhases is the number of phases (periods with unchanged rosters) that a node remembers. Its earlier shares are unknown,
+	// so buckets count as empty when the oldest remembered phase begins, unless that phase is marked as starting full.
 	maxPhases = 8
-	// stepBack is the number of milliseconds by which the wall clock may seem to go back before the node checks again which
-	// rosters are in force. Small steps back are normal, because a goroutine may use a clock reading some time after taking it.
+	// stepBack is the largest backward step of the wall clock, in milliseconds, that does not make the node look up its rosters
+	// again. Small steps are normal, because a goroutine may use a clock reading some time after taking it.
 	stepBack = int64(500)
 )
 
-// Restore initializes bs when the node starts. A node that has run before holds no tokens until every lease that it may have
-// given has ended. After that, it starts with only the tokens that the token file proves.
+// Restore initializes bs when the node starts. After a restart, peers may still hold leases from the previous process, so the
+// node holds no tokens until those have ended. It then starts with only the tokens that its token file proves unspent.
 func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Table, bs.TokenFile = tb, c.Tokens
 	mono := c.StartMono
@@ -32,11 +32,13 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 // During this pause, a node holds the smaller of its two shares. The pause covers the allowed difference between clocks plus the
 // duration of a lease.
 //
-// Proof that the limit holds: each node keeps within its share under every roster that governed during the last pauseMillis on
-// its own clock. Because the clocks differ by less than the pause, these periods of all nodes have a moment in common. They also
-// had a common moment when the active leases were given. So all nodes keep within the one roster of that moment, whose shares add
-// up to the limit. A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides
-// nothing beyond its horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
+// Proof that the limit holds: each node keeps within its share under every roster of the last pauseMillis on its own clock. The
+// clocks differ by less than the pause, so these periods overlap. For example, with a pause of 3 s, clocks that show 10 and 11
+// cover 7 to 10 and 8 to 11. The periods also overlapped when the active leases were given. So all nodes keep within one common
+// roster, whose shares add up to the limit.
+//
+// A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides nothing beyond its
+// horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
 func (bs *Buckets) pauseMillis() int64 {
 	if bs.Disabled&rule.RostersOverlap != 0 {
 		return 0
@@ -44,9 +46,9 @@ func (bs *Buckets) pauseMillis() int64 {
 	return bs.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
 }
 
-// Governing returns this node's phases (the periods with unchanged rosters) up to t. It returns nil if the node may not spend or
-// lend tokens at t. That is the case if the node does not know the roster for t, or if its horizon has passed and it is not
-// configured to stay available in isolation.
+// Governing returns this node's phases (the periods with unchanged rosters) up to t, or nil if the node may not spend or lend
+// tokens at t. To spend or lend, the node must know the roster for t. Also, t must lie before the horizon, unless
+// limits.on_isolation is "available".
 func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !bs.Available {
 		return nil
@@ -69,8 +71,8 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	}
 }
 
-// nextPhase returns a copy of the phase history p that is up to date for the rosters in v at the time t. If the rosters in force
-// or the shares inherited from removed nodes have changed, the copy ends with a new phase. nextPhase does not modify p.
+// nextPhase returns an updated copy of p, the node's list of phases (periods with unchanged rosters), for the time t. The copy
+// ends with a new phase if v shows a change in the rosters in force, or in the shares inherited from removed nodes.
 func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
 	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
@@ -110,8 +112,8 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 		// spent, so its buckets start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
 	case p.Last != 0:
-		// The node may have missed roster changes since it last checked. So an extra phase covers the gap, with every roster from
-		// the previous phase's oldest to the present one. If v no longer has them all, the extra phase has no share.
+		// The node may have missed roster changes since it last checked. So add a phase for the gap, in which the node holds its
+		// smallest share under all rosters since that check. If v no longer has them all, the node holds no share in that phase.
 		before := indexOfRoster(v, p.First-1)
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})

@@ -7,11 +7,11 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// A process knows the history of its shares (its phases) only since its own start, so after a restart that history yields empty
-// buckets. The token file and the rosters can prove more: a bucket holds the content of its last record plus the refill since
-// that record. Both computations give a lower bound for the tokens that the node may hold, so the node uses the greater result.
+// This file proves how many tokens a node may hold after a restart. A new process does not know the node's earlier shares, so it
+// would start every bucket empty. But the token file records each bucket's content, and the rosters tell how much has been
+// refilled since. Both ways give a safe lower bound, so the node uses the greater one.
 
-// maxReplayed bounds the number of rosters that replay goes through.
+// maxReplayed bounds the number of past rosters that are used to compute a bucket's refill since its last record.
 const maxReplayed = 32
 
 // proof is a bucket's proven content at some past time. It is the starting point of [Buckets.replay].
@@ -80,8 +80,8 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 }
 
 // replay returns the milliunits that b holds now if nothing was spent since the time p.at. It starts with p.content, and adds the
-// refill under each roster since that time. For pauseMillis after each roster change, the smaller of the old and new shares
-// applies.
+// refill under each roster since that time. For a few seconds after each roster change (pauseMillis), the smaller of the old and
+// new shares applies.
 func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	rosters, now, pause := ps.View.Rosters, b.Tokens.At, bs.pauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
@@ -115,8 +115,8 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	}
 }
 
-// provesMore reports whether raiseToProven may have new evidence for raising a bucket's content. That is the case if the rosters
-// in force changed, or a summary of all nodes' spending was completed, between the monotonic times "from" and "now".
+// provesMore reports whether new evidence of unspent tokens may have appeared between the monotonic times "from" and "now". Such
+// evidence comes with a change of the rosters in force, or with a newly completed summary of all nodes' spending.
 func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
 	if list := bs.Summaries(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
 		return true
@@ -143,9 +143,8 @@ func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
 	return bs.TokenFile != nil && int64(b.Span) >= roster.RecordedMillis
 }
 
-// recordTokens writes b's content to the token file, in the record with the given bucket ID. It must be called before a client or
-// a peer learns of the change, so that a crash cannot undo the spending. If b is an overflow bucket, the record gets a content of
-// 0.
+// recordTokens writes b's content to the token file, under the given bucket ID. For an overflow bucket, it writes a content of 0.
+// It must be called before a client or a peer learns of the change, so that a crash cannot undo the spending.
 func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	if !bs.recordsTokens(b) || bs.Disabled&rule.RecordSpentTokens != 0 {
 		return

@@ -34,8 +34,8 @@ func Borrowed(tk *table.Tokens) (sum int64) {
 	return sum
 }
 
-// applyCap limits the bucket's content to capacity milliunits, and recomputes Missing and Filled. Call it whenever the content or
-// the capacity has changed.
+// applyCap limits the bucket's content to capacity milliunits, and updates the bookkeeping of its free space (Missing and
+// Filled). Call it whenever the content or the capacity has changed.
 func applyCap(tk *table.Tokens, capacity int64) {
 	if tk.Content >= capacity {
 		tk.Content, tk.Frac = capacity, 0
@@ -129,9 +129,9 @@ func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) 
 	return max(bs.minPortion(b, p, burst)-lent(b.Tokens), 0)
 }
 
-// refill brings b up to the monotonic time mono under the rule rl, and returns this node's own capacity in milliunits. It creates
-// b's token state if b is new. If b was already refilled up to a later time, refill uses that time, so no period is credited
-// twice.
+// refill adds the tokens that b has gained under the rule rl until the monotonic time mono. It creates b's token state if b is
+// new. If b was already refilled up to a later time, that time applies, so no period is credited twice. The result own is this
+// node's share of the burst minus its lent tokens, in milliunits.
 func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
 	if b.Tokens == nil {
 		tk := b.MakeTokens()
@@ -177,9 +177,9 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	return bs.ownCap(b, ps.At(now), limit, burst)
 }
 
-// underCurrentName reports whether requests at t are counted under b's ID. A reset of the bucket moves its counting to another ID
-// for a while. When the original ID comes back into use, underCurrentName empties b once, because b does not know how much was
-// spent under the other ID. The caller must have just refilled b.
+// underCurrentName reports whether b's ID is the one under which its client's requests count at t. A reset gives a bucket a new
+// ID with empty counters, and later returns it to its original ID. On that return, underCurrentName empties b once, because b
+// does not know how much was spent under the new ID. The caller must have just refilled b.
 func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
 	if v.Generations == nil {
 		return true
@@ -200,8 +200,8 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 	return true
 }
 
-// clearIfFull clears tk.Spent if the bucket is full again and has no active lease. If the burst has been lowered since the bucket
-// was last full, the flag stays set, because the bucket might not be full yet under the earlier, higher burst.
+// clearIfFull marks the bucket as unspent if it is full again and has no active lease. It does nothing if the burst has been
+// lowered since the bucket was last full, because the bucket might not be full under the higher burst.
 func clearIfFull(tk *table.Tokens) {
 	if tk.Spent && tk.Missing == 0 && tk.Limit > 0 && tk.Burst == tk.Highest && !hasLoans(tk) {
 		tk.Spent = false
@@ -264,7 +264,7 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 	}
 }
 
-// nextEnd returns the earliest end of a lease that lies between the monotonic times "at" and "to". If there is no such lease, the
+// nextEnd returns the first monotonic time between "at" and "to" at which a lease ends. If no lease ends in that period, the
 // result is "to".
 func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	for _, list := range [2][]table.Lease{tr.In, tr.Out} {
@@ -277,8 +277,8 @@ func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	return to
 }
 
-// expireLoans drops the leases that have ended by the monotonic time now. It reports whether it dropped a lease that this node
-// had lent. If keepBorrowed is true, borrowed leases never expire. Only tests set it, to show that the limit breaks without
+// expireLoans drops the leases that have ended by the monotonic time now. The result back is true if this node was the lender of
+// any of them. If keepBorrowed is true, borrowed leases never expire. Only tests set it, to show that the limit breaks without
 // expiry.
 func expireLoans(tr *table.TokenLoans, now int64, keepBorrowed bool) (back bool) {
 	if !keepBorrowed {
@@ -301,8 +301,8 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 }
 
 // fillUntouched sets b's content for the monotonic time mono, assuming that this process has spent nothing from b. If the node
-// has held its share since the cluster began, b is full. Otherwise b holds the tokens that have accrued since the node got its
-// share, or more if the token file or the other nodes' reports prove more (see raiseToProven).
+// has held its share since the cluster began, b is full. Otherwise b holds the refill since the node got its share. The token
+// file or the other nodes' reports may prove that b holds more (see raiseToProven).
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
@@ -318,9 +318,9 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	}
 }
 
-// refilledByNow reports whether enough time has passed since the last spending to refill an empty bucket up to its highest recent
-// burst. It assumes the limit that was in force at the spending, so if the limit has been lowered since, the bucket may not
-// really be full. nanos is the length of the rule's window.
+// refilledByNow reports whether an empty bucket would have filled up since the last spending. It uses the highest recent burst,
+// and the limit at the time of the spending. So if the limit has been lowered since, the bucket may not really be full. nanos is
+// the length of the rule's window.
 func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due

@@ -18,8 +18,9 @@ import (
 //
 // Proof that a summary may raise a node's tokens: the limit holds as long as the nodes together hold no more than one ideal,
 // central bucket would. If no node has touched a bucket for as long as it takes to fill, the ideal bucket is full, and every node
-// may fill its share. If no node has touched the bucket since a share shrank, the ideal bucket still has the tokens that the
-// share lost, and their node may take them back. The nodes need not agree on a summary.
+// may fill its share. Or suppose that a node's full share shrank from 5 tokens to 3, and no node has touched the bucket since.
+// The ideal bucket still has the other 2, so the node may take them back when its share grows again. The nodes need not agree on
+// a summary.
 //
 // An encoded summary has this format. The numbers are unsigned varints, and each age is one byte (see ageCode).
 //
@@ -27,14 +28,14 @@ import (
 
 const (
 	summaryMagic = "SLCENSU1"
-	// SummaryName is the name of the file in which a node keeps the summary that it has inherited from removed nodes.
+	// SummaryName is the name of the file in which an heir keeps the removed nodes' summary of when they last spent tokens.
 	SummaryName = "limits.census"
 	// maxSummaryNames bounds the total bytes of the node IDs in an encoded summary.
 	maxSummaryNames = 1 << 16
 	// MaxSummary bounds the bytes that [EncodeSummary] returns.
 	MaxSummary = mapped.MaxSummarySlots + maxSummaryNames + 64
-	// maxSummaries is the number of completed spend summaries that a node keeps. The newest is not always the best: a summary
-	// that was made after a node died lacks that node's spending, so an older summary may reach further into the past.
+	// maxSummaries is the number of completed spend summaries that a node keeps. An older summary can reach further into the past
+	// than the newest, because the newest lacks the spending of nodes that have died since.
 	maxSummaries = 3
 	// ageUntouched is the age code for buckets that have no recent spending.
 	ageUntouched = 255
@@ -54,8 +55,8 @@ func ageOf(code byte) int64 {
 	return min((int64(code)-e<<3)<<e, rule.MaxRefill/1e9) * 1e9
 }
 
-// idleFor returns the number of nanoseconds, up to the time c.At, for which no node touched the bucket with the given tag (a hash
-// of its ID). The result untouched is true if all known spending from the bucket has been refilled.
+// idleFor returns how long no node had touched a bucket at the time c.At, in nanoseconds. The parameter tag is a hash of the
+// bucket's ID. The result untouched is true if all known spending from the bucket has been refilled.
 func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
 	if nanos = c.Known; code != ageUntouched {
@@ -64,8 +65,8 @@ func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
 }
 
-// later returns a copy of c, the spend summary of removed nodes, brought forward to the Unix millisecond ms. The times since the
-// last spending (c.Ages) are left as they are, which is safe because it proves fewer tokens. Once all buckets have had the time
+// later returns a copy of c, the spend summary of removed nodes, as of the later Unix millisecond ms. The copy does not increase
+// the times since the last spending, which is safe because shorter times prove fewer tokens. Once all buckets have had the time
 // to refill, the copy shows all of them as untouched.
 func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d := *c
@@ -180,8 +181,8 @@ func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 // BeginSummary. EndSummary refuses c if the roster has changed, if collecting took too long, or if a node of the roster has not
 // answered.
 //
-// If c does not cover a node of an earlier roster, that node may have spent any amount. The summary then reaches back only to the
-// time at which that node's share ended.
+// If c lacks the answer of a former member of the roster, that node may have spent any amount. The summary then reaches back only
+// to the end of that node's share.
 func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []string) bool {
 	v := bs.View.Load()
 	if v.Newest() != c.Roster || t.Mono-c.At > mapped.RecordMargin/2 {

@@ -40,8 +40,8 @@ type Buckets struct {
 	// summaries holds the cluster's completed spend summaries, the newest first. A spend summary tells when the nodes last spent
 	// from each bucket (see summary.go).
 	summaries atomic.Pointer[[]*roster.SpendSummary]
-	// InheritedSummary tells when the removed nodes whose heir this node is last spent from each bucket. It is nil if no removed
-	// node has handed over such a summary.
+	// InheritedSummary tells when removed nodes last spent from each bucket. Those nodes handed the summary to this node, their
+	// heir. It is nil if no node has done so.
 	InheritedSummary atomic.Pointer[roster.SpendSummary]
 }
 
@@ -117,9 +117,9 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	return true
 }
 
-// Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason why c was not admitted, or 0
-// if c was admitted. The parameter last is true if the request has waited for a loan without success. The unnamed parameter
-// exists only so that Report has the same signature as in package window.
+// Report fills in the verdict's remaining units, reset time and retry delay. The result why is the reason for not admitting c, or
+// 0 if c was admitted. The parameter last is true if the request has waited for a loan without success. The unnamed parameter
+// only makes the signature match that of package window.
 func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, last bool) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {

@@ -6,8 +6,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// SentSubwindows is the number of subwindows that a gossip update covers. It is one more than a sliding window has, because the
-// receiver's clock may still be in the previous subwindow, so that its window begins one subwindow earlier.
+// SentSubwindows is the number of subwindows that a gossip update covers: one more than a sliding window has. The extra one
+// serves a receiver whose clock is behind. For example, a sender in subwindow 20 counts 5 to 20, but a receiver still in
+// subwindow 19 needs 4 to 19.
 const SentSubwindows = rule.SlidingSubwindows + 1
 
 // Counters is a node's report about its own use of one bucket. Peers use the report to choose whom to ask for a loan, to compute
@@ -16,8 +17,8 @@ type Counters struct {
 	N     int64 // the number of the newest subwindow in the report
 	Limit int64 // the rule's limit in units, as the node knows it
 	Base  int64 // the share, in milliunits, that the node can use in subwindow N
-	// Wait is the number of subwindows after subwindow N that pass before the node has its full share. It is 0 unless a restart
-	// or a roster change holds back some of the share.
+	// Wait tells when the node has its full share: in subwindow N+Wait. It is 0 unless a restart or a roster change holds back
+	// some of the share.
 	Wait uint8
 	// Lost is true if the node has no share in subwindow N because it cannot prove how much it has spent.
 	Lost bool
@@ -72,12 +73,12 @@ type TransferCounter struct {
 // TransferKind says why units move between nodes. The zero value is a loan, or the return of a loan.
 type TransferKind uint8
 
-// TransferGrant is the kind of a transfer in which a node whose share shrank in a roster change passes its unspent units to a
-// node whose share grew. See stranded.go in package window.
+// TransferGrant marks a transfer of unspent units after a roster change. The donor's share has shrunk, and the receiver's share
+// has grown. See stranded.go in package window.
 const TransferGrant TransferKind = 1
 
-// DenseWidth returns the number of bits that each subwindow's used count needs in the dense form, a compact encoding for idle
-// buckets (see packed_dense.go in package table). It returns 0 if that form cannot hold c or would save no space.
+// DenseWidth returns the bits per subwindow that c's used counts need in the dense form. That form is a compact encoding for idle
+// buckets (see packed_dense.go in package table). The result is 0 if the form cannot hold c or would save no space.
 func (c *Counters) DenseWidth() int {
 	var all int64
 	inUse := 0

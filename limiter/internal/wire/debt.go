@@ -9,8 +9,8 @@ import (
 // MaxDebt bounds one node's debt in a bucket, in units. With this bound, the sum over all nodes fits in an int64.
 const MaxDebt = 100 * rule.MaxCost
 
-// DebtNote is a node's report of its own debt in one bucket: units that were charged after a request was answered, and that the
-// bucket could not pay yet. The node that owes the debt is called its origin.
+// DebtNote is a node's report of its own debt in one bucket. A debt is the unpaid part of a charge that came after the request
+// was answered. The node that owes the debt is called its origin.
 type DebtNote struct {
 	Bucket rule.BucketID // the bucket's original ID, which a reset does not change
 	Rule   rule.Rule
@@ -19,8 +19,9 @@ type DebtNote struct {
 	Generation uint64
 	// Units is the unpaid amount in whole units. It is 0 if the debt is paid.
 	Units int64
-	// Idle is the time, in Unix milliseconds, from which the bucket's units go unused unless the owing node takes them to pay the
-	// debt. Units that expire unused after this time count as payment, so the debt ends even if that node is down.
+	// Idle is the time, in Unix milliseconds, from which the bucket has units to pay the debt, and would waste them without a
+	// payment. In a fixed window, this is the window's end. Units that expire unused after this time count as payment, so the
+	// debt ends even if the owing node is down.
 	Idle int64
 }
 

@@ -189,7 +189,7 @@ func (r *Reader) Answer() AnswerMessage {
 	return m
 }
 
-// Group reads one group (a batch of one node's updates) of a TypeRelay packet. It calls visit for each entry, with that node's
+// Group reads one group (a batch of one node's updates) of a TypeRelay packet. It calls visit for each entry, with the group's
 // header as g. The function visit must not keep c, which is reused for the next entry.
 func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
 	g := Header{Kind: TypeUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}

@@ -35,13 +35,13 @@ const (
 	TypeClock       = 9 // a [ClockMessage]
 )
 
-// FlagInexact is set in a [LeaseAnswer] or a [LeaseEnd] if the auditor may already have counted the tokens as spent, for example
-// because they were spent and then refunded. The receiver pauses its own count, so that the tokens are not counted twice. See
-// audit.go in package tokenbucket.
+// FlagInexact marks the tokens in a [LeaseAnswer] or a [LeaseEnd] as possibly counted by the auditor already. For example, they
+// were spent and then refunded. The receiver pauses its own count, so that the tokens are not counted twice. See audit.go in
+// package tokenbucket.
 const FlagInexact = 2
 
-// LevelNanos is the resolution, in nanoseconds, of the times that are kept with a token bucket's updates. A finer resolution
-// would make packed buckets larger.
+// LevelNanos is the resolution, in nanoseconds, of the times that are kept with a token bucket's updates. Idle buckets are stored
+// in a few bytes, and a finer resolution would need more.
 const LevelNanos = int64(1e6)
 
 // TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
@@ -220,7 +220,7 @@ func (r *Reader) reading() int64 {
 }
 
 // LevelGroup reads one group (a batch of one node's updates) of a TypeLevels packet, and returns the group's header. It calls
-// visit for each entry, with that header and with the reading of that node's monotonic clock.
+// visit for each entry, with that header as g. The argument mono is the monotonic clock of the node that made the updates.
 func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Header {
 	g := Header{Kind: TypeLevels, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {

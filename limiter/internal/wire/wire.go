@@ -78,8 +78,7 @@ const (
 	// MaxEntries bounds the number of entries in a packet or a group, and the number of groups in a packet, because each of these
 	// numbers is stored in one byte.
 	MaxEntries = 255
-	// MaxEntry bounds the bytes of one bucket's update, except for a sliding window with many used subwindows, which can need
-	// more.
+	// MaxEntry bounds the bytes of one bucket's update. Only a sliding window with many used subwindows can need more.
 	MaxEntry = 16 + 5 + 1 + 10 + 6*10 + 1
 	// MaxTransfers bounds the transfers in one [TransferMessage].
 	MaxTransfers = 32
@@ -113,14 +112,14 @@ type AskMessage struct {
 	Limit int64 // the rule's limit in units, as the asker knows it
 	Want  int64 // the milliunits that the asker needs
 	Extra int64 // further milliunits that the asker could use, if the donor can spare them
-	// Search is true if the peers' updates do not show enough spare units, so the asker is asking every node for units that are
-	// stuck there, such as unused loans. See stranded.go in package window.
+	// Search is true if the asker is asking every node, because the peers' updates show too few spare units. A search finds units
+	// that are stuck on other nodes, such as unused loans. See stranded.go in package window.
 	Search bool
-	// KnownInc is the last incarnation (process number) of the asked node that the asker has seen, or 0 if it has seen none.
+	// KnownInc is the donor's incarnation (process number) as the asker last saw it, or 0 if the asker has seen none.
 	KnownInc uint64
-	// Known is the total, in milliunits, that the asker has received in this subwindow from the process KnownInc. If the asked
-	// node has lent more than Known, an answer was lost or is under way. That node subtracts the difference from Want, so a
-	// repeated ask gets no second loan.
+	// Known is the total, in milliunits, that the asker has received from the donor's process KnownInc in this subwindow. It
+	// keeps a repeated ask from getting a second loan. For example, if the donor has lent 3,000 and Known is 2,000, an answer was
+	// lost or is under way. So the donor subtracts 1,000 from Want.
 	Known    int64
 	Counters Counters // the asker's own counters
 }
@@ -142,8 +141,8 @@ type Transfer struct {
 	TransferCounter
 }
 
-// TransferMessage gives a peer units that it has not asked for: the unused rest of a loan, or a grant (unspent units that a
-// roster change has moved to the peer).
+// TransferMessage gives a peer units that it has not asked for. They are either the unused rest of a loan, or a grant: unspent
+// units that follow a share to the peer after a roster change.
 type TransferMessage struct {
 	Receiver uint64 // the hash of the receiver's node ID
 	BucketName
@@ -152,8 +151,8 @@ type TransferMessage struct {
 	Transfers []Transfer
 }
 
-// AppendGroup appends the start of a group to b. A group is a batch of one node's updates inside a TypeRelay packet. g is the
-// header that this node gave the batch. All its fields except Kind are written.
+// AppendGroup appends the start of a group to b. A group is a batch of one node's updates inside a TypeRelay packet. The
+// parameter g is the header from the node that made the updates. All its fields except Kind are written.
 func AppendGroup(b []byte, g Header) []byte {
 	b = binary.LittleEndian.AppendUint64(b, g.Sender)
 	b = binary.AppendUvarint(b, g.Inc)
@@ -183,8 +182,8 @@ func AppendCounters(b []byte, c *Counters) []byte {
 	return AppendCounts(binary.AppendUvarint(b, uint64(c.Limit)), c)
 }
 
-// AppendCounts is like [AppendCounters], but leaves out the limit. It converts milliunits to whole units. It rounds the used
-// amounts down, and the net amounts (used + given − received) up.
+// AppendCounts appends c's counts to b, without the limit. It converts milliunits to whole units. It rounds the used amounts
+// down, and the net amounts (used + given − received) up.
 func AppendCounts(b []byte, c *Counters) []byte {
 	var inUse, loans uint64
 	for age, p := range c.Subwindows[:c.Ages] {
