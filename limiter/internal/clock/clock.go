@@ -34,8 +34,8 @@ type clockState struct {
 	slept int64 // the total time for which the machine was suspended since NewMonotonic, in nanoseconds
 }
 
-// clockShift is the number of nanoseconds by which the wall clock may shift against Go's monotonic clock before Monotonic checks
-// whether the machine was suspended. It is a thousandth of a lease's duration.
+// clockShift is the tolerated shift between the wall clock and Go's monotonic clock, in nanoseconds. A larger shift makes
+// Monotonic check whether the machine was suspended. The value is a thousandth of a lease's duration.
 const clockShift = int64(1e6)
 
 // NewMonotonic returns a clock that starts at 0 now.
@@ -53,13 +53,13 @@ func (c *Monotonic) start(wall int64) {
 	c.state.Store(&clockState{ahead: wall})
 }
 
-// Split converts a result of time.Now into the arguments of [Monotonic.At]. wall is in Unix nanoseconds. mono is the number of
-// nanoseconds since NewMonotonic, by Go's monotonic clock.
+// Split converts a result of time.Now into the arguments of [Monotonic.At]. The result wall is in Unix nanoseconds. The result
+// mono is the number of nanoseconds since NewMonotonic, by Go's monotonic clock.
 func (c *Monotonic) Split(now time.Time) (wall, mono int64) {
 	return now.UnixNano(), int64(now.Sub(c.started))
 }
 
-// At returns the nanoseconds since NewMonotonic, including suspensions. wall and mono are the results of Split.
+// At returns the nanoseconds since NewMonotonic, including suspensions. Its arguments come from [Monotonic.Split].
 func (c *Monotonic) At(wall, mono int64) int64 {
 	s := c.state.Load()
 	if d := wall - mono - s.ahead; d > clockShift || d < -clockShift {
@@ -68,8 +68,8 @@ func (c *Monotonic) At(wall, mono int64) int64 {
 	return mono + s.slept
 }
 
-// compare finds out whether the machine was suspended, by comparing the time since boot with Go's monotonic clock, which stops
-// during a suspension. s is the current state. compare stores and returns the new state.
+// compare checks whether the machine was suspended, and stores and returns the successor of the state s. It compares the time
+// since boot with Go's monotonic clock, because only the latter stops during a suspension.
 func (c *Monotonic) compare(wall, mono int64, s *clockState) *clockState {
 	next := &clockState{ahead: wall - mono, slept: s.slept}
 	// The two clocks cannot be read at the same moment, so a difference of up to clockShift is ignored.

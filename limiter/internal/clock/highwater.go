@@ -52,8 +52,8 @@ const (
 	maxCopyLen = 8 * (highWaterWords + 1 + epochWords*MaxEpochs + 1)
 )
 
-// OpenHighWater opens or creates the high-water file in dir, and locks it. fresh is true if the file was missing or empty. The
-// error is [rule.ErrInUse] if the file cannot be locked, and [rule.ErrDamaged] if both copies of its data are invalid.
+// OpenHighWater opens or creates the high-water file in dir, and locks it. The result fresh is true if the file was missing or
+// empty. The error is [rule.ErrInUse] if the file cannot be locked, and [rule.ErrDamaged] if both copies of its data are invalid.
 func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	path := filepath.Join(dir, HighWaterName)
 	f, err := os.OpenFile(path, os.O_RDWR, 0o600)
@@ -81,8 +81,8 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	return m, fresh, nil
 }
 
-// read loads the newer valid one of the file's two copies of the data into m. found is true if either copy is valid. empty is
-// true if the file has no content.
+// read loads the file's data into m. The file holds two copies, and read takes the newest valid one. The result found is true if
+// either copy is valid. The result empty is true if the file has no content.
 func (m *HighWaterFile) read() (found, empty bool, err error) {
 	st, err := m.f.Stat()
 	if err != nil {
@@ -113,8 +113,8 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 	return found, false, nil
 }
 
-// readEpochs decodes the periods in which the node may have acted from w, the words of one copy of the file's data. If w holds no
-// valid list of periods, readEpochs returns a single period that covers all time up to the high-water mark.
+// readEpochs decodes the periods in which the node may have acted. The parameter w is one copy of the file's data. If w holds no
+// valid periods, the result is a single period that covers all time up to the high-water mark.
 func readEpochs(w []uint64) (list []Epoch) {
 	count := w[highWaterWords]
 	end := highWaterWords + 1 + epochWords*int(min(count, MaxEpochs))

@@ -17,22 +17,22 @@ import (
 // Unless limits.on_isolation is "available", a node decides nothing in windows that begin after the horizon, so its epochs do not
 // cover such windows. An epoch is written to the [HighWaterFile] before it is used.
 //
-// Two simpler designs do not work. The first is to rely on the horizon to stop a wrong clock, but a cluster of one node raises
-// the horizon by that same clock. The second is to distrust the clock for some minutes after a jump, but a node that boots with a
-// slow clock would then refuse requests for those minutes.
+// Two simpler designs do not work. The horizon alone cannot stop a wrong clock, because a cluster of one node raises the horizon
+// by that same clock. Nor can the node distrust its clock for some minutes after a jump. A node that boots with a slow clock
+// would then refuse requests for those minutes.
 type Epoch struct {
 	// From is a lower bound on the clock readings at which the node acted in this epoch.
 	From int64
 	// To is an upper bound on the start time of every window in which the node acted in this epoch.
 	To int64
-	// MinWindow is a length in milliseconds: in this epoch, the node acted only in longer windows. It is 0 unless the clock was
-	// beyond the horizon. For example, with a clock ten minutes beyond the horizon, the node acts only in windows that began
-	// before the horizon and are still open. These are at least ten minutes long.
+	// MinWindow is a lower bound on the length of the windows in which the node acted in this epoch, in milliseconds. It is 0
+	// unless the clock was beyond the horizon. For example, ten minutes beyond the horizon, the node acts only in open windows
+	// that began before the horizon. These are at least ten minutes long.
 	MinWindow int64
-	// Ended is the time against which the age of this epoch's windows is measured, to decide when their counters may be dropped.
-	// In the current epoch, it follows the wall clock. After a jump, it advances as if the clock had not jumped. For example, a
-	// minute after a jump from 12:00 to 15:00 it is 12:01, so the windows of 12:01 are kept in case the clock jumps back. While
-	// the wall clock is behind Ended, Ended does not advance.
+	// Ended is the time by which this epoch's windows age, until their counters may be dropped. In the current epoch, it follows
+	// the wall clock. After a jump, it advances as if the clock had not jumped. For example, a minute after a jump from 12:00 to
+	// 15:00, Ended is 12:01. So the windows of 12:01 are kept in case the clock jumps back. While the wall clock is behind Ended,
+	// Ended does not advance.
 	Ended int64
 	// Last is an upper bound on the clock readings at which the node acted. It is set when a jump of the clock ends the epoch. It
 	// is not stored on disk, because it matters only to the auditor, which skips the spending of earlier processes.
@@ -64,9 +64,9 @@ const (
 	BootUnknown = 1
 )
 
-// Touches reports whether, during this epoch, the node may have acted in any of the subwindows from first to last, inclusive. A
-// subwindow that ended up to skewMillis before the epoch counts too, because the node may have lent units of it to a peer whose
-// clock was behind.
+// Touches reports whether the node may have acted during this epoch in any subwindow from first to last, inclusive. A subwindow
+// also counts if it ended up to skewMillis before the epoch. The node may have lent units of such a subwindow to a peer with a
+// slow clock.
 func (s *Epoch) Touches(g rule.Grid, first, last, skewMillis int64) bool {
 	return g.Begin(first) <= s.To && g.End(last)+skewMillis >= s.From &&
 		g.End(first)-g.Begin(first)+int64(rule.Bit(first < last)) > s.MinWindow
@@ -92,14 +92,14 @@ func (h *History) Allows(ms int64) bool {
 	return h.EpochNumber != 0 && ms >= h.Epochs[0].From && ms <= h.HighWater
 }
 
-// BehindHorizon reports whether the history still ends at an old horizon, although the given horizon is later. The node may act
-// in the windows between the two horizons only after the history has been renewed.
+// BehindHorizon reports whether the history must be renewed because the horizon has advanced. Until the renewal, the node may not
+// act in windows that begin between the old horizon and the given one.
 func (h *History) BehindHorizon(horizon int64) bool {
 	return h.EpochNumber != 0 && h.Epochs[0].To < min(h.HighWater, horizon)
 }
 
-// LatestWindow returns an upper bound, in Unix milliseconds, on the start time of every window in which this node has ever acted.
-// It returns 0 if the history is empty.
+// LatestWindow returns a time in Unix milliseconds: this node has never acted in a window that starts later. It returns 0 if the
+// history is empty.
 func (h *History) LatestWindow() (to int64) {
 	for i := range h.Epochs {
 		to = max(to, h.Epochs[i].To)
@@ -116,9 +116,9 @@ func (h *History) MaxMillis() int64 {
 	return latest
 }
 
-// Unproven returns the time, in Unix milliseconds, up to which the node cannot prove its spending if the records file of the
-// given boot is missing or invalid. Periods (epochs) from other boots do not raise the result. No record counts for them anyway,
-// and the node gives up exactly the windows that they cover, rather than all windows up to some time.
+// Unproven returns the time up to which the node's spending is unknown without the records file of the given boot. The time is in
+// Unix milliseconds. Periods (epochs) from other boots are ignored, because no record counts for them anyway. The node gives up
+// exactly the windows of those periods, rather than all windows up to some time.
 func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	for i := range past {
 		if epoch := &past[i]; epoch.Boot == BootUnnamed || epoch.Boot == boot {
@@ -128,9 +128,9 @@ func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	return lostThrough
 }
 
-// Absorb merges an earlier epoch (a period without a jump of the clock) into the current epoch s, and reports whether it did. ms
-// is the wall clock in Unix milliseconds. The earlier epoch must belong to this process, the clock must have passed its end, and
-// no gap may lie between its end and the start of s. So the merged epoch covers no window that neither of the two covered.
+// Absorb merges an earlier epoch (a period without a jump of the clock) into the current epoch s, and reports whether it did. The
+// parameter ms is the wall clock in Unix milliseconds. The earlier epoch must belong to this process, and the clock must have
+// passed its end. No gap may lie between the two epochs, so the merge covers no additional window.
 func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 	if earlier.EarlierProcess || max(earlier.Ended, earlier.Last) > ms || earlier.From < s.From && earlier.To < s.From-skewMillis {
 		return false
@@ -142,9 +142,9 @@ func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 // MergeExcess merges neighbouring epochs (periods without a jump of the clock) until at most MaxEpochs remain. It leaves list[0],
 // the current epoch, alone. ms is the wall clock in Unix milliseconds.
 //
-// It prefers two epochs that both begin before ms or both after it, then two from the same boot, then the two with the smallest
-// gap between them. The merged epoch also covers the gap, as if the node had spent there. So a merge can cost the node its shares
-// in the gap, but never lets it admit too much.
+// It avoids merging across the time ms if it can. Next, it prefers two epochs from the same boot, and then the smallest gap. The
+// merged epoch also covers the gap, as if the node had spent there. So a merge can cost the node its shares in the gap, but never
+// lets it admit too much.
 func MergeExcess(list []Epoch, ms int64) []Epoch {
 	if len(list) <= MaxEpochs {
 		return list

@@ -21,12 +21,12 @@ type CleanShutdown struct {
 	Closed      bool   `json:"closed"`      // true once the mapped files have been flushed to disk
 }
 
-// OpenCleanShutdown returns the note for the starting process. boot is the machine's boot ID. The parameters before and inc are
-// the incarnations (the numbers of the starts) of the previous process and of this one. If the previous process shut down cleanly
-// or ran during the same boot, the new note keeps the Name of the old note, so the mapped files stay valid.
+// OpenCleanShutdown returns the note for the starting process. The parameter boot is the machine's boot ID. The parameters before
+// and inc are the incarnations (start numbers) of the previous process and of this one. The mapped files stay valid if the
+// previous process shut down cleanly or ran during the same boot. In that case, the new note keeps their boot ID in Name.
 //
-// The old note counts only if the previous process wrote it. So it becomes invalid as soon as any later process writes its
-// incarnation to the high-water file, even a process of a release that writes no notes.
+// The old note counts only if the previous process wrote it. Every process raises the incarnation in the high-water file. So any
+// later start invalidates the note, even the start of a release that writes no notes.
 func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	s := CleanShutdown{Incarnation: inc, Boot: boot, Name: boot}
 	var old CleanShutdown

@@ -24,14 +24,13 @@ import (
 const (
 	tokensName  = "limits.tokens"
 	tokensMagic = 0x314b4f54_4c554c53
-	// TokenWays is the number of buckets that can have their own record in one row (a tokenSet) of the token file's hash table.
+	// TokenWays is the number of records in one row of the token file's hash table, not counting the shared overflow record.
 	TokenWays = 16
-	// RecordMargin is the number of nanoseconds for which a record stays valid after its bucket would have refilled. The margin
-	// covers leases that are still running, and the time that the nodes take after a roster change to tell each other when they
-	// last spent from each bucket.
+	// RecordMargin is how long a record stays valid after its bucket would have refilled, in nanoseconds. The margin covers
+	// running leases. It also gives the nodes time, after a roster change, to exchange when they last spent from each bucket.
 	RecordMargin = int64(20e9)
-	// MaxSummarySlots is the largest number of slots in a spend summary, the hash table in which nodes tell each other when they
-	// last spent from each token bucket. It also limits the number of rows in the token file.
+	// MaxSummarySlots is the largest number of slots in a spend summary. That is a hash table in which nodes report when they
+	// last spent from each token bucket. The constant also limits the number of rows in the token file.
 	MaxSummarySlots = 1 << 20
 )
 
@@ -45,14 +44,13 @@ type tokenHeader struct {
 	inc uint64
 	// Since is the time at which recording began, on the file's own clock. The file says nothing about earlier spending.
 	Since int64
-	// clock is the time on the file's own clock, which continues across restarts, at the last call of Stamp. It is in
-	// nanoseconds.
+	// clock is the file's own clock at the last call of Stamp, in nanoseconds. That clock continues across restarts.
 	clock atomic.Int64
 	// wall is the wall clock at the last call of Stamp, in Unix milliseconds.
 	wall atomic.Int64
 	// uptime is the machine's uptime at the last call of Stamp, in nanoseconds.
 	uptime atomic.Int64
-	// Lent is the time, on the file's own clock, by which all leases that this node has given out will have ended.
+	// Lent is the time by which all leases from this node will have ended, on the file's own clock.
 	Lent atomic.Int64
 	// Used is true once the file has a record. Until then, readers skip the hash table, so its pages are never loaded into
 	// memory.
@@ -79,8 +77,8 @@ type TokenRecord struct {
 	Roster  atomic.Int64 // 1 + the log index of the oldest roster in force at time At, or 0 if there was none
 }
 
-// Within reports whether the record is in use and is recent. It is recent for the time that its empty bucket takes to fill the
-// given number of times, plus RecordMargin. clock is the current time on the file's own clock (see TokenFile.Ahead).
+// Within reports whether the record is in use and recent. For example, if the empty bucket fills in 60 s and fills is 2, the
+// record is recent for 120 s plus RecordMargin. The parameter clock is the current time on the file's own clock.
 func (r *TokenRecord) Within(fills, clock int64) bool {
 	fill := r.Fill.Load()
 	return fill > 0 && clock-r.At.Load() < fills*fill+RecordMargin
@@ -93,7 +91,7 @@ type TokenFile struct {
 	Sets []tokenSet
 	// Words is the whole mapped file.
 	Words []uint64
-	// Ahead is the file's own clock, which continues across restarts, minus the monotonic clock. It is in nanoseconds.
+	// Ahead converts a monotonic time to the file's own clock by addition, in nanoseconds. That clock continues across restarts.
 	Ahead int64
 	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
@@ -119,8 +117,8 @@ type TokenStart struct {
 	First  bool   // true if the node has never acted before
 }
 
-// OpenTokens takes over the token file that the previous process left. words is the file's content. OpenTokens returns nil if the
-// file is damaged, carries another boot ID, or was not used by the previous process.
+// OpenTokens takes over the previous process's token file, whose content is in words. It returns nil if the file is damaged,
+// carries another boot ID, or was not used by the previous process.
 func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	f := tokensIn(words)
 	if f == nil || f.magic != tokensMagic || f.boot != s.Boot || f.inc != s.Before {
@@ -186,8 +184,8 @@ func (f *TokenFile) Stamp(t rule.Instant, uptime int64) {
 	f.clock.Store(t.Mono + f.Ahead)
 }
 
-// Each calls visit for every record of the set that belongs to a bucket, with that bucket's TokenTag. It then calls visit for the
-// shared record s.Overflow, with the tag 0.
+// Each calls visit for every assigned record of the row s, with the tag (hash) of its bucket. It then calls visit for the shared
+// record s.Overflow, with the tag 0.
 func (s *tokenSet) Each(visit func(tag uint64, r *TokenRecord)) {
 	for i := range s.ways {
 		if tag := s.tags[i].Load(); tag != 0 {
@@ -204,7 +202,7 @@ func TokenTag(id *rule.BucketID) uint64 {
 	return hash&^(rule.ShardCount-1) | uint64(rule.ShardOf(id)) | 1<<63
 }
 
-// Find returns the row of the hash table and the record for the bucket whose TokenTag is tag. The record is nil if there is none.
+// Find returns the hash table's row and the record for the bucket with the given tag (hash). The record is nil if there is none.
 func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	s := &f.Sets[tag&uint64(len(f.Sets)-1)]
 	for i := range s.tags {
@@ -215,9 +213,9 @@ func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	return s, nil
 }
 
-// Claim returns the record of the bucket whose TokenTag is tag. If the bucket has no record yet, Claim assigns it an unused or
-// expired record. If the bucket's row of the hash table is full, Claim returns the row's shared overflow record, and own is
-// false. clock is the current time on the file's own clock (see TokenFile.Ahead).
+// Claim returns the record of the bucket with the given tag (hash). A bucket without a record gets an unused or expired one. If
+// the bucket's row of the hash table is full, Claim returns the row's shared record, and the result own is false. The parameter
+// clock is the current time on the file's own clock.
 func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
 	s, r := f.Find(tag)
 	if r != nil {

@@ -14,11 +14,10 @@ type arena struct {
 	Pages []*page
 	// Holes holds the numbers of released pages, for reuse.
 	Holes []uint16
-	// avail holds, for each block size, the head of a linked list of the pages that have free blocks. The head is a page number,
-	// or 0 if the list is empty.
+	// avail holds one linked list for each block size: the pages with free blocks. Each element is the number of the list's first
+	// page, or 0 if the list is empty.
 	avail [len(blockSizes)]uint16
-	// Dirty counts the blocks whose buckets have changes that were not sent to the peers yet. It has one count for each gossip
-	// queue (DirtyUrgent, DirtyNormal, DirtyTokens).
+	// Dirty counts the packed buckets that wait in each gossip queue (DirtyUrgent, DirtyNormal, DirtyTokens).
 	Dirty [dirtyKinds]int
 }
 
@@ -152,8 +151,8 @@ func (a *arena) Free(at block) {
 	if p.Used--; !p.listed {
 		a.list(n)
 	}
-	// An empty page is released only if another page has free blocks of this size. If the last such page were released, a bucket
-	// that is packed and unpacked repeatedly would allocate a page each time.
+	// An empty page is released only if another page has free blocks of this size. Otherwise, packing and unpacking one bucket
+	// repeatedly would allocate a page each time.
 	if p.Used == 0 && (p.next != 0 || p.prev != 0) {
 		a.unlist(n)
 		a.Pages[n] = nil
@@ -192,7 +191,7 @@ func (a *arena) Bytes(at block) []byte {
 	return p.data[off : off+size : off+size]
 }
 
-// SetDirty puts a block into the gossip queue kind, such as DirtyUrgent. The block must not be in a queue already.
+// SetDirty puts a block into the given gossip queue, such as DirtyUrgent. The block must not be in a queue already.
 func (a *arena) SetDirty(at block, kind int) {
 	a.Pages[at>>8].dirty[kind][at>>6&3] |= 1 << (at & 63)
 	a.Dirty[kind]++
@@ -235,7 +234,7 @@ func (a *arena) Next(at block) block {
 	return 0
 }
 
-// NextDirty is like Next, but considers only the blocks in the gossip queue kind, such as DirtyUrgent.
+// NextDirty is like Next, but considers only the blocks in the given gossip queue, such as DirtyUrgent.
 func (a *arena) NextDirty(at block, kind int) block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {

@@ -13,7 +13,7 @@ type AuditStats struct {
 	Inexact uint64
 	// Contested counts the audited windows in which this node refused a request.
 	Contested uint64
-	// Unused adds up, for the windows counted in Contested, how much of the limit stayed unused. A whole limit counts 1,000,000.
+	// Unused is the sum of the unused fractions of the limit, in millionths, over the audited windows with a refusal.
 	Unused uint64
 }
 
@@ -25,15 +25,14 @@ type AuditKey struct {
 }
 
 const (
-	// maxOver is the most exceeded windows that a shard remembers. The shard remembers them so that it counts each excess only
-	// once.
+	// maxOver is the most exceeded windows that a shard remembers in order to count each excess only once.
 	maxOver = 1024
 	// MaxSum caps sums of counts that peers report, so that the sums cannot overflow.
 	MaxSum = int64(1) << 61
 )
 
-// NoteOver records that the limit was exceeded by the given number of milliunits in the period that key identifies. If an excess
-// was already recorded for that period, only the increase is added to the statistics.
+// NoteOver records that a limit was exceeded. The parameter over is the total excess in key's period, in milliunits. So calls
+// with 3 and then 5 for the same period add only 5 to the statistics.
 func (sh *Shard) NoteOver(key AuditKey, over int64) {
 	before, known := sh.over[key]
 	if over <= before {

@@ -44,8 +44,8 @@ type Subwindow struct {
 	Inexact bool
 	// Audited is true once the auditor has made its final check of the ended window.
 	Audited bool
-	// Refused is 0 if this node refused no request. Otherwise it says how much of the limit was still unused at the last refusal,
-	// on a scale from 1 (nothing) to 255 (all of it). The auditor uses it to measure wasted capacity.
+	// Refused says how much of the limit was unused when this node last refused a request, from 1 (nothing) to 255 (all of it).
+	// It is 0 if there was no refusal. The auditor uses it to measure wasted capacity.
 	Refused uint8
 }
 
@@ -55,7 +55,7 @@ func (w *Subwindow) Net() int64 { return w.Used + w.Given - w.Received }
 // touched reports whether this node has spent or given away any units in the subwindow.
 func (w *Subwindow) touched() bool { return w.Used+w.Given > 0 }
 
-// counter returns the total of the transfers that have key's peer, incarnation, direction and kind, or nil. w may be nil.
+// counter returns the transfer counter that matches key in peer, incarnation, direction and kind, or nil. w may be nil.
 func (w *Subwindow) counter(key wire.TransferCounter) *wire.TransferCounter {
 	for i := 0; w != nil && i < len(w.Transfers); i++ {
 		if c := &w.Transfers[i]; c.Peer == key.Peer && c.Inc == key.Inc && c.Out == key.Out && c.Kind == key.Kind {
@@ -101,7 +101,7 @@ type Bucket struct {
 	Live bool
 	// Dirty is true if the bucket has changed since its counters were last gossiped to the peers.
 	Dirty bool
-	// recent is true if the bucket was looked up since packNext last visited it. packNext serializes only buckets that were not.
+	// recent is true if the bucket was used since the last search for idle buckets (packNext). A recent bucket is not packed.
 	recent bool
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
@@ -118,7 +118,8 @@ type Bucket struct {
 	Headroom Headroom
 	// Slots holds the numbers of a sliding window's slots in the records file.
 	Slots []int32
-	// rank caches the result of OwnRank for two rosters. The lowest bit of a roster's Index selects the element.
+	// rank caches this node's position in the bucket's order of nodes (OwnRank), for two rosters. The lowest bit of a roster's
+	// Index selects the element.
 	rank [2]rankMemo
 	// Peers holds the counters that each peer last reported for this bucket.
 	Peers []PeerState
@@ -134,7 +135,7 @@ type Bucket struct {
 	First [3]Subwindow
 }
 
-// rankMemo caches a result of OwnRank for one roster, so that requests need not compute the hashes again.
+// rankMemo caches this node's position in a bucket's order of nodes under one roster, so that requests need not hash again.
 type rankMemo struct {
 	roster uint64 // the roster's Index plus 1; 0 if nothing is cached
 	rank   int32
@@ -171,8 +172,7 @@ func (b *Bucket) reset() {
 	}
 }
 
-// PeerState holds the counters that a peer last reported for a bucket, and the state of this node's asks to that peer. An ask is
-// a message that requests a loan.
+// PeerState holds a peer's last reported counters for a bucket, and the state of this node's requests for a loan from that peer.
 type PeerState struct {
 	// Peer is the peer's number in Table.Peers.
 	Peer uint16
@@ -210,12 +210,12 @@ type Headroom struct {
 	To int64
 	// Subwindow is the number of the subwindow that requests are charged to.
 	Subwindow int64
-	// Available is the number of whole units that requests can take from the headroom. After that, the node has more to do than
-	// to subtract: it must borrow before its share runs out, or gossip its counters urgently.
+	// Available is the number of whole units that requests can take by mere subtraction. Once they are taken, the node must
+	// borrow in advance or gossip its counters urgently.
 	Available int64
-	// Remaining is the value for Verdict.Remaining. Each admission lowers it.
+	// Remaining is the number of units left, as reported to the client. Each admission lowers it.
 	Remaining int64
-	// ResetAt is the value for Verdict.ResetAtMillis.
+	// ResetAt is the time at which the limit resets, as reported to the client, in Unix milliseconds.
 	ResetAt int64
 	// DirtyKind is the gossip queue, such as DirtyUrgent, into which each admission puts the bucket.
 	DirtyKind uint8
@@ -233,9 +233,9 @@ func OwnRank(b *Bucket, r *roster.Version) int32 {
 	return memo.rank
 }
 
-// OtherID returns the other ID of a sliding-window bucket that has two. A reset moves a bucket to a temporary ID, and later back
-// to its original ID. During the move back, both IDs have counters. If b has one of these IDs, OtherID returns the other. ok is
-// false for all other buckets.
+// OtherID returns the second ID under which the sliding-window bucket b is counted. A reset moves a bucket to a temporary ID, and
+// later back to its original ID, so one window can have counters under both. Given either ID, OtherID returns the other. The
+// result ok is false unless b is a sliding window whose move back has been scheduled.
 func OtherID(v *roster.View, b *Bucket) (id rule.BucketID, ok bool) {
 	if v.Generations != nil && b.Alg == rule.SlidingWindow {
 		id, ok = v.Generations.OtherIDs[b.ID]

@@ -26,7 +26,7 @@ func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 	sh.MarkDirtyAs(b, kind)
 }
 
-// MarkDirtyAs puts b into the gossip queue kind, such as DirtyUrgent. If b is already queued at least as urgently, it stays.
+// MarkDirtyAs puts b into the given gossip queue, such as DirtyUrgent. It never moves b to a less urgent queue.
 func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	if b.Dirty {
 		if kind == DirtyNormal || b.dirtyKind == DirtyUrgent {
@@ -37,9 +37,9 @@ func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	sh.ListDirty(b, kind)
 }
 
-// Urgency returns the gossip queue that b belongs in after a change in its subwindow win. The queue is DirtyUrgent if win has
-// transfers, or if this node has used and given at least an eighth of limit. Otherwise it is DirtyNormal, and margin is the
-// number of milliunits that the node can still spend before the bucket becomes urgent.
+// Urgency returns the gossip queue for b after a change in its subwindow win. The queue is DirtyUrgent if win has transfers, or
+// if this node has used and given at least an eighth of the limit. Otherwise it is DirtyNormal. The result margin is the number
+// of milliunits that the node can still spend before the bucket becomes urgent.
 func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 	if margin = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || margin < 0 {
 		return DirtyUrgent, 0
@@ -47,8 +47,8 @@ func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 	return DirtyNormal, margin
 }
 
-// Load returns the milliunits that this node has used and given in the window that ends with subwindow n, and in all later
-// subwindows. For a sliding window and n = 100, these are the subwindows from 85 on.
+// Load returns the milliunits that this node has used and given. The sum starts with the window that ends in subwindow n, and
+// includes all later subwindows. For a sliding window and n = 100, it covers the subwindows from 85 on.
 func (b *Bucket) Load(n int64) (sum int64) {
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= b.Grid().First(n); i-- {
 		sum += b.Subwindows[i].Used + b.Subwindows[i].Given

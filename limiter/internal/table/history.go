@@ -61,13 +61,13 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	return next
 }
 
-// Gone reports whether subwindow n of b ended so long ago that its counters may have been dropped. This happens one window length
-// plus SlackMillis after its end. The node must not act in a gone subwindow. It has forgotten which loans it received there, so a
-// repeated packet would credit a loan that is already spent.
+// Gone reports whether subwindow n of b is so old that its counters may have been dropped. They are kept for one window length
+// plus SlackMillis after the subwindow ends. Afterwards the node must not act in the subwindow, because it has forgotten its
+// loans there: a repeated packet would credit a loan twice.
 func (tb *Table) Gone(b *Bucket, n int64) bool { return tb.GoneBy(b.Grid(), n) != nil }
 
-// GoneBy is like [Table.Gone], but returns the clock epoch (a period in which the wall clock did not jump) during which the
-// counters of subwindow n may have been dropped. It returns nil if the subwindow is not gone.
+// GoneBy returns the clock epoch (a period without a jump of the wall clock) in which the counters of subwindow n may have been
+// dropped because of their age. It returns nil if they cannot have been dropped yet.
 func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
 	goneAt := g.End(n) + g.Length() + tb.SlackMillis
 	epochs := tb.History.Load().Epochs
@@ -85,11 +85,11 @@ func (tb *Table) Acted(b *Bucket, n int64) bool {
 	return slices.ContainsFunc(epochs, func(epoch clock.Epoch) bool { return epoch.Touches(b.Grid(), n, n, tb.SkewMillis) })
 }
 
-// expired reports whether the counters of subwindow n may be dropped. Normally they may once [Table.Gone] reports true.
+// expired reports whether the counters of subwindow n may be dropped. Normally they may be dropped one window length plus
+// SlackMillis after the subwindow ends (see [Table.Gone]).
 //
-// A sliding window has a second case. Transfers can be booked up to 15 subwindows back, so n can have counters although this
-// node's clock was never in n. Gone never reports true for such a subwindow. It expires once subwindow n+15, the last from which
-// a transfer can be booked in n, is old enough to be gone.
+// That rule covers only subwindows that this node's clock has been in. But a sliding window books transfers up to 15 subwindows
+// back: a node that starts in subwindow 115 can have counters in 100. These counters expire when those of 115 would.
 func (tb *Table) expired(b *Bucket, n int64) bool {
 	g, epochs := b.Grid(), tb.History.Load().Epochs
 	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
@@ -97,9 +97,9 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 		!slices.ContainsFunc(epochs, func(e clock.Epoch) bool { return e.Ended < goneAt && e.Touches(g, n, g.Last(n), tb.SkewMillis) })
 }
 
-// lastLost returns the latest lost subwindow from first to last, inclusive. It returns first-1 if no subwindow is lost. A
-// subwindow is lost if the node may have acted in it but has no counters: either an earlier process left no valid record, or the
-// counters were dropped because of their age.
+// lastLost returns the latest lost subwindow from first to last, inclusive, or first-1 if there is none. A subwindow is lost if
+// the node may have acted in it but has no counters. Either an earlier process left no valid record, or the counters were dropped
+// because of their age.
 func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	found := first - 1
 	epochs := tb.History.Load().Epochs
@@ -129,8 +129,8 @@ func (tb *Table) lostWindow(b *Bucket, n int64) bool {
 	return b.Alg != rule.SlidingWindow && tb.lastLost(b.Grid(), n, n) == n
 }
 
-// LostFor returns the number of subwindows, starting with n, in which this node has no share of b because it cannot prove what it
-// spent. For example, 2 means that the node has a share again in subwindow n+2, and 0 that it has one now.
+// LostFor returns how long this node has no share of b because it cannot prove what it spent. The result counts subwindows from n
+// on: 2 means that the node has a share again in subwindow n+2, and 0 that it has one now.
 func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
@@ -149,8 +149,8 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	return tb.lastLost(g, first, g.Last(n)) + 1 - first
 }
 
-// ComesBack reports whether the node may yet spend in subwindow n again, because the clock may return to it. This is so if the
-// clock jumped out of the subwindow, and the subwindow would not have ended yet without that jump.
+// ComesBack reports whether the clock has jumped out of subwindow n and may still return to it. For example, after a jump from
+// 12:00:10 to 15:00:00, this is true of the minute 12:00 for another 50 seconds.
 func (tb *Table) ComesBack(b *Bucket, n int64) bool {
 	epochs := tb.History.Load().Epochs
 	return slices.ContainsFunc(epochs[min(len(epochs), 1):], func(epoch clock.Epoch) bool {
@@ -158,11 +158,12 @@ func (tb *Table) ComesBack(b *Bucket, n int64) bool {
 	})
 }
 
-// GoneUntil returns the time until which this node cannot decide in one-minute windows, or 0 if it can decide at the time ms.
-// Both times are in Unix milliseconds.
+// GoneUntil returns when this node can decide requests again after its clock has jumped back. It returns 0 if the node can decide
+// at the time ms. Both times are in Unix milliseconds. The answer depends on the window length, so GoneUntil assumes a limit per
+// minute.
 //
-// The node cannot decide if its clock was minutes ahead and then jumped back. In that case, it has spent in windows that are
-// still to come, and has already dropped their counters.
+// For example, the clock runs from 12:00 to 12:10 and then jumps back to 12:00. The node has spent in those minutes, and has
+// already dropped the counters of most of them. It cannot decide until the clock has passed the dropped minutes.
 func (tb *Table) GoneUntil(ms int64) (until int64) {
 	const minute = rule.Span(60_000)
 	g := rule.Grid{Span: minute, Subwindows: 1}

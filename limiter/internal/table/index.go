@@ -77,8 +77,8 @@ func (sh *Shard) Lookup(id *rule.BucketID) *Entry {
 	}
 }
 
-// insert adds the entry e for a bucket that is not in the index yet. h is the hash of the bucket's ID. insert returns false only
-// if too many IDs have colliding hashes.
+// insert adds the entry e for a new bucket. The parameter h is the hash of the bucket's ID. The result is false only if too many
+// IDs have colliding hashes.
 func (sh *Shard) insert(h uint64, e Entry) bool {
 	x := &sh.Index
 	if x.Dir == nil {
@@ -107,8 +107,8 @@ func (p *indexPage) put(h uint64, e Entry) {
 	p.live++
 }
 
-// split frees space in the page that the hash h belongs to. If at least half of the page's entries mark deleted buckets, split
-// removes those entries. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
+// split frees space in the page for the hash h. If at least half of the page's entries mark deleted buckets, split removes those
+// entries. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)

@@ -39,14 +39,13 @@ const (
 	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
 	packedSlot = 0x10
-	// packedMore is stored in place of the number of peers if the bucket has more than two peers, or more than one slot in
-	// Bucket.Slots. The real numbers follow it.
+	// packedMore replaces the number of peers in a packed bucket, and means that the real numbers of peers and slots follow. It
+	// is used for more than two peers, or more than one slot in Bucket.Slots.
 	packedMore = 3
 
 	// maxPacked is the exclusive upper bound on a packed amount. It leaves space for the bit that tells units from milliunits.
 	maxPacked = int64(1) << 60
-	// forgetAsk is the number of nanoseconds for which an unanswered request for a loan keeps a bucket from being packed. After
-	// that time, packing discards the request.
+	// forgetAsk is how long an unanswered request for a loan prevents packing, in nanoseconds. After that, packing discards it.
 	forgetAsk = int64(1e9)
 )
 
@@ -71,9 +70,8 @@ const (
 	peerDense     = 1 << 3 // The units used are stored as bit fields (see packed_dense.go).
 )
 
-// Packable reports whether b can be serialized without losing state. It cannot while a request waits, a peer's answer is
-// expected, or a pause between attempts to borrow is running, nor if a counter is too large. mono is the current time in
-// monotonic nanoseconds.
+// Packable reports whether b can be serialized without losing state. The parameter mono is the current monotonic time in
+// nanoseconds. A waiting request, an expected answer, a pause between attempts to borrow, or a huge counter prevents packing.
 func (b *Bucket) Packable(mono int64) bool {
 	if b.Ask.Waiters != nil || b.Ask.BackoffUntil > mono || b.Ask.SearchFrom > mono {
 		return false
@@ -112,7 +110,7 @@ func appendMilliunits(p []byte, amount int64) []byte {
 	return binary.AppendUvarint(p, uint64(amount)<<1|1)
 }
 
-// AppendPacked appends the packed (serialized) form of b to p. b.Packable must be true.
+// AppendPacked appends the packed (serialized) form of b to p. The caller must first check with b.Packable that no state is lost.
 func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if b.Alg == rule.TokenBucket {
 		return b.appendPackedTokens(p)

@@ -33,7 +33,8 @@ func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	return p
 }
 
-// dense decodes the bit fields that appendDense wrote, and adds these units used to c. c's other counts must already be decoded.
+// dense decodes the units used, which appendDense wrote as bit fields, and adds them to c. The other counts of c must already be
+// decoded.
 func (u *unpacker) dense(c *wire.Counters) {
 	head := int(u.byte())
 	width := head>>5 + 1

@@ -80,8 +80,8 @@ func (b *Bucket) TokenMemory() *Tokens {
 	return b.Spare
 }
 
-// tokensPackable implements Packable for a token bucket. An unanswered request for a lease prevents packing only for the duration
-// of a lease, because a lease that arrives later has already ended.
+// tokensPackable reports whether the token bucket b can be serialized without losing state. An unanswered request for a lease
+// prevents this only for a lease's duration, because a lease that arrives later has already ended.
 func (b *Bucket) tokensPackable(mono int64) bool {
 	tk := b.Tokens
 	if tk == nil {
@@ -186,9 +186,9 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendMissing appends tk.Missing to p, in one byte if possible. Content + Missing is this node's capacity, which is usually the
-// burst divided by the number of nodes, rounded down or up. So Missing can be computed from that number, and for up to 127 nodes
-// the byte is: number of nodes <<1, plus 1 if rounded up. Otherwise appendMissing appends a zero byte and the amount.
+// appendMissing appends tk.Missing, this node's capacity minus its tokens, to p. The capacity is usually the burst divided by the
+// number of nodes, so it is enough to store that number. For up to 127 nodes this takes one byte: the number <<1, plus 1 if the
+// capacity was rounded up. In all other cases, appendMissing appends a zero byte and the amount.
 func appendMissing(p []byte, tk *Tokens) []byte {
 	if n := tk.nodes(); n != 0 {
 		roundedUp := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
@@ -197,7 +197,8 @@ func appendMissing(p []byte, tk *Tokens) []byte {
 	return appendMilliunits(append(p, 0), tk.Missing)
 }
 
-// nodes returns the n for which this node's capacity (Content + Missing) is the burst divided by n, or 0 if no n up to 127 fits.
+// nodes infers the number of nodes from this node's capacity: a capacity of 25 with a burst of 100 gives 4. It returns 0 if no
+// number up to 127 fits.
 func (tk *Tokens) nodes() int64 {
 	burst := tk.Burst * rule.Unit
 	if capacity := tk.Content + tk.Missing; capacity > 0 {
@@ -208,7 +209,7 @@ func (tk *Tokens) nodes() int64 {
 	return 0
 }
 
-// missing decodes the output of appendMissing. tk.Burst and tk.Content must already be decoded.
+// missing decodes and returns this node's capacity minus its tokens. tk.Burst and tk.Content must already be decoded.
 func (u *unpacker) missing(tk *Tokens) int64 {
 	head := int64(u.byte())
 	if head == 0 {
@@ -225,7 +226,8 @@ func appendLoan(p []byte, o *Lease, at int64) []byte {
 	return binary.AppendUvarint(p, uint64(o.Peer))
 }
 
-// appendLevel appends the packed form of k to p. It stores k.Heard as its distance from the time before (monotonic milliseconds).
+// appendLevel appends the packed form of a peer's report k to p. The report's arrival time is stored relative to the parameter
+// before, which is in monotonic milliseconds.
 func appendLevel(p []byte, k *Level, before int64) []byte {
 	var flags byte
 	if k.Seq != 0 || k.Inc != 0 {

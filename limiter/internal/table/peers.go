@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// AskAgainNanos is the time for which a node waits for the answer to a request for a loan. After that time it asks again, if
-	// possible another peer.
+	// AskAgainNanos is how long a node waits for a peer to answer a request for a loan. Then it asks again, preferably another
+	// peer.
 	AskAgainNanos = int64(5e6)
 	// AheadShare is the smallest share, in units, for which a node borrows in advance, before requests have to wait. With smaller
 	// shares, borrowing in advance does more harm than good.
@@ -17,14 +17,14 @@ const (
 	AheadDivisor = 8
 	// AheadNanos is the shortest time between two attempts to borrow in advance for one bucket.
 	AheadNanos = int64(10e6)
-	// PollNanos is the shortest time between two requests for a loan to a peer that last reported having nothing to lend.
+	// PollNanos is the shortest time between two requests for a loan to one peer, if that peer has reported nothing to lend.
 	PollNanos = int64(1e6)
 	// StaleNanos is the assumed age of the counters that a peer last reported. The peer may have spent more during that time.
 	StaleNanos = int64(20e6)
 )
 
 // Sender returns the number of the peer that sent a packet, and records that the peer is alive. The parameter from is the
-// sender's name according to the transport, and receiver is the hash of the node to which the packet is addressed.
+// sender's name according to the transport. The parameter receiver is the hash of the packet's addressee.
 //
 // Sender returns false if the packet's header and the transport name different senders, or if the packet is not addressed to this
 // node. Both can happen after a network address has passed to another node.
@@ -59,9 +59,9 @@ func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t r
 	return b
 }
 
-// OutranksAsker reports whether this node keeps its remaining units of b for its own waiting requests, instead of lending them to
-// a peer. asker is the hash of that peer's name. If two nodes each need the other's units, one must give way, or neither could
-// admit its request. Both nodes compute the same winner from the hashes.
+// OutranksAsker reports whether this node's waiting requests for b take priority over a peer's request for a loan. The parameter
+// asker is the hash of that peer's name. If two nodes each need the other's units, one must give way, or neither could admit its
+// request. Both nodes compute the same winner from the hashes.
 func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 	low := rule.LowHash(&b.ID)
 	return b.Ask.Waiting > 0 && rule.Mix64(low^tb.SelfHash) < rule.Mix64(low^asker)

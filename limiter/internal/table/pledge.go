@@ -19,9 +19,9 @@ type PledgeKey struct {
 type Pledge struct {
 	// Held is the highest committed pledge, in milliunits.
 	Held int64
-	// Wanted is the highest pledge that this node has tried to make, in milliunits. While it is above Held, it awaits its commit.
+	// Wanted is the highest pledge that this node has tried to make, in milliunits. If it is above Held, a commit is pending.
 	Wanted int64
-	// Step is the number of milliunits by which the last requested pledge exceeded what the node needed at that moment.
+	// Step is the margin that the last requested pledge added to the node's need, in milliunits.
 	Step int64
 	// At is when a pledge was last requested or committed, in monotonic nanoseconds.
 	At int64
@@ -31,11 +31,10 @@ type Pledge struct {
 type PledgeBook struct {
 	// On is true if pledges are enabled.
 	On bool
-	// Used is true once a client's request or a peer's request for a loan has referred to a window that needs pledges.
+	// Used is true once a client or a borrowing peer has referred to a window that needs pledges.
 	Used atomic.Bool
-	// Resumed is 0 until the pledges of this node's earlier processes have been loaded. Afterwards it is a time in Unix
-	// milliseconds. Pledges that expired by that time may have been deleted, so for their windows a missing pledge proves
-	// nothing.
+	// Resumed is the time up to which expired pledges may have been deleted, in Unix milliseconds. For the windows of such
+	// pledges, a missing pledge proves nothing. Resumed is 0 until the pledges of this node's earlier processes are loaded.
 	Resumed atomic.Int64
 	// Ready signals that Queue has grown. It has a buffer of 1.
 	Ready chan struct{}
@@ -44,7 +43,7 @@ type PledgeBook struct {
 	Mu sync.Mutex
 	// Queue holds the windows whose pledges wait to be committed.
 	Queue []PledgeKey
-	// SweptAt is the value that the horizon had when expired pledges were last deleted from the shards, in Unix milliseconds.
+	// SweptAt is the horizon at the last deletion of expired pledges from the shards, in Unix milliseconds.
 	SweptAt int64
 }
 

@@ -65,11 +65,10 @@ const (
 	winLost    = 1 << 62
 	winCeiling = 31        // the bit position, in a window's word, of the upper bound on used + given
 	winCount   = 1<<31 - 1 // the mask of one encoded count
-	// winLent is set in the low 31 bits of a window's word if they hold the amount given, and not the amount received. It is the
+	// winLent marks the low 31 bits of a window's word as the amount given, instead of the amount received. The marker is the
 	// exponent 31, which no real count has. Earlier releases consider a file with this exponent damaged, and trust nothing in it.
 	winLent = 31 << scaleBits
-	// lentBits is the width of the mantissa in which scaleLent stores the units given to peers. Up to two million units are
-	// exact.
+	// lentBits is the width of the mantissa for the units given to peers. Up to two million units are stored exactly.
 	lentBits = scaleBits - 5
 )
 
@@ -103,9 +102,8 @@ func BootWords(boot string) (uint64, uint64) {
 	return rule.Sip128(&zero, []byte(boot))
 }
 
-// NewRecords initializes an empty records file in words, which must be all zero. The file has the given number of slots.
-// lostThrough is a time in Unix milliseconds: for a window that begins at or before it, a missing record does not prove that the
-// node spent nothing.
+// NewRecords initializes an empty records file with the given number of slots. The slice words must be all zero. The parameter
+// lostThrough is the time up to which records may be missing, in Unix milliseconds.
 func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *recordFile {
 	r := &recordFile{Words: words, slots: slots}
 	b0, b1 := BootWords(boot)
@@ -118,8 +116,9 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 	return r
 }
 
-// OpenRecords reads the records file that an earlier process left. words is the file's content, and restored returns all its
-// records. ok is false if the content is not a records file, is damaged, or has another version or boot ID.
+// OpenRecords reads the records file of an earlier process from words. The result restored holds all the file's records. The
+// result lostThrough is the time up to which records may be missing, in Unix milliseconds. The result ok is false if words is not
+// a records file, is damaged, or has another version or boot ID.
 func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
 	if len(words) < mapped.HeaderWords || words[0] != clock.RecordMagic || words[1] != recordVersion ||
 		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots ||
@@ -255,8 +254,8 @@ func (r *recordFile) pushFree(slot int32) {
 	r.free = uint64(slot) + 1
 }
 
-// popFree allocates a slot for a window. begin is the window's start in Unix milliseconds. If the file is full, popFree notes in
-// the header that the window has no record (see NoteLost), and returns NoSlot.
+// popFree allocates a slot for a window. The parameter begin is the window's start in Unix milliseconds. If the file is full,
+// popFree notes in the header that a record is missing, and returns NoSlot.
 func (r *recordFile) popFree(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -276,8 +275,8 @@ func (r *recordFile) popFree(begin int64) int32 {
 	return int32(used)
 }
 
-// NoteLost notes in the header that a window could not be recorded. begin is the window's start in Unix milliseconds. After a
-// restart, the node has no share in any window without a record that starts at or before that time. The caller holds r.mu.
+// NoteLost notes in the header that a window could not be recorded. The parameter begin is the window's start in Unix
+// milliseconds. After a restart, the node has no share in unrecorded windows that start by that time. The caller holds r.mu.
 func (r *recordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
@@ -295,7 +294,7 @@ func (r *recordFile) Usage() (used, total int) {
 // LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file.
 //
 // The result lostThrough is the time up to which records may be missing, in Unix milliseconds. It comes from the old file's
-// header. Without a valid old file, it equals the parameter unproven (see clock.Unproven).
+// header. Without a valid old file, it is the parameter unproven: the latest time at which earlier processes may have spent.
 func LoadRecords(
 	dir string, maxBuckets int, boot string, unproven int64,
 ) (r *recordFile, restored []Record, lostThrough int64, err error) {
@@ -329,8 +328,8 @@ func LoadRecords(
 	r = NewRecords(words, slots, boot, lostThrough)
 	r.Unmap = unmap
 	r.CopyFrom(restored)
-	// The new file must reach the disk before the rename. The previous process may have left a note (clock.CleanShutdown) that
-	// says that the records are on disk, and after a power cut that note would make the node trust an incomplete file.
+	// The new file must reach the disk before the rename. A note of a clean shutdown (clock.CleanShutdown) may still say that the
+	// records are on disk. After a power cut, that note would make the node trust an incomplete file.
 	if err := mapped.Sync(words); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
@@ -340,10 +339,10 @@ func LoadRecords(
 	return r, restored, lostThrough, nil
 }
 
-// AsidePrefix is the start of the name of a records file that an earlier release set aside. During an upgrade (while the
-// cluster's level was below 4), that release renamed its records file at shutdown, and left a file in the older format under
-// RecordsName. The name ends with the incarnation (the number of the start) of the process that renamed the file. So the file can
-// be ignored if another process has run since.
+// AsidePrefix begins the name of a records file that an earlier release set aside. During an upgrade (while the cluster's level
+// was below 4), that release renamed its records file at shutdown. It left a file in the older format under RecordsName. The
+// prefix is followed by the process's incarnation (the number of its start), so the file can be ignored if another process has
+// run since.
 const AsidePrefix = RecordsName + "-"
 
 // TakeBackRecords restores the records file that an earlier release renamed at shutdown (see AsidePrefix). It takes only the file
@@ -369,7 +368,7 @@ type Record struct {
 	Lost     bool  // true if the node cannot prove what it spent in the fixed window
 	N        int64 // the number of the fixed window, or of the first subwindow in Digits
 	Ceiling  int64 // an upper bound on the milliunits used and given in the fixed window
-	Given    int64 // a lower bound on the milliunits received minus those given
+	Given    int64 // a lower bound on the milliunits given, after subtracting those received
 	Received int64 // a lower bound on the milliunits received, after subtracting those given
 	Slot     int32 // the slot that holds the record
 	// Sliding is true for the record of a sliding window. Such a record uses Lane and Digits, not Ceiling, Given and Received.

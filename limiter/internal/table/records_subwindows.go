@@ -16,10 +16,10 @@ import (
 //	words 0 to 2  as in records.go; the shape has algSubwindows as its algorithm, plus count <<30 | digit position <<27
 //	words 3 to 5  the number of the first subwindow (4 bytes), then a ring of 20 bytes: subwindow n uses byte n mod 20
 //
-// The digits of a count lie in different slots, so they cannot change atomically. They are stored in an order that keeps the
-// recorded used + lent − borrowed at or above the smaller of its old and new values at every moment. For example, when used rises
-// from 255 to 256, the high digit is stored first, so a crash in between leaves 511 and not 0. The ring advances only if all
-// subwindows that drop out of it have the digit 0.
+// The digits of a count lie in different slots, so they cannot change atomically. The order of the stores makes a crash safe: the
+// recorded used + lent − borrowed never falls below both its old and its new value. For example, when used rises from 255 to 256,
+// the high digit is stored first. A crash in between then leaves 511 and not 0. The ring advances only if all subwindows that
+// drop out of it have the digit 0.
 
 const (
 	// algSubwindows is the algorithm number in the slots of sliding windows. Releases from before subwindows consider a file with
@@ -87,9 +87,9 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	}
 }
 
-// putDigit stores one byte of a count of subwindow n, and returns the slot that it used. ln says which byte of which count. If
-// the slot holds only zeros afterwards, it is freed. If no slot is available, putDigit returns NoSlot, and after a restart the
-// node has no share in the subwindow.
+// putDigit stores one byte of a count of subwindow n, and returns the slot that it used. The parameter ln says which byte of
+// which count. If the slot holds only zeros afterwards, it is freed. If no slot is available, putDigit returns NoSlot, and after
+// a restart the node has no share in the subwindow.
 func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
@@ -112,8 +112,8 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 // slot forward to cover n, or allocates a slot. If both fail, it notes in the header that a record is missing, and returns -1.
 func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
-	// Transfers can still be booked in subwindow n until subwindow g.Last(n). So if n gets no slot, the header must declare the
-	// records incomplete up to that later subwindow.
+	// Transfers can be booked in subwindow n until n+15. So if n gets no slot, the header must declare the records incomplete up
+	// to the start of n+15.
 	reach := g.Begin(g.Last(n))
 	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()

@@ -107,9 +107,8 @@ func (r *recordFile) vacate(slot int32) {
 	r.mu.Unlock()
 }
 
-// compact saves slots. A slot has space for one even-numbered and one odd-numbered window, so if two such windows of b each have
-// a slot to themselves, compact moves them into one. It copies a record before it erases the original, so a crash in between
-// loses nothing.
+// compact merges b's half-empty slots. A slot has space for one even-numbered and one odd-numbered window, so windows 7 and 8 can
+// share one. Each record is copied before the original is erased, so a crash in between loses nothing.
 func (r *recordFile) compact(b *Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
@@ -156,8 +155,8 @@ func (r *recordFile) CopyFrom(restored []Record) {
 	}
 }
 
-// Persist writes the counters of win to the records file. The caller must call it before a client or a peer learns of the change.
-// Windows shorter than roster.RecordedMillis are not recorded.
+// Persist writes the counters of win to the records file. It must be called before a client or a peer learns of the change.
+// Windows shorter than a minute are not recorded.
 //
 // Persist records every change, instead of recording a larger amount in advance. A store to mapped memory is cheap, whereas units
 // that were recorded but not spent would be wasted after a restart.

@@ -21,8 +21,8 @@ type RefusalNote struct {
 // place, so the note there may be another bucket's.
 func (sh *Shard) RefusalSlot(id *rule.BucketID) *RefusalNote { return &sh.refusals[id[9]%refusalSlots] }
 
-// WhyRefused returns the reason why the charge c was refused. lost is true if this node has lost its share. waited is true if the
-// request has waited for a loan without success.
+// WhyRefused returns the reason why the charge c was refused. The parameter lost is true if this node has no share because it
+// cannot prove what it spent. The parameter waited is true if the request has waited in vain for a loan.
 func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool, t rule.Instant, waited bool) rule.Reason {
 	switch {
 	case c.Cost > rule.MaxAtOnce(&c.Rule):

@@ -44,7 +44,8 @@ type hint struct {
 
 func (n *nearby) hint(id *rule.BucketID) *hint { return &n[int(id[13])%len(n)] }
 
-// Get is like Find, but also invalidates the cached result of the last admission (Headroom), so the caller may change the bucket.
+// Get returns the bucket with the given ID for changing, or nil. Unlike Find, it invalidates the cached result of the last
+// admission (Headroom).
 func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	b := sh.Find(id)
 	if b != nil {
@@ -71,7 +72,7 @@ func (sh *Shard) Find(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// getIndexed is like Find, but does not use sh.near, the cache of recently found buckets.
+// getIndexed looks up the ID in the index, and returns the bucket or nil. It unpacks the bucket if necessary.
 func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	e := sh.Lookup(id)
 	if e == nil {
@@ -168,8 +169,8 @@ func (sh *Shard) Forget(b *Bucket) {
 	}
 }
 
-// Pack serializes b into sh.Arena and frees its struct. It returns false, and leaves b as it is, if b.Packable is false or the
-// arena has no space. mono is the current time in monotonic nanoseconds.
+// Pack serializes b into sh.Arena and frees its struct. If packing would lose state or the arena is full, Pack returns false and
+// changes nothing. The parameter mono is the current time in monotonic nanoseconds.
 func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false
@@ -205,16 +206,14 @@ func (tb *Table) Trim(sh *Shard, mono int64) {
 	}
 }
 
-// PackIdle examines up to n buckets in sh.Slab, and packs (serializes) each one that has not been used since its last
-// examination.
+// PackIdle examines up to n buckets in sh.Slab, and packs (serializes) those that were idle since their last examination.
 func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
 	}
 }
 
-// packNext examines the next struct in sh.Slab. If its bucket has not been used since the previous visit, packNext tries to pack
-// it.
+// packNext examines the next bucket in sh.Slab, and tries to pack it if it was idle since its last examination.
 func (tb *Table) packNext(sh *Shard, mono int64) {
 	if sh.trimAt++; sh.trimAt >= len(sh.Slab) {
 		sh.trimAt = 0
@@ -229,7 +228,7 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 	}
 }
 
-// ListDirty marks b as changed, and appends it to the gossip queue kind, such as DirtyUrgent. b must be in sh.Slab, and must not
+// ListDirty marks b as changed, and appends it to the given gossip queue, such as DirtyUrgent. b must be in sh.Slab, and must not
 // be queued already.
 func (sh *Shard) ListDirty(b *Bucket, kind int) {
 	b.Dirty, b.dirtyKind, b.ListAt = true, kind, int32(len(sh.Dirty[kind]))
@@ -279,7 +278,7 @@ func (sh *Shard) All(visit func(b *Bucket)) {
 	}
 }
 
-// Loans returns the number of leases that this node has given out from the token bucket b and that are still open.
+// Loans returns the number of open leases that this node has given out from the token bucket b.
 func (b *Bucket) Loans() int {
 	if b.Tokens == nil || b.Tokens.Loans == nil {
 		return 0

@@ -8,7 +8,8 @@
 //   - The process may die between any two stores to the records file. The records then show at least what the node has spent
 //     and given.
 //
-// Unless a function says otherwise, the caller holds the lock of the shard that it passes, or that the bucket belongs to.
+// Unless a function says otherwise, the caller must hold the lock of the shard or bucket that it passes. A bucket's lock is its
+// shard's lock.
 package table
 
 import (
@@ -46,7 +47,7 @@ type Table struct {
 	SelfHash uint64
 	// Inc is this process's incarnation: a number that rises with each start of the node.
 	Inc uint64
-	// Available is true if the node keeps spending its share beyond the horizon, when it is cut off from the leader.
+	// Available is true if the node keeps spending beyond the horizon while it is cut off (limits.on_isolation = "available").
 	Available bool
 	// Disabled is the set of safeguards that a test has switched off. It is 0 in production.
 	Disabled rule.Safeguards
@@ -60,15 +61,15 @@ type Table struct {
 	MaxPerShard int
 	// UnpackedPerShard is the number of buckets that a shard keeps as structs. If it has more, Trim packs (serializes) idle ones.
 	UnpackedPerShard int
-	// Sweep examines up to n buckets of a locked shard, and frees the buckets whose state no longer matters. The table calls it
-	// when a shard is full. The ledger sets it, because only the algorithms know which buckets can be freed.
+	// Sweep examines up to n buckets of a locked shard, and frees the obsolete ones. The table calls it when a shard is full. The
+	// ledger sets it, because only the algorithms know when a bucket is obsolete.
 	Sweep func(sh *Shard, n int)
 
 	// RanBefore is true if this node has run before, and may have spent or lent units in that earlier process.
 	RanBefore bool
-	// LostThrough is the time, in Unix milliseconds, up to which the records file may be incomplete. If a window began at or
-	// before this time and has no record, an earlier process may still have spent in it. Unless the clock history rules that out,
-	// the window is lost: the node has no share in it. Windows too short to be recorded are treated the same way.
+	// LostThrough is the time up to which the records file may be incomplete, in Unix milliseconds. For a window that began by
+	// then, a missing record proves nothing. So the node has no share in such a window if an earlier process may have been
+	// running during it. Windows too short to be recorded are treated the same way.
 	LostThrough int64
 	// Boot is a hash of the machine's boot ID, which changes with each reboot. The mapped files are valid only under this ID.
 	Boot uint64
@@ -138,7 +139,7 @@ type Shard struct {
 	Mu sync.Mutex
 	// MaxMillis is the latest time at which the shard has acted since the wall clock last jumped, in Unix milliseconds.
 	MaxMillis int64
-	// epoch is the History.EpochNumber under which MaxMillis was set. That number rises with each jump of the wall clock.
+	// epoch identifies the period between two jumps of the wall clock (History.EpochNumber) in which MaxMillis was set.
 	epoch uint64
 	// Closed is true once the limiter is closed. The shard must then neither decide nor write records.
 	Closed bool
@@ -163,30 +164,29 @@ type Shard struct {
 	Pledges   map[PledgeKey]Pledge
 	// SweepAt is the index in Slab at which Table.Sweep continues its search for buckets to free.
 	SweepAt int
-	// trimAt is the index in Slab that packNext examined last.
+	// trimAt is the index in Slab at which the search for idle buckets to pack last stopped.
 	trimAt int
-	// crowded counts the new buckets that found the shard full since evictIdle last freed a bucket.
+	// crowded counts the attempts to make space in the full shard since the last successful one.
 	crowded uint
 	// SweepBlock is the address in Arena at which the search for packed buckets to free continues.
 	SweepBlock block
-	// DirtyBlock holds the address in Arena at which gossip continues its search for changed buckets. It has one address for each
-	// gossip queue (DirtyUrgent, DirtyNormal, DirtyTokens).
+	// DirtyBlock holds, for each gossip queue, the address in Arena at which the search for changed buckets continues.
 	DirtyBlock [dirtyKinds]block
-	// Dirty holds the three gossip queues (DirtyUrgent, DirtyNormal, DirtyTokens). Each holds the Slab indexes of buckets whose
-	// changes have not been sent to the peers yet. Changed packed buckets are marked in Arena instead.
+	// Dirty holds the three gossip queues (DirtyUrgent, DirtyNormal, DirtyTokens). A queue lists the Slab indexes of buckets with
+	// unsent changes. Packed buckets with unsent changes are marked in Arena instead.
 	Dirty [dirtyKinds][]int32
 	// Borrowers holds the Slab indexes of the token buckets that have borrowed tokens. An index may refer to a bucket that has
 	// since been removed.
 	Borrowers []int32
-	// ForgotMono is the latest refill time (Tokens.At) of any token bucket that was removed from the shard. A new token bucket
-	// refills only from this time on, so a bucket that is removed and created again cannot refill twice for one period.
+	// ForgotMono is the latest monotonic time up to which any removed token bucket had been refilled. A new token bucket refills
+	// only from this time on. Otherwise a bucket could be removed, created again, and refilled twice for one period.
 	ForgotMono int64
 	// Buf is a reusable buffer for packing.
 	Buf []byte
 	// Scratch is the struct into which Open decodes packed buckets.
 	Scratch  *Bucket
 	refusals [refusalSlots]RefusalNote
-	// over holds the milliunits by which the auditor has found the limit exceeded in each window. It is nil until the first find.
+	// over holds each window's excess over its limit, in milliunits, as found by the auditor. It is nil until the first excess.
 	over map[AuditKey]int64
 }
 
@@ -218,11 +218,11 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 	}
 }
 
-// Obtain returns the bucket with the given ID, and creates it if necessary. If the shard has no capacity for the bucket, Obtain
-// returns its overflow bucket instead. If no overflow bucket is available either, Obtain returns nil.
+// Obtain returns the bucket with the given ID, and creates it if necessary. If the shard is full, Obtain returns the shared
+// overflow bucket instead, or nil if that cannot be created either.
 //
-// remote is true if a peer's packet needs the bucket. In that case, Obtain leaves the last eighth of the capacity to local
-// requests, and returns nil instead of an overflow bucket.
+// The parameter remote is true if a peer's packet needs the bucket. Such a call may fill only seven eighths of the shard, and
+// returns nil instead of an overflow bucket.
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool) *Bucket {
 	if b := sh.Get(id); b != nil {
 		return b
@@ -284,8 +284,8 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 		}
 		// This charge needs no record, because a restart repeats it from the overflow bucket's record.
 		//
-		// b may also have spent in a fixed window before a restart, while the records file was full. The amount is unknown, so
-		// lostWindow takes away the node's share of such a window.
+		// The node may also have spent in this fixed window of b before a restart, while the records file was full. The amount is
+		// unknown, so the window is then marked as lost, and the node has no share in it.
 		//
 		// In a sliding window, b may have a count already. A crash may have left that count too low, so the greater one is used.
 		own := b.Open(w.N)
@@ -293,7 +293,7 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 	}
 }
 
-// overflowBucket returns the overflow bucket that stands in for the bucket with the given ID, and creates it if necessary. It
+// overflowBucket returns the shared bucket that counts for the given ID while the shard is full, and creates it if necessary. It
 // returns nil if the shard already has OverflowsPerShard other overflow buckets. Sharing a counter can only make a client reach
 // its limit sooner, never later.
 func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {

@@ -12,8 +12,8 @@ import (
 // full. So the bound above still holds, with the highest limit and burst that were in force.
 //
 // A small burst is divided among the nodes in milliunits, not in whole tokens: of a burst of 1, three nodes hold about 333 each.
-// With whole tokens, one node would hold the burst and would need the whole rate, so the split of the rate would depend on the
-// burst. While the nodes disagree about the burst, their rates could then add up to more than the limit.
+// With whole tokens, one node would hold that burst and need the whole rate. So the split of the rate would depend on the burst.
+// While the nodes disagree about the burst, their rates could then add up to more than the limit.
 type Tokens struct {
 	// Content is the amount of tokens that this node holds, in milliunits (thousandths of a token).
 	Content int64
@@ -26,8 +26,8 @@ type Tokens struct {
 	Limit int64
 	// Burst is the rule's burst at the last refill, in units.
 	Burst int64
-	// Spent is true if tokens that were spent or lent may not have been refilled yet. If it is false, the bucket is equivalent to
-	// a newly created bucket.
+	// Spent is true if the bucket may not have refilled yet after spending or lending. If it is false, the bucket is like a new
+	// one.
 	Spent bool
 	// SpentAt is the latest time at which tokens were spent or lent, in monotonic nanoseconds. It is valid if Spent is true.
 	SpentAt int64
@@ -40,15 +40,15 @@ type Tokens struct {
 	Due int64
 	// Missing is this node's capacity minus Content, in milliunits.
 	Missing int64
-	// Filled is the sum of all decreases of Missing, in milliunits. It limits refunds, which may only raise Content to what the
-	// bucket would hold if the units had never been spent. For example, a request takes 5 tokens from a full bucket, and 3 are
+	// Filled is the total of milliunits by which the bucket has come closer to full (all decreases of Missing). It limits
+	// refunds, so that tokens are not returned twice. For example, a request takes 5 tokens from a full bucket, and 3 are
 	// refilled. A refund then returns only 2.
 	Filled int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64
-	// Generation is the number of the latest reset after which this bucket was emptied. A reset counts requests under a temporary
-	// ID for a while. This bucket misses that spending, so it is emptied once when its own ID comes back into use (see
-	// underCurrentName in package tokenbucket).
+	// Generation identifies the latest reset for which this bucket was emptied. After a reset, requests are counted under a
+	// temporary ID for a while. This bucket does not see that spending, so it is emptied once when its own ID comes back into
+	// use.
 	Generation uint64
 	// Counted is the number of units admitted since CountFrom. The auditor uses it (see tokenbucket/audit.go).
 	Counted int64
@@ -59,8 +59,7 @@ type Tokens struct {
 	Loans *TokenLoans
 }
 
-// TokenLoans holds a token bucket's state about peers. It is a separate struct because a bucket that only this node uses does not
-// need it.
+// TokenLoans holds a token bucket's state about peers. It is a separate struct, so that purely local buckets stay small.
 type TokenLoans struct {
 	// In holds the leases that this node has borrowed.
 	In []Lease
@@ -96,8 +95,8 @@ func (tk *Tokens) EnsureLoans() *TokenLoans {
 	return tk.Loans
 }
 
-// Level holds a peer's last report on its portion of a token bucket, and the state of the asks (requests for a lease) between
-// this node and that peer. A report helps to choose whom to ask. It never gives this node a right to spend.
+// Level holds a peer's last report on its portion of a token bucket. It also tracks the requests for a lease between this node
+// and that peer. A report helps to choose whom to ask. It never gives this node a right to spend.
 type Level struct {
 	// Content is the amount of tokens that the peer reported holding, in milliunits.
 	Content int64
@@ -107,7 +106,7 @@ type Level struct {
 	Inc uint64
 	// Seq is the sequence number of the packet that carried the report. It is 0 if the peer has not reported yet.
 	Seq uint64
-	// AskSeq is the sequence number of the open ask: this node's unanswered request for a lease from the peer. 0 means none.
+	// AskSeq is the sequence number of this node's unanswered request for a lease from the peer, or 0 if there is none.
 	AskSeq uint64
 	// AskMono is when the unanswered request for a lease was first sent, in monotonic nanoseconds. The lease's duration counts
 	// from this time.
@@ -121,7 +120,7 @@ type Level struct {
 	// Replaced is the sequence number of an unanswered request for a lease that a newer request has replaced. If a lease still
 	// arrives for the old request, this node gives it back.
 	Replaced uint64
-	// ServedInc is the incarnation of the peer's process that sent the request ServedSeq.
+	// ServedInc is the peer's incarnation (the number of its start) in the last request that this node answered.
 	ServedInc uint64
 	// ServedSeq is the sequence number of the peer's newest request for a lease that this node has answered. A request with a
 	// lower number is a late duplicate.
@@ -131,7 +130,7 @@ type Level struct {
 	// Counted is the number of units that the peer reported to have admitted, or 0 if that is unknown. The auditor uses it (see
 	// tokenbucket/audit.go).
 	Counted int64
-	// CountFrom is the earliest time at which the peer can have begun to count Counted, in this node's monotonic nanoseconds.
+	// CountFrom is the earliest possible start of the period that Counted covers, in this node's monotonic nanoseconds.
 	CountFrom int64
 	// Denied counts how many times in a row the peer denied a lease. Each denial lengthens the pause before it is asked again.
 	Denied uint8
@@ -139,8 +138,9 @@ type Level struct {
 	Peer uint16
 }
 
-// Merge stores a peer's report that it holds content milliunits. inc and seq identify the packet, which arrived at the monotonic
-// time mono. If the report is not newer than the stored report, Merge ignores it and returns false.
+// Merge stores a peer's report on its tokens. The parameter content is the reported amount in milliunits. The parameters inc and
+// seq identify the packet, and mono is its monotonic arrival time. Merge returns false, and changes nothing, unless the report is
+// newer than the stored one.
 func (k *Level) Merge(content int64, inc, seq uint64, mono int64) bool {
 	if inc < k.Inc || inc == k.Inc && seq <= k.Seq {
 		return false
@@ -149,8 +149,8 @@ func (k *Level) Merge(content int64, inc, seq uint64, mono int64) bool {
 	return true
 }
 
-// AskPending reports whether this node has asked the peer for a lease so recently that the answer may still be on the way. mono
-// is the current time in monotonic nanoseconds.
+// AskPending reports whether the peer's answer to a recent request for a lease may still be on the way. The parameter mono is the
+// current time in monotonic nanoseconds.
 func (k *Level) AskPending(mono int64) bool {
 	return k.AskSeq != 0 && mono-k.AskSent < AskAgainNanos
 }

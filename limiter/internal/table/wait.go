@@ -21,11 +21,11 @@ const (
 	// borrowTrips is the number of round trips for which a request waits for a loan on a slow network. Borrowing the last units
 	// can take this many round trips while several nodes compete for them.
 	borrowTrips = 9
-	// subwindowTrips is the number of round trips for which a request with an extended wait tries to borrow in one subwindow
-	// before it moves to the next. Moving sooner would abandon loans that are merely slow.
+	// subwindowTrips is the number of round trips after which a long-waiting request may move on to the next subwindow. Moving
+	// sooner would abandon loans that are merely slow.
 	subwindowTrips = 5
-	// maxRounds is the number of times that a request may ask the peers at once when an answer wakes it. After that, it asks only
-	// when its timer fires.
+	// maxRounds limits how often a waiting request asks the peers again immediately after an answer. After that many rounds, it
+	// asks only when its timer fires.
 	maxRounds = 32
 	// MaxWaiters is the most requests that can wait for one bucket. Further requests are refused at once.
 	MaxWaiters = 4096
@@ -38,12 +38,12 @@ type waitTimer struct {
 	retriedAt int64
 	// total is how long the request has waited altogether.
 	total int64
-	// prompt is the time waited while the peers answered promptly. The request gives up when it reaches the result of short. It
-	// returns to 0 whenever the wait is extended, for example because an answer is overdue.
+	// prompt is the time waited while the peers answered promptly. The request gives up when this time reaches 18 ms, or more on
+	// a slow network. It starts again at 0 whenever the wait is extended, for example because an answer is overdue.
 	prompt int64
-	// Borrowed is this request's portion of the milliunits that the node has borrowed since the wait began or was last extended.
+	// Borrowed is this request's portion of the node's new leases, in milliunits. It starts again at 0 when the wait is extended.
 	Borrowed int64
-	// overdueAt is when a peer's answer for any of the request's buckets was last found overdue, as known at the last try.
+	// overdueAt is the latest time at which an answer for one of the request's buckets was found overdue. Each try updates it.
 	overdueAt int64
 	// Trips counts the consecutive round trips that the request has waited in its current subwindow.
 	Trips int
@@ -57,8 +57,8 @@ type waitTimer struct {
 	trip atomic.Int64
 }
 
-// Retried updates the timer after a try that leaves the request waiting. mono is the monotonic time of the try. overdueAt is when
-// an answer for one of the request's buckets was last found to be overdue.
+// Retried updates the timer after a try that leaves the request waiting. The parameter mono is the monotonic time of the try. The
+// parameter overdueAt is when an answer for one of the request's buckets was last found overdue.
 func (w *Waiter) Retried(mono, overdueAt int64) {
 	if !w.Waited {
 		w.waitTimer = waitTimer{retriedAt: mono, overdueAt: overdueAt}
@@ -97,17 +97,17 @@ func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
 	}
 }
 
-// AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. Without this record, a waiting
-// request could overlook the delay. It checks only the messages that are still unanswered when it retries, and a message that was
-// sent again does not look old.
+// AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. A waiting request could
+// otherwise overlook the delay: at each retry it sees only unanswered messages, and a resent message does not look old.
 func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
 	if b.Ask.Queued > 0 && tb.Disabled&(rule.AwaitOverdue|rule.NoteLateAnswers) == 0 {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
 
-// AnsweredAfter records that a peer answered for b in time, after trip nanoseconds. On a slow network, b's waiting requests may
-// then wait for borrowTrips such round trips instead of shortWait, but only if their client seems to stay within its limit.
+// AnsweredAfter records that a peer answered for b in time, after a round trip of trip nanoseconds. On a slow network, this lets
+// b's waiting requests wait for nine round trips: 45 ms instead of 18 ms if a trip takes 5 ms. The longer wait applies only if
+// the client seems to stay within its limit.
 func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
 	if borrowTrips*trip <= shortWait || tb.Disabled&rule.AwaitRoundTrips != 0 || !tb.WithinLimit(b, t) {
 		return
@@ -120,17 +120,17 @@ func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
 	}
 }
 
-// NoteBorrowed divides the milliunits of a new lease evenly among the Borrowed counters of b's waiting requests. If a request has
-// received half of its cost when its wait runs out, the wait starts again. Tokens count again if the node passes them to a
-// competing node and borrows them back. So while nodes compete, only the overall limit roster.LongWait ends the wait.
+// NoteBorrowed credits each of b's waiting requests with an equal part of a new lease. The parameter lent is in milliunits. If a
+// request has received half of its cost when its wait runs out, the wait starts again. Tokens count again if the node passes them
+// to a competing node and borrows them back. So while nodes compete, only the overall limit of half a second ends the wait.
 func (b *Bucket) NoteBorrowed(lent int64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		w.Borrowed += lent / int64(b.Ask.Queued)
 	}
 }
 
-// CountTrip counts a peer's answer as a round trip for the requests that wait in subwindow n. askSeq is the sequence number of
-// the message that was answered. Messages that were in flight at the same time count as one round trip.
+// CountTrip counts a peer's answer as a round trip for the requests that wait in subwindow n. The parameter askSeq is the
+// sequence number of the answered message. Messages that were in flight at the same time count as one round trip.
 func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		if w.Subwindow == n && askSeq > w.tripFrom {
@@ -163,15 +163,14 @@ type ask struct {
 	// Missed is true if a peer lent fewer units than its last report had suggested. The reports are then out of date, so the next
 	// attempt to borrow also fetches fresh counters from the peers.
 	Missed bool
-	// FailedSearches counts the consecutive searches that brought nothing. In a search, the node asks all peers because units
-	// seem to be free in the cluster, but no peer reports any to spare (see window/stranded.go).
+	// FailedSearches counts the consecutive searches that brought nothing. A search asks all peers for a loan. It is made when
+	// the cluster seems to have free units, but no peer reports any (see window/stranded.go).
 	FailedSearches uint8
-	// SearchedAt is when the node last began a search, in which it asks all peers for units that none of them reports.
+	// SearchedAt is when the node last asked all peers in search of unreported free units.
 	SearchedAt int64
-	// SearchFrom is the earliest time at which the node may next search, that is, ask all peers for units that none reports.
+	// SearchFrom is the earliest time at which the node may again ask all peers in search of unreported free units.
 	SearchFrom int64
-	// RepeatFrom limits how often this node sends its transfer totals again when a peer searches for missing units. It is the
-	// earliest time for the next repetition.
+	// RepeatFrom is the earliest time at which this node may again resend its loan totals to a peer that searches for lost units.
 	RepeatFrom int64
 }
 
@@ -186,15 +185,15 @@ type Waiter struct {
 	Woken bool
 	// Waited is true once the request has been queued at a bucket.
 	Waited bool
-	// LongWait is true if the request may wait up to roster.LongWait even though the peers answer promptly. This is so if the node
+	// LongWait is true if the request may wait up to half a second even though the peers answer promptly. This is so if the node
 	// has no share in the window (see window/noshare.go), or if the request waits for a pledge.
 	LongWait bool
 	// Cost is the number of milliunits that the request needs from the bucket at which it is queued.
 	Cost int64
 	// Subwindow is the number of the subwindow in which the request waits.
 	Subwindow int64
-	// Millis is the time for which the request is charged, in Unix milliseconds. It is the arrival time, unless
-	// window.Windows.MoveOn has moved the request to a later subwindow.
+	// Millis is the time at which the request counts, in Unix milliseconds. It is the arrival time, unless the request has moved
+	// on to a later subwindow while waiting.
 	Millis int64
 	// Rounds counts the tries in which the request has asked peers for a loan.
 	Rounds int
