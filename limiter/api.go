@@ -49,7 +49,7 @@ type (
 	Reset = rule.Reset
 	// Leave records that a node has left the cluster permanently, and which node has inherited its shares.
 	Leave = rule.Leave
-	// Bequest describes a handoff, which is the list of spending that a leaving node writes for the heir to its shares.
+	// Bequest describes a handoff: the list that tells a leaving node's heir what the node has spent.
 	Bequest = roster.Bequest
 	// Pledge is a node's promise to take no more than Units from its share of a bucket in one window.
 	Pledge = rule.Pledge
@@ -68,9 +68,9 @@ const (
 // MaxPacket is the maximum length in bytes of a packet that the limiter sends.
 const MaxPacket = rule.MaxPacket
 
-// PacketNumber returns the sender's incarnation (the number of its process, which rises with each start) and the sequence number
-// of a packet. A sender never uses the same pair twice, and both numbers only rise. ok is false if the bytes are not a packet of
-// this protocol version.
+// PacketNumber returns the two numbers that identify a packet. The result incarnation counts the sender's starts, and the result
+// sequence counts its packets. Both numbers only rise, and a sender never uses the same pair twice. The result ok is false if the
+// bytes are not a packet of this protocol version.
 //
 // A transport can use the numbers to detect replayed packets. The limiter itself tolerates replays.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
@@ -97,9 +97,9 @@ type (
 	Total = ledger.Total
 )
 
-// Sum combines the explanations of one bucket that the nodes gave at about the same time. The result is exact if parts has an
-// explanation from every node. For a fixed window, Sum skips the explanations that describe a different window than parts[0].
-// cost is the cost of the next request, in units.
+// Sum adds up the nodes' views of one bucket, taken at about the same time. The result is exact if the slice parts has a view
+// from every node. For a fixed window, Sum skips views of a different window than that of parts[0]. The parameter cost is the
+// next request's cost in units.
 func Sum(parts []Explanation, cost int64) Total { return ledger.Sum(parts, cost) }
 
 // The reasons for Refused.
@@ -130,8 +130,8 @@ const (
 var (
 	// ErrConfig is returned by Open for an invalid Config. A retry does not help.
 	ErrConfig = rule.ErrConfig
-	// ErrDamaged is returned by Open if the file limits.mark, which holds the high-water mark, is unreadable, or is missing
-	// although records of spending exist. Without the mark, the node cannot know in which windows it has spent. Remove the
+	// ErrDamaged is returned by Open if the file limits.mark is unreadable, or is missing although records of spending exist.
+	// That file holds the high-water mark. Without the mark, the node cannot know in which windows it has spent. Remove the
 	// limiter's files only after all those windows have ended.
 	ErrDamaged = rule.ErrDamaged
 	// ErrInUse is returned by Open if another process holds the directory.

@@ -13,10 +13,10 @@ const (
 	// sweepRounds is the number of gossip rounds between two sweeps, which free expired buckets. If sweepRounds rounds in a row
 	// have no work, the gossip goroutine becomes idle.
 	sweepRounds = 4
-	// idleRounds is the number of gossip intervals for which the idle gossip goroutine sleeps at a time.
+	// idleRounds is the length of one sleep of the idle gossip goroutine, in gossip intervals.
 	idleRounds = 10
-	// maxIdleSleep is the longest sleep of the idle gossip goroutine. This goroutine sends the heartbeats, so it must wake well
-	// within window.MaxHolderSilence. After a silence of that length, peers no longer expect this node to answer.
+	// maxIdleSleep is the longest sleep of the idle gossip goroutine. The goroutine must wake in time to send heartbeats, because
+	// peers stop expecting answers from a node that is silent for a second (window.MaxHolderSilence).
 	maxIdleSleep = time.Duration(window.MaxHolderSilence / 2)
 )
 
@@ -108,8 +108,8 @@ func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
 	}
 }
 
-// tidy calls sweep for the given number of elapsed gossip intervals. It reports whether gossip must continue at full pace even
-// without new requests, for example because updates are still unsent.
+// tidy frees expired buckets. The parameter intervals is the number of gossip intervals since the last call. The result busy is
+// true if gossip must not slow down yet, for example because updates are still unsent.
 func (l *Limiter) tidy(intervals int) (busy bool) {
 	return l.sweep(intervals) || !l.ledger.Steady(l.instant())
 }
@@ -147,9 +147,11 @@ func (l *Limiter) tick() {
 }
 
 // sweep examines a few buckets of each shard. It audits them, frees the expired ones, and packs (serializes) the idle ones to
-// save memory. It logs an error if the auditor has found a limit exceeded. sweep reports whether any update is still unsent. The
-// parameter intervals is the number of gossip intervals since the last sweep. The work grows with that number, so that every
-// bucket is examined about once a minute and no lock is held for long.
+// save memory. It logs an error if the auditor has found a limit exceeded. The result unsent is true if any update still waits
+// for gossip.
+//
+// The parameter intervals is the number of gossip intervals since the last sweep. The work is proportional to that time, so every
+// bucket is examined about once a minute. No lock is held for long.
 func (l *Limiter) sweep(intervals int) (unsent bool) {
 	now := l.instant()
 	var over uint64

@@ -22,9 +22,9 @@ func (l *Limiter) Census() []byte {
 	return nil
 }
 
-// TakeCensus restores the tokens that token buckets have lost through changes of the roster. It collects each node's spend
-// summary, which says when the node last spent from each bucket. A bucket from which no node has spent for long enough must be
-// full. TakeCensus reports whether nothing is left to do. Call it about once a second, from one goroutine.
+// TakeCensus refills the token buckets that lost tokens through a change of the roster. It collects a summary from each node of
+// when the node last spent from each bucket. A bucket that was unused for long enough must be full. TakeCensus reports whether
+// nothing is left to do. Call it about once a second, from one goroutine.
 //
 // If TakeCensus needs summaries, it calls the function ask. Within ten seconds, that function must call Census on all other nodes
 // and pass their answers to add, one at a time.
@@ -48,9 +48,11 @@ func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) boo
 	return l.ledger.Tokens.EndSummary(l.instant(), summary, running)
 }
 
-// StoreCensus durably stores the spend summary of a leaving node, which says when that node last spent from its token buckets.
-// leaver is the node's ID, and b is what its Census returned after its Leave. From then on, this node's own Census also covers
-// the leaver's spending. StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
+// StoreCensus durably stores a leaving node's summary of when it last spent from its token buckets. The parameter leaver is that
+// node's ID. The parameter b is the result of Census on that node, called after Leave. From then on, this node's own summary also
+// covers the leaving node's spending.
+//
+// StoreCensus returns ErrBequest, ErrLeaving or a file error if it fails.
 func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -65,7 +67,8 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(summary))
 }
 
-// loadSummary reads the file that StoreCensus wrote before this node's last restart, if the file exists.
+// loadSummary reads the file that StoreCensus wrote, if it exists. The file says when departed nodes last spent from their token
+// buckets.
 func (l *Limiter) loadSummary() error {
 	if l.cfg.Dir == "" {
 		return nil

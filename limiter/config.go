@@ -28,8 +28,8 @@ type Config struct {
 	// Dir is the directory for the limiter's files, such as the records of spending. The directory must exist. If it holds none
 	// of the limiter's files, the limiter assumes that the node has never run before, unless Incarnation is above 1.
 	//
-	// If Dir is "", nothing is stored. With an Incarnation above 1, the node then has no share in the windows that are already
-	// open, because it cannot know what it spent in them before the restart.
+	// If Dir is "", nothing is stored. After a restart (an Incarnation above 1), such a node does not know what it has spent. So
+	// it has no share in the windows that are already open.
 	Dir string
 	// BootID identifies the current boot of the machine. A reboot can lose unsynced writes, so the limiter trusts records from an
 	// earlier boot only if Close has synced them. If BootID is "", the limiter reads it from the operating system.

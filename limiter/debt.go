@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Spend charges units that have been used already, such as the tokens of a language model's answer. The cost may exceed the
-// limit. If the bucket cannot pay the whole cost now, the rest becomes a debt. All nodes then refuse the bucket's requests until
-// the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt, because it could never pay.
+// Spend charges a bucket for units that were already used, such as the tokens of a language model's answer. The cost may exceed
+// the limit. If the bucket cannot pay the whole cost now, the rest becomes a debt. All nodes then refuse the bucket's requests
+// until the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt, because it could never pay.
 //
 // The charge cannot be refunded. Spend may wait for loans from peers, several times as long as Take.
 //

@@ -44,8 +44,8 @@ func (l *Limiter) load(lc *table.Config) error {
 }
 
 // loadFiles chooses the incarnation (the number of this process) and writes it to disk. It then maps the records file and the
-// token buckets' file into memory. l.highWater must be open. fresh is true if the high-water mark's file did not exist before
-// this start.
+// token buckets' file into memory. l.highWater must be open. The parameter fresh is true if the high-water mark's file did not
+// exist before this start.
 func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	highWater := l.highWater
 	switch {
@@ -68,14 +68,14 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	}
 	for i := range lc.Past {
 		if epoch := &lc.Past[i]; epoch.Boot == clock.BootUnnamed && lc.LostThrough < epoch.To {
-			// An older version stored this epoch (a period without a jump of the wall clock) without a boot ID. The records are
-			// still valid for that period, so the epoch counts as part of the current boot.
+			// An epoch is a period in which the wall clock did not jump. An older version stored this epoch with no boot ID. The
+			// records still cover the period, so it counts as part of the machine's current boot.
 			epoch.Boot = lc.Boot
 		}
 	}
 	if fresh && len(lc.Restored) > 0 {
-		// The high-water file was removed, but the records were not. The node would number its processes from 1 again, so it
-		// would accept old loans that were made to the earlier process 1.
+		// The high-water file was removed, but the records were not. That file counts the node's starts, so the count would begin
+		// at 1 again. Loans name their receiver by this count, so the node would accept old loans a second time.
 		return errors.Join(ErrDamaged, lc.Records.Unmap())
 	}
 	// Store the incarnation (the number of this process) before the node acts, so that no later process reuses the number.
@@ -95,9 +95,9 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	return nil
 }
 
-// unknownPast returns the period in which a node may have spent, if the node has run before but has no files. The period covers
-// all of the past. It also reaches a few seconds into the future, because the lost high-water mark was ahead of the clock, and
-// because clocks differ.
+// unknownPast returns the period in which a restarted node without files may have spent. The period covers all of the past and
+// the next few seconds. It includes those seconds because the lost high-water mark was ahead of the clock, and because clocks
+// differ.
 func (l *Limiter) unknownPast() []clock.Epoch {
 	now := l.clock().Add(table.HighWaterLead + 2*l.cfg.MaxClockSkew).UnixMilli()
 	return []clock.Epoch{{From: clock.LongAgo, To: now, Ended: now, Boot: clock.BootUnknown}}
@@ -118,8 +118,8 @@ func (l *Limiter) raiseHighWater() error {
 	return nil
 }
 
-// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also drops the clock epochs (periods
-// without a jump of the wall clock) that no longer matter. The goroutine runs until Close.
+// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also forgets old jumps of the wall
+// clock that no longer matter. The goroutine runs until Close.
 func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
 	failing := false

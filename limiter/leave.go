@@ -20,10 +20,11 @@ import (
 const (
 	// handoffPrefix begins the name of a handoff's file. The handoff's SHA-256 follows in hexadecimal.
 	handoffPrefix = "limits.list-"
-	// maxStored is the maximum number of handoffs that this node stores before the log has confirmed it as their heir.
+	// maxStored is the maximum number of unconfirmed handoffs that this node stores. A handoff is confirmed once the log names
+	// this node as the heir.
 	maxStored = 16
-	// handoffKeepMillis is how long a handoff's file is kept after the node that wrote it stopped spending. It is twice the
-	// longest window, so that every window in the handoff has ended, and the following window too.
+	// handoffKeepMillis is how long a handoff's file is kept after its writer has stopped spending. It is twice the longest
+	// window. By then, each window in the handoff has ended, and so has the window after it.
 	handoffKeepMillis = 2 * calendar.MaxSeconds * 1000
 	// entriesPerBucket limits the size of a handoff. This node accepts at most entriesPerBucket × Config.MaxBuckets entries.
 	entriesPerBucket = 2 * table.RingLen
@@ -66,8 +67,8 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 }
 
 // StoreBequest reads a leaving node's handoff from r, and stores it durably. The parameter leaver is that node's ID, and the
-// parameter list is the handoff's SHA-256 (Bequest.List). The handoff takes effect when SetState receives a Leave that has this
-// SHA-256 and names this node as the heir. Storing a handoff twice is harmless.
+// parameter list is the handoff's SHA-256 (Bequest.List). The handoff takes effect once the replicated state names this node as
+// its heir. Storing a handoff twice is harmless.
 //
 // StoreBequest returns ErrLeaving, ErrBequest or a file error if it fails, and ErrConfig if Config.Dir is empty.
 func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {
@@ -112,8 +113,8 @@ func (l *Limiter) handoffPath(sum [32]byte) string {
 	return filepath.Join(l.cfg.Dir, handoffPrefix+hex.EncodeToString(sum[:]))
 }
 
-// loadHandoffs reads the handoffs that earlier processes stored. It logs and skips a handoff that cannot be read. This node then
-// does not know what the departed node spent, so it leaves that node's share unused in the windows that the handoff covered.
+// loadHandoffs reads the handoffs that earlier processes stored. It logs and skips an unreadable handoff. The departed node's
+// spending is then unknown, so its share of the affected windows stays unused.
 func (l *Limiter) loadHandoffs() error {
 	if l.cfg.Dir == "" {
 		return nil
@@ -158,8 +159,8 @@ func (l *Limiter) loadHandoff(path string, want [32]byte) (*roster.Handoff, erro
 	return handoff, err
 }
 
-// pruneHandoffs removes the obsolete handoffs and their files. A handoff is obsolete if all its windows have ended, or if the log
-// has confirmed a different heir or a different handoff for the same leaving node. now is in Unix milliseconds.
+// pruneHandoffs removes the obsolete handoffs and their files. A handoff is obsolete if all its windows have ended. It is also
+// obsolete if the log names another heir or another handoff for the leaving node. The parameter now is in Unix milliseconds.
 func (l *Limiter) pruneHandoffs(leaves []Leave, now int64) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()

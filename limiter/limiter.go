@@ -42,9 +42,9 @@ import (
 const (
 	// highWaterEvery is how often the high-water mark is raised.
 	highWaterEvery = 2 * time.Second
-	// packEach is the number of buckets that each shard examines per gossip interval, to pack (serialize) the idle ones and save
-	// memory. At this rate, each bucket of a full shard is examined every four seconds. So a client that calls every second or
-	// two never looks idle.
+	// packEach is the number of buckets that each shard checks for idleness per gossip interval. Idle buckets are packed
+	// (serialized) to save memory. At this rate, each bucket of a full shard is examined every four seconds. So a client that
+	// calls every second or two never looks idle.
 	packEach = 2
 )
 
@@ -79,8 +79,7 @@ type Limiter struct {
 	transferBytes, transferPackets atomic.Uint64
 	bytesIn, packetsIn             atomic.Uint64
 	recent                         recent
-	// overadmitted is the total amount admitted beyond the limits, in milliunits, as of the last log message about it. Only
-	// gossipLoop uses it.
+	// overadmitted is the total excess over the limits that has been logged so far, in milliunits. Only gossipLoop uses it.
 	overadmitted uint64
 	// overLogged is when an exceeded limit was last logged, in monotonic nanoseconds. Only gossipLoop uses it.
 	overLogged int64
@@ -113,8 +112,8 @@ func Open(cfg Config) (*Limiter, error) {
 	l.ledger = ledger.New(lc)
 	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip}
 	if lc.Tokens != nil && lc.Tokens.Continued {
-		// Tokens that this node lent before its restart may still be in use, so its token buckets count as empty until those
-		// leases have ended. Wait here, instead of refusing the first requests.
+		// Peers may still hold tokens that this node lent before its restart. Until those leases have ended, its token buckets
+		// count as empty. Wait here, instead of refusing the first requests.
 		time.Sleep(time.Duration(l.ledger.Tokens.EmptyUntil - l.instant().Mono))
 	}
 	if l.highWater != nil && l.highWater.Leaving {
@@ -132,8 +131,8 @@ func Open(cfg Config) (*Limiter, error) {
 	return l, nil
 }
 
-// instant returns the current wall-clock and monotonic times. One call of time.Now provides both. Config.Clock replaces only the
-// wall-clock time, because Config.Clock may jump.
+// instant returns the current wall-clock and monotonic times. One call of time.Now provides both. A custom Config.Clock may jump,
+// so it replaces only the wall-clock time.
 func (l *Limiter) instant() rule.Instant {
 	now := time.Now()
 	mono := l.monotonic.At(l.monotonic.Split(now))
@@ -151,10 +150,10 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 
 // Take decides one request. It applies either all of the charges or none, and fills verdicts, which must be as long as charges.
 // It returns the worst of the verdicts' outcomes: Undecided is worse than Refused, and Refused is worse than Admitted. Take also
-// stores in charges the data that Refund needs.
+// modifies the elements of charges, so that Refund can undo them.
 //
 // Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms, or
-// for nine round trips on a slow network. The wait can last up to half a second in three cases: a live peer's answer is overdue,
+// for nine round trips on a slow network. In three cases it can wait up to half a second: a live peer's answer is overdue,
 // borrowed tokens keep arriving, or this node has no share in the window.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.collector.Debts.MayCover(charges, verdicts) {
@@ -188,7 +187,7 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	return outcome
 }
 
-// takeCharge is like take for a single charge. l.collector calls it to pay debts, the unpaid parts of Spend's charges.
+// takeCharge decides a single charge without checking the bucket for debts. It is used to pay those debts.
 func (l *Limiter) takeCharge(c Charge) Verdict {
 	var verdicts [1]Verdict
 	l.take([]Charge{c}, verdicts[:])
@@ -199,9 +198,9 @@ func (l *Limiter) takeCharge(c Charge) Verdict {
 // or modifies it, so all requests can share it.
 var probe = table.Waiter{Probe: true}
 
-// TryTake is like Take, but never waits. wouldWait is true if the request needs a loan, and the peers have reported enough spare
-// units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless. The caller can
-// then call Take to decide the request.
+// TryTake is like Take, but never waits. The result wouldWait is true if the request needs a loan, and the peers have reported
+// enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
+// The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
@@ -243,9 +242,8 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
 }
 
-// Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. charges must be
-// the slice that was passed to Take, or hold copies of its elements that were made after Take. A second Refund of the same
-// elements does nothing.
+// Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. Pass the same
+// slice as to Take, or a copy made after Take has returned. A second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.Refund(charges)
 	l.wakeGossip()
@@ -266,8 +264,8 @@ func (l *Limiter) SetState(s State) {
 	l.pruneHandoffs(s.Leaves, min(l.instant().Millis, s.HorizonMillis))
 }
 
-// Receive processes a packet from a peer. from is the peer's node ID. Receive does not retain packet, and does not block on the
-// network.
+// Receive processes a packet from a peer. The parameter from is the peer's node ID. Receive does not retain packet, and does not
+// block on the network.
 func (l *Limiter) Receive(from string, packet []byte) {
 	l.packetsIn.Add(1)
 	l.bytesIn.Add(uint64(len(packet)))
@@ -297,7 +295,7 @@ func (l *Limiter) Close() error {
 }
 
 // Explain returns the state of a bucket on this node, and changes nothing. If rule.Window is 0, Explain uses the rule that this
-// node last used for the bucket. ok is false if the node remembers no such rule, or if the rule is invalid.
+// node last used for the bucket. The result ok is false if the node remembers no such rule, or if the rule is invalid.
 func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
 	if rule.Window == 0 {
 		rule = l.collector.Debts.Rule(bucket)

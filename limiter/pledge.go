@@ -8,9 +8,9 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// ResumePledges gives the limiter all pledges that this node committed to the log before its restart. The caller must read
-// horizonMillis from the replicated state after it has read the pledges. Until ResumePledges is called, the node has no share in
-// the windows whose counters it has lost.
+// ResumePledges gives the limiter all pledges that this node committed to the log before its restart. The caller must read the
+// pledges first, and then horizonMillis, from the replicated state. Until this call, the node has no share in a window if it has
+// lost that window's counters.
 func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
 	l.ledger.Windows.ResumePledges(l.instant(), list, horizonMillis)
 	l.wakeGossip()
@@ -34,10 +34,11 @@ func (l *Limiter) NextPledges(ctx context.Context, most int) []Pledge {
 // Pledged tells the limiter that the log has committed the given pledges. The node may then spend up to those pledges.
 func (l *Limiter) Pledged(list []Pledge) { l.ledger.Windows.Pledged(l.instant(), list) }
 
-// MayInherit reports whether this node can now inherit a removed node's shares through StorePledges. This node must have limits
-// that use pledges, and must not be leaving. It must also be in the newest roster, and no older roster may still apply to token
-// buckets. Under an older roster, a removed node that still runs keeps refilling its tokens, so the same share would refill on
-// two nodes.
+// MayInherit reports whether this node can now inherit a removed node's shares through StorePledges. The node must use pledges,
+// must be in the newest roster, and must not be leaving.
+//
+// In addition, token buckets must no longer obey any older roster. The removed node may still be running, and an older roster
+// would let it refill its tokens. Its share would then refill on two nodes.
 func (l *Limiter) MayInherit() bool {
 	v := l.ledger.View.Load()
 	if !l.ledger.Windows.Book.Used.Load() || l.Leaving() {
@@ -47,10 +48,11 @@ func (l *Limiter) MayInherit() bool {
 	return phases != nil && phases.First == v.Newest()+1 && phases.Newest.Self >= 0
 }
 
-// StorePledges is like StoreBequest for a removed node that has written no handoff and can no longer pledge. It builds a handoff
-// from that node's pledges, and returns the handoff's SHA-256. In the node's Leave, the caller sets List to that SHA-256, and
-// MarkMillis to the end of the last roster that includes the node. The caller must read horizonMillis from the replicated state
-// after it has read the pledges.
+// StorePledges builds a handoff from a removed node's pledges, stores it, and returns its SHA-256. Use it if the node has written
+// no handoff and can no longer pledge. The caller must read the pledges first, and then horizonMillis, from the replicated state.
+//
+// The caller then commits a Leave for the removed node. Leave.List must be the SHA-256, and Leave.MarkMillis the end of the
+// node's last roster.
 func (l *Limiter) StorePledges(node string, list []Pledge, horizonMillis int64) ([32]byte, error) {
 	b, err := window.PledgeList(node, list, horizonMillis)
 	if err != nil {

@@ -40,8 +40,9 @@ type Stats struct {
 	RecordsUsed, Records       int    // the used slots and all slots of the records file
 	MarkMillis                 int64  // the high-water mark in Unix milliseconds; the node decides nothing after it
 	MarkFailing                bool   // true if the high-water mark cannot be written, so that decisions will stop
-	// GoneUntilMillis is normally 0. If this node's clock has stepped back into windows whose counters may have been dropped, it
-	// is the time, in Unix milliseconds, at which the node can decide in one-minute windows again.
+	// GoneUntilMillis is when the node can decide again after its clock has jumped back, in Unix milliseconds. It is normally 0.
+	// Such a jump can lead into windows whose counters the node has already dropped. The time depends on the window's length, and
+	// this value is for a limit per minute.
 	GoneUntilMillis int64
 	// Held is true if the clock has passed the high-water mark, or if a jump of the clock is not on disk yet. The node decides
 	// nothing while Held is true.
@@ -55,8 +56,8 @@ type Stats struct {
 	Audit         AuditStats
 }
 
-// AuditStats holds the findings of this node's auditor, which adds up what all nodes have spent in each window that this node
-// knows of. Several nodes may audit the same window, so their findings can overlap.
+// AuditStats holds the findings of this node's auditor. The auditor adds up all nodes' spending in each window, and compares the
+// sum with the limit. Several nodes may audit the same window, so their findings can overlap.
 type AuditStats struct {
 	Overadmitted uint64 // units that the cluster admitted beyond the limits
 	Windows      uint64 // ended windows that the auditor added up
@@ -88,7 +89,7 @@ func (w *waitTimes) observe(d time.Duration) {
 	w.nanos.Add(int64(d))
 }
 
-// recent keeps two snapshots of the auditor's counters, from which Stats computes the increase in the last five to ten minutes.
+// recent keeps two snapshots of the auditor's counters. Stats uses them to compute the increase in the last five to ten minutes.
 type recent struct {
 	mu             sync.Mutex
 	turned         int64      // when the last snapshot was taken, in monotonic nanoseconds
@@ -98,8 +99,8 @@ type recent struct {
 // recentNanos is the time between two snapshots of the auditor's counters.
 const recentNanos = int64(300e9)
 
-// turn takes a new snapshot of the auditor's counters if the last one is at least recentNanos old. mono is the monotonic time,
-// and the function current reads the counters.
+// turn takes a new snapshot of the auditor's counters if the last one is at least recentNanos old. The parameter mono is the
+// monotonic time, and the function current reads the counters.
 func (r *recent) turn(mono int64, current func() AuditStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -22,8 +22,8 @@ func stoppedTimer() *time.Timer {
 }
 
 // wait retries a pending request until it is decided, and returns the outcome. It retries whenever the ledger wakes the request.
-// It also retries on a timer, because a packet may have been lost. When the time is up, it makes a last try, which must admit or
-// reject the request without waiting.
+// It also retries on a timer, because a packet may have been lost. When the time is up, one last try decides the request without
+// waiting.
 func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Outcome {
 	l.waits.Add(1)
 	began := time.Now()

@@ -11,8 +11,9 @@ import (
 // linter finds the places where a new algorithm must be added. The caller of each function except Receive holds the lock of the
 // bucket's shard.
 
-// try subtracts c's cost from the bucket's counters in memory, if the limit allows it. It subtracts at once, so that a second
-// charge of the same request to the same bucket sees the first. The caller must call undo or commit before it releases the lock.
+// try subtracts c's cost from the bucket's counters in memory, if the limit allows it. It subtracts at once because a request may
+// charge one bucket twice, and the second charge must see the first. The caller must call undo or commit before it releases the
+// lock.
 func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcome {
 	if !rule.ValidCharge(c) {
 		return rule.Refused
@@ -105,8 +106,8 @@ func (l *Ledger) report(
 	return 0
 }
 
-// mayBorrow reports whether the peers, according to their last updates, can lend what this node lacks for charges[i]. If the
-// request should wait longer than usual, for example because this node has no share, mayBorrow sets w.LongWait. w may be nil.
+// mayBorrow reports whether the peers have reported enough spare units for charges[i]. It sets w.LongWait if the request should
+// wait longer than usual, as on a node without a share. w may be nil.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
 	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {
@@ -125,7 +126,7 @@ func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.
 	return false
 }
 
-// borrow asks peers to lend what b lacks to pay the given cost, which is in milliunits. It adds the packets to out.
+// borrow asks peers for the part of the cost that b cannot pay, and adds the packets to out. The cost is in milliunits.
 func (l *Ledger) borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -137,8 +138,8 @@ func (l *Ledger) borrow(
 	}
 }
 
-// Receive processes one packet from a peer, and adds any replies to out. from is the peer's node ID. If the packet cannot be
-// parsed, Receive counts it in l.Malformed.
+// Receive processes one packet from a peer, and adds any replies to out. The parameter from is the peer's node ID. If the packet
+// cannot be parsed, Receive counts it in l.Malformed.
 func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.Outbox) {
 	r := wire.Reader{B: packet}
 	understood := false
@@ -170,7 +171,7 @@ func (l *Ledger) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule
 	return true
 }
 
-// idle reports whether b holds no state that still matters, so that it can be freed. b can be idle even if its last change has
+// idle reports whether b can be freed, because none of its state matters any more. That can be true even if its last change has
 // not been gossiped yet.
 func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 	if b.Ask.Waiters != nil {

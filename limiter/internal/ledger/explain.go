@@ -19,8 +19,9 @@ func NewBucket(id rule.BucketID, rl rule.Rule) *table.Bucket {
 	return b
 }
 
-// Explain implements limiter.Limiter.Explain, apart from debts. The parameter id is the bucket's original ID, even if a reset has
-// given the bucket a new one.
+// Explain returns this node's state of a bucket, without its debts. If rl.Window is 0, it uses the bucket's last rule. The result
+// ok is false if that rule is unknown, or if the rule is invalid. The parameter id is the bucket's original ID, even if a reset
+// has given the bucket a new one.
 func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule.Explanation, ok bool) {
 	v := l.View.Load()
 	sh := &l.Shards[rule.ShardOf(&id)]
@@ -56,9 +57,8 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	return e, true
 }
 
-// ruleInMemory returns the rule that this node last used for the bucket with the given ID. A reset gives a bucket a new ID, so
-// ruleInMemory tries the ID from the latest reset first, and then the original ID. It returns false if neither bucket is in
-// memory.
+// ruleInMemory returns the rule that this node last used for the bucket with the given ID. If the bucket was reset, it counts
+// under a new ID, so ruleInMemory tries the new ID first. It returns false if the bucket is not in memory under either ID.
 func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule, bool) {
 	ids := []rule.BucketID{*id}
 	if v.Generations != nil {
@@ -89,9 +89,9 @@ type Total struct {
 	NextMillis int64
 }
 
-// Sum combines the explanations of one bucket that the nodes gave at about the same time. The result is exact if every node gave
-// an explanation. For a fixed window, Sum skips the explanations that describe a different window than the first one. cost is the
-// cost of the next request, in units.
+// Sum adds up the nodes' views of one bucket, taken at about the same time. The result is exact if there is a view from every
+// node. For a fixed window, Sum skips views of a different window than that of explanations[0]. The parameter cost is the next
+// request's cost in units.
 func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	defer deductDebt(&total, explanations)
 	if len(explanations) == 0 || !rule.ValidRule(&explanations[0].Rule) {

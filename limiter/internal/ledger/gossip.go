@@ -12,18 +12,18 @@ import (
 )
 
 // An update tells the peers a bucket's counters, but never gives them a right to spend. Even the smallest change in a current
-// window is sent, because the client's next request may reach any node, and that node must report the right Verdict.Remaining.
+// window is sent. The client's next request may reach any node, and that node must tell the client how many units remain.
 // Overflow buckets are not sent, because they count different clients on each node.
 //
 // rule.DefaultGossipBytes keeps a node's traffic below 1 MiB a second, including transfers and overhead (see
 // TestGossip_HundredThousandBuckets).
 
 const (
-	// heartbeatEvery is the time without gossip to a peer after which this node sends it a heartbeat. Without heartbeats, a peer
-	// whose requests for a loan were lost would take this node for dead for a long time. An idle node sends them less often (see
+	// heartbeatEvery is how long this node stays silent towards a peer before it sends a heartbeat. A peer takes this node for
+	// dead if its requests for a loan get lost, and a heartbeat soon corrects that. An idle node sends heartbeats less often (see
 	// maxIdleSleep in package limiter).
 	heartbeatEvery = 200 * time.Millisecond
-	// heartbeatEveryLarge replaces heartbeatEvery if this node has more than tokenbucket.MaxDirectPeers peers.
+	// heartbeatEveryLarge is the time between heartbeats in a large cluster (more than tokenbucket.MaxDirectPeers peers).
 	heartbeatEveryLarge = time.Second
 )
 
@@ -50,9 +50,9 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// Updates encodes the window counters that have changed since they were last sent, and returns the number of bytes that it
-// emitted. kind is the packet type. Buckets near their limit come first. The parameter budget is a number of bytes. Once it is
-// used up, Updates starts no new packet, and the remaining buckets wait for the next call.
+// Updates encodes the changed window counters into packets of the given kind, and returns the packets' total length. Buckets near
+// their limit come first. The parameter budget is a number of bytes. Once it is used up, Updates starts no new packet, and the
+// remaining buckets wait for the next call.
 //
 // Updates calls emit for each packet, with no lock held. emit must not retain the packet.
 func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
@@ -83,8 +83,8 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 	return bytes
 }
 
-// TokenUpdates is like Updates, but encodes the levels (the tokens held) of the token buckets that have changed. mustForward is 1
-// if the receiver must forward the updates to other nodes, and 0 otherwise.
+// TokenUpdates is like Updates for token buckets: it encodes how many tokens each changed bucket holds. The parameter mustForward
+// is 1 if the receiver must forward the updates to other nodes, and 0 otherwise.
 func (l *Ledger) TokenUpdates(t rule.Instant, budget int, mustForward uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
 	p := table.UpdatePacket{Kind: wire.TypeLevels, Pass: mustForward}
@@ -112,9 +112,9 @@ func (l *Ledger) Heartbeat(t rule.Instant) []byte {
 	return append(wire.AppendHeader(nil, l.Header(wire.TypeUpdates, t)), 0)
 }
 
-// encodeShard appends updates to p for the shard's dirty buckets (those that have changed since their last update), and marks
-// them clean. A shard has several queues of dirty buckets, and kind selects one, such as table.DirtyUrgent. encodeShard reports
-// whether buckets remain in that queue because the packet is full. It locks the shard itself.
+// encodeShard appends an update to p for each bucket in one of the shard's queues of changed buckets. It removes those buckets
+// from the queue. The parameter kind selects the queue, such as table.DirtyUrgent. encodeShard reports whether buckets remain in
+// that queue because the packet is full. It locks the shard itself.
 func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, kind int, p *table.UpdatePacket) bool {
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -174,8 +174,8 @@ func (l *Ledger) GossipPeers() []uint16 {
 	return to
 }
 
-// ExpectPeers notes since when this node expects packets from each peer. For a node that is new in GossipPeers, it sets
-// Peer.AwaitedAt to the monotonic time mono. For the nodes outside GossipPeers, it clears that field.
+// ExpectPeers records when each peer joined the gossip, so that its silence is measured from that time. A new gossip peer gets
+// the monotonic time mono in Peer.AwaitedAt. For a node that is no longer a gossip peer, the field is cleared.
 func (l *Ledger) ExpectPeers(mono int64) {
 	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {
@@ -187,8 +187,8 @@ func (l *Ledger) ExpectPeers(mono int64) {
 	}
 }
 
-// Steady reports whether the ledger needs no gossip rounds until a request or a packet arrives. Two conditions must hold: no
-// change of the roster is in progress, and the cluster is so small that no node forwards updates for others.
+// Steady reports whether the ledger needs no gossip rounds until a request or a packet arrives. It is false during a change of
+// the roster. It is also false in large clusters, where nodes forward updates for others.
 func (l *Ledger) Steady(t rule.Instant) bool {
 	phases := l.Tokens.Governing(l.View.Load(), t)
 	return phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever &&

@@ -26,8 +26,8 @@ func (l *Ledger) Depart() {
 }
 
 // handoffLists returns the lists of spending that make up this node's handoff. The result own is this node's list, still without
-// its entries, and others holds the lists that it has inherited as an heir. The result applied is the log index of the newest
-// rule.Leave that this node knows. If a later Leave makes this node an heir, the handoff lacks that inheritance.
+// its entries. The result others holds the lists inherited from departed nodes. The result applied is the log index of the newest
+// departure that this node knows. The handoff includes nothing from later departures.
 func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
@@ -38,9 +38,9 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 		case epoch.EarlierProcess:
 			own.LostThrough = max(own.LostThrough, min(epoch.To, l.LostThrough))
 		}
-		// own.Ended tells the heir which windows this node may have dropped as expired. A handoff covers only windows of at least
-		// roster.RecordedMillis. A shorter epoch (a period without a jump of the wall clock) cannot have lasted through such a
-		// window, so it is skipped.
+		// own.Ended is the latest time at which this node acted. From it, the heir computes which windows this node may have
+		// dropped as expired. An epoch is a period in which the wall clock did not jump. Epochs of up to a minute are skipped,
+		// because the handoff's windows last at least a minute and cannot have expired within them.
 		if epoch.Ended-epoch.From > roster.RecordedMillis {
 			own.Ended = max(own.Ended, epoch.Ended)
 		}
@@ -55,7 +55,8 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 }
 
 // handoffEntries appends the handoff entries of one shard to out, and returns the result. It adds an entry for each subwindow
-// whose counters are not 0 or were lost. It skips the subwindows for which own.Covers is false.
+// whose counters are not 0 or were lost. It skips subwindows that the handoff cannot describe completely, such as those of
+// windows shorter than a minute.
 func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster.HandoffEntry) []roster.HandoffEntry {
 	sh := &l.Shards[shard]
 	sh.Mu.Lock()
@@ -81,8 +82,8 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 	return out
 }
 
-// AddHandoff stores a leaving node's handoff under its SHA-256. The handoff takes effect when SetState receives a rule.Leave with
-// that SHA-256.
+// AddHandoff stores a leaving node's handoff under its SHA-256. The handoff takes effect once a departure in the replicated state
+// names that SHA-256.
 func (l *Ledger) AddHandoff(sum [32]byte, handoff *roster.Handoff) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -121,7 +122,7 @@ func (l *Ledger) Handoff(sum [32]byte) *roster.Handoff {
 }
 
 // ExpireHandoffs frees the entries of each inherited handoff whose windows have all ended. Both this node's clock and the horizon
-// must have passed those windows, so that a clock that is far ahead does not free entries that are still needed.
+// must have passed those windows. The clock alone could be far ahead, and would then free the entries too early.
 func (l *Ledger) ExpireHandoffs() {
 	v := l.View.Load()
 	now := min(l.History.Load().Millis, v.Horizon)
@@ -136,8 +137,8 @@ func (l *Ledger) ExpireHandoffs() {
 	}
 }
 
-// announce queues buckets for gossip after the replicated state has changed from old to v, so that the peers get the counters
-// that they lack:
+// announce queues buckets for gossip after a change of the replicated state. The parameter old is the previous state, and v is
+// the new one. The peers lack counters in these cases:
 //   - If this node has become an heir, announce queues the buckets in the handoff. The peers must learn that they can now borrow
 //     the departed node's spare units from this node.
 //   - If the roster has a new node, announce queues all buckets, because the new node has received no updates yet. It also queues
@@ -178,8 +179,7 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
 	own, others, applied := l.handoffLists()
 	if len(others) >= roster.MaxLists {
-		// Drop the oldest lists. No limit can be exceeded by this, because the heir does not use the share of a node whose list
-		// it lacks.
+		// Drop the oldest lists. This is safe, because without a node's list the heir does not use that node's share.
 		others = others[len(others)-roster.MaxLists+1:]
 	}
 	out.Bytes([]byte(roster.HandoffMagic))

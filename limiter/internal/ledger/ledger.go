@@ -38,8 +38,8 @@ type Ledger struct {
 	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leaving nodes sent to this node, by SHA-256; guarded by handoffMu
 }
 
-// New returns a ledger with the buckets that it has restored from the files in c. The ledger cannot decide until the caller has
-// called SetState, and has stored a high-water mark in the ledger's History.
+// New returns a ledger, and restores its buckets from the files in c. Before the ledger can decide, the caller must call SetState
+// and store a high-water mark in Ledger.History.
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
 	l.Relay.Updates.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
@@ -54,12 +54,13 @@ func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
 // Take applies either all of the charges or none, and fills verdicts. It adds the packets to send to out.
 //
-// w holds the state of a request that may wait. If w is not nil and the request needs units that the peers have reported as
-// spare, Take asks the peers for a loan. It then queues w at the first bucket that lacks units, and returns with pending set to
-// true. The caller must call Take again when w is woken, or after w.Pause. To give up, the caller calls CancelWait, and then
-// calls Take a last time with a nil w.
+// The parameter w holds the state of a request that may wait, or is nil. If such a request lacks units and the peers have
+// reported enough to spare, Take asks for a loan. It queues w at the first bucket that lacks units, and the result pending is
+// true. The caller must call Take again when w is woken, or after the duration w.Pause(). To give up, the caller calls
+// CancelWait, and then calls Take a last time with a nil w.
 //
-// Concurrent calls must not share w, unless w.Probe is true. Take never queues or modifies such a waiter.
+// If w.Probe is true, Take only reports whether the request would wait, and never queues or modifies w. Only such a waiter may be
+// shared by concurrent calls.
 func (l *Ledger) Take(
 	t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, out *wire.Outbox,
 ) (outcome rule.Outcome, pending bool) {
@@ -110,8 +111,8 @@ func (l *Ledger) takeLocked(
 	return outcome, pending
 }
 
-// decide is the slow path of Take. It evaluates all charges from the buckets' counters, and fills verdicts. It returns the same
-// results as Take. The caller holds the locks of the charges' shards.
+// decide is the slow path of Take. It evaluates all charges from the buckets' counters, and fills verdicts. It returns the
+// request's outcome, and whether the request must wait for a loan. The caller holds the locks of the charges' shards.
 func (l *Ledger) decide(
 	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter,
 	out *wire.Outbox,
@@ -150,8 +151,8 @@ func (l *Ledger) decide(
 			}
 		}
 	}
-	// Cache each bucket's spare units (its headroom) for the next requests. Skip this if l.commit added a packet to out, because
-	// the packet may give away units that l.try counted as spare.
+	// Cache each bucket's spare units (its headroom) for the next requests. Skip this if the decision has produced a packet. The
+	// packet may give units away, so the count of spare units could be too high.
 	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
 		l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
 	}
@@ -194,8 +195,8 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		}
 		sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
-		// An overflow bucket gives no refund, so the units stay spent if the client is counted in one. It is safe to call
-		// BucketOf before checking sh.Closed, because in a closed shard BucketOf does not read the unmapped records file.
+		// A client that is counted in an overflow bucket gets no refund. The lookup before the check of sh.Closed is safe: in a
+		// closed shard, BucketOf does not read the unmapped records file.
 		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
 		}

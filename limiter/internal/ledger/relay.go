@@ -12,11 +12,12 @@ import (
 // maxQueuedBytes is the maximum size of each of the two buffers in a relayQueue.
 const maxQueuedBytes = 1 << 16
 
-// relay holds the state that Gossip keeps between its rounds, including the updates that this node must forward for its peers.
+// relay holds the state that lasts from one gossip round to the next. It includes the peers' updates that this node must forward.
 //
 // A node with more than tokenbucket.MaxDirectPeers peers does not send its updates to every peer. Instead, it divides the roster
-// into segments of about √n nodes. It sends its updates to its "mates", which are the other nodes of its own segment, and to one
-// "relay" in each other segment. Each relay forwards the updates to its own mates.
+// into segments of about √n nodes. The other nodes of its own segment are its "mates". It sends its updates to them, and to one
+// "relay" in each other segment. Each relay forwards the updates to its own mates. With 25 nodes, a node sends to 4 mates and 4
+// relays instead of 24 peers.
 type relay struct {
 	Updates relayQueue // window counters to forward
 	levels  relayQueue // token bucket levels (the tokens held) to forward
@@ -28,14 +29,14 @@ type relay struct {
 	// credit is the number of bytes that this node may still send to all peers together. It is used only in large clusters, where
 	// nodes forward updates. The last packet of a round can make it negative.
 	credit int
-	// own is the number of bytes that this node may still send to each peer with its own updates. The last packet of a round can
-	// make it negative.
+	// own is the remaining budget for this node's own updates, in bytes per peer. The last packet of a round can make it
+	// negative.
 	own int
 	// packet is the buffer in which Ledger.forward builds its packets.
 	packet []byte
-	// batching is true if the buckets that are far from their limit must wait for the next round. A busy node sends their updates
-	// only in every second round, which halves its packets. If the byte budget is too small for all updates, batching stays
-	// false, so that no round's budget is wasted.
+	// batching is true if a round sends only urgent updates, such as those of buckets near their limit. A busy node sends the
+	// other updates only in every second round, which halves its packets. If the byte budget is too small for all updates,
+	// batching stays false, so that no round's budget is wasted.
 	batching bool
 }
 
@@ -116,9 +117,8 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	l.Relay.levels.shed()
 }
 
-// SendHeartbeats sends a heartbeat to each gossip peer to which this node has sent no gossip recently. In a large cluster, most
-// peers get this node's updates only through other nodes, so nearly all of them need heartbeats. Large clusters therefore use a
-// longer interval.
+// SendHeartbeats sends a heartbeat to each peer that has had no recent gossip from this node. Large clusters use a longer
+// interval, because most peers there get no gossip directly and so need heartbeats.
 func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []byte)) {
 	to := l.GossipPeers()
 	quiet := int64(heartbeatEvery)
@@ -138,9 +138,9 @@ func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []
 }
 
 // routes returns the peers to which this node sends updates in a large cluster. The roster r is divided into segments of about √n
-// nodes. The result mates holds the other nodes of this node's segment, and any gossip peers (the parameter to) that r does not
-// list. The result relays holds one node of each other segment, which forwards the updates within its segment. If possible, that
-// node has sent a packet shortly before the monotonic time mono.
+// nodes. The result mates holds the other nodes of this node's segment. It also holds any gossip peers (the parameter to) outside
+// r. The result relays holds one node of each other segment, to forward the updates there. Nodes that have sent a packet recently
+// are preferred as relays. The parameter mono is the current monotonic time.
 func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
 	size := segmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
@@ -299,7 +299,7 @@ func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roste
 	return merged
 }
 
-// find returns the index in Ledger.Peers of the peer whose node ID has the given hash. It returns false if neither of the two
+// find looks up a peer by the hash of its node ID, and returns its index in Ledger.Peers. It returns false if neither of the two
 // newest rosters has such a node.
 func find(v *roster.View, hash uint64) (uint16, bool) {
 	for i := len(v.Rosters) - 1; i >= max(len(v.Rosters)-2, 0); i-- {

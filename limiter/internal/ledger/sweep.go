@@ -2,9 +2,9 @@ package ledger
 
 import "sluice/limiter/internal/table"
 
-// sweepPacked examines up to n packed buckets, which are idle buckets that are stored in serialized form in sh.Arena. It audits
-// them, drops their expired subwindows, and frees the buckets whose state no longer matters. It moves the unchanged buckets to
-// fuller pages of the arena, so that nearly empty pages can be released.
+// sweepPacked examines up to n packed buckets (idle buckets, serialized in sh.Arena). It audits them, drops their expired
+// subwindows, and frees the buckets whose state no longer matters. It moves the unchanged buckets to fuller pages of the arena,
+// so that nearly empty pages can be released.
 func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 	for ; n > 0; n-- {
 		at := sh.Arena.Next(sh.SweepBlock)

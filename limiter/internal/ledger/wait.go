@@ -13,17 +13,18 @@ import (
 // borrowOrRefuse asks the peers for the units that the refused charges lack, and queues w. It reports whether the request is
 // pending. If w.Probe is true (for TryTake, which never waits), borrowOrRefuse only reports whether the request would wait.
 //
-// A request may wait only if the peers have reported enough spare units for it and for the requests that already wait. Otherwise
-// it is refused at once, unless it has already waited and can retry in the next subwindow. In a refused request, a charge that a
-// loan could have covered gets the verdict Admitted, so that only the exhausted policies are blamed.
+// A request may wait only if the peers' spare units suffice for it and for all earlier waiting requests. Otherwise it is refused
+// at once, unless it has already waited and can retry in the next subwindow.
+//
+// A refusal blames only the exhausted policies. So if a loan could have covered a charge, that charge gets the verdict Admitted.
 func (l *Ledger) borrowOrRefuse(
 	v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) bool {
 	if !w.Probe { // All calls of TryTake share one waiter, which has Probe set, so it must not be modified.
 		w.LongWait = false
 	}
-	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit, so in a refused
-	// request their verdicts stay Refused even if a loan could cover them.
+	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit. If the request is
+	// refused, their verdicts stay Refused even if a loan could cover them.
 	var borrowable uint64
 	exhausted := false
 	for i := range charges {
@@ -92,13 +93,13 @@ func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	l.Unlock(mask)
 }
 
-// Arrival returns the instant at which to retry the waiting request w, given the current instant t. It sets the wall-clock time
-// back to w.Millis: the request's arrival, or the start of a later subwindow to which the request was moved. If w.Millis is too
-// long ago, Arrival returns t unchanged.
+// Arrival returns the time that a retry of the waiting request w must use as its clock reading. The result is the current time t,
+// with the wall clock set back to w.Millis. That is when the request arrived, unless it has since moved to a later subwindow. If
+// w.Millis is too long ago, Arrival returns t unchanged.
 //
 // The request must count in the subwindow of its arrival, because its loans belong to that subwindow. A later subwindow would
-// also be unfair. With a limit of 1 a minute, a request that arrived in subwindow 0 but counted in subwindow 1 would block the
-// client's next request a minute later, in subwindow 16.
+// also be unfair. Suppose that the limit is 1 a minute, and a request arrives in subwindow 0 but counts in subwindow 1. It would
+// still count a minute later, in subwindow 16, and block the client's next request.
 func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant) rule.Instant {
 	w.NowMillis = t.Millis
 	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6) // Peers do not lend in a subwindow that is older than this.

@@ -5,9 +5,9 @@ import "errors"
 var (
 	// ErrConfig is returned by Open for an invalid Config. A retry does not help.
 	ErrConfig = errors.New("limiter: invalid configuration")
-	// ErrDamaged is returned by Open if the file with the high-water mark exists, but neither of its two copies of the mark is
-	// readable. The mark is the latest time at which the node may have acted. Without it, the node cannot know in which windows
-	// it has spent. Remove the limiter's files only after all those windows have ended.
+	// ErrDamaged is returned by Open if the high-water mark is unreadable, or is missing although records of spending exist. The
+	// mark is the latest time at which the node may have acted. Without it, the node cannot know in which windows it has spent.
+	// Remove the limiter's files only after all those windows have ended.
 	ErrDamaged = errors.New("limiter: mark file is damaged")
 	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = errors.New("limiter: directory is in use by another process")

@@ -3,7 +3,7 @@ package rule
 // Reason tells why a request was not admitted. Nodes send these numbers to each other, so never change or reuse a number.
 type Reason uint8
 
-// The reasons before ReasonMark accompany the outcome Refused. ReasonMark and the later reasons accompany Undecided.
+// The reasons below 16 belong to the outcome Refused. The reasons from 16 on belong to the outcome Undecided.
 const (
 	// ReasonUsedUp means that this node's share is used up, and the other nodes have reported nothing to spare.
 	ReasonUsedUp Reason = 1
@@ -11,8 +11,7 @@ const (
 	ReasonWait Reason = 2
 	// ReasonCost means that the request costs more than the limit.
 	ReasonCost Reason = 3
-	// ReasonLost means that this node has no share in the window, because it does not know what it spent there before its last
-	// start.
+	// ReasonLost means that this node has restarted and lost the window's counters, so it has no share in the window.
 	ReasonLost Reason = 4
 	// ReasonOverflow means that the memory for counters is full. The bucket therefore shares one counter with other buckets,
 	// and that counter has reached the limit.
@@ -33,7 +32,7 @@ const (
 	// ReasonHorizon means that the window begins beyond the horizon, the time up to which the roster is known. This happens if
 	// the node does not receive the cluster's log.
 	ReasonHorizon Reason = 18
-	// ReasonGone means that the clock stepped back into a window whose counters may have been dropped.
+	// ReasonGone means that the clock stepped back into an old window. The node may have dropped that window's counters already.
 	ReasonGone Reason = 19
 	// ReasonRoom means that the memory for counters is full, and that no shared overflow bucket is available either.
 	ReasonRoom Reason = 20
@@ -63,7 +62,7 @@ type Explanation struct {
 	Known bool
 	// Shared is true if the counters belong to an overflow bucket, which many buckets share while memory is full.
 	Shared bool
-	// Idle is true if part of the limit belongs to nodes that have dropped out of the roster and do not answer.
+	// Idle is true if part of the limit is unusable, because its owners have dropped out of the roster and do not answer.
 	Idle bool
 
 	Window        int64  // the number of the current window: Unix time divided by the window's length
@@ -82,20 +81,20 @@ type Explanation struct {
 	Charge     Milli // units borrowed for earlier subwindows and not used, which cannot be spent now
 	Room       Milli // what this node can still spend without borrowing
 	UsedBefore Milli // what this node admitted in the previous window (fixed windows only)
-	// Free forecasts how much of this node's share is free if nothing more is spent. Free[0] is for the current subwindow (a
-	// sixteenth of a sliding window, or a whole fixed window), and the other elements are for the following subwindows.
+	// Free forecasts how much of this node's share is free if nothing more is spent. Free[0] is for the current subwindow,
+	// Free[1] for the next, and so on. A fixed window counts as one subwindow.
 	Free []Milli
-	// Lost is true if Base is 0 because the node cannot prove what it did in the window.
+	// Lost is true if the node cannot prove what it spent in the window, and so has no share there.
 	Lost bool
 	// Undecided is the reason why the node cannot decide requests now, or 0 if it can.
 	Undecided Reason
 
-	// Debt is the number of units that were charged after their requests were answered (Limiter.Spend), and are still unpaid in
-	// the whole cluster, as far as this node knows.
+	// Debt is the bucket's unpaid units in the whole cluster, as far as this node knows. They come from charges after the answer
+	// (Limiter.Spend).
 	Debt int64
 
-	// Cells holds the totals that this node has given to each peer, and received from it, in the window. It omits the transfers
-	// of nodes whose shares this node has inherited.
+	// Cells holds this node's transfers in the window, with one total for each peer and direction. It omits transfers inherited
+	// from departed nodes.
 	Cells []CellView
 	// Ask is a request for a loan that awaits its answer, or nil.
 	Ask *AskView
@@ -116,7 +115,7 @@ type CellView struct {
 	Units       Milli
 }
 
-// AskView is a request for a loan that this node has sent to a peer, and that has no answer yet.
+// AskView describes this node's unanswered request for a loan.
 type AskView struct {
 	Peer      string
 	AgeMillis int64 // how long ago the request for the loan was sent

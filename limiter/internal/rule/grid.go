@@ -26,7 +26,7 @@ func (g Grid) Length() int64 { return g.Span.Length() }
 // At returns the number of the subwindow that contains the time ms.
 func (g Grid) At(ms int64) int64 { return g.Span.At(ms * g.Subwindows) }
 
-// Begin returns the time at which subwindow n begins. For calendar windows, see [Span.Begin].
+// Begin returns the time at which subwindow n begins. For a calendar window, the result can be a little early (see [Span.Begin]).
 func (g Grid) Begin(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
@@ -42,8 +42,8 @@ func (g Grid) End(n int64) int64 {
 	return g.Begin(n + 1)
 }
 
-// Aligned returns the beginning of the fixed window that contains subwindow n. A sliding window is treated like a fixed one of
-// the same length. With a length of one minute, all subwindows from 12:00:00 to 12:01:00 give 12:00:00.
+// Aligned returns the start of subwindow n, rounded down to a whole window. With a sliding window of one minute, all 16
+// subwindows between 12:00 and 12:01 give 12:00. On a fixed grid, the result is the start of window n.
 func (g Grid) Aligned(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
@@ -57,8 +57,8 @@ func (g Grid) First(n int64) int64 { return n - g.Subwindows + 1 }
 // Last returns the last subwindow of the window that begins with subwindow n.
 func (g Grid) Last(n int64) int64 { return n + g.Subwindows - 1 }
 
-// Nearest returns the subwindow that contains the time ms, clamped to the subwindows of fixed window number n. On a sliding grid
-// with n = 2, for example, the result is between 32 and 47.
+// Nearest returns the subwindow of window n that is closest to the time ms. Here n counts whole windows, so on a sliding grid
+// window 2 has the subwindows 32 to 47.
 func (g Grid) Nearest(n, ms int64) int64 {
 	return min(max(g.At(ms), n*g.Subwindows), g.Last(n*g.Subwindows))
 }

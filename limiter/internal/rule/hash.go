@@ -73,16 +73,16 @@ func Mix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// NodeHash returns the hash that represents a node in packets, and that ranks the nodes for each bucket (rendezvous hashing). The
-// hash needs no secret key, because clients cannot choose node IDs.
+// NodeHash returns the hash of a node's ID. The hash stands for the node in packets, and orders the nodes for each bucket
+// (rendezvous hashing). It needs no secret key, because clients cannot choose node IDs.
 func NodeHash(id string) uint64 {
 	var zero [16]byte
 	lo, _ := Sip128(&zero, []byte(id))
 	return lo
 }
 
-// LowHash returns the last eight bytes of a bucket ID. They determine the bucket's shard, and the order in which the nodes get
-// the remainder if the limit does not divide evenly (rendezvous hashing).
+// LowHash returns the last eight bytes of a bucket ID. They select the bucket's shard. They also decide who gets the remainder of
+// a limit, such as the tenth unit if three nodes share 10.
 func LowHash(id *BucketID) uint64 { return binary.LittleEndian.Uint64(id[8:]) }
 
 // Class returns the first byte of a bucket ID, which depends only on the policy. The table uses it to cap the number of buckets
@@ -108,8 +108,8 @@ func NewBucketID(key *[16]byte, policy string, rule Rule, subject []byte) Bucket
 }
 
 const (
-	// ShardCount is the number of shards in the table of buckets. It cannot exceed 64, because a decision notes the shards of
-	// its charges in a 64-bit mask, and locks them in rising order.
+	// ShardCount is the number of shards in the table of buckets. It cannot exceed 64, because a decision keeps the set of its
+	// locked shards in a 64-bit mask.
 	ShardCount = 64
 	// ClassShare limits the buckets of one policy to 1/ClassShare of the table. A flood of addresses thus leaves space for the
 	// buckets of API keys.
@@ -121,8 +121,8 @@ const (
 // ShardOf returns the index of the shard that holds the bucket.
 func ShardOf(id *BucketID) int { return int(id[15] & (ShardCount - 1)) }
 
-// OverflowID returns the ID of the overflow bucket that counts for the bucket with the given ID while memory is full. Both
-// buckets are in the same shard.
+// OverflowID maps a bucket's ID to the ID of its overflow bucket, which counts in its place while memory is full. Both buckets
+// are in the same shard.
 func OverflowID(id *BucketID, s Span, alg Algorithm) BucketID {
 	var overflow BucketID
 	overflow[0] = Class(id)

@@ -14,7 +14,7 @@ type Pledge struct {
 	Units  int64
 }
 
-// UntilMillis returns the time, in Unix milliseconds, that the horizon must pass before the log may drop p.
+// UntilMillis returns when p expires, in Unix milliseconds. The log may drop p once the horizon has passed that time.
 func (p Pledge) UntilMillis() int64 { return PledgedUntil(SpanOf(p.Window), p.Number) }
 
 // PledgedUntil returns the time, in Unix milliseconds, until which the log must keep pledges for window n. The result does not

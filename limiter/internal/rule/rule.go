@@ -52,12 +52,13 @@ type Ticket struct {
 	// ID is the bucket's ID at the time of the decision. It differs from Charge.Bucket if the bucket was reset.
 	ID BucketID
 	// Charged tells where the cost was charged, or is 0 if it was not charged. For a window, it is the subwindow's number plus 1.
-	// For a token bucket, it is the bucket's serial number (table.Tokens.Birth). With this value, even a late Refund finds the
-	// counter that was charged. Refund sets Charged to 0, so a second Refund of the same Charge does nothing.
+	// For a token bucket, it is the bucket's serial number (table.Tokens.Birth). So even a late Refund finds the right counter.
+	// Refund sets Charged to 0, so a second Refund of the same Charge does nothing.
 	Charged int64
-	// RefundUntil limits a refund to a token bucket. table.Tokens.Filled counts the milliunits that the bucket has gained, and
-	// RefundUntil is the count at which the bucket is full again after this charge. A refund returns at most RefundUntil −
-	// Filled, because without the charge the bucket would have been full sooner, and would have gained less.
+	// RefundUntil caps the refund of a token bucket's charge. The bucket keeps a running total of its refill, in milliunits
+	// (table.Tokens.Filled). RefundUntil is the total at which the bucket is full again after this charge. Suppose that a charge
+	// takes 5 tokens from a full bucket, and 3 are refilled. A refund then returns only 2, because without the charge the bucket
+	// would have had no space for those 3.
 	RefundUntil int64
 	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
 	Spare int64
@@ -91,7 +92,7 @@ type Verdict struct {
 	RetryAfter int64
 	// Waited is true if the decision waited for a message from another node.
 	Waited bool
-	// Debt is the number of units that Limiter.Spend has charged beyond the limit, and that are still unpaid.
+	// Debt is the number of units still unpaid after Limiter.Spend has charged more than the limit allows.
 	Debt int64
 	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
 	ResetAtMillis int64

@@ -1,11 +1,10 @@
 package rule
 
-// Safeguards is a bit set of precautions. Each one prevents a failure, such as an exceeded limit, or the refusal of a client that
-// stays within its limit.
+// Safeguards is a bit set of precautions. Each one prevents a failure, such as an exceeded limit or a wrongly refused client.
 //
 // Only tests switch a safeguard off, by setting its bit in table.Table.Disabled. TestLedger_SafeguardsMatter_Long does so for
-// every bit, and expects the simulator to find a violation. That shows that the safeguard is needed, and that the simulator
-// produces the fault that the safeguard guards against.
+// every bit, and expects the simulator to find a violation. A violation proves that the safeguard is needed, and that the
+// simulator exercises it.
 type Safeguards uint64
 
 // The comment of each safeguard says what holds while the safeguard is on.
@@ -14,29 +13,29 @@ const (
 	LoanInItsSubwindow Safeguards = 1 << iota
 	// ShareOfEachWindow: a node's share of a sliding window comes from the roster that was in force when that window began.
 	ShareOfEachWindow
-	// CountSubwindowsAhead: when a node spends in a subwindow, it also counts what it has already spent in later subwindows, as
-	// after its clock stepped back.
+	// CountSubwindowsAhead: a node also counts what it has spent in subwindows after the current one. Such spending exists if its
+	// clock has stepped back.
 	CountSubwindowsAhead
 	// LostForAWindow: if a node has lost the counters of a subwindow, it has no share in any window that contains the
 	// subwindow.
 	LostForAWindow
 	// DebitReturns: a node that returns a loan debits itself, so it cannot spend the returned units.
 	DebitReturns
-	// DebitGrants: a node that gives units to a peer after a roster change (a grant) debits itself, so it cannot spend them too.
+	// DebitGrants: after a roster change, a node may give (grant) units to a peer. It debits itself, so it cannot spend them too.
 	DebitGrants
-	// GrantFromItsSubwindow: units that a peer gives after a roster change (a grant) do not count in windows that had already
-	// ended at that time.
+	// GrantFromItsSubwindow: after a roster change, a peer may give (grant) units to this node. They do not count in windows that
+	// ended before the grant.
 	GrantFromItsSubwindow
 	// ChargeHandedBack: a reset gives a bucket a temporary ID. When the bucket returns to its original ID, what was spent under
 	// the temporary ID still counts.
 	ChargeHandedBack
 	// LoanUnderItsName: a loan from before a reset does not pay for units that were spent after the reset.
 	LoanUnderItsName
-	// RememberPastStarts: a node assumes that its earlier processes may have spent in windows for which it has no counters.
+	// RememberPastStarts: a restarted node does not take missing counters as proof that it has spent nothing.
 	RememberPastStarts
 	// RememberEpochs: a node remembers which times its wall clock showed before a jump.
 	RememberEpochs
-	// ObeyHorizon: a node uses a roster only for windows that begin between the roster's FromMillis and the horizon.
+	// ObeyHorizon: a roster applies only to windows that begin between the roster's start and the horizon.
 	ObeyHorizon
 	// WriteRecords: a node writes its spending to the records file.
 	WriteRecords
@@ -47,19 +46,19 @@ const (
 	// MergeByMaximum: a lender reports its total loan in every answer. The borrower keeps the highest total, so a repeated answer
 	// adds nothing.
 	MergeByMaximum
-	// AdoptOverflow: a new bucket starts with the count of the overflow bucket in which it may have been counted.
+	// AdoptOverflow: a new bucket starts with its overflow bucket's count, because its client may have been counted there.
 	AdoptOverflow
-	// NoHandBackToOverflow: if a bucket has recently returned from the temporary ID of a reset to its original ID, no overflow
-	// bucket decides for it. An overflow bucket does not know what was spent under the temporary ID.
+	// NoHandBackToOverflow: a reset gives a bucket a temporary ID. Just after the bucket has returned to its original ID, no
+	// overflow bucket decides for it. An overflow bucket does not know what was spent under the temporary ID.
 	NoHandBackToOverflow
 	// PackTransfers: a bucket keeps its loans and leases when it is packed (serialized to save memory).
 	PackTransfers
-	// InvalidateHeadroom: every lookup that may change a bucket invalidates the bucket's headroom, the cached number of units
-	// that it can still admit.
+	// InvalidateHeadroom: a bucket caches how many units it can still admit (its headroom). Every lookup that may change the
+	// bucket clears this cache.
 	InvalidateHeadroom
 	// LeaverStops: a node that is leaving stops spending and lending.
 	LeaverStops
-	// InheritCovered: an heir gets a departed node's share only in windows for which the handoff shows all that the node spent.
+	// InheritCovered: an heir gets a departed node's share of a window only if the handoff is complete for that window.
 	InheritCovered
 	// InheritWithCounters: an heir inherits nothing in a window for which it has lost its own counters.
 	InheritWithCounters
@@ -75,7 +74,7 @@ const (
 	LeaseExpires
 	// RostersOverlap: for a while after a roster change, token buckets obey both the old and the new roster.
 	RostersOverlap
-	// RefundWithinRoom: a refund omits the tokens that would have overflowed the bucket since the charge.
+	// RefundWithinRoom: a refund never leaves a token bucket with more tokens than it would hold without the charge.
 	RefundWithinRoom
 	// RecordSpentTokens: a node records a token bucket's content after it spends tokens.
 	RecordSpentTokens
@@ -83,8 +82,7 @@ const (
 	RecordLentTokens
 	// RecordCrowdedTokens: after a restart, a token bucket whose record did not fit into the file counts as empty.
 	RecordCrowdedTokens
-	// ReplayRosters: when a node computes a token bucket's refill since its last known content, it applies every roster that was
-	// in force in between, and not only the newest.
+	// ReplayRosters: if the roster changed while a token bucket was unused, each part of that time refills under its own roster.
 	ReplayRosters
 	// SummaryOfSpending: after a roster change, the nodes exchange summaries of their spending. A token bucket is refilled only
 	// if the summaries show that no node has spent from it.
@@ -101,11 +99,10 @@ const (
 	ResumePledges
 	// InheritUnpledged: the heir of a removed node gets only the part of the share that the node had not pledged.
 	InheritUnpledged
-	// ChargeLostHeir: if an heir is itself removed without a handoff, its pledge also counts against the shares that it had
-	// inherited, because it may have spent from them.
+	// ChargeLostHeir: an heir may itself be removed without a handoff. Its pledge then also counts against its inherited shares,
+	// because it may have spent from them.
 	ChargeLostHeir
-	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise clients that stay within their limit would be
-	// refused.
+	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise it could be refused within its limit.
 	AwaitOverdue
 	// NoteLateAnswers: if a peer's answer arrives late, the peer counts as slow, so the bucket's requests wait longer.
 	NoteLateAnswers
@@ -114,9 +111,9 @@ const (
 	NewestDenial
 	// AwaitRoundTrips: on a slow network, a request waits several round trips for a loan, even if that exceeds the usual 18 ms.
 	AwaitRoundTrips
-	// AwaitProgress: a request keeps waiting while fractions of the tokens that it needs keep arriving.
+	// AwaitProgress: a request keeps waiting as long as borrowed tokens keep arriving.
 	AwaitProgress
-	// MoveOvertaken: if a waiting request finds no units in a subwindow that has ended, it tries the next subwindow.
+	// MoveOvertaken: if a waiting request's subwindow has ended and has no units left, the request tries the next subwindow.
 	MoveOvertaken
 	// SaveDebts: a debt (the part of a charge that the bucket could not pay) is written to disk before Limiter.Spend returns.
 	SaveDebts

@@ -41,7 +41,7 @@ func (w Span) At(ms int64) int64 {
 
 // Begin returns the beginning of window n in Unix milliseconds. This time selects the window's roster, and no node enters the
 // window earlier. For a calendar window, the result does not depend on the node's time-zone table, so that all nodes select the
-// same roster. It can therefore be an hour or two before the local midnight that End(n−1) returns.
+// same roster. The result can therefore be an hour or two before the local midnight at which window n−1 ends.
 func (w Span) Begin(n int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Earliest(n) * 1000

@@ -18,13 +18,13 @@ const (
 	Available Isolation = 1
 )
 
-// Roster is one version of the list of nodes that hold shares. It governs the windows that begin at or after its FromMillis,
-// and before the FromMillis of the next roster.
+// Roster is one version of the list of nodes that hold shares. Each window uses the roster that is in force when the window
+// begins.
 type Roster struct {
 	// Index is the index of the log entry that set the roster. A later roster has a higher index.
 	Index uint64
-	// FromMillis is when the roster takes effect, in Unix milliseconds. It equals the horizon at the moment when the roster was
-	// committed, because no node has opened a window beyond that horizon. It is 0 for a cluster's first roster.
+	// FromMillis is when the roster takes effect, in Unix milliseconds. It is the horizon as of the roster's commit, because no
+	// node has opened a later window yet. It is 0 for a cluster's first roster.
 	FromMillis int64
 	Nodes      []string
 }
@@ -35,10 +35,11 @@ type Reset struct {
 	Bucket     BucketID // the original ID, as Limiter.Bucket returns it
 	Generation uint64   // the index of the log entry that reset the bucket
 	// UntilMillis is when the bucket returns to its original ID, in Unix milliseconds, or 0 if no such time is set. Windows that
-	// begin at or after UntilMillis use the original ID. The value must equal the horizon at the moment when it was committed, so
-	// that no node has opened such a window yet.
+	// begin at or after UntilMillis use the original ID. The value must be the horizon as of its commit, so that no node has
+	// opened such a window yet.
 	UntilMillis int64
-	// EarlierMillis is the highest UntilMillis of the bucket's earlier resets, or 0 if none of them had one.
+	// EarlierMillis is the latest time at which an earlier reset was set to return the bucket to its original ID. It is 0 if no
+	// such time was set.
 	EarlierMillis int64
 }
 
@@ -66,13 +67,13 @@ type State struct {
 	// HorizonMillis is the newest horizon that this node has applied, in Unix milliseconds. The roster does not change before
 	// that time. A node has a share only in windows that begin before the horizon.
 	HorizonMillis int64
-	// Rosters holds the rosters that are still needed, oldest first. A roster is needed if it governs a window that may be open,
-	// or the window just before an open one.
+	// Rosters holds the rosters that are still needed, oldest first. A roster is needed until its last window, and the window
+	// after that, have ended.
 	Rosters []Roster
 	// Resets holds the resets in force, one per bucket, always in the same order.
 	Resets []Reset
-	// Leaves holds the departures that still matter, oldest first. A departure matters if the departed node is in one of the
-	// Rosters, or if that node had inherited shares through another departure that matters.
+	// Leaves holds the departures that still matter, oldest first. A departure matters while the departed node is in one of the
+	// Rosters. If that node's heir has left too, the heir's departure also matters, and so on.
 	Leaves []Leave
 }
 
@@ -92,9 +93,9 @@ const (
 	DefaultGossipBytes = 3 << 18
 )
 
-// Idle returns the percentage of the rule's limit that no node can spend at the time ms. Such idle shares belong to nodes that
-// are no longer in the newest roster and have no heir in it. Idle also returns when the whole limit is usable again. Times are
-// Unix milliseconds. If no share is idle, both results are 0.
+// Idle returns the percentage of the rule's limit that no node can spend at the time ms. Shares are idle if neither their owner
+// nor its heir is in the newest roster. The result untilMillis is when the whole limit is usable again. Times are Unix
+// milliseconds. If no share is idle, both results are 0.
 func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	if len(s.Rosters) == 0 || !ValidRule(&rule) || rule.Algorithm == TokenBucket {
 		return 0, 0
