@@ -7,8 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// waitSlot holds the state of a request that waits for a loan, and the timer for its retries. Limiter.waiters pools the slots, so
-// a request allocates none.
+// waitSlot holds the state of a request that waits for a loan, and the timer for its retries. Slots are reused through the pool
+// Limiter.waiters, so a request need not allocate one.
 type waitSlot struct {
 	table.Waiter
 	timer *time.Timer

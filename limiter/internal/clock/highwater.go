@@ -11,8 +11,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// HighWaterFile is the file that stores the node's incarnation (a number that rises with each start) and its clock history: the
-// times at which it may have acted. The history consists of epochs, periods in which the wall clock did not jump.
+// HighWaterFile is the file that stores the node's incarnation (a number that rises with each start) and its clock history. The
+// history tells at which times the node may have acted, that is, spent or lent units. It consists of epochs, periods in which the
+// wall clock did not jump.
 //
 // The file holds two copies, which are written in turn, so a torn write leaves the other copy intact. A copy consists of these
 // 64-bit little-endian words:
@@ -20,15 +21,16 @@ import (
 //	magic · generation · incarnation · high-water mark · hash of these four words ·
 //	number of epochs · for each epoch: From, To, MinWindow, Ended, Boot · hash of all preceding words
 //
-// The high-water mark is in Unix milliseconds. The node has never acted at a later time. Earlier releases wrote no epochs. If a
-// copy has no valid epochs, the node may have acted at any time up to the high-water mark.
+// The generation counts the writes, and so tells which copy is newer. The high-water mark is in Unix milliseconds. The node has
+// never acted at a later time. Earlier releases wrote no epochs. If a copy has no valid epochs, the node may have acted at any
+// time up to the high-water mark.
 type HighWaterFile struct {
 	f *os.File
 	// generation counts the writes. Of the two copies of the data in the file, the one with the higher generation is newer.
 	generation uint64
-	// Inc is the incarnation (the number of the node's start) that was last read or written. It is 0 in a new file.
+	// Inc is the node's incarnation, a number that rises with each start, as last read or written. It is 0 in a new file.
 	Inc uint64
-	// Past holds the periods in which earlier processes may have acted, as the file recorded them when it was opened.
+	// Past holds the periods in which the node may have spent or lent units before this start. OpenHighWater reads them.
 	Past []Epoch
 	// Leaving is true if the node is leaving the cluster permanently. The file stores this as a different magic number.
 	Leaving bool
@@ -46,9 +48,9 @@ const (
 	highWaterWords = 5
 	// copyStride is the byte offset of the second copy of the data in the file.
 	copyStride = 4096
-	// epochWords is the number of words that one Epoch takes in the file.
+	// epochWords is the number of 64-bit words that one [Epoch] (a period without a clock jump) takes in the file.
 	epochWords = 5
-	// maxCopyLen is the largest length in bytes of one copy of the file's data. Such a copy holds MaxEpochs epochs.
+	// maxCopyLen is the maximum size in bytes of each of the two copies of the data in the file.
 	maxCopyLen = 8 * (highWaterWords + 1 + epochWords*MaxEpochs + 1)
 )
 
@@ -73,7 +75,7 @@ func OpenHighWater(dir string) (m *HighWaterFile, fresh bool, err error) {
 	case err != nil:
 		return nil, false, errors.Join(fmt.Errorf("read mark: %w", err), f.Close())
 	case empty:
-		// The process that created the file died before its first write, so it cannot have acted.
+		// An earlier process created the file but died before its first write, so it cannot have spent or lent any units.
 		fresh = true
 	case !found:
 		return nil, false, errors.Join(rule.ErrDamaged, f.Close())
@@ -107,21 +109,21 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 		}
 		found = true
 		m.generation, m.Inc, m.Past = w[1], w[2], readEpochs(w[:])
-		// A node that has begun to leave the cluster never stays, so Leaving remains true even if only the older copy says so.
+		// A node cannot cancel its departure from the cluster, so a newer copy never clears m.Leaving.
 		m.Leaving = m.Leaving || w[0] == leaveMagic
 	}
 	return found, false, nil
 }
 
-// readEpochs decodes the periods in which the node may have acted. The parameter w is one copy of the file's data. If w holds no
-// valid periods, the result is a single period that covers all time up to the high-water mark.
+// readEpochs decodes the periods in which the node may have spent or lent units. The parameter w is one of the two copies of the
+// data in the file. If w holds no valid periods, the result is a single period that covers all time up to the high-water mark.
 func readEpochs(w []uint64) (list []Epoch) {
 	count := w[highWaterWords]
 	end := highWaterWords + 1 + epochWords*int(min(count, MaxEpochs))
 	if count == 0 || count > MaxEpochs || w[end] != HashWords(w[:end]...) {
 		highWater := int64(w[3])
 		if highWater == 0 {
-			return nil // No high-water mark was ever set, so the node has never acted.
+			return nil // No high-water mark was ever set, so the node has never spent or lent units.
 		}
 		return []Epoch{{From: LongAgo, To: highWater, Ended: highWater}}
 	}
@@ -131,7 +133,8 @@ func readEpochs(w []uint64) (list []Epoch) {
 	return list
 }
 
-// Write stores the incarnation inc and the history in the file. If Write returns nil, both survive a power cut.
+// Write stores the node's incarnation (a number that rises with each start) and its clock history in the file. If Write returns
+// nil, both survive a power cut.
 func (m *HighWaterFile) Write(inc uint64, history *History) error {
 	next := m.generation + 1
 	words := append(make([]uint64, 0, maxCopyLen/8), HighWaterMagic, next, inc, uint64(history.MaxMillis()))

@@ -16,12 +16,14 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// The debt file is an array of slots of equal size. Slot i of the file belongs to shard i modulo rule.ShardCount. A slot lies
-// within one disk sector and is overwritten in place. Its format is, in the notation of package wire:
+// The debt file is an array of slots of equal size, each for one debt. Slot i of the file belongs to shard i modulo
+// rule.ShardCount. A slot lies within one disk sector and is overwritten in place. Its format is, in the notation of package
+// wire:
 //
 //	CRC-32 of the rest (4) · version (1) · origin's node hash (8) · incarnation · sequence number · note · zero padding
 //
-// A slot with a wrong checksum is free.
+// The origin is the node that owes the debt. The note describes the debt, in the format given in packets.go. The incarnation (the
+// origin's process number) and the sequence number tell how recent the note is. A slot with a wrong checksum is free.
 
 const (
 	// DebtsName is the name of the debt file in the limiter's directory.
@@ -47,7 +49,7 @@ type DebtFile struct {
 	log      *slog.Logger
 	unsynced atomic.Bool // true if a slot was written since the last sync
 	failing  atomic.Bool // true if the last write or sync failed
-	syncedAt int64       // the monotonic time of the last sync; only the collector's goroutine uses it
+	syncedAt int64       // the monotonic time of the last sync; only the goroutine that pays debts uses it
 }
 
 // encodeDebt returns the slot that stores d. If d is nil or paid, it returns a free slot, which is all zeros.
@@ -114,8 +116,8 @@ func (ds *Debts) Load(data []byte) {
 	}
 }
 
-// save writes the changed slots of a shard to the file. It does not hold the shard's mu while it writes, so other requests need
-// not wait for the disk. If a write fails, the next call tries again.
+// save writes the changed slots of a shard to the file. It releases the mutex sh.mu before it writes, so other requests need not
+// wait for the disk. If a write fails, the next call tries again.
 func (ds *Debts) save(shard int) {
 	sh := &ds.Shards[shard]
 	sh.fileMu.Lock()
@@ -149,8 +151,8 @@ func (f *DebtFile) report(err error) {
 	}
 }
 
-// syncSometimes syncs the file if it has unsynced writes and the last sync was at least debtSyncNanos before the monotonic time
-// mono. f may be nil.
+// syncSometimes syncs the file if it has unsynced writes, but at most once every debtSyncNanos. The parameter mono is the current
+// time in monotonic nanoseconds. f may be nil.
 func (f *DebtFile) syncSometimes(mono int64) {
 	if f != nil && mono-f.syncedAt >= debtSyncNanos && f.unsynced.Swap(false) {
 		f.syncedAt = mono

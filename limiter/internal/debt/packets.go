@@ -15,9 +15,10 @@ import (
 //	debts  header · notes of the sender's own debts, up to the end of the packet
 //	query  header · notes of the receiver's debts, as the sender knows them
 //
-// A note is a report of one debt. Of two notes about one debt, the newer wins: the one whose header has the higher incarnation
-// (process number) and sequence number. The receiver of a query answers with its current notes. Queries are needed because a node
-// sends the note that ends a debt only once, and that note may be lost.
+// A note is a report of one debt, and [wire.DebtNote] explains its fields. If a node receives two notes about one debt, it keeps
+// the newer. It compares the packets' headers: first the incarnation (the sender's process number), then the sequence number. The
+// receiver of a query answers with its current notes. Queries are needed because a node sends the note that ends a debt only
+// once, and that note may be lost.
 
 const (
 	// TypeDebts is the type of a packet in which a node reports its own debts.
@@ -25,13 +26,13 @@ const (
 	// typeDebtQuery is the type of a packet that asks a node for the current state of its debts.
 	typeDebtQuery = 21
 
-	// maxNoteLen bounds the bytes of an encoded note.
+	// maxNoteLen is the maximum size in bytes of one encoded debt report.
 	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64
 )
 
-// PackNotes encodes the given debt reports into as many packets as they need. The parameter kind is the packet type. For reports
-// of this node's own debts, the caller must hold the debt shard's lock, so that a newer report always gets a higher sequence
-// number.
+// PackNotes encodes the given debt reports into as many packets as they need. The parameter kind is the packet type. If the
+// reports are about this node's own debts, the caller must hold the lock of the debts' shard. This ensures that a newer report
+// goes into a packet with a higher sequence number.
 func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote) (packets [][]byte) {
 	for some := range slices.Chunk(notes, (rule.MaxPacket-wire.HeaderLen)/maxNoteLen) {
 		b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
@@ -43,8 +44,9 @@ func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote
 	return packets
 }
 
-// sendPayment sends a bucket's counters to the given peers after a payment, without waiting for the next gossip round. The
-// counters must go out before the reduced debt does, because the peers would otherwise treat the paid units as still available.
+// sendPayment sends a bucket's counters to the given peers, after this node has spent units to pay a debt. It does not wait for
+// the next gossip round, because the counters must go out before the report of the smaller debt. Otherwise the peers would
+// believe that the spent units are still available.
 func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
 	led, p := co.Ledger, table.UpdatePacket{Kind: wire.TypeUpdates}
 	if rl.Algorithm == rule.TokenBucket {
@@ -117,7 +119,9 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	}
 	co.postpone(sh, d, n.Idle, t.Millis)
 	if n.Idle < t.Millis {
-		n.Idle = max(n.Idle, d.Idle) // A late packet must not undo postpone, or the debt would shrink too early.
+		// The debt shrinks by itself from the time d.Idle on, and co.postpone may have moved that time forward. A late packet
+		// must not move it back, or the debt would shrink too early.
+		n.Idle = max(n.Idle, d.Idle)
 	}
 	if d.DebtNote != n {
 		sh.changed(d)

@@ -3,7 +3,7 @@ package rule
 // Reason tells why a request was not admitted. Nodes send these numbers to each other, so never change or reuse a number.
 type Reason uint8
 
-// The reasons below 16 belong to the outcome Refused. The reasons from 16 on belong to the outcome Undecided.
+// The reasons below 16 tell why a request was [Refused]. The others tell why it was [Undecided], which clients see as a 503.
 const (
 	// ReasonUsedUp means that this node's share is used up, and the other nodes have reported nothing to spare.
 	ReasonUsedUp Reason = 1
@@ -42,8 +42,8 @@ const (
 	ReasonClosed Reason = 22
 	// ReasonLeft means that the node is leaving the cluster permanently.
 	ReasonLeft Reason = 23
-	// ReasonPledge means that the node has used all units that it pledged, and the cluster's log has not yet committed a higher
-	// [Pledge].
+	// ReasonPledge means that the node has spent all the units that it announced in Raft's log (its [Pledge]). It may spend more
+	// only after the log has committed a higher pledge.
 	ReasonPledge Reason = 24
 )
 
@@ -51,8 +51,8 @@ const (
 type Milli int64
 
 // Explanation is one node's view of a bucket at one instant: its own counters, and what its peers have reported. All times are
-// Unix milliseconds by the node's clock. Nodes send explanations to each other with the field names, so never rename a field of
-// this type or of the types in it.
+// Unix milliseconds by the node's clock. The field names are part of the format in which nodes exchange explanations, so never
+// rename a field of this type or of the types in it.
 type Explanation struct {
 	Bucket     BucketID // the bucket's original ID, before any reset
 	Generation uint64   // the log index of the reset that last cleared the bucket, or 0 if no reset is in force
@@ -62,7 +62,8 @@ type Explanation struct {
 	Known bool
 	// Shared is true if the counters belong to an overflow bucket, which many buckets share while memory is full.
 	Shared bool
-	// Idle is true if part of the limit is unusable, because its owners have dropped out of the roster and do not answer.
+	// Idle is true if part of the limit cannot be used. That part belongs to nodes that are missing from the newest roster and do
+	// not answer.
 	Idle bool
 
 	Window        int64  // the number of the current window: Unix time divided by the window's length
@@ -78,7 +79,7 @@ type Explanation struct {
 	Used       Milli // what this node has admitted in the window
 	Given      Milli // what this node has transferred to peers
 	Received   Milli // what peers have transferred to this node
-	Charge     Milli // units borrowed for earlier subwindows and not used, which cannot be spent now
+	Charge     Milli // unused loans of earlier subwindows; they are part of Received, but cannot be spent now
 	Room       Milli // what this node can still spend without borrowing
 	UsedBefore Milli // what this node admitted in the previous window (fixed windows only)
 	// Free forecasts how much of this node's share is free if nothing more is spent. Free[0] is for the current subwindow,
@@ -89,8 +90,8 @@ type Explanation struct {
 	// Undecided is the reason why the node cannot decide requests now, or 0 if it can.
 	Undecided Reason
 
-	// Debt is the bucket's unpaid units in the whole cluster, as far as this node knows. They come from charges after the answer
-	// (Limiter.Spend).
+	// Debt is the number of units that the bucket owes on all nodes together, as far as this node knows. A debt arises if a
+	// request is charged after its answer (Limiter.Spend), and the bucket cannot pay in full.
 	Debt int64
 
 	// Cells holds this node's transfers in the window, with one total for each peer and direction. It omits transfers inherited
@@ -110,7 +111,7 @@ type Explanation struct {
 // CellView is a transfer counter: the total that this node has transferred to one peer in the window, or received from it.
 type CellView struct {
 	Peer        string
-	Incarnation uint64 // the number of the peer's process; units given to an earlier process are lost
+	Incarnation uint64 // a number that rises with each start of the peer; units given to it before a restart are lost
 	Given       bool   // true if this node gave the units, false if it received them
 	Units       Milli
 }

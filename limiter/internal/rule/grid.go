@@ -57,8 +57,8 @@ func (g Grid) First(n int64) int64 { return n - g.Subwindows + 1 }
 // Last returns the last subwindow of the window that begins with subwindow n.
 func (g Grid) Last(n int64) int64 { return n + g.Subwindows - 1 }
 
-// Nearest returns the subwindow of window n that is closest to the time ms. Here n counts whole windows, so on a sliding grid
-// window 2 has the subwindows 32 to 47.
+// Nearest returns the number of the subwindow that contains the time ms, clamped to the subwindows of window n. Unlike in the
+// other methods, n numbers whole windows. For example, on a sliding grid with n = 2, the result is between 32 and 47.
 func (g Grid) Nearest(n, ms int64) int64 {
 	return min(max(g.At(ms), n*g.Subwindows), g.Last(n*g.Subwindows))
 }

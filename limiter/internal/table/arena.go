@@ -21,8 +21,8 @@ type arena struct {
 	Dirty [dirtyKinds]int
 }
 
-// block is the address of a packed bucket in the arena: the page number <<8 | the block's index in the page. Page numbers start
-// at 1, so the address 0 means "no block".
+// block is the address of a packed bucket in the arena. Its lowest 8 bits are the block's index in its page, and the higher bits
+// are the page's number. Page numbers start at 1, so the address 0 means "no block".
 type block = Entry
 
 const (
@@ -40,7 +40,7 @@ var blockSizes = [...]uint16{
 	192, 224, 256, 328, 392, 496, 664, 992, 1328, 1992, maxBlock,
 }
 
-// classOf[(n+3)/4] is the smallest size class whose blocks hold n bytes.
+// classOf finds the smallest block size that holds n bytes: that size is blockSizes[classOf[(n+3)/4]].
 var classOf = func() (table [maxBlock/4 + 1]uint8) {
 	class := uint8(0)
 	for i := range table {
@@ -55,12 +55,12 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 // page holds up to 256 blocks of one size class.
 type page struct {
 	taken  [4]uint64             // a bitmap of the allocated blocks
-	dirty  [dirtyKinds][4]uint64 // for each gossip queue, a bitmap of the blocks with unsent changes
+	dirty  [dirtyKinds][4]uint64 // for each gossip queue, a bitmap of the blocks whose changes are not yet sent to peers
 	Used   uint16                // the number of allocated blocks
-	next   uint16                // the next page of this class that has free blocks, or 0
-	prev   uint16                // the previous page of this class that has free blocks, or 0
+	next   uint16                // the next page that has free blocks of the same size, or 0
+	prev   uint16                // the previous page that has free blocks of the same size, or 0
 	class  uint8                 // the size class, an index into blockSizes
-	listed bool                  // true while the page is in its class's list of pages with free blocks
+	listed bool                  // true while the page is in arena.avail, the lists of pages with free blocks
 	data   [pageData]byte
 }
 
@@ -171,7 +171,7 @@ func (a *arena) Compact(at block) block {
 	}
 	if a.Pages[first].Used < p.Used {
 		a.unlist(n)
-		a.list(n) // Page n is fuller than the first page, so it moves to the front and receives the next blocks.
+		a.list(n) // Page n is fuller than the first page, so put it first. Alloc then fills it next.
 		return 0
 	}
 	to := a.Alloc(int(blockSizes[p.class]))
@@ -247,7 +247,7 @@ func (a *arena) NextDirty(at block, kind int) block {
 	return 0
 }
 
-// firstBit returns the index of the first set bit at or after the index from. It returns 256 if there is no such bit.
+// firstBit returns the index of the first 1 bit in a bitmap, or 256 if there is none. The parameter from is where to start.
 func firstBit(set *[4]uint64, from int) int {
 	for i := from >> 6; i < len(set); i++ {
 		w := set[i]

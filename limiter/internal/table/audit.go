@@ -13,7 +13,8 @@ type AuditStats struct {
 	Inexact uint64
 	// Contested counts the audited windows in which this node refused a request.
 	Contested uint64
-	// Unused is the sum of the unused fractions of the limit, in millionths, over the audited windows with a refusal.
+	// Unused measures how much of the limit was left although this node refused a request. Each audited window with a refusal
+	// adds the part of its limit that stayed unused, in millionths. For example, 1 % adds 10,000.
 	Unused uint64
 }
 
@@ -21,18 +22,18 @@ type AuditStats struct {
 // a token bucket from its first request until it is full again.
 type AuditKey struct {
 	ID rule.BucketID
-	N  int64 // the window's number; for a token bucket, its negated serial number (Tokens.Birth)
+	N  int64 // the window's number; for a token bucket, minus the bucket's serial number (Tokens.Birth)
 }
 
 const (
-	// maxOver is the most exceeded windows that a shard remembers in order to count each excess only once.
+	// maxOver caps the size of Shard.over. That map remembers the exceeded windows, so that no excess is counted twice.
 	maxOver = 1024
 	// MaxSum caps sums of counts that peers report, so that the sums cannot overflow.
 	MaxSum = int64(1) << 61
 )
 
-// NoteOver records that a limit was exceeded. The parameter over is the total excess in key's period, in milliunits. So calls
-// with 3 and then 5 for the same period add only 5 to the statistics.
+// NoteOver records that a limit was exceeded in the period that key identifies. The parameter over is the period's total excess
+// so far, in milliunits. So two calls with 3 and then 5 add 5 to the statistics, not 8.
 func (sh *Shard) NoteOver(key AuditKey, over int64) {
 	before, known := sh.over[key]
 	if over <= before {
@@ -42,7 +43,7 @@ func (sh *Shard) NoteOver(key AuditKey, over int64) {
 		sh.over = make(map[AuditKey]int64)
 	}
 	if !known && len(sh.over) >= maxOver {
-		return // This excess can go uncounted, because the statistics already show that limits were exceeded.
+		return // The map is full. Skipping this excess is acceptable, because the statistics already show many others.
 	}
 	sh.over[key] = over
 	sh.Stats.Audit.Over += uint64(over - before)

@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Claim writes the first record of the fixed window win and returns its slot. If possible, it shares a slot with another window
-// of b. If the file is full, Claim returns NoSlot. After a restart, the node then has no share in this window, nor in any earlier
-// window without a record.
+// Claim writes the first record of win, a fixed window of b, and returns the slot that holds it. A slot has space for two
+// windows, so Claim prefers one that b already uses. If the file is full, Claim returns NoSlot. If the node then restarts, it has
+// no share in this window, nor in any earlier window without a record.
 func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	if win.N < 0 || win.N > math.MaxUint32 { // The clock shows a time before 1970 or in the far future.
 		r.mu.Lock()
@@ -39,8 +39,8 @@ func (r *recordFile) Claim(b *Bucket, win *Subwindow) int32 {
 	return slot
 }
 
-// assign fills a newly allocated slot with b's ID, the shape (the algorithm and flags) and the content (words 3 to 5). It writes
-// word 0 last, because that word makes the slot valid.
+// assign fills a newly allocated slot for the bucket b. The parameter shape holds the bits for b's algorithm and flags, and
+// content holds words 3 to 5 of the slot. Word 0 is written last, because it makes the slot valid.
 func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint64) {
 	shape |= uint32(b.Span.Window())
 	if b.Overflow {
@@ -56,8 +56,8 @@ func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint
 	r.set(at, uint64(shape)<<32|uint64(slotCheck(shape, id0, id1)))
 }
 
-// windowPair returns old with the window number n stored in it. old is word 3 of a slot, which holds an even window number in its
-// lower half and an odd one in its upper half.
+// windowPair stores the window number n in a pair of window numbers (word 3 of a slot), and returns the new pair. An even n
+// replaces the lower 32 bits of the old pair, and an odd n replaces the upper 32 bits.
 func windowPair(old uint64, n int64) uint64 {
 	shift := 32 * (n & 1)
 	return old&^(math.MaxUint32<<shift) | uint64(n)<<shift
@@ -136,11 +136,12 @@ func (r *recordFile) CopyFrom(restored []Record) {
 	var b *Bucket
 	for i := range restored {
 		w := &restored[i]
-		if b == nil || b.ID != w.ID || b.Overflow != w.Overflow { // The two windows of a slot are adjacent in restored.
+		// Two windows that shared a slot follow each other in the slice. Keeping b for the second lets them share one again.
+		if b == nil || b.ID != w.ID || b.Overflow != w.Overflow {
 			b = &Bucket{ID: w.ID, Span: w.Span, Alg: w.Alg, Overflow: w.Overflow}
 		}
 		if w.Sliding {
-			b.Slots = nil // This forces a new slot, because a Record can refer to only one slot.
+			b.Slots = nil // Start a new slot, so that the record is not spread over several. Record.Slot can name only one.
 			for k, digit := range w.Digits {
 				if digit != 0 {
 					w.Slot = r.putDigit(b, w.Lane, w.N+int64(k), digit)
@@ -158,8 +159,8 @@ func (r *recordFile) CopyFrom(restored []Record) {
 // Persist writes the counters of win to the records file. It must be called before a client or a peer learns of the change.
 // Windows shorter than a minute are not recorded.
 //
-// Persist records every change, instead of recording a larger amount in advance. A store to mapped memory is cheap, whereas units
-// that were recorded but not spent would be wasted after a restart.
+// Persist writes at every change, which is cheap because the file is mapped into memory. Recording more than was spent would save
+// writes, but after a restart the surplus would count as spent.
 func (tb *Table) Persist(b *Bucket, win *Subwindow) {
 	if tb.Records == nil || tb.Disabled&rule.WriteRecords != 0 || int64(b.Span) < roster.RecordedMillis {
 		return

@@ -2,16 +2,16 @@ package table
 
 import "sluice/limiter/internal/rule"
 
-// A shard keeps recently used buckets as structs in Shard.Slab, and all other buckets packed in Shard.Arena. Shard.Index finds
-// both kinds by ID. A *Bucket is valid only until the shard's lock is released, because Trim may then pack the bucket and reuse
-// the struct.
+// A shard keeps recently used buckets as structs in Shard.Slab. All other buckets are packed: serialized into a few bytes in
+// Shard.Arena. Shard.Index finds both kinds by ID. A *Bucket is valid only until the shard's lock is released, because Table.Trim
+// may then pack the bucket and reuse the struct.
 
 const (
 	// UnpackedPerShard is the number of buckets that a shard keeps as structs, so that frequently used buckets need no decoding.
 	UnpackedPerShard = 160
-	// trimTries is the most buckets that one call of Trim examines.
+	// trimTries limits how many buckets one call of Trim examines.
 	trimTries = 8
-	// warmSpares is the most unused Bucket structs that a shard keeps for reuse. It keeps the most recently freed structs.
+	// warmSpares limits how many unused Bucket structs a shard keeps for reuse. It keeps the most recently freed structs.
 	warmSpares = 64
 )
 
@@ -36,16 +36,16 @@ func (sh *Shard) hashAt(e Entry) uint64 {
 // memory reads, each of which must wait for the previous one.
 type nearby [64]hint
 
-// hint is an entry of the nearby cache. It can be out of date, because the struct may have been reused for another bucket.
+// hint is an entry in the cache of recently found buckets. It can be stale, because the Bucket struct may have been reused.
 type hint struct {
-	tag    uint64 // the LowHash of the bucket's ID, so that a lookup of another ID need not read the bucket
+	tag    uint64 // the rule.LowHash of the bucket's ID; it reveals a cache miss without a read of the Bucket struct
 	bucket *Bucket
 }
 
 func (n *nearby) hint(id *rule.BucketID) *hint { return &n[int(id[13])%len(n)] }
 
-// Get returns the bucket with the given ID for changing, or nil. Unlike Find, it invalidates the cached result of the last
-// admission (Headroom).
+// Get is like Find, but for callers that will change the bucket. It invalidates Bucket.Headroom, the cached number of units that
+// requests may take without a full check.
 func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	b := sh.Find(id)
 	if b != nil {
@@ -54,10 +54,11 @@ func (sh *Shard) Get(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Find returns the bucket with the given ID, and unpacks it if necessary. It returns nil if the bucket does not exist or the
-// shard is closed. A caller that changes the bucket must update or invalidate Bucket.Headroom, which caches the last admission.
+// Find returns the bucket with the given ID, and unpacks (decodes) it if necessary. It returns nil if the bucket does not exist
+// or the shard is closed. A caller that changes the bucket must update or invalidate Bucket.Headroom, the cached number of units
+// that requests may take without a full check.
 func (sh *Shard) Find(id *rule.BucketID) *Bucket {
-	if sh.Closed { // Unpacking would read the records file, which a closed limiter no longer maps.
+	if sh.Closed { // Decoding an idle bucket may read the records file, which is unmapped once the limiter is closed.
 		return nil
 	}
 	h := sh.near.hint(id)
@@ -159,8 +160,8 @@ func (sh *Shard) Drop(b *Bucket) {
 	sh.recycle(b)
 }
 
-// Forget subtracts b from the shard's bucket counts, after the caller has removed b from the index. If the shard is then empty,
-// Forget releases the index's memory.
+// Forget lowers the shard's counts of buckets by one. The caller must have removed b from the index already. If b was the shard's
+// last bucket, Forget releases the index's memory.
 func (sh *Shard) Forget(b *Bucket) {
 	sh.Live--
 	sh.classes[rule.Class(&b.ID)]--
@@ -206,14 +207,14 @@ func (tb *Table) Trim(sh *Shard, mono int64) {
 	}
 }
 
-// PackIdle examines up to n buckets in sh.Slab, and packs (serializes) those that were idle since their last examination.
+// PackIdle visits the next n buckets in sh.Slab, and packs (serializes) those that were not used since the previous visit.
 func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
 	}
 }
 
-// packNext examines the next bucket in sh.Slab, and tries to pack it if it was idle since its last examination.
+// packNext visits the next bucket in sh.Slab. If the bucket was not used since the previous visit, it tries to serialize it.
 func (tb *Table) packNext(sh *Shard, mono int64) {
 	if sh.trimAt++; sh.trimAt >= len(sh.Slab) {
 		sh.trimAt = 0

@@ -7,7 +7,8 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// whyUndecided returns why Try could not decide c. It repeats Try's work, because speed matters little in this case.
+// whyUndecided returns the reason why [Windows.Try] could neither admit nor refuse the charge c. It repeats that method's work,
+// because speed matters little in this case.
 func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) rule.Reason {
 	if sh, b := ws.BucketOf(c); b != nil {
 		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
@@ -78,7 +79,8 @@ func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Expl
 		k := &b.Peers[i]
 		p := tb.Peers.At(k.Peer)
 		if k.AskSeq != 0 {
-			// The age can be negative, because the ask may have been sent while this call waited for the lock.
+			// The loan request may have been sent after the time t, while this call waited for the lock. Its age then counts as
+			// 0.
 			e.Ask = &rule.AskView{
 				Peer: p.ID, AgeMillis: max(t.Mono-k.AskSent, 0) / 1e6, Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting),
 			}

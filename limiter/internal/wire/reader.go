@@ -102,7 +102,7 @@ func (r *Reader) Bucket() BucketName {
 		r.fail()
 		return m
 	}
-	// The bound ensures that the times of this subwindow and the following ones fit in an int64 of milliseconds.
+	// The subwindow's number is bounded, so that its time in Unix milliseconds fits in an int64, with room for later subwindows.
 	m.N = r.signed((int64(1) << 60) / rule.SpanOf(m.Rule.Window).Length())
 	return m
 }
@@ -189,8 +189,8 @@ func (r *Reader) Answer() AnswerMessage {
 	return m
 }
 
-// Group reads one group (a batch of one node's updates) of a TypeRelay packet. It calls visit for each entry, with the group's
-// header as g. The function visit must not keep c, which is reused for the next entry.
+// Group reads one group from a TypeRelay packet. A group is a batch of one node's updates about window buckets. Group calls the
+// function visit for each update, and passes the group's header as g. The function must not keep c, because Group reuses it.
 func (r *Reader) Group(visit func(g Header, name *BucketName, c *Counters)) {
 	g := Header{Kind: TypeUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {

@@ -24,24 +24,26 @@ import (
 //	clock   header · receiver's node hash (8) · 0 in a question, otherwise the asker's incarnation ·
 //	        0 in a question, otherwise the asker's monotonic clock when it asked (8) · sender's monotonic clock (8)
 //
-// An ask keeps its sequence number when it is sent again, so the donor recognizes the repetition.
+// An ask is a request for a lease, and the donor is the node that lends. An ask keeps its sequence number when it is sent again,
+// so the donor recognizes the repetition. A node's content is the amount of tokens that it holds. A levels packet carries gossip:
+// each group holds the updates of one node, the group's origin. The counted units are the admissions that the auditor adds up.
 
 // These are the packet types for token buckets.
 const (
 	TypeLeaseAsk    = 5 // a [LeaseAsk]
 	TypeLeaseAnswer = 6 // a [LeaseAnswer]
 	TypeLeaseEnd    = 7 // a [LeaseEnd]
-	TypeLevels      = 8 // groups of [LevelEntry] updates
+	TypeLevels      = 8 // gossip about the tokens that nodes hold, as [LevelEntry] values
 	TypeClock       = 9 // a [ClockMessage]
 )
 
-// FlagInexact marks the tokens in a [LeaseAnswer] or a [LeaseEnd] as possibly counted by the auditor already. For example, they
-// were spent and then refunded. The receiver pauses its own count, so that the tokens are not counted twice. See audit.go in
-// package tokenbucket.
+// FlagInexact in a [LeaseAnswer] or a [LeaseEnd] warns that the auditor may have counted the tokens as spent already. This
+// happens, for example, if they were spent and then refunded. The receiver stops counting its admissions for the auditor for a
+// while, so that the tokens are not counted twice. See audit.go in package tokenbucket.
 const FlagInexact = 2
 
-// LevelNanos is the resolution, in nanoseconds, of the times that are kept with a token bucket's updates. Idle buckets are stored
-// in a few bytes, and a finer resolution would need more.
+// LevelNanos is one millisecond. Two times of a token bucket are rounded to it: when a peer's update arrived, and when a node
+// began to count admissions for the auditor. Finer times would take more bytes when an idle bucket is serialized.
 const LevelNanos = int64(1e6)
 
 // TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
@@ -56,7 +58,7 @@ type LeaseAsk struct {
 	TokenName
 	Ask     uint64 // the ask's sequence number, which is never 0
 	Want    int64  // the milliunits that the asker needs
-	More    int64  // the asker's free capacity in milliunits; the donor may raise the loan up to this amount
+	More    int64  // the milliunits that the asker has room for; the donor may lend this much even if Want is less
 	Content int64  // the milliunits that the asker holds
 }
 
@@ -85,7 +87,7 @@ type LeaseEnd struct {
 type ClockMessage struct {
 	Receiver    uint64 // the hash of the receiver's node ID
 	ReceiverInc uint64 // 0 in a question; in an answer, the asker's incarnation (process number)
-	Echo        int64  // 0 in a question; in an answer, the question's Mono
+	Echo        int64  // 0 in a question; in an answer, a copy of the question's field Mono
 	Mono        int64  // the sender's monotonic clock in nanoseconds
 }
 
@@ -94,7 +96,7 @@ type LevelEntry struct {
 	TokenName
 	Content int64 // the milliunits that the node holds
 	Counted int64 // the units that the node has admitted in the last Age milliseconds, or 0 if it has no exact count
-	Age     int64 // the milliseconds since the node began to count for the auditor
+	Age     int64 // the milliseconds since the node began to count its admissions, which the auditor adds up
 }
 
 func appendToken(b []byte, m *TokenName) []byte {
@@ -141,7 +143,7 @@ func AppendClock(b []byte, h Header, m *ClockMessage) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(m.Mono))
 }
 
-// AppendLevelEntry appends one entry of a group in a TypeLevels packet to b.
+// AppendLevelEntry appends e, a node's update about one token bucket, to b. Packets of type TypeLevels carry such entries.
 func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
 	b = binary.AppendUvarint(appendToken(b, &e.TokenName), uint64(e.Content))
 	b = binary.AppendUvarint(b, uint64(e.Counted))
@@ -219,8 +221,9 @@ func (r *Reader) reading() int64 {
 	return v
 }
 
-// LevelGroup reads one group (a batch of one node's updates) of a TypeLevels packet, and returns the group's header. It calls
-// visit for each entry, with that header as g. The argument mono is the monotonic clock of the node that made the updates.
+// LevelGroup reads one group from a TypeLevels packet, and returns the group's header. A group is a batch of one node's updates
+// about token buckets. LevelGroup calls the function visit for each update. It passes the header as g, and that node's monotonic
+// clock reading as mono.
 func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Header {
 	g := Header{Kind: TypeLevels, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {
