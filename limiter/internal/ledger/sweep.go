@@ -2,9 +2,9 @@ package ledger
 
 import "sluice/limiter/internal/table"
 
-// sweepPacked examines up to n packed buckets (idle buckets, serialized in sh.Arena). It audits them, drops their expired
-// subwindows, and frees the buckets whose state no longer matters. It moves the unchanged buckets to fuller pages of the arena,
-// so that nearly empty pages can be released.
+// sweepPacked examines up to n packed buckets (idle buckets, serialized in the memory pages of sh.Arena). It audits them, drops
+// their expired subwindows, and frees the buckets whose state no longer matters. If a bucket needs no change, it may be moved to
+// a fuller page, so that nearly empty pages can be released.
 func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 	for ; n > 0; n-- {
 		at := sh.Arena.Next(sh.SweepBlock)
@@ -24,8 +24,8 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 			}
 			continue
 		}
-		// The sweep may have released the bucket's record in the file, for another bucket to reuse. The old serialized form may
-		// refer to that record, so it must not be read again.
+		// From here on, the bucket's old serialized form must not be read again. It may refer to a record in the records file
+		// that the calls above have released, and that another bucket may reuse.
 		hash := table.IndexHash(&b.ID)
 		if idle {
 			sh.Arena.Free(at)
@@ -37,8 +37,9 @@ func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
 		sh.Arena.Free(at)
 		sh.Buf = l.Records.AppendPacked(sh.Buf[:0], b)
 		to := sh.Arena.Alloc(len(sh.Buf))
-		// The new serialized form can be longer than the old one, because a bucket without a record must store its own ID. If the
-		// arena has no space for it, keep the bucket as an ordinary struct instead.
+		// The new serialized form can be longer than the old one: a bucket's ID is stored in its record, so a bucket that has
+		// lost its record must hold the ID itself. If sh.Arena has no space for it, keep the bucket as an ordinary struct
+		// instead.
 		if to == 0 {
 			unpacked := sh.Alloc()
 			i := unpacked.Index

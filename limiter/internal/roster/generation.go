@@ -24,8 +24,8 @@ type generations struct {
 	newest uint64       // the log index of the newest of these resets
 	// Names maps the original ID of each reset bucket to the result of its latest reset.
 	Names map[rule.BucketID]generation
-	// OtherIDs maps a bucket's original ID to the temporary ID that a reset gave it, and the other way round. It has a bucket
-	// only once the time of its return to the original ID is set.
+	// OtherIDs maps a bucket's original ID to the temporary ID that a reset gave it, and the other way round. A bucket is listed
+	// only after the cluster has scheduled its return to the original ID.
 	OtherIDs map[rule.BucketID]rule.BucketID
 }
 
@@ -98,11 +98,12 @@ func (v *View) Name(id rule.BucketID, seconds, ms int64) rule.BucketID {
 	return g.ID
 }
 
-// HandedBack reports whether a reset has put part of a window's usage under a temporary ID. That is so if the window starts
-// before the bucket's return to its original ID. The parameter id is the original ID, and begin is the window's start in Unix
-// milliseconds.
+// HandedBack reports whether a window begins before the bucket's return to its original ID. A reset moves a bucket to a temporary
+// ID until that return, so part of the window's usage may be counted there. The parameter id is the original ID, and begin is the
+// window's start in Unix milliseconds. The result is false if no return has ever been scheduled.
 //
-// The result stays true after a further reset. Some nodes may not know of that reset yet, and still use the original ID.
+// If the bucket is reset again, the earlier return still counts. Nodes that do not know of the new reset yet keep using the
+// original ID.
 func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
 	if v.Generations == nil {
 		return false

@@ -13,8 +13,9 @@ const (
 
 	// LongWait is the longest time, in nanoseconds, that a request waits for a loan.
 	LongWait = int64(500e6)
-	// MaxPause is the longest time, in nanoseconds, between two retries of a waiting request. A longer gap means that this node
-	// itself was stalled, so only MaxPause of it counts as waiting.
+	// MaxPause is the longest gap, in nanoseconds, that is normal between two retries of a request that waits for a loan. A
+	// longer gap means that this node itself was stalled. So at most MaxPause of each gap counts as time spent waiting for the
+	// peer.
 	MaxPause = int64(50e6)
 	// AliveNanos is how long after its last packet a peer is still assumed to be running.
 	AliveNanos = int64(3e9)
@@ -43,7 +44,7 @@ type Peer struct {
 	suspectUntil atomic.Int64
 	// silence is the number of nanoseconds that this node has spent waiting for the peer since the peer's last answer.
 	silence atomic.Int64
-	// silentAt is the monotonic time at which silence was last increased.
+	// silentAt is the monotonic time of the last timeout of a loan request, up to which the field silence has been counted.
 	silentAt atomic.Int64
 	// Ahead is the peer's wall clock minus this node's wall clock, in milliseconds, measured at the peer's last packet. The
 	// packet's travel time is ignored. Only the statistics use the value.
@@ -52,8 +53,8 @@ type Peer struct {
 	HeardAt atomic.Int64
 	// SentAt is the monotonic time at which this node last gossiped to the peer. Only the gossip goroutine uses it.
 	SentAt int64
-	// AwaitedAt is the monotonic time since which this node expects packets from the peer, because the newest rosters list it. It
-	// is 0 if they do not.
+	// AwaitedAt is the monotonic time at which this node began to expect packets from the peer. It expects them while the newest
+	// rosters list the peer. At other times AwaitedAt is 0.
 	AwaitedAt atomic.Int64
 	// Bound relates the peer's monotonic clock to this node's. It is nil if the relation is unknown.
 	Bound atomic.Pointer[ClockBound]
@@ -65,7 +66,8 @@ type Peer struct {
 }
 
 // NoteHeard records that a packet from the peer arrived at the monotonic time mono, so the peer is no longer suspected to be
-// down. The parameter inc is the number of the peer's process, and ahead is how many milliseconds the peer's clock is ahead.
+// down. The parameter inc is the peer's incarnation, a number that rises with each start. The parameter ahead is the peer's wall
+// clock minus this node's, in milliseconds.
 func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 	if mono-p.HeardAt.Load() > heardStep {
 		p.HeardAt.Store(mono)
@@ -94,9 +96,10 @@ func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 // prove that this node's requests reach the peer.
 func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 
-// NoteUnanswered records, at the monotonic time mono, that a loan request got no answer in time. The result busy is true if the
-// peer may merely be slow. For that, it must have been heard within AliveNanos, and have kept this node waiting for less than
-// LongWait. Otherwise, repeated timeouts make the peer suspected to be down.
+// NoteUnanswered records that a loan request to the peer timed out at the monotonic time mono. It reports whether the peer may
+// merely be slow, which requires two things. The peer has sent a packet, or become expected, within the last AliveNanos. And this
+// node has waited less than LongWait in total since the peer's last answer. Otherwise the timeout counts against the peer, and
+// after several such timeouts the peer is suspected to be down.
 func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
 	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
@@ -164,10 +167,11 @@ func (t *PeerTable) Add(id string) (uint16, bool) {
 	return i, true
 }
 
-// ClockBound relates a peer's monotonic clock to this node's. This node sent a question at the time Mine, and the peer answered
-// at its time Theirs. So when the peer's clock showed Theirs, this node's clock showed at least Mine.
+// ClockBound relates a peer's monotonic clock to this node's. This node asked the peer for its clock when its own clock showed
+// the field Mine. The peer answered with the reading in the field Theirs. The answer came after the question, so when the peer's
+// clock showed Theirs, this node's clock showed at least Mine.
 type ClockBound struct {
-	Inc    uint64 // the number of the peer's process; the bound is invalid after the peer restarts
+	Inc    uint64 // which start of the peer's process answered; the bound is invalid after the peer restarts
 	Mine   int64  // when this node sent the question, in its monotonic nanoseconds
 	Theirs int64  // when the peer answered, in the peer's monotonic nanoseconds
 }

@@ -23,11 +23,12 @@ type Version struct {
 	Peers  []uint16 // the nodes' indexes in the PeerTable, in the roster's order
 	Hashes []uint64 // the rule.NodeHash of each node in Peers
 	Self   int      // this node's position, or -1 if it holds no share
-	// Holds tells who holds which share after nodes have left. Holds[p] names the shares of the node at position p by their
-	// original positions, its own first. For example, if node 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is
-	// nil if no node of the roster has left.
+	// Holds lists the shares that each node holds after removed nodes have left theirs to heirs. It is indexed by the node's
+	// position in Peers. A share is named by the position of its first owner, and a node's own share comes first. For example, if
+	// node 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is nil if no node of the roster has left.
 	Holds [][]int
-	// InheritedSlots locates this node's inherited shares in the roster, with one element for each removed node.
+	// InheritedSlots has one element for each removed node whose shares this node has inherited. The element gives the removed
+	// node's position in this roster.
 	InheritedSlots []inheritedSlot
 }
 
@@ -41,8 +42,8 @@ type View struct {
 	InheritedLeaves []InheritedLeave
 	// Leavers holds the PeerTable indexes of all nodes that have left their shares to an heir.
 	Leavers []uint16
-	// InheritedTo is a Unix time in milliseconds. Only windows that begin before it can contain usage that this node has ever
-	// inherited from a removed node. It is 0 if this node is not known to be an heir.
+	// InheritedTo tells the auditor which windows may include usage that this node took over from a removed node: those that
+	// begin before this time, in Unix milliseconds. It is 0 if this node is not known to be, or to have been, an heir.
 	InheritedTo int64
 }
 
@@ -66,8 +67,9 @@ func (v *View) IndexAt(ms int64) int {
 	return -1
 }
 
-// Rank returns the place, from 0, of the node at position pos when the nodes are sorted for one bucket. They are sorted by a hash
-// of the node and the bucket, so all nodes compute the same order without a message. low is the bucket's rule.LowHash.
+// Rank sorts the roster's nodes for one bucket, and returns how many come before the node r.Peers[pos]. The order follows a hash
+// of the node and the bucket, so all nodes compute it alike without a message. The parameter low is the part of the bucket's ID
+// that is hashed (see rule.LowHash).
 func (r *Version) Rank(low uint64, pos int) int {
 	mine := rule.Mix64(low ^ r.Hashes[pos])
 	rank := 0
@@ -82,12 +84,11 @@ func (r *Version) Rank(low uint64, pos int) int {
 	return rank
 }
 
-// Share returns the units of limit that the roster assigns to the node at position pos. Each of the N nodes gets ⌊limit/N⌋, and
-// the remainder goes to the nodes with the lowest Rank, one unit each. For example, three nodes get 4, 3 and 3 of a limit of 10.
-// low is the bucket's rule.LowHash. If r is nil or pos is not in [0, r.Size), the share is 0.
+// Share returns how many units of the given limit belong to the node r.Peers[pos]. Each of the N nodes gets ⌊limit/N⌋, and the
+// remainder goes to the nodes with the lowest Rank, one unit each. For example, three nodes get 4, 3 and 3 of a limit of 10. The
+// parameter low identifies the bucket (see rule.LowHash). If r is nil or pos is not in [0, r.Size), the share is 0.
 //
-// A share never falls when the limit rises. So if nodes know different limits, their shares add up to at most the highest
-// limit.
+// A share never falls when the limit rises. So if nodes know different limits, their shares add up to at most the highest limit.
 func (r *Version) Share(low uint64, pos int, limit int64) int64 {
 	if r == nil || pos < 0 || pos >= r.Size {
 		return 0
@@ -108,9 +109,11 @@ func (r *Version) Position(peer uint16) int {
 	return slices.Index(r.Peers, peer)
 }
 
-// NewView builds the View of the state s for the node with the ID self, and adds all nodes to the peer table. If a roster names a
-// node twice, the node counts once. The parameter lists looks up a stored handoff by its SHA-256, and returns nil if this node
-// does not have it.
+// NewView builds the View of the replicated state s for the node whose ID is self. It adds all nodes to the peer table. If a
+// roster names a node twice, the node counts once.
+//
+// The callback "lists" takes the SHA-256 of a handoff (a removed node's counts). It returns this node's copy of that handoff, or
+// nil if there is none.
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis}
 	for _, r := range s.Rosters {
@@ -148,14 +151,15 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 	return v
 }
 
-// Older reports whether v was read at an earlier log index than w. It relies on three values that only ever grow: the horizon,
-// the index of the newest roster and the index of the newest reset. The log never drops its newest roster or its newest reset.
+// Older reports whether v shows an earlier state of Raft's log than w. It compares three values that only ever grow: the horizon,
+// the log index of the newest roster and the log index of the newest reset. The two indexes cannot fall, because the state always
+// keeps its newest roster and its newest reset.
 func (v *View) Older(w *View) bool {
 	if w.Generations != nil && (v.Generations == nil || v.Generations.newest < w.Generations.newest) {
 		return true
 	}
-	// Compare Leave (the log index of the latest node removal) last, because it can fall: a log entry that sets a roster may drop
-	// earlier removals from the state.
+	// The field Leave is the log index of the latest node removal. It only breaks ties, because it can fall: a log entry that
+	// sets a roster may drop earlier removals from the state.
 	return cmp.Or(cmp.Compare(v.Horizon, w.Horizon), cmp.Compare(v.Newest(), w.Newest()), cmp.Compare(v.Leave, w.Leave)) < 0
 }
 
@@ -169,41 +173,46 @@ func (v *View) Newest() uint64 {
 
 // A token bucket has no windows that could select a roster, so a node switches rosters by its wall clock. The nodes' clocks may
 // differ by up to limits.max_clock_skew, so two nodes may use different rosters at the same moment. Their shares must still not
-// add up to more than the limit. So for a while after a roster change, a node holds the smaller of its shares: 4 if its share
-// goes from 6 to 4, or from 4 to 6. If a node's share grows, the added capacity starts empty. It is filled at once only if a
-// [SpendSummary] proves that the bucket has been idle long enough.
+// add up to more than the limit. So for a while after a roster change, both rosters are in force, and a node holds the smaller of
+// its two shares: 4 if its share goes from 6 to 4, or from 4 to 6. If a node's share grows, the added capacity starts empty. It
+// is filled at once only if a [SpendSummary] proves that the bucket has been idle long enough.
 
-// Phase is a period in which the same rosters determine this node's share of the token buckets. A new phase begins when the node
-// notices that other rosters apply. It is timed by the monotonic clock, so a jump of the wall clock never adds a token.
+// Phase is a period in which this node's share of the token buckets does not change. A new phase begins when the node notices a
+// change in the rosters in force, or in the shares that it has inherited. Phases are timed by the monotonic clock, so a jump of
+// the wall clock never adds a token.
 type Phase struct {
 	// Mono is when the phase began, in monotonic nanoseconds.
 	Mono int64
-	// Full is true if all token buckets were full when the phase began. Only the first phase can be full.
+	// Full is true if all token buckets were full when this period began. That happens only in the first period of a node that
+	// has never run before.
 	Full bool
-	// Rosters holds the rosters in force. The node gets the smallest share that any of them gives it, or no share if Rosters is
-	// empty.
+	// Rosters holds the rosters in force. Shortly after a roster change, these are both the old and the new one. The node gets
+	// the smallest share that any of them gives it, or no share if Rosters is empty.
 	Rosters []Version
 	// Inherits is true if the node also holds the shares that it has inherited from removed nodes.
 	Inherits bool
 }
 
-// Phases is an immutable list of this node's recent phases (see [Phase]). The last phase in the list is the current one. The
-// other fields tell when the node must check whether a new phase has begun.
+// Phases is the recent history of this node's share of the token buckets, as an immutable list of periods (see [Phase]). The last
+// period in the list is the current one. The other fields tell when the node must check whether a new period has begun.
 type Phases struct {
 	List []Phase // oldest first, never empty
-	// View is the view from which the current phase was computed. If the node's view changes, the phase must be computed again.
+	// View is the replicated state from which the last element of List was computed. When the node gets a new View, it must check
+	// its share again.
 	View *View
-	// Newest is the newest roster in force in the current phase, or nil if there is none. It points into View.Rosters.
+	// Newest is the newest roster now in force, or nil if there is none. It points into View.Rosters.
 	Newest *Version
-	// From is the earliest wall-clock reading, in Unix milliseconds, for which the current phase is valid.
+	// From is a Unix time in milliseconds. If the wall clock steps back to before it, the node must check again which rosters are
+	// in force.
 	From int64
-	// Until is the wall-clock reading, in Unix milliseconds, at which the current phase must be computed again.
+	// Until is when the rosters in force are next due to change, in Unix milliseconds.
 	Until int64
-	// UntilMono is the monotonic time at which the current phase must be computed again.
+	// UntilMono is the monotonic time at which the node's share grows by the shares that it has inherited from removed nodes. It
+	// is HeirMono while the node waits for them, and rule.Forever otherwise.
 	UntilMono int64
-	// First is 1 + the log index of the oldest roster now in force, or 0 if no roster is in force.
+	// First identifies the oldest roster now in force, as its log index plus 1. It is 0 if no roster is in force.
 	First uint64
-	// Last is 1 + the log index of the newest roster now in force, or 0 if no roster is in force.
+	// Last identifies the newest roster now in force, as its log index plus 1. It is 0 if no roster is in force.
 	Last uint64
 	// Leave is the log index of the latest known handover from a removed node to an heir.
 	Leave uint64
@@ -224,8 +233,9 @@ func (ps *Phases) Index(mono int64) int {
 	return i
 }
 
-// At returns the phase that contains the monotonic time mono, or the oldest phase for an earlier time.
+// At returns the element of ps.List whose period contains the monotonic time mono. For a time before all periods, it returns the
+// oldest.
 func (ps *Phases) At(mono int64) *Phase { return &ps.List[ps.Index(mono)] }
 
-// Roster returns the newest roster in force in the current phase, or nil if there is none.
+// Roster returns the newest roster now in force, or nil if there is none.
 func (ps *Phases) Roster() *Version { return ps.Newest }

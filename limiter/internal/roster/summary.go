@@ -3,19 +3,21 @@ package roster
 import "bytes"
 
 // SpendSummary records when a set of nodes last spent from each token bucket. After a roster change, it proves which buckets have
-// been idle long enough to be full. Durations are nanoseconds, relative to the moment at which the summary was made.
+// been idle long enough to be full.
 type SpendSummary struct {
-	// Nodes holds the IDs of the nodes that the summary covers, starting with its author. In a single node's summary, any further
-	// IDs belong to removed nodes.
+	// Nodes holds the IDs of the nodes whose spending the summary covers, starting with the node that made it. Besides that node,
+	// these are the removed nodes that it has inherited from, and the nodes of any summary that was merged in.
 	Nodes []string
-	// Known is how far into the past the summary reaches.
+	// Known is how many nanoseconds the summary reaches into the past, from the moment at which it was made. It proves nothing
+	// about earlier spending.
 	Known int64
-	// Due is the time that the nodes' buckets need until all are full again.
+	// Due is how many nanoseconds after the making of the summary all the nodes' buckets are full again.
 	Due int64
 	// Taken is when the summary was made, in Unix milliseconds.
 	Taken int64
-	// Ages holds one byte for each group of buckets. The byte encodes the time since the group's last spending (see ageCode in
-	// package tokenbucket). A bucket's group is its hash (mapped.TokenTag) modulo len(Ages), which is a power of two.
+	// Ages tells how long before the making of the summary each bucket was last spent from. Each age is encoded in one byte (see
+	// ageCode in package tokenbucket). A bucket's index is its hash (mapped.TokenTag) modulo len(Ages), which is a power of two.
+	// Buckets with the same index share the lowest of their ages.
 	Ages []byte
 
 	// The remaining fields are set only in a summary of the whole cluster.
@@ -25,16 +27,16 @@ type SpendSummary struct {
 	Roster uint64 // the log index of the roster that was in force
 }
 
-// Widen grows s.Ages to the given length, which must be a power of two. It repeats the old contents, so that every bucket still
-// finds the same age at its new index.
+// Widen grows the table s.Ages to the given length, which must be a power of two. A bucket's index in the table is its hash
+// modulo the length. So Widen repeats the old contents ([a b] becomes [a b a b]), and every bucket keeps its value.
 func (s *SpendSummary) Widen(slots int) {
 	if slots > len(s.Ages) {
 		s.Ages = bytes.Repeat(s.Ages, slots/len(s.Ages))
 	}
 }
 
-// Merge adds the nodes and the spending of another summary to s. Each element of s.Ages keeps the smaller of the two ages, which
-// stands for the more recent spending.
+// Merge adds the nodes and the spending of another summary to s. For each bucket, s keeps the more recent of the two times of
+// last spending.
 func (s *SpendSummary) Merge(other *SpendSummary) {
 	s.Nodes, s.Known, s.Due = append(s.Nodes, other.Nodes...), min(s.Known, other.Known), max(s.Due, other.Due)
 	s.Widen(len(other.Ages))

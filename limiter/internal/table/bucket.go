@@ -29,23 +29,23 @@ type Subwindow struct {
 	Used int64
 	// Given is the number of milliunits that this node has transferred to peers. It rises before the peer is notified.
 	Given int64
-	// Received is the number of milliunits that peers have transferred to this node. Transfers from before a restart count only
-	// as far as the records file proves them.
+	// Received is the number of milliunits that peers have transferred to this node. After a restart, it includes only those
+	// earlier transfers that were saved in the records file.
 	Received int64
 	// Transfers holds the running total of the transfers to and from each peer.
 	Transfers []wire.TransferCounter
 	// Slot is the slot of a fixed window in the records file, or NoSlot.
 	Slot int32
-	// Lost is true if this node may have spent in this fixed window but cannot prove how much. Its own share of the window is
-	// then 0.
+	// Lost is true if this node may have spent in this fixed window but cannot prove how much. The node then treats its own share
+	// of the window as 0.
 	Lost bool
 	// Inexact is true if Used may be too high or may still fall, as after a refund. The auditor skips such a window, because it
 	// could report an excess that never happened (see window/audit.go).
 	Inexact bool
 	// Audited is true once the auditor has made its final check of the ended window.
 	Audited bool
-	// Refused says how much of the limit was unused when this node last refused a request, from 1 (nothing) to 255 (all of it).
-	// It is 0 if there was no refusal. The auditor uses it to measure wasted capacity.
+	// Refused lets the auditor measure wasted capacity. It is 0 if this node has refused no request. Otherwise it is the part of
+	// the limit that was unused at the last refusal, on a scale from 1 (too little for the request) to 255 (the whole limit).
 	Refused uint8
 }
 
@@ -101,7 +101,8 @@ type Bucket struct {
 	Live bool
 	// Dirty is true if the bucket has changed since its counters were last gossiped to the peers.
 	Dirty bool
-	// recent is true if the bucket was used since the last search for idle buckets (packNext). A recent bucket is not packed.
+	// recent is true if the bucket was used since packNext last searched for idle buckets to serialize. The search spares it
+	// then.
 	recent bool
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
@@ -113,17 +114,16 @@ type Bucket struct {
 	Limit int64
 	// Subwindows holds this node's counters, oldest first.
 	Subwindows []Subwindow
-	// Headroom caches the result of the last admission. It is declared next to Subwindows because most requests read both. It is
-	// discarded when the idle bucket is packed.
+	// Headroom caches how many units are left after the last admission. It is declared next to Subwindows because most requests
+	// read both. It is discarded when the idle bucket is serialized.
 	Headroom Headroom
 	// Slots holds the numbers of a sliding window's slots in the records file.
 	Slots []int32
-	// rank caches this node's position in the bucket's order of nodes (OwnRank), for two rosters. The lowest bit of a roster's
-	// Index selects the element.
+	// rank caches the result of OwnRank for up to two rosters. The result for the roster r is in rank[r.Index&1].
 	rank [2]rankMemo
 	// Peers holds the counters that each peer last reported for this bucket.
 	Peers []PeerState
-	// transfers is the backing array that the subwindows' Transfers share after unpacking.
+	// transfers saves allocations when a serialized bucket is decoded: all subwindows' Transfers slices point into this array.
 	transfers []wire.TransferCounter
 	// Ask holds the requests that wait for a loan, and the timers that limit how often this node asks its peers.
 	Ask ask
@@ -135,7 +135,7 @@ type Bucket struct {
 	First [3]Subwindow
 }
 
-// rankMemo caches this node's position in a bucket's order of nodes under one roster, so that requests need not hash again.
+// rankMemo caches the result of OwnRank for one bucket and one roster, so that requests need not hash again.
 type rankMemo struct {
 	roster uint64 // the roster's Index plus 1; 0 if nothing is cached
 	rank   int32
@@ -180,7 +180,7 @@ type PeerState struct {
 	Denied uint8
 	// Unanswered is true if the peer has not answered this node's last request for a loan.
 	Unanswered bool
-	// Inc is the incarnation (the number of the start) of the peer's process that reported Counters.
+	// Inc is the incarnation that the peer had when it reported Counters. A node's incarnation rises with each start.
 	Inc uint64
 	// Seq is the sequence number of the packet that carried Counters. A packet with a lower number is out of date.
 	Seq uint64
@@ -197,21 +197,21 @@ type PeerState struct {
 	wire.Counters
 }
 
-// Headroom is the cached result of the last admission in a fixed or sliding window. While it is valid, further requests only
-// subtract their cost from it. The zero value admits no request.
+// Headroom caches how many units a fixed or sliding window has left after its last fully checked request. While the cache is
+// valid, further requests only subtract their cost from it. The zero value admits no request.
 type Headroom struct {
-	// View is the Table.View at the time of the admission. The headroom is invalid once Table.View has been replaced.
+	// View is the value that Table.View had when this cache was filled. The cache is invalid once the two differ.
 	View *roster.View
-	// History is the Table.History at the time of the admission. The headroom is invalid once Table.History has been replaced.
+	// History is the value that Table.History had when this cache was filled. The cache is invalid once the two differ.
 	History *clock.History
-	// From is the first wall-clock time at which the headroom is valid, in Unix milliseconds.
+	// From is when this cache becomes valid, in Unix milliseconds.
 	From int64
-	// To is the first wall-clock time at which the headroom is no longer valid, in Unix milliseconds.
+	// To is when this cache expires, in Unix milliseconds. At that time it is already invalid.
 	To int64
 	// Subwindow is the number of the subwindow that requests are charged to.
 	Subwindow int64
-	// Available is the number of whole units that requests can take by mere subtraction. Once they are taken, the node must
-	// borrow in advance or gossip its counters urgently.
+	// Available is the number of whole units that requests may still take from this cache. A request that needs more gets the
+	// full check, because the node may then have to borrow in advance or gossip its counters urgently.
 	Available int64
 	// Remaining is the number of units left, as reported to the client. Each admission lowers it.
 	Remaining int64
@@ -219,12 +219,12 @@ type Headroom struct {
 	ResetAt int64
 	// DirtyKind is the gossip queue, such as DirtyUrgent, into which each admission puts the bucket.
 	DirtyKind uint8
-	// Stale is true if other code may have changed the bucket since the admission. The headroom is then invalid.
+	// Stale is true if other code may have changed the bucket since this cache was filled. The cache is then invalid.
 	Stale bool
 }
 
-// OwnRank returns this node's position when the nodes of roster r are sorted by rendezvous hashing for b. The position decides
-// which nodes get the remainder of a limit that does not divide evenly. This node must be in r.
+// OwnRank returns this node's place, from 0, when the nodes of the roster r are sorted by a hash of the node and b. If a limit
+// does not divide evenly, the first nodes in that order get the remainder. This node must be in r.
 func OwnRank(b *Bucket, r *roster.Version) int32 {
 	memo := &b.rank[r.Index&1]
 	if memo.roster != r.Index+1 {

@@ -37,9 +37,9 @@ func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	sh.ListDirty(b, kind)
 }
 
-// Urgency returns the gossip queue for b after a change in its subwindow win. The queue is DirtyUrgent if win has transfers, or
-// if this node has used and given at least an eighth of the limit. Otherwise it is DirtyNormal. The result margin is the number
-// of milliunits that the node can still spend before the bucket becomes urgent.
+// Urgency chooses the gossip queue for b after a change in its subwindow win. The result is DirtyUrgent if win has transfers
+// (such as loans), or if this node's spending and lending add up to at least an eighth of the limit. Otherwise it is DirtyNormal.
+// The result margin is the number of milliunits that the node can still spend before the bucket becomes urgent.
 func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 	if margin = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || margin < 0 {
 		return DirtyUrgent, 0
@@ -47,8 +47,8 @@ func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
 	return DirtyNormal, margin
 }
 
-// Load returns the milliunits that this node has used and given. The sum starts with the window that ends in subwindow n, and
-// includes all later subwindows. For a sliding window and n = 100, it covers the subwindows from 85 on.
+// Load returns the milliunits that this node has spent or given to peers in the window that ends with subwindow n, and in any
+// later subwindows. For a sliding window and n = 100, it adds up the subwindows from 85 on.
 func (b *Bucket) Load(n int64) (sum int64) {
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= b.Grid().First(n); i-- {
 		sum += b.Subwindows[i].Used + b.Subwindows[i].Given
@@ -59,14 +59,14 @@ func (b *Bucket) Load(n int64) (sum int64) {
 // UpdatePacket is a gossip packet under construction. It has one entry for each bucket that it reports.
 type UpdatePacket struct {
 	Kind  uint8  // the packet type: wire.TypeUpdates, wire.TypeRelay or wire.TypeLevels
-	Pass  uint8  // 1 if the receiver of a wire.TypeLevels packet must forward it, otherwise 0
+	Pass  uint8  // 1 if the receiver must forward the packet, otherwise 0; only for token buckets (wire.TypeLevels)
 	Buf   []byte // the bytes encoded so far
 	Lead  int    // the offset in Buf of the byte that holds the number of entries
 	Count uint8  // the number of entries so far
 }
 
-// BeginPacket appends to p.Buf everything that precedes the entries. Packets that peers may forward (wire.TypeRelay and
-// wire.TypeLevels) group their entries by origin, so they also get a group header that names this node.
+// BeginPacket appends the packet's headers to p.Buf. A packet that peers may forward (wire.TypeRelay or wire.TypeLevels) can
+// carry entries from several nodes, in one group for each node. For such a packet, BeginPacket also starts this node's group.
 func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	seq := tb.Seq.Add(1)
 	h := wire.Header{Kind: p.Kind, Sender: tb.SelfHash, Inc: tb.Inc, Seq: seq, Clock: t.Millis}

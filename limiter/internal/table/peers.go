@@ -23,8 +23,8 @@ const (
 	StaleNanos = int64(20e6)
 )
 
-// Sender returns the number of the peer that sent a packet, and records that the peer is alive. The parameter from is the
-// sender's name according to the transport. The parameter receiver is the hash of the packet's addressee.
+// Sender returns the index in tb.Peers of a packet's sender, and records that this peer is alive. The parameter "from" is the
+// sender's name according to the transport. The parameter "receiver" is the hashed name of the node that the packet is for.
 //
 // Sender returns false if the packet's header and the transport name different senders, or if the packet is not addressed to this
 // node. Both can happen after a network address has passed to another node.

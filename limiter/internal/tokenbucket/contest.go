@@ -24,17 +24,18 @@ const (
 	// yieldNanos is how long a node stops asking for tokens after it has failed to borrow enough for a request. The pause doubles
 	// with each further failure in a row.
 	yieldNanos = int64(25e6)
-	// maxYield bounds the pause in borrowing, in nanoseconds, if a bucket refills slowly or holds only one request's cost. Tokens
-	// do not pile up in such a bucket, so a long pause would only leave a wanted token unused.
+	// maxYield is the longest pause, in nanoseconds, after a failure to borrow in a bucket where tokens cannot pile up. Such a
+	// bucket refills slowly, or its burst covers only one request. A longer pause would only leave a wanted token unused.
 	maxYield = int64(150e6)
 	// MaxLost is the number of consecutive failures to borrow after which a node's pause in borrowing stops doubling.
 	MaxLost = 9
 )
 
-// yields reports whether this node should leave the peers' tokens to other nodes, because it has recently lost the competition
-// for them. Three parameters are in milliunits: cost is the request's cost, need is the amount that this node lacks, and sum is
-// the amount that the peers are estimated to hold (at least need). nanos is the length of the rule's window, and mono is the
-// monotonic time.
+// yields reports whether this node should leave the peers' tokens to other nodes, because it has recently failed to borrow them.
+// The amounts are in milliunits, and the times in nanoseconds:
+//   - "cost" is the request's cost, and "need" is the part of it that this node lacks.
+//   - "sum" is what the peers are estimated to hold together. It is at least "need".
+//   - "nanos" is the length of the rule's window, and "mono" is the monotonic time.
 func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64) bool {
 	tr := tk.Loans
 	if tr == nil || tr.FailedBorrows == 0 {
@@ -42,7 +43,8 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 	}
 	margin := (rl.Burst*rule.Unit - cost) / 2
 	if full := rl.Burst*rule.Unit - tk.Content - tk.Missing; margin > 0 && sum >= full-full/64 {
-		// The peers' shares are full, so no other node is borrowing from them, and waiting would bring no more tokens.
+		// The peers hold nearly all the tokens that they can. So no other node is borrowing from them, and waiting would bring no
+		// more tokens.
 		return false
 	}
 	if mono >= tr.YieldTo {
@@ -55,9 +57,9 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 	return margin <= 0 || sum < need+min(margin, more)
 }
 
-// pilesUp reports whether the bucket refills by at least the given cost, in milliunits, within a second. In such a bucket, a node
-// that pauses its borrowing soon finds more tokens. In a slower bucket, requests rarely compete, so a pause would only leave an
-// available token unused until the next token arrives.
+// pilesUp reports whether the bucket gains at least one request's cost (in milliunits) each second. The parameter nanos is the
+// length of the rule's window. In such a bucket, a node that pauses its borrowing soon finds more tokens. In a slower bucket,
+// nodes rarely compete for a token, so a pause would only leave that token unused.
 func pilesUp(rl *rule.Rule, cost, nanos int64) bool {
 	return rule.MulFloor(int64(1e9), rl.Limit*rule.Unit, nanos) >= cost
 }
@@ -79,8 +81,11 @@ func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr.YieldTo = mono + pause + pause*int64(jitter)/256
 }
 
-// NoteLoss pauses this node's borrowing in each token bucket that refused its charge despite an attempt to borrow. The pause lets
-// other nodes get the tokens. w is nil if the request may not wait any longer.
+// NoteLoss is called for a request that was refused although this node tried to borrow. It pauses the node's borrowing in each
+// token bucket that refused the request, so that other nodes can get the tokens.
+//
+// The waiter w is nil if the request may not wait any longer. A bucket is then paused only if it has borrowed tokens or an
+// unanswered request for a loan.
 func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]
@@ -108,7 +113,7 @@ func (bs *Buckets) NoteWin(charges []rule.Charge) {
 	}
 }
 
-// borrowing reports whether this node has an unanswered ask for the bucket, or holds a borrowed lease.
+// borrowing reports whether this node holds borrowed tokens of the bucket, or has requested a loan and awaits the answer.
 func borrowing(tr *table.TokenLoans) bool {
 	for i := range tr.Levels {
 		if tr.Levels[i].AskSeq != 0 {

@@ -34,8 +34,8 @@ func Borrowed(tk *table.Tokens) (sum int64) {
 	return sum
 }
 
-// applyCap limits the bucket's content to capacity milliunits, and updates the bookkeeping of its free space (Missing and
-// Filled). Call it whenever the content or the capacity has changed.
+// applyCap discards the tokens above the given capacity, in milliunits. It sets tk.Missing to the free space that remains, and
+// adds any decrease of that space to tk.Filled. Call it whenever the content or the capacity has changed.
 func applyCap(tk *table.Tokens, capacity int64) {
 	if tk.Content >= capacity {
 		tk.Content, tk.Frac = capacity, 0
@@ -47,8 +47,9 @@ func applyCap(tk *table.Tokens, capacity int64) {
 	tk.Missing = free
 }
 
-// accrue adds the tokens that the bucket gains in the elapsed nanoseconds, without exceeding capacity (in milliunits). The refill
-// speed is rate/nanos milliunits per nanosecond. A fraction of a milliunit is kept in tk.Frac for the next call.
+// accrue adds the tokens that the bucket gains in the elapsed nanoseconds, up to the given capacity in milliunits. The bucket
+// gains "rate" milliunits in each window, and a window lasts "nanos" nanoseconds. A fraction of a milliunit is kept in tk.Frac
+// for the next call.
 func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	if elapsed > 0 && rate > 0 {
 		hi, lo := bits.Mul64(uint64(elapsed), uint64(rate))
@@ -64,9 +65,9 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	applyCap(tk, capacity)
 }
 
-// portion returns this node's share, in milliunits, of a limit or a burst of the given units under the roster r. Shares need not
-// be whole tokens. If the burst is smaller than the number of nodes, each node holds a fraction of a token, and loans bring the
-// fractions together.
+// portion returns this node's share of a limit or a burst under the roster r. The parameter units is the whole limit or burst,
+// and the result is in milliunits. Shares need not be whole tokens. If the burst is smaller than the number of nodes, each node
+// holds a fraction of a token, and loans bring the fractions together.
 //
 // If heir is true, the result includes the shares that this node has inherited from removed nodes. An overflow bucket never
 // includes inherited shares.
@@ -86,9 +87,9 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir
 	return share
 }
 
-// slotPortion divides the given units among the positions of the roster r, and returns the milliunits of the position slot. Each
-// bucket ranks the positions in its own order, and the first ones get the remainder: 1,000 milliunits on three nodes give 334,
-// 333 and 333. An overflow bucket stands for many buckets with different orders, so it gets nothing of the remainder.
+// slotPortion divides the given units among the nodes of the roster r, and returns the milliunits of the node r.Peers[slot]. Each
+// bucket sorts the nodes in its own order, and the first ones get the remainder: 1,000 milliunits on three nodes give 334, 333
+// and 333. An overflow bucket stands for many buckets with different orders, so it gets nothing of the remainder.
 func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
 	n := int64(r.Size)
 	q, rest := units*rule.Unit/n, units*rule.Unit%n
@@ -107,8 +108,8 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, uni
 	return q
 }
 
-// minPortion returns this node's smallest share of the given units under any of the rosters in p.Rosters, in milliunits. It
-// returns 0 if p has no roster.
+// minPortion returns this node's share of a limit or a burst, in milliunits. The parameter units is the whole limit or burst. If
+// p.Rosters holds several rosters, as it does after a roster change, the smallest share applies. If it is empty, the result is 0.
 func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
 	if len(p.Rosters) == 0 {
 		return 0
@@ -129,15 +130,15 @@ func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) 
 	return max(bs.minPortion(b, p, burst)-lent(b.Tokens), 0)
 }
 
-// refill adds the tokens that b has gained under the rule rl until the monotonic time mono. It creates b's token state if b is
-// new. If b was already refilled up to a later time, that time applies, so no period is credited twice. The result own is this
-// node's share of the burst minus its lent tokens, in milliunits.
+// refill adds the tokens that b has gained under the rule rl, up to the monotonic time mono. It creates b's token state if b is
+// new. If b was already refilled up to a later time, its refill time does not move back, so no period is credited twice. refill
+// returns this node's own capacity in milliunits: its share of the burst minus the tokens that it has lent.
 func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
 	if b.Tokens == nil {
 		tk := b.MakeTokens()
 		tk.Birth, tk.Limit, tk.Burst, tk.Highest = bs.births.Add(1), rl.Limit, rl.Burst, rl.Burst
-		// The bucket may have existed before, and been dropped when it was full again. A new bucket starts full, so it must not
-		// start at a time before that drop, or it would gain tokens too early.
+		// The bucket may have existed before, and been dropped from memory once it was full again. The new state assumes that
+		// nothing is spent, which is true only from that drop on. So start no earlier than the shard's last drop (ForgotMono).
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
@@ -152,8 +153,8 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		// bucket holds no more than any of those buckets would hold alone.
 		limit, burst = min(limit, tk.Limit), min(burst, tk.Burst)
 	}
-	// If the rule has changed, the time of the change is unknown. So the whole elapsed time is refilled at the lower of the old
-	// and new limits and bursts, which never credits too much.
+	// If the rule has changed since the last refill, the node does not know when. So it refills the whole period with the lower
+	// of the two limits and the lower of the two bursts, which never credits too much.
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if limit != tk.Limit || burst != tk.Burst {
 		if burst >= tk.Burst {
@@ -177,9 +178,9 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	return bs.ownCap(b, ps.At(now), limit, burst)
 }
 
-// underCurrentName reports whether b's ID is the one under which its client's requests count at t. A reset gives a bucket a new
-// ID with empty counters, and later returns it to its original ID. On that return, underCurrentName empties b once, because b
-// does not know how much was spent under the new ID. The caller must have just refilled b.
+// underCurrentName reports whether the client's requests count under b's ID at the time t. After a reset they count under a
+// temporary ID, until the bucket returns to its original ID. The first call after that return also empties b, because b does not
+// know how much was spent under the temporary ID. The caller must have just refilled b.
 func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Instant) bool {
 	if v.Generations == nil {
 		return true
@@ -214,8 +215,9 @@ func spend(tk *table.Tokens, milliunits int64) {
 	noteSpent(tk)
 }
 
-// noteSpent notes that the bucket may be below its capacity at the time tk.At. It is called when tokens are spent or lent. It is
-// also called when a lease that this node gave ends, because the node gets the capacity back but perhaps not the tokens.
+// noteSpent records that the bucket may not be full as of its last refill (tk.At). It is called when tokens are spent or lent. It
+// is also called when a lease that this node gave ends: the node gets the lent capacity back, but the borrower may have spent the
+// tokens in it.
 func noteSpent(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
 
 // advance refills b from its last refill up to the monotonic time now, with the given limit and burst. It proceeds in steps,
@@ -241,8 +243,8 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		p := &ps.List[i]
 		own, rate := bs.ownCap(b, p, limit, burst), bs.minPortion(b, p, limit)
 		if next != nil {
-			// The rosters changed at some unknown time during this step. So use the lower of the old and new capacities and
-			// rates.
+			// The next change of rosters was noticed at next.Mono, but may have happened at any time before. So use the lower of
+			// the old and new capacities, and the lower of the two rates.
 			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
 		}
 		accrue(tk, to-tk.At, rate, b.Span.Nanos(), own+Borrowed(tk))
@@ -277,9 +279,8 @@ func nextEnd(tr *table.TokenLoans, at, to int64) int64 {
 	return to
 }
 
-// expireLoans drops the leases that have ended by the monotonic time now. The result back is true if this node was the lender of
-// any of them. If keepBorrowed is true, borrowed leases never expire. Only tests set it, to show that the limit breaks without
-// expiry.
+// expireLoans drops the leases that have ended by the monotonic time now. It reports whether this node was the lender of any of
+// them. If keepBorrowed is true, borrowed leases never expire. Only tests set it, to show that the limit breaks without expiry.
 func expireLoans(tr *table.TokenLoans, now int64, keepBorrowed bool) (back bool) {
 	if !keepBorrowed {
 		tr.In = dropEnded(tr.In, now)
@@ -300,9 +301,9 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 	return keep
 }
 
-// fillUntouched sets b's content for the monotonic time mono, assuming that this process has spent nothing from b. If the node
-// has held its share since the cluster began, b is full. Otherwise b holds the refill since the node got its share. The token
-// file or the other nodes' reports may prove that b holds more (see raiseToProven).
+// fillUntouched computes how many tokens b holds at the monotonic time mono, if this process has spent nothing from b. If the
+// node has held its share since the cluster began, b is full. Otherwise b started empty when the node got its share, and has
+// refilled since. The token file or the other nodes' reports may prove that b holds more (see raiseToProven).
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
@@ -313,14 +314,14 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	}
 	tk.Missing = own - tk.Content
 	bs.advance(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
-	if !bs.provesMore(ps, first.Mono, tk.At) { // Otherwise advance has already called raiseToProven.
+	if !bs.provesMore(ps, first.Mono, tk.At) { // If provesMore is true, bs.advance has already called raiseToProven.
 		bs.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
 }
 
-// refilledByNow reports whether an empty bucket would have filled up since the last spending. It uses the highest recent burst,
-// and the limit at the time of the spending. So if the limit has been lowered since, the bucket may not really be full. nanos is
-// the length of the rule's window.
+// refilledByNow reports whether enough time has passed since the last spending to fill even an empty bucket. It assumes the
+// highest burst since the bucket was last full, and the limit at the time of the spending. If the limit has been lowered since,
+// the real refill was slower, and the bucket may not be full yet. The parameter nanos is the length of the rule's window.
 func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
@@ -346,8 +347,9 @@ func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	}
 }
 
-// NanosUntil returns the nanoseconds that a bucket needs to gain the milliunits in want, rounded up and at most rule.MaxRefill.
-// The refill speed is rate/nanos milliunits per nanosecond. The bucket has already gained frac/nanos of the first milliunit.
+// NanosUntil returns how many nanoseconds a bucket needs to gain "want" milliunits. The result is rounded up, and is at most
+// rule.MaxRefill. The bucket gains "rate" milliunits in each window, and a window lasts "nanos" nanoseconds. It has already
+// gained the fraction frac/nanos of the first milliunit.
 func NanosUntil(want, frac, rate, nanos int64) int64 {
 	if want <= 0 {
 		return 0

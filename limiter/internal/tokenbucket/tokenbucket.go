@@ -31,9 +31,9 @@ type Buckets struct {
 	// Phases lists this node's recent phases. A phase is a period in which the same rosters determine the node's share of the
 	// token buckets.
 	Phases atomic.Pointer[roster.Phases]
-	// ticked is the monotonic time, in nanoseconds, of the last Tick at which the node was allowed to spend.
+	// ticked is the monotonic time, in nanoseconds, of the last call of Tick that found the node allowed to spend tokens.
 	ticked atomic.Int64
-	// births counts the token buckets that this process has created. It gives each bucket a unique Birth number.
+	// births counts the token buckets that this process has created. Each takes the count as its serial number (Tokens.Birth).
 	births atomic.Int64
 	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
 	TokenFile *mapped.TokenFile
@@ -45,8 +45,8 @@ type Buckets struct {
 	InheritedSummary atomic.Pointer[roster.SpendSummary]
 }
 
-// Try spends c's cost from b if this node holds enough tokens. It changes only memory. If Try admits the charge, the caller must
-// call Commit or Undo before it unlocks the shard.
+// Try takes the cost of the charge c from the bucket b, if this node holds enough tokens. It writes no record and sends nothing.
+// If Try admits the charge, the caller must call Commit or Undo before it unlocks the shard.
 func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	ps := bs.Governing(v, t)
 	if ps == nil || sh.Left {
@@ -117,9 +117,9 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 	return true
 }
 
-// Report fills in the verdict's remaining units, reset time and retry delay. The result why is the reason for not admitting c, or
-// 0 if c was admitted. The parameter last is true if the request has waited for a loan without success. The unnamed parameter
-// only makes the signature match that of package window.
+// Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason for not admitting c, or 0 if c
+// was admitted. The parameter "last" is true if the request has waited for a loan without success. The unnamed parameter only
+// makes the signature match that of package window.
 func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, last bool) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {

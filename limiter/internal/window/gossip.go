@@ -22,8 +22,8 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 		headroom = b.Headroom
 	}
 	if b := ws.ObtainRemote(sh, name, c.Limit, t); b != nil {
-		// After a restart, a peer does not know the bucket's limit until it gets a request. It sends a limit of 0 and no usable
-		// share. Such an update must not replace an earlier one that has a limit.
+		// A restarted peer does not know the bucket's limit until it gets a request. Until then, its updates have a limit of 0
+		// and show no usable share. Such an update must not replace an earlier one that has a limit.
 		if k := peerState(b, from); c.Limit != 0 || k == nil || k.Limit == 0 {
 			ws.mergeUpdate(b, headroom, from, h, c, t)
 		}
@@ -31,10 +31,11 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 	}
 }
 
-// Encode appends b's counters for the current window to the gossip packet p. It reports false if they do not fit.
+// Encode appends b's counters for the current window to the gossip packet p. It reports false if they do not fit. If b has had no
+// request since this node started, its limit is unknown, and is sent as 0.
 //
-// If b has no counters in the current window, Encode appends nothing. An heir is the exception, because it also reports the
-// removed node's usage. If b has had no request since this node started, its limit is unknown, and is sent as 0.
+// If b has no counters in the current window, Encode normally appends nothing. But an heir that knows b's limit reports b anyway,
+// because its report includes the usage of the removed node.
 func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	g := b.Grid()
 	n := g.At(t.Millis)

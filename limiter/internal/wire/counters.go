@@ -17,8 +17,8 @@ type Counters struct {
 	N     int64 // the number of the newest subwindow in the report
 	Limit int64 // the rule's limit in units, as the node knows it
 	Base  int64 // the share, in milliunits, that the node can use in subwindow N
-	// Wait tells when the node has its full share: in subwindow N+Wait. It is 0 unless a restart or a roster change holds back
-	// some of the share.
+	// Wait is the number of subwindows, counted from subwindow N, until the node can use its full share. It is 0 unless a restart
+	// or a roster change holds back some of the share.
 	Wait uint8
 	// Lost is true if the node has no share in subwindow N because it cannot prove how much it has spent.
 	Lost bool
@@ -30,22 +30,23 @@ type Counters struct {
 	Subwindows [SentSubwindows]struct{ Used, Net int64 }
 }
 
-// AllInexact is the value of Counters.Inexact in which every subwindow's bit is set. It is also the highest valid value of any
-// set of subwindows in a packet.
+// AllInexact has one bit set for each subwindow of a gossip update. In Counters.Inexact, it makes the auditor skip them all.
+// Packets also use such bit masks to name other sets of subwindows, and no valid mask is greater than AllInexact.
 const AllInexact = 1<<SentSubwindows - 1
 
-// Set stores the counts of subwindow c.N−age, in milliunits. It does nothing if both counts are 0.
+// Set stores the counts of the subwindow with the number c.N−age, in milliunits: what the node used, and its net (used + given −
+// received). It does nothing if both counts are 0.
 func (c *Counters) Set(age, used, net int64) {
 	if used != 0 || net != 0 {
 		c.Subwindows[age].Used, c.Subwindows[age].Net, c.Ages = used, net, max(c.Ages, int(age)+1)
 	}
 }
 
-// SumWindow adds up the window that ends with subwindow n. A subwindow's net is used + given − received. The results are in
-// milliunits:
-//   - used is the amount spent in the whole window.
-//   - load is the sum of the nets of the subwindows before n, with negative nets counted as 0.
-//   - net is the net of subwindow n itself.
+// SumWindow adds up the window that ends with subwindow n. A subwindow's net is the share that it consumed: used + given −
+// received. The three results are in milliunits:
+//   - "used" is the amount spent in the whole window.
+//   - "load" is the sum of the nets of the window's subwindows before n. A negative net counts as 0.
+//   - "net" is the net of subwindow n itself.
 func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	for age := max(c.N-n, 0); age < min(c.N-n+g.Subwindows, int64(c.Ages)); age++ {
 		p := &c.Subwindows[age]
@@ -67,7 +68,7 @@ type TransferCounter struct {
 	Peer  uint16 // the other node's index in the peer table
 	Out   bool   // true if this node is the donor
 	Kind  TransferKind
-	After uint8 // the delay, in subwindows, before the receiver may use a TransferGrant; 0 for a loan
+	After uint8 // for a TransferGrant in subwindow n, the receiver may use the units from subwindow n+After on; 0 for a loan
 }
 
 // TransferKind says why units move between nodes. The zero value is a loan, or the return of a loan.
@@ -77,8 +78,8 @@ type TransferKind uint8
 // has grown. See stranded.go in package window.
 const TransferGrant TransferKind = 1
 
-// DenseWidth returns the bits per subwindow that c's used counts need in the dense form. That form is a compact encoding for idle
-// buckets (see packed_dense.go in package table). The result is 0 if the form cannot hold c or would save no space.
+// DenseWidth returns how many bits the largest of c's counts of used units needs. Idle buckets can store each of these counts in
+// that many bits (see packed_dense.go in package table). The result is 0 if that encoding cannot hold c or would save no space.
 func (c *Counters) DenseWidth() int {
 	var all int64
 	inUse := 0
