@@ -8,9 +8,11 @@ import (
 	"sluice/limiter/internal/window"
 )
 
-// ResumePledges gives the limiter all pledges that this node committed to the log before its restart. The caller must read the
-// pledges first, and then horizonMillis, from the replicated state. Until this call, the node has no share in a window if it has
-// lost that window's counters.
+// ResumePledges gives the limiter all pledges that this node committed to the log before its restart. Until this call, the node
+// has no share in a window whose counters it has lost.
+//
+// The caller must read the pledges from the replicated state first, and the horizon (horizonMillis) second. The log drops pledges
+// that expire before the horizon, so the limiter must know up to which horizon some may be missing.
 func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
 	l.ledger.Windows.ResumePledges(l.instant(), list, horizonMillis)
 	l.wakeGossip()
@@ -37,8 +39,8 @@ func (l *Limiter) Pledged(list []Pledge) { l.ledger.Windows.Pledged(l.instant(),
 // MayInherit reports whether this node can now inherit a removed node's shares through StorePledges. The node must use pledges,
 // must be in the newest roster, and must not be leaving.
 //
-// In addition, token buckets must no longer obey any older roster. The removed node may still be running, and an older roster
-// would let it refill its tokens. Its share would then refill on two nodes.
+// In addition, this node's token buckets must have finished changing over to the newest roster. An older roster may still list
+// the removed node, which may still be running and refilling its tokens. Its share would then refill on two nodes.
 func (l *Limiter) MayInherit() bool {
 	v := l.ledger.View.Load()
 	if !l.ledger.Windows.Book.Used.Load() || l.Leaving() {
@@ -49,10 +51,11 @@ func (l *Limiter) MayInherit() bool {
 }
 
 // StorePledges builds a handoff from a removed node's pledges, stores it, and returns its SHA-256. Use it if the node has written
-// no handoff and can no longer pledge. The caller must read the pledges first, and then horizonMillis, from the replicated state.
+// no handoff and can no longer pledge. As for [Limiter.ResumePledges], the caller must read the pledges from the replicated state
+// first, and the horizon (horizonMillis) second.
 //
-// The caller then commits a Leave for the removed node. Leave.List must be the SHA-256, and Leave.MarkMillis the end of the
-// node's last roster.
+// The caller then commits a [Leave] for the removed node. Its field List must be the returned SHA-256. Its field MarkMillis must
+// be the time at which the last roster that lists the node was replaced.
 func (l *Limiter) StorePledges(node string, list []Pledge, horizonMillis int64) ([32]byte, error) {
 	b, err := window.PledgeList(node, list, horizonMillis)
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package clock remembers at which wall-clock times a node may have spent, across restarts and jumps of the clock. [History] is
-// that knowledge, and [HighWaterFile] stores it. [Monotonic] is a clock that also runs while the machine is suspended.
+// Package clock remembers at which wall-clock times a node may have spent units, across restarts and jumps of the clock.
+// [History] holds those times, and [HighWaterFile] stores them on disk. [Monotonic] is a clock that also runs while the machine
+// is suspended.
 //
 // The guarantee: a node acts only at a time that its history allows, and the history is on disk before it is used. So after any
 // crash, the node knows every window in which it may have spent.
@@ -47,7 +48,8 @@ func NewMonotonic() *Monotonic {
 }
 
 func (c *Monotonic) start(wall int64) {
-	// Go's clock is read before the boot clock, so that a delay between the two readings does not count as a suspension.
+	// Read Go's clock first. A delay before the boot clock is read then makes c.offset too large, which cannot be mistaken for a
+	// suspension later. A value that is too small could be.
 	mono := c.mono()
 	c.offset = c.boot() - mono
 	c.state.Store(&clockState{ahead: wall})
@@ -68,8 +70,8 @@ func (c *Monotonic) At(wall, mono int64) int64 {
 	return mono + s.slept
 }
 
-// compare checks whether the machine was suspended, and stores and returns the successor of the state s. It compares the time
-// since boot with Go's monotonic clock, because only the latter stops during a suspension.
+// compare checks whether the machine was suspended since the previous check, whose result is s. It stores and returns the new
+// result. Go's monotonic clock stops during a suspension and the boot clock does not, so their difference shows the length.
 func (c *Monotonic) compare(wall, mono int64, s *clockState) *clockState {
 	next := &clockState{ahead: wall - mono, slept: s.slept}
 	// The two clocks cannot be read at the same moment, so a difference of up to clockShift is ignored.

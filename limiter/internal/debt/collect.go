@@ -17,8 +17,8 @@ const (
 	MaxCollectPause = 1000
 	// notesPerSecond bounds how many reports of unchanged debts a node resends in a second, to all peers together.
 	notesPerSecond = 2000
-	// silentRounds is the number of reporting intervals for which this node waits for news of a peer's debt. After that, this
-	// node asks the peer about the debt, or drops the debt if it is paid.
+	// silentRounds is how many of a peer's regular reports of a debt may be missed. After that, this node asks the peer about the
+	// debt, or drops the debt if nothing is owed any more.
 	silentRounds = 3
 )
 
@@ -71,7 +71,8 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 }
 
 // schedule sets the time of d's next payment. It also sets d.Idle, the time from which the bucket's units would go unused without
-// a payment. The parameter v is the ledger's verdict for a cost of one unit at the Unix millisecond ms.
+// a payment. The parameter ms is the current time in Unix milliseconds. The parameter v is the verdict that a request for one
+// unit would get now.
 func (d *debt) schedule(v *rule.Verdict, ms int64) {
 	s := rule.SpanOf(d.Rule.Window)
 	// Pay soon after units become available. In a sliding window, a payment stays counted for a whole window, so a late payment
@@ -84,10 +85,10 @@ func (d *debt) schedule(v *rule.Verdict, ms int64) {
 		d.Idle = ms + v.RetryAfter*1000
 	case rule.TokenBucket:
 		d.Idle = ms + accrual(&d.Rule, d.Rule.Burst-v.Remaining)
-		step = accrual(&d.Rule, d.Rule.Burst) / 32 // Pay often, because a share that has filled up wastes its refill.
+		step = accrual(&d.Rule, d.Rule.Burst) / 32 // Pay often, because a full bucket loses the tokens of its refill.
 	}
-	// The next payment does not wait for v's retry delay, because that delay is only an estimate, and refunds can free units at
-	// any time.
+	// Do not wait for v.RetryAfter before the next payment. That delay is only an estimate, and a refund can free units at any
+	// time.
 	d.due = ms + min(step, MaxCollectPause)
 }
 
@@ -187,20 +188,20 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 	case sh.slots[d.slot] != d || d.Generation != before.Generation:
 		// The debt was evicted, or its bucket was reset, during the payment.
 	case paid == 0 && v.Outcome == rule.Undecided:
-		// The ledger cannot decide, perhaps because the clock is wrong. A wrong clock could make units seem to have expired and
-		// so reduce the debt. Leave the debt unchanged, and try again later.
+		// The ledger cannot decide, perhaps because the clock is wrong. Units that expire unused count as payment, so a wrong
+		// clock could reduce the debt by mistake. Leave the debt unchanged, and try again later.
 		d.due = t.Millis + MaxCollectPause
 	default:
 		if d.Units != before.Units || d.Idle != before.Idle {
-			// Another goroutine changed the debt during the payment, and has already subtracted the units that expired unused. So
-			// continue from the new amount.
+			// Another goroutine changed the debt during the payment, so continue from its amount. That goroutine has already
+			// credited the units that expired unused, which count as payment.
 			units = d.Units
 		}
 		d.schedule(&v, t.Millis)
 		co.postpone(sh, d, d.Idle, t.Millis)
 		d.Units = max(units-paid, 0)
 		if d.Units == before.Units && max(d.Idle-before.Idle, before.Idle-d.Idle) < 1000 && before.Idle > t.Millis {
-			d.Idle = before.Idle // The times differ only by rounding, which is not worth a write.
+			d.Idle = before.Idle // A change of less than a second is only rounding, and is not worth saving.
 		} else {
 			// Report the reduced debt at once, because until then the peers count the paid units both as spent and as owed.
 			sh.changed(d)

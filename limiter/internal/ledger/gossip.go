@@ -19,9 +19,9 @@ import (
 // TestGossip_HundredThousandBuckets).
 
 const (
-	// heartbeatEvery is how long this node stays silent towards a peer before it sends a heartbeat. A peer takes this node for
-	// dead if its requests for a loan get lost, and a heartbeat soon corrects that. An idle node sends heartbeats less often (see
-	// maxIdleSleep in package limiter).
+	// heartbeatEvery is how long this node sends nothing to a peer before it sends a heartbeat. If a peer's loan requests get
+	// lost, the peer suspects that this node is down. The next heartbeat ends that suspicion. An idle node sends heartbeats less
+	// often (see maxIdleSleep in package limiter).
 	heartbeatEvery = 200 * time.Millisecond
 	// heartbeatEveryLarge is the time between heartbeats in a large cluster (more than tokenbucket.MaxDirectPeers peers).
 	heartbeatEveryLarge = time.Second
@@ -50,9 +50,9 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 	return true
 }
 
-// Updates encodes the changed window counters into packets of the given kind, and returns the packets' total length. Buckets near
-// their limit come first. The parameter budget is a number of bytes. Once it is used up, Updates starts no new packet, and the
-// remaining buckets wait for the next call.
+// Updates encodes the changed window counters into packets, and returns the packets' total length. Buckets near their limit come
+// first. Once it has encoded budget bytes, it starts no new packet, and the remaining buckets wait for the next call. The
+// parameter kind is the packets' type: wire.TypeUpdates, or wire.TypeRelay if other nodes forward them.
 //
 // Updates calls emit for each packet, with no lock held. emit must not retain the packet.
 func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
@@ -112,9 +112,9 @@ func (l *Ledger) Heartbeat(t rule.Instant) []byte {
 	return append(wire.AppendHeader(nil, l.Header(wire.TypeUpdates, t)), 0)
 }
 
-// encodeShard appends an update to p for each bucket in one of the shard's queues of changed buckets. It removes those buckets
-// from the queue. The parameter kind selects the queue, such as table.DirtyUrgent. encodeShard reports whether buckets remain in
-// that queue because the packet is full. It locks the shard itself.
+// encodeShard takes changed buckets from one of the shard's gossip queues, and appends an update for each to the packet p. The
+// parameter kind selects the queue, such as table.DirtyUrgent. The result is true if the packet filled up before the queue was
+// empty. encodeShard locks the shard itself.
 func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, kind int, p *table.UpdatePacket) bool {
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -174,8 +174,9 @@ func (l *Ledger) GossipPeers() []uint16 {
 	return to
 }
 
-// ExpectPeers records when each peer joined the gossip, so that its silence is measured from that time. A new gossip peer gets
-// the monotonic time mono in Peer.AwaitedAt. For a node that is no longer a gossip peer, the field is cleared.
+// ExpectPeers notes since when this node expects packets from each peer, so that a new peer does not seem to have been silent for
+// long. The parameter mono is the current monotonic time. It is stored in the field AwaitedAt of each new gossip peer. The field
+// is cleared for nodes that are no longer gossip peers.
 func (l *Ledger) ExpectPeers(mono int64) {
 	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {

@@ -26,11 +26,12 @@ const (
 	tokensMagic = 0x314b4f54_4c554c53
 	// TokenWays is the number of records in one row of the token file's hash table, not counting the shared overflow record.
 	TokenWays = 16
-	// RecordMargin is how long a record stays valid after its bucket would have refilled, in nanoseconds. The margin covers
-	// running leases. It also gives the nodes time, after a roster change, to exchange when they last spent from each bucket.
+	// RecordMargin is the extra time, in nanoseconds, for which a record is kept beyond the time that its bucket needs to refill.
+	// Leases can end in that time. And after a roster change, the nodes can tell each other when they last spent from each
+	// bucket.
 	RecordMargin = int64(20e9)
-	// MaxSummarySlots is the largest number of slots in a spend summary. That is a hash table in which nodes report when they
-	// last spent from each token bucket. The constant also limits the number of rows in the token file.
+	// MaxSummarySlots limits the size of two hash tables: the rows of the token file, and the slots of a spend summary. In a
+	// spend summary, nodes report when they last spent from each token bucket.
 	MaxSummarySlots = 1 << 20
 )
 
@@ -39,8 +40,8 @@ type tokenHeader struct {
 	magic uint64
 	// boot is a hash of the machine's boot ID, which changes with each reboot. The file is valid only under this ID.
 	boot uint64
-	// inc is the incarnation (the number of the start) of the last process that used the file. A later process may have run
-	// without the file, for example an older release. The file then lacks that process's spending, so it is invalid.
+	// inc identifies the last process that used the file, by its incarnation (a number that rises with each start). If another
+	// process has run since without the file, as an older release would, its spending is missing. The file is then invalid.
 	inc uint64
 	// Since is the time at which recording began, on the file's own clock. The file says nothing about earlier spending.
 	Since int64
@@ -57,12 +58,12 @@ type tokenHeader struct {
 	Used atomic.Bool
 }
 
-// tokenSet is one row of the hash table. All buckets of a set belong to the same shard.
+// tokenSet is one row of the token file's hash table. All buckets in a row belong to the same shard.
 type tokenSet struct {
 	tags [TokenWays]atomic.Uint64 // tags[i] is the TokenTag of the bucket that owns ways[i], or 0
 	ways [TokenWays]TokenRecord
-	// Overflow is the shared record of all buckets that found no free record in ways. It cannot tell them apart, so it records
-	// that they all had no tokens left.
+	// Overflow is the record shared by all buckets that found this row full. It cannot tell those buckets apart, so it always
+	// says that no tokens were left.
 	Overflow TokenRecord
 }
 
@@ -74,11 +75,12 @@ type TokenRecord struct {
 	Fill    atomic.Int64 // the nanoseconds that the empty bucket takes to fill; 0 in an unused record
 	Limit   atomic.Int64 // the rule's limit at time At, in units
 	Burst   atomic.Int64 // the rule's burst at time At, in units
-	Roster  atomic.Int64 // 1 + the log index of the oldest roster in force at time At, or 0 if there was none
+	Roster  atomic.Int64 // the oldest roster in force at time At, as its Raft log index plus 1; 0 means none
 }
 
-// Within reports whether the record is in use and recent. For example, if the empty bucket fills in 60 s and fills is 2, the
-// record is recent for 120 s plus RecordMargin. The parameter clock is the current time on the file's own clock.
+// Within reports whether the record is in use and was written recently. The parameter fills gives the allowed age, as a multiple
+// of the time that the empty bucket takes to fill. If that takes 60 s and fills is 2, the record must be younger than 120 s plus
+// RecordMargin. The parameter clock is the current time on the file's own clock.
 func (r *TokenRecord) Within(fills, clock int64) bool {
 	fill := r.Fill.Load()
 	return fill > 0 && clock-r.At.Load() < fills*fill+RecordMargin
@@ -91,7 +93,8 @@ type TokenFile struct {
 	Sets []tokenSet
 	// Words is the whole mapped file.
 	Words []uint64
-	// Ahead converts a monotonic time to the file's own clock by addition, in nanoseconds. That clock continues across restarts.
+	// Ahead is how far the file's own clock is ahead of this process's monotonic clock, in nanoseconds. Unlike the monotonic
+	// clock, the file's clock continues across restarts.
 	Ahead int64
 	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
@@ -100,8 +103,8 @@ type TokenFile struct {
 
 const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
-// TokenWords returns the size of a new token file in 64-bit words. One policy may fill a quarter of a table of maxBuckets
-// buckets, and the file has space for twice that number.
+// TokenWords returns the size of a new token file in 64-bit words. The file gets space for about maxBuckets/2 records. That is
+// enough for two policies, because one policy may have at most maxBuckets/4 buckets.
 func TokenWords(maxBuckets int) int {
 	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxSummarySlots)
 	return HeaderWords + tokenSetWords<<bits.Len(uint(sets-1))
@@ -124,7 +127,8 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	if f == nil || f.magic != tokensMagic || f.boot != s.Boot || f.inc != s.Before {
 		return nil
 	}
-	// If the uptime is lower than the stored one, the machine has rebooted since, so at least the whole new uptime has passed.
+	// Find the time that has passed since the previous process last wrote the clocks. Normally it is the growth of the uptime. If
+	// the uptime has fallen, the machine has rebooted, so at least the whole new uptime has passed.
 	passed := s.Uptime
 	if was := f.uptime.Load(); was <= passed {
 		passed -= was

@@ -73,8 +73,9 @@ func Mix64(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// NodeHash returns the hash of a node's ID. The hash stands for the node in packets, and orders the nodes for each bucket
-// (rendezvous hashing). It needs no secret key, because clients cannot choose node IDs.
+// NodeHash returns the hash of a node's ID, which stands for the node in packets. The hash also decides which nodes get the
+// remainder of a limit that does not divide evenly (by rendezvous hashing). It needs no secret key, because clients cannot choose
+// node IDs.
 func NodeHash(id string) uint64 {
 	var zero [16]byte
 	lo, _ := Sip128(&zero, []byte(id))
@@ -111,8 +112,8 @@ const (
 	// ShardCount is the number of shards in the table of buckets. It cannot exceed 64, because a decision keeps the set of its
 	// locked shards in a 64-bit mask.
 	ShardCount = 64
-	// ClassShare limits the buckets of one policy to 1/ClassShare of the table. A flood of addresses thus leaves space for the
-	// buckets of API keys.
+	// ClassShare keeps one policy from filling the table: a policy may use at most 1/ClassShare of it. So a flood of clients
+	// under a limit per IP address leaves space for the buckets of a limit per API key.
 	ClassShare = 4
 	// overflowsPerClass is the number of overflow buckets in a shard for each combination of policy, window and algorithm.
 	overflowsPerClass = 16

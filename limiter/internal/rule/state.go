@@ -10,8 +10,8 @@ import (
 type Isolation uint8
 
 const (
-	// Strict makes the node answer Undecided in windows beyond its horizon. A node that is cut off opens no new window, so the
-	// limit always holds.
+	// Strict makes the node decide no request in a window that begins beyond its horizon: the outcome is Undecided. So a node
+	// that is cut off opens no new window, and the limit always holds.
 	Strict Isolation = 0
 	// Available lets the node keep spending its share under the newest roster that it knows. The limit can then be exceeded, by
 	// at most the shares of the nodes that are cut off.
@@ -23,8 +23,8 @@ const (
 type Roster struct {
 	// Index is the index of the log entry that set the roster. A later roster has a higher index.
 	Index uint64
-	// FromMillis is when the roster takes effect, in Unix milliseconds. It is the horizon as of the roster's commit, because no
-	// node has opened a later window yet. It is 0 for a cluster's first roster.
+	// FromMillis is when the roster takes effect, in Unix milliseconds, or 0 for a cluster's first roster. It is the horizon that
+	// was in force when the roster was committed. No node can have opened a window beyond that horizon under the old roster.
 	FromMillis int64
 	Nodes      []string
 }
@@ -35,11 +35,10 @@ type Reset struct {
 	Bucket     BucketID // the original ID, as Limiter.Bucket returns it
 	Generation uint64   // the index of the log entry that reset the bucket
 	// UntilMillis is when the bucket returns to its original ID, in Unix milliseconds, or 0 if no such time is set. Windows that
-	// begin at or after UntilMillis use the original ID. The value must be the horizon as of its commit, so that no node has
-	// opened such a window yet.
+	// begin at or after UntilMillis use the original ID. The value must be the horizon that is in force when the value is
+	// committed to the log. Then no node has opened such a window yet.
 	UntilMillis int64
-	// EarlierMillis is the latest time at which an earlier reset was set to return the bucket to its original ID. It is 0 if no
-	// such time was set.
+	// EarlierMillis is the highest UntilMillis of the bucket's earlier resets, or 0 if none of them had one.
 	EarlierMillis int64
 }
 
@@ -53,7 +52,7 @@ type Leave struct {
 	Heir string
 	// MarkMillis is the leaver's high-water mark in Unix milliseconds. The leaver did not act in any window that begins later.
 	MarkMillis int64
-	// List is the SHA-256 of the handoff that the heir has stored (Bequest.List).
+	// List is the SHA-256 of the leaver's handoff (its counts), which the heir has stored. It is the same value as Bequest.List.
 	List [32]byte
 }
 
@@ -93,9 +92,9 @@ const (
 	DefaultGossipBytes = 3 << 18
 )
 
-// Idle returns the percentage of the rule's limit that no node can spend at the time ms. Shares are idle if neither their owner
-// nor its heir is in the newest roster. The result untilMillis is when the whole limit is usable again. Times are Unix
-// milliseconds. If no share is idle, both results are 0.
+// Idle returns the percentage of the rule's limit that no node can spend at the time ms, because it belongs to nodes that are
+// gone. A node is gone if neither it nor its heir is in the newest roster. The result untilMillis is when the whole limit is
+// usable again. Times are Unix milliseconds. Both results are 0 if the whole limit is usable, and for token buckets.
 func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	if len(s.Rosters) == 0 || !ValidRule(&rule) || rule.Algorithm == TokenBucket {
 		return 0, 0
@@ -103,7 +102,7 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 	g, present := GridOf(&rule), s.Rosters[len(s.Rosters)-1].Nodes
 	now := g.At(ms)
 	for i, r := range s.Rosters[:len(s.Rosters)-1] {
-		last := g.At(s.Rosters[i+1].FromMillis - 1) // the last subwindow that r governs
+		last := g.At(s.Rosters[i+1].FromMillis - 1) // the last subwindow that begins before the next roster replaces r
 		if g.Begin(last+1) < s.Rosters[i+1].FromMillis {
 			last++
 		}

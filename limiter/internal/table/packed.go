@@ -7,15 +7,16 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// An unpacked bucket is a struct with pointers and spare capacity. A million of them would take half a gigabyte. So an idle
-// bucket is packed: it is serialized into a few bytes in the shard's arena. If the bucket has a slot in the records file, the
-// packed form refers to that slot for the ID and the window length. The next lookup unpacks the bucket.
+// A bucket in use is a struct with pointers and spare capacity. A million of them would take half a gigabyte. So an idle bucket
+// is packed: it is serialized into a few bytes in Shard.Arena. The next lookup unpacks it. If the bucket has entries (slots) in
+// the records file, the packed form omits the ID and the window length. They are read from the first slot, the "main slot".
 //
 // Packing keeps everything that a decision depends on. A bucket that is waiting for a peer's answer is not packed. Token buckets
 // have a different format, which packed_tokens.go describes.
 //
 // In the format below, "·" separates fields, and a number in parentheses is a size in bytes. Other integers are varints. An
-// amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1.
+// amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
+// "counter" and "peer" list the fields of a [Subwindow], a [wire.TransferCounter] and a [PeerState].
 //
 //	bucket     algorithm | packedSlot (1) ·
 //	           with packedSlot: the main slot (4); without: the ID (16) · the window length in seconds ·
@@ -39,8 +40,8 @@ const (
 	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
 	packedSlot = 0x10
-	// packedMore replaces the number of peers in a packed bucket, and means that the real numbers of peers and slots follow. It
-	// is used for more than two peers, or more than one slot in Bucket.Slots.
+	// packedMore is an escape value for the two bits that hold a packed bucket's number of peers. It means that the numbers of
+	// peers and of record slots follow separately. It is used for more than two peers, or more than one entry in Bucket.Slots.
 	packedMore = 3
 
 	// maxPacked is the exclusive upper bound on a packed amount. It leaves space for the bit that tells units from milliunits.
@@ -58,16 +59,16 @@ const (
 	winInexact   = 1 << 4
 	winAudited   = 1 << 5
 	winRefused   = 1 << 6
-	winSlotOther = 1 << 7 // Slot is not the main slot, so its number is stored.
+	winSlotOther = 1 << 7 // The subwindow's record is not in the bucket's first slot, so the field Slot is stored.
 	winIsLost    = 1 << 8
 )
 
 // These are the flags of a packed PeerState.
 const (
-	peerSubwindow = 1 << 0 // The peer's subwindow number differs from the number that was packed before it.
+	peerSubwindow = 1 << 0 // The field N (a subwindow number) differs from that of the previous peer or subwindow.
 	peerLimit     = 1 << 1 // The peer's limit differs from the bucket's limit.
-	peerDenied    = 1 << 2 // Denied is not 0.
-	peerDense     = 1 << 3 // The units used are stored as bit fields (see packed_dense.go).
+	peerDenied    = 1 << 2 // The field Denied is not 0: the peer has recently denied a loan.
+	peerDense     = 1 << 3 // The peer's used units are stored with a few bits for each subwindow (see packed_dense.go).
 )
 
 // Packable reports whether b can be serialized without losing state. The parameter mono is the current monotonic time in
@@ -191,8 +192,8 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	return p
 }
 
-// appendPeerState appends the packed form of k to p. The parameter limit is the bucket's limit, and before is the subwindow
-// number that was packed last. k's own limit and subwindow number are stored only if they differ from these.
+// appendPeerState appends to p the packed form of k, which is what this node knows about one peer. To save space, k.Limit is
+// omitted if it equals limit, the bucket's limit. k.N is omitted if it equals before, the N of the previous peer or subwindow.
 func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	width := k.DenseWidth()
 	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) |

@@ -54,8 +54,8 @@ type Table struct {
 	// SkewMillis is the most that the nodes' clocks may differ. The node lends units of a window only from SkewMillis before the
 	// window begins until SkewMillis after it ends.
 	SkewMillis int64
-	// SlackMillis is the extra time for which old counters are kept, because a peer whose clock is behind may still refer to
-	// them.
+	// SlackMillis is how much longer the node keeps old counters than it needs them itself. A peer whose clock is behind may
+	// still refer to them.
 	SlackMillis int64
 	// MaxPerShard is the most buckets that a shard holds, not counting overflow buckets.
 	MaxPerShard int
@@ -67,9 +67,9 @@ type Table struct {
 
 	// RanBefore is true if this node has run before, and may have spent or lent units in that earlier process.
 	RanBefore bool
-	// LostThrough is the time up to which the records file may be incomplete, in Unix milliseconds. For a window that began by
-	// then, a missing record proves nothing. So the node has no share in such a window if an earlier process may have been
-	// running during it. Windows too short to be recorded are treated the same way.
+	// LostThrough is the time up to which the records file may be incomplete, in Unix milliseconds. If a window began by then,
+	// and an earlier process may have run during it, this node cannot prove what it spent there. So it has no share in that
+	// window. The same holds for windows under a minute, whenever they began, because they are never recorded.
 	LostThrough int64
 	// Boot is a hash of the machine's boot ID, which changes with each reboot. The mapped files are valid only under this ID.
 	Boot uint64
@@ -84,8 +84,8 @@ type Table struct {
 	Peers *roster.PeerTable
 	// Seq is the last sequence number that this node has used for a packet or an ask (a request for a loan).
 	Seq atomic.Uint64
-	// Restarted is set when this node or a peer turns out to have restarted. A restart loses all counters that gossip had
-	// brought, so the ledger then gossips all its buckets again.
+	// Restarted is set when this node learns that it or a peer has restarted. A restarted node has forgotten the counters that
+	// its peers gossiped. So the next gossip round clears the flag and queues all buckets to be sent again.
 	Restarted atomic.Bool
 	// Foreign counts the packets that were dropped because they named a wrong sender or receiver.
 	Foreign atomic.Uint64
@@ -139,7 +139,7 @@ type Shard struct {
 	Mu sync.Mutex
 	// MaxMillis is the latest time at which the shard has acted since the wall clock last jumped, in Unix milliseconds.
 	MaxMillis int64
-	// epoch identifies the period between two jumps of the wall clock (History.EpochNumber) in which MaxMillis was set.
+	// epoch is the value that History.EpochNumber had when MaxMillis was set. If the two differ, the wall clock has jumped since.
 	epoch uint64
 	// Closed is true once the limiter is closed. The shard must then neither decide nor write records.
 	Closed bool
@@ -166,24 +166,25 @@ type Shard struct {
 	SweepAt int
 	// trimAt is the index in Slab at which the search for idle buckets to pack last stopped.
 	trimAt int
-	// crowded counts the attempts to make space in the full shard since the last successful one.
+	// crowded counts the calls of evictIdle since it last freed a bucket. A high count means that the shard stays full.
 	crowded uint
-	// SweepBlock is the address in Arena at which the search for packed buckets to free continues.
+	// SweepBlock is where Table.Sweep continues its search among the packed (serialized) buckets. It is an address in Arena.
 	SweepBlock block
-	// DirtyBlock holds, for each gossip queue, the address in Arena at which the search for changed buckets continues.
+	// DirtyBlock is where gossip continues its search for packed (serialized) buckets with unsent changes. It holds one address
+	// in Arena for each queue in Dirty.
 	DirtyBlock [dirtyKinds]block
-	// Dirty holds the three gossip queues (DirtyUrgent, DirtyNormal, DirtyTokens). A queue lists the Slab indexes of buckets with
-	// unsent changes. Packed buckets with unsent changes are marked in Arena instead.
+	// Dirty holds the queues of buckets whose changes wait to be gossiped: DirtyUrgent, DirtyNormal and DirtyTokens. Each entry
+	// is an index in Slab. A packed (serialized) bucket has no such index, so it is marked in Arena instead.
 	Dirty [dirtyKinds][]int32
 	// Borrowers holds the Slab indexes of the token buckets that have borrowed tokens. An index may refer to a bucket that has
 	// since been removed.
 	Borrowers []int32
-	// ForgotMono is the latest monotonic time up to which any removed token bucket had been refilled. A new token bucket refills
-	// only from this time on. Otherwise a bucket could be removed, created again, and refilled twice for one period.
+	// ForgotMono keeps a token bucket that is removed and created again from being refilled twice for the same period. It is the
+	// latest monotonic time up to which any removed bucket had been refilled. A new bucket refills only from then on.
 	ForgotMono int64
 	// Buf is a reusable buffer for packing.
 	Buf []byte
-	// Scratch is the struct into which Open decodes packed buckets.
+	// Scratch holds the temporary copy of a packed (serialized) bucket that the method Shard.Open returns.
 	Scratch  *Bucket
 	refusals [refusalSlots]RefusalNote
 	// over holds each window's excess over its limit, in milliunits, as found by the auditor. It is nil until the first excess.
@@ -192,7 +193,7 @@ type Shard struct {
 
 // shardStats holds a shard's counters for the metrics.
 type shardStats struct {
-	Admitted, Refused, Undecided uint64 // the number of charges, by the outcome of their request
+	Admitted, Refused, Undecided uint64 // requests by outcome; a request counts once for each of its buckets
 
 	Asks           uint64 // requests for a loan that this node sent
 	AsksAnswered   uint64 // peers' requests for a loan that this node answered
@@ -266,8 +267,8 @@ func (tb *Table) evictIdle(sh *Shard) {
 	}
 }
 
-// ChargeOverflow charges b with everything that its overflow bucket has counted, because any of those units may have been b's. It
-// skips the fixed windows for which b already has counters.
+// ChargeOverflow copies the counts of b's overflow bucket into b. While memory was full, b's requests were counted there, so any
+// of those units may be b's. Fixed windows for which b already has counters are skipped.
 func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 	if len(sh.Overflows) == 0 || tb.Disabled&rule.AdoptOverflow != 0 {
 		return
@@ -282,10 +283,10 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
 			continue
 		}
-		// This charge needs no record, because a restart repeats it from the overflow bucket's record.
+		// The copied count is not written to the records file. After a restart, it is copied again from the overflow bucket.
 		//
-		// The node may also have spent in this fixed window of b before a restart, while the records file was full. The amount is
-		// unknown, so the window is then marked as lost, and the node has no share in it.
+		// A fixed window may also be lost: before a restart, the node may have spent in it while the records file was full. The
+		// amount is then unknown, so the node has no share in that window.
 		//
 		// In a sliding window, b may have a count already. A crash may have left that count too low, so the greater one is used.
 		own := b.Open(w.N)
@@ -337,9 +338,8 @@ func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	return w
 }
 
-// DropExpired removes the subwindows of b that are too old for any node to use, and erases their records. From then on, the node
-// has no share in a removed subwindow (see lastLost). So even if the clock jumps back into that subwindow, its units cannot be
-// spent twice.
+// DropExpired removes the subwindows of b that are too old for any node to use, and erases their records. If the clock later
+// jumps back into a removed subwindow, the node has no share there (see Table.lastLost). So no unit is spent twice.
 func (tb *Table) DropExpired(b *Bucket) {
 	old := tb.oldSubwindows(b)
 	keep := b.Subwindows[:0]

@@ -87,8 +87,9 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	}
 }
 
-// Encode appends this node's gossip update about b to p. The update holds b's content, and the number of admitted units for the
-// auditor. The result is always true, meaning that the update fitted: the caller must leave space in p for one entry.
+// Encode appends this node's gossip update about b to the packet p. The update says how many tokens the node holds and, for the
+// auditor, how many units it has admitted. The caller must leave space in p for one update. So the result, which says whether the
+// update fitted, is always true.
 func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	if b.Tokens == nil {
 		return true

@@ -31,8 +31,8 @@ import (
 // million is the scale of table.AuditStats.Unused, which counts millionths of a limit.
 const million = 1_000_000
 
-// refusedSteps is the scale of table.Subwindow.Refused. That byte stores how much of the limit was left at a refusal, in steps of
-// 1/refusedSteps.
+// refusedSteps lets the field table.Subwindow.Refused fit in a byte. The field holds the part of the limit that was left when a
+// request was refused: 1 means nothing, and 1+refusedSteps the whole limit. 0 means that no request was refused.
 const refusedSteps = 254
 
 // tally is the sum of all nodes' known usage in one window.
@@ -40,7 +40,7 @@ type tally struct {
 	Used    int64 // in milliunits
 	limit   int64 // the highest limit that one of the nodes applied, in units
 	Inexact bool  // true if a node's count may be too high, so that the sum proves nothing
-	late    bool  // true if a peer's last update covers only later subwindows, so its usage in this window is unknown
+	late    bool  // true if a peer's usage is unknown, because its last update covers only subwindows after this window
 }
 
 // add adds one node's usage in one subwindow to the tally.
@@ -89,8 +89,8 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		newest = max(newest, w.N)
-		// Sliding windows overlap, so the statistics count only one of them for each window length. For a limit per minute, they
-		// count one window for each minute of the clock. That window ends with the minute's last subwindow that has counters.
+		// Sliding windows overlap, so the statistics take only a sample. With a limit per minute, they count one window for each
+		// minute of the clock: the window that ends with that minute's last subwindow with counters. Skip the other subwindows.
 		if w.Audited || i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
 			continue
 		}
@@ -123,14 +123,14 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 		return
 	}
 	st.Contested++
-	// The unused amount is at most what was left at the refusal. A sliding window may have freed more units since, but they came
-	// too late for the refused request.
+	// Count the units that stayed unused although a request was refused. Count no more than were left at the refusal: a sliding
+	// window may have freed more since, but those came too late for the request.
 	left := min(int64(w.Refused-1)*million/refusedSteps, rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit))
 	st.Unused += uint64(left)
 }
 
-// noteRefusal records for the auditor that c was refused in subwindow n. The parameter left is the cluster's remaining units, as
-// far as this node knows. If left is below c's cost, the refusal was right, so the auditor does not count the units as wasted.
+// noteRefusal records for the auditor that the charge c was refused in subwindow n. The parameter left is how many units the
+// cluster still had, as far as this node knows. If they would have covered c's cost, the auditor may count them as wasted.
 func noteRefusal(b *table.Bucket, n, left int64, c *rule.Charge) {
 	if len(b.Subwindows) == 0 || b.Overflow {
 		return

@@ -14,24 +14,27 @@ import (
 //   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
 //     donor.
 //   - The roster changed less than a window ago. For example, C joins A and B under a limit of 12. Windows that begin before the
-//     change have the shares 6, 6 and 0, and later windows have 4, 4 and 4. A subwindow shortly after the change lies in windows
-//     of both kinds, so the nodes may spend only 4, 4 and 0 there. To free the other 4 units, A and B each give C 2 unspent units
-//     of the earlier windows. Such a transfer is called a grant.
+//     change have the shares 6, 6 and 0, and later windows have 4, 4 and 4. A subwindow shortly after the change lies in sliding
+//     windows of both kinds. Each node must keep to the smaller of its two shares there: 4, 4 and 0. To free the other 4 units,
+//     A and B each give C 2 unspent units of the earlier windows. Such a transfer is called a grant.
 //   - The packet with a loan, a return or a grant was lost.
 //
 // No timer looks for stranded units. A node passes them on whenever it sends or receives a loan request. If a request needs
 // stranded units, its node starts a search: it asks every node that holds a share. Each of those nodes also resends its earlier
 // transfers. A search also finds units that have moved since the last gossip.
 //
-// A return is booked like a loan in the opposite direction, in the subwindow of the original loan. A grant is debited in the last
-// subwindow under the old roster, say 20. It raises the receiver's share in the windows that contain 20. A grant that is made in
-// subwindow 23 may be used only from 23 on. The reason is that the giver checks only the windows that have not ended. It may have
-// spent the same units in the windows that end with 21 or 22.
+// A return is booked like a loan in the opposite direction, in the subwindow of the original loan.
+//
+// A grant is booked in the last subwindow under the old roster, say subwindow 20. It raises the receiver's share in the windows
+// that contain subwindow 20. But if the grant is made in subwindow 23, the receiver may spend it only from subwindow 23 on. The
+// giver has checked only that the units are free in the windows that have not ended. It may have spent the same units in the
+// windows that ended with subwindow 21 or 22.
 
 const (
 	// searchPause is the pause, in nanoseconds, after a search for a bucket's stranded units has found too few.
 	searchPause = int64(100e6)
-	// maxFailedSearches is the maximum number of times that searchPause doubles while searches keep failing.
+	// maxFailedSearches limits the pause between searches for stranded units. The pause starts at searchPause, and doubles with
+	// each further failure, at most this many times.
 	maxFailedSearches = 5
 	// repeatNanos is the minimum time before a node resends a bucket's transfers again.
 	repeatNanos = int64(4e6)
@@ -56,9 +59,10 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 	}
 }
 
-// worthSearch reports whether asking all peers (a search) could yield the needed milliunits in subwindow n. The parameter left is
-// the milliunits that the cluster has not used. Some of them are out of reach: a node may have lost its counters, or a peer
-// cannot be asked now. During the pause after a failed search, the result is false.
+// worthSearch reports whether it is worth asking all peers for units of subwindow n (a search). The parameter need is what the
+// request needs, and left is what the cluster has not used, both in milliunits. Enough must be left without the units that are
+// out of reach: those of nodes that have lost their counters, and of peers that cannot be asked now. During the pause after a
+// failed search, the result is false.
 func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
@@ -114,7 +118,7 @@ func (ws *Windows) passOnStranded(
 	var s usageBySubwindow
 	lost := ws.LostFor(v, b, n) > 0
 	if lost {
-		ws.collectUsage(&s, sh, &roster.View{}, b, n) // the empty view leaves out inherited usage
+		ws.collectUsage(&s, sh, &roster.View{}, b, n) // with an empty view, usage inherited from removed nodes is left out
 	} else {
 		ws.collectUsage(&s, sh, v, b, n)
 	}
@@ -133,12 +137,12 @@ func (ws *Windows) passOnStranded(
 	}
 }
 
-// returnRest gives the unused loans of subwindow j back to the peers that lent them. The parameter rest is the unused amount in
-// milliunits.
+// returnRest gives back to the lenders what this node borrowed in subwindow j and did not use. The parameter rest is that amount
+// in milliunits.
 //
-// The lenders are unknown if this node has restarted, or has inherited the loan from a removed node. So if search is true (a
-// request needs the units now), the rest goes to likely lenders. These are the peers that have used or lent more in j than they
-// received.
+// The node does not know the lenders if it has restarted, or has inherited the loan from a removed node. It then guesses, but
+// only if the parameter search is true, which means that a request needs the units now. It picks the peers that have used and
+// lent more in subwindow j than they received.
 func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
 	w := ws.Subwindow(b, j)
 	if w == nil {
@@ -180,9 +184,9 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 // subwindow under the new roster, and n is the current subwindow. The node gives only units that are still free in the windows of
 // the old roster.
 //
-// All nodes agree without a message on who gives to whom. The losses are laid end to end in the order of the old roster, and the
-// gains in the order of the new roster. A node gives to the nodes whose gains overlap its loss. For example, A loses 2 units and
-// B loses 1, while C gains 1 and D gains 2. Then A gives 1 each to C and D, and B gives 1 to D.
+// All nodes agree without a message on who gives to whom. Each node lists the lost units in the order of the old roster, and the
+// gained units in the order of the new roster, and pairs them off. For example, A loses 2 units and B loses 1 (A, A, B), while C
+// gains 1 and D gains 2 (C, D, D). Then A gives 1 each to C and D, and B gives 1 to D.
 func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
@@ -219,8 +223,9 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 	}
 }
 
-// transfer debits the given amount of milliunits from subwindow w, and sends them to a peer that has not asked for them. It
-// reports false if the peer is suspected to be down, or if w has no room to count the transfers to this peer.
+// transfer debits amount milliunits from subwindow w, and sends them to the peer to.Peer, which has not asked for them. It gives
+// nothing and reports false if the peer is suspected to be down. It does the same if the transfer needs a new counter in
+// w.Transfers, and that list is full.
 func (ws *Windows) transfer(
 	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64, t rule.Instant, out *wire.Outbox,
 ) bool {
@@ -282,8 +287,9 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		return
 	}
 	for _, x := range m.Transfers {
-		// A loan is valid only for the process that it was made to, because an earlier process of this node may have spent it. A
-		// grant after a roster change is part of the node's share, so it stays valid after a restart.
+		// Accept a loan only if it was made to this process (x.Inc numbers the node's starts). Otherwise this node may have spent
+		// the loan before it restarted. A grant after a roster change is part of the node's share, so it stays valid after a
+		// restart.
 		if x.Kind == wire.TransferGrant || x.Inc == ws.Inc {
 			x.Peer, x.Inc = from, h.Inc
 			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)

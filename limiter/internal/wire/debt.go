@@ -19,9 +19,9 @@ type DebtNote struct {
 	Generation uint64
 	// Units is the unpaid amount in whole units. It is 0 if the debt is paid.
 	Units int64
-	// Idle is the time, in Unix milliseconds, from which the bucket has units to pay the debt, and would waste them without a
-	// payment. In a fixed window, this is the window's end. Units that expire unused after this time count as payment, so the
-	// debt ends even if the owing node is down.
+	// Idle is when the debt starts to shrink by itself, in Unix milliseconds. From then on, the bucket has free units that would
+	// expire unless the debt is paid with them. Such expired units count as payment, so the debt ends even if the owing node is
+	// down. In a fixed window, Idle is the window's end.
 	Idle int64
 }
 
