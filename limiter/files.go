@@ -68,14 +68,15 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	}
 	for i := range lc.Past {
 		if epoch := &lc.Past[i]; epoch.Boot == clock.BootUnnamed && lc.LostThrough < epoch.To {
-			// An epoch is a period in which the wall clock did not jump. An older version stored this epoch with no boot ID. The
-			// records still cover the period, so it counts as part of the machine's current boot.
+			// An older release stored this epoch (a period in which the wall clock did not jump) without a boot ID. Records are
+			// valid for only one boot, and they still cover the epoch. So treat the epoch as part of the machine's current boot.
 			epoch.Boot = lc.Boot
 		}
 	}
 	if fresh && len(lc.Restored) > 0 {
-		// The high-water file was removed, but the records were not. That file counts the node's starts, so the count would begin
-		// at 1 again. Loans name their receiver by this count, so the node would accept old loans a second time.
+		// The high-water file was removed, but the records were not. That file holds the number of the node's latest process, so
+		// the numbering would begin at 1 again. A loan is addressed to a process by its number, so the node would accept old
+		// loans a second time.
 		return errors.Join(ErrDamaged, lc.Records.Unmap())
 	}
 	// Store the incarnation (the number of this process) before the node acts, so that no later process reuses the number.
@@ -118,8 +119,8 @@ func (l *Limiter) raiseHighWater() error {
 	return nil
 }
 
-// highWaterLoop is the goroutine that raises the high-water mark periodically. Each raise also forgets old jumps of the wall
-// clock that no longer matter. The goroutine runs until Close.
+// highWaterLoop is the goroutine that raises the high-water mark periodically. The same write updates the node's history of jumps
+// of the wall clock, and drops the entries that no longer matter. The goroutine runs until Close.
 func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
 	failing := false

@@ -40,9 +40,9 @@ type Stats struct {
 	RecordsUsed, Records       int    // the used slots and all slots of the records file
 	MarkMillis                 int64  // the high-water mark in Unix milliseconds; the node decides nothing after it
 	MarkFailing                bool   // true if the high-water mark cannot be written, so that decisions will stop
-	// GoneUntilMillis is when the node can decide again after its clock has jumped back, in Unix milliseconds. It is normally 0.
-	// Such a jump can lead into windows whose counters the node has already dropped. The time depends on the window's length, and
-	// this value is for a limit per minute.
+	// GoneUntilMillis is normally 0. If the clock has jumped back into windows whose counters the node has already dropped, the
+	// node cannot decide in them. GoneUntilMillis then says when it can decide again, in Unix milliseconds. That time depends on
+	// the window's length; this value assumes a window of one minute.
 	GoneUntilMillis int64
 	// Held is true if the clock has passed the high-water mark, or if a jump of the clock is not on disk yet. The node decides
 	// nothing while Held is true.
@@ -63,7 +63,7 @@ type AuditStats struct {
 	Windows      uint64 // ended windows that the auditor added up
 	Skipped      uint64 // ended windows that the auditor skipped, as after a restart or a refund
 	Contested    uint64 // audited windows in which this node refused a request
-	Unused       uint64 // the unused fraction of the limit, in millionths, summed over the windows counted in Contested
+	Unused       uint64 // the limit's unused fraction in millionths, summed over the audited windows with a refusal
 	// RecentContested and RecentUnused are like Contested and Unused, but cover only the last five to ten minutes.
 	RecentContested, RecentUnused uint64
 }
@@ -110,7 +110,8 @@ func (r *recent) turn(mono int64, current func() AuditStats) {
 	r.turned, r.previous, r.last = mono, r.last, current()
 }
 
-// since sets a.RecentContested and a.RecentUnused to the increase since the older snapshot.
+// since fills in a.RecentContested and a.RecentUnused. It sets them to how much a.Contested and a.Unused have grown since r's
+// older snapshot, which is five to ten minutes old.
 func (r *recent) since(a *AuditStats) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,7 +191,8 @@ func (l *Limiter) audited() (a AuditStats) {
 // PeerStats holds what this node has learned about a peer from the peer's packets.
 type PeerStats struct {
 	Node string
-	// Incarnation is the number of the peer's process, or 0 if no packet has arrived from the peer.
+	// Incarnation is the number of the peer's process, which rises with each start. It is 0 if no packet has arrived from the
+	// peer.
 	Incarnation uint64
 	// ClockAheadMillis is the timestamp of the peer's last packet minus this node's clock at the packet's arrival. If the peer's
 	// clock is 10 ms ahead and the packet took 2 ms, the value is 8.

@@ -25,17 +25,19 @@ type Epoch struct {
 	From int64
 	// To is an upper bound on the start time of every window in which the node acted in this epoch.
 	To int64
-	// MinWindow is a lower bound on the length of the windows in which the node acted in this epoch, in milliseconds. It is 0
-	// unless the clock was beyond the horizon. For example, ten minutes beyond the horizon, the node acts only in open windows
-	// that began before the horizon. These are at least ten minutes long.
+	// MinWindow says that the node acted only in windows of at least this many milliseconds during the epoch. It is 0 unless the
+	// clock was beyond the horizon. For example, if the clock is ten minutes beyond the horizon, the node acts only in windows
+	// that began before the horizon and are still open. Such windows are at least ten minutes long.
 	MinWindow int64
-	// Ended is the time by which this epoch's windows age, until their counters may be dropped. In the current epoch, it follows
-	// the wall clock. After a jump, it advances as if the clock had not jumped. For example, a minute after a jump from 12:00 to
-	// 15:00, Ended is 12:01. So the windows of 12:01 are kept in case the clock jumps back. While the wall clock is behind Ended,
-	// Ended does not advance.
+	// Ended is the clock that decides when the counters of this epoch's windows are old enough to be dropped. In the current
+	// epoch, it follows the wall clock. After a jump has ended the epoch, it keeps running as if there had been no jump.
+	//
+	// For example, one minute after a jump from 12:00 to 15:00, this field shows 12:01. So the node still keeps the counters that
+	// it would need at 12:01, in case the clock jumps back. The field stands still while it is ahead of the wall clock.
 	Ended int64
-	// Last is an upper bound on the clock readings at which the node acted. It is set when a jump of the clock ends the epoch. It
-	// is not stored on disk, because it matters only to the auditor, which skips the spending of earlier processes.
+	// Last is the high-water mark at the moment when a jump of the clock ended this epoch. Absorb keeps the epoch separate until
+	// the clock has reached that time. The field is not stored on disk: it matters only to the auditor, which skips whatever was
+	// spent before a restart.
 	Last int64
 	// Boot is a hash of the machine's boot ID (which changes with each reboot) during the epoch, or BootUnnamed or BootUnknown.
 	Boot uint64
@@ -92,8 +94,8 @@ func (h *History) Allows(ms int64) bool {
 	return h.EpochNumber != 0 && ms >= h.Epochs[0].From && ms <= h.HighWater
 }
 
-// BehindHorizon reports whether the history must be renewed because the horizon has advanced. Until the renewal, the node may not
-// act in windows that begin between the old horizon and the given one.
+// BehindHorizon reports whether the horizon has advanced beyond the windows that h allows, so that h must be replaced by a new
+// History. Until then, the node may not act in windows that begin between the old horizon and the given one.
 func (h *History) BehindHorizon(horizon int64) bool {
 	return h.EpochNumber != 0 && h.Epochs[0].To < min(h.HighWater, horizon)
 }
@@ -116,9 +118,12 @@ func (h *History) MaxMillis() int64 {
 	return latest
 }
 
-// Unproven returns the time up to which the node's spending is unknown without the records file of the given boot. The time is in
-// Unix milliseconds. Periods (epochs) from other boots are ignored, because no record counts for them anyway. The node gives up
-// exactly the windows of those periods, rather than all windows up to some time.
+// Unproven returns the time up to which a restarted node must treat its counters as lost if its records file is missing or
+// invalid. The time is in Unix milliseconds. The parameter past lists the periods (epochs) in which the node ran before, and boot
+// identifies the machine's current boot.
+//
+// Periods from other boots do not affect the result, because records are never trusted across boots anyway. The node gives up its
+// share in exactly the windows of those periods, rather than in all windows up to some time.
 func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	for i := range past {
 		if epoch := &past[i]; epoch.Boot == BootUnnamed || epoch.Boot == boot {
@@ -128,9 +133,11 @@ func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 	return lostThrough
 }
 
-// Absorb merges an earlier epoch (a period without a jump of the clock) into the current epoch s, and reports whether it did. The
-// parameter ms is the wall clock in Unix milliseconds. The earlier epoch must belong to this process, and the clock must have
-// passed its end. No gap may lie between the two epochs, so the merge covers no additional window.
+// Absorb tries to merge an earlier epoch (a period without a jump of the clock) into the current epoch s, and reports whether it
+// did. The parameter ms is the wall clock in Unix milliseconds.
+//
+// It merges only if the earlier epoch belongs to this process, the clock has passed that epoch's end, and no gap lies between the
+// two epochs. So the merged epoch covers no window that neither of them covered.
 func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 	if earlier.EarlierProcess || max(earlier.Ended, earlier.Last) > ms || earlier.From < s.From && earlier.To < s.From-skewMillis {
 		return false
@@ -142,9 +149,11 @@ func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
 // MergeExcess merges neighbouring epochs (periods without a jump of the clock) until at most MaxEpochs remain. It leaves list[0],
 // the current epoch, alone. ms is the wall clock in Unix milliseconds.
 //
-// It avoids merging across the time ms if it can. Next, it prefers two epochs from the same boot, and then the smallest gap. The
-// merged epoch also covers the gap, as if the node had spent there. So a merge can cost the node its shares in the gap, but never
-// lets it admit too much.
+// A merged epoch also covers the gap between its two parts, as if the node had spent there. So a merge can cost the node its
+// shares in the gap, but never lets it admit too much.
+//
+// To choose a pair, MergeExcess first avoids a pair of which one epoch begins before the current time and the other after it.
+// Next, it prefers two epochs from the same boot of the machine, and then the pair with the smallest gap.
 func MergeExcess(list []Epoch, ms int64) []Epoch {
 	if len(list) <= MaxEpochs {
 		return list

@@ -11,22 +11,26 @@ const CleanShutdownName = "limits.seal"
 
 // CleanShutdown is a note on disk that keeps the mapped files valid across a reboot.
 //
-// Normally a mapped file is valid only during the boot that wrote it, because any of its pages may not have reached the disk. So
-// each file carries a boot ID, and is rejected under another ID. At a clean shutdown, the limiter flushes the files and then sets
-// Closed in this note. After the reboot, the node therefore keeps using the old boot ID, and the files stay valid.
+// Normally a memory-mapped file cannot be trusted after a reboot, because some of its pages may not have reached the disk. So
+// each file carries the ID of the machine's boot, and is rejected if the ID has changed. At a clean shutdown, the limiter flushes
+// the files and then sets the note's field Closed. If the node finds such a note after a reboot, it keeps using the old boot ID,
+// so the files stay valid.
 type CleanShutdown struct {
-	Incarnation uint64 `json:"incarnation"` // the number of the node's start whose process wrote the note
+	Incarnation uint64 `json:"incarnation"` // the number of the process that wrote the note; it rises with each start
 	Boot        string `json:"boot"`        // the machine's real boot ID while that process ran
 	Name        string `json:"name"`        // the boot ID that the mapped files carry
 	Closed      bool   `json:"closed"`      // true once the mapped files have been flushed to disk
 }
 
-// OpenCleanShutdown returns the note for the starting process. The parameter boot is the machine's boot ID. The parameters before
-// and inc are the incarnations (start numbers) of the previous process and of this one. The mapped files stay valid if the
-// previous process shut down cleanly or ran during the same boot. In that case, the new note keeps their boot ID in Name.
+// OpenCleanShutdown reads the previous process's note from dir, and returns the note for the process that is starting. The
+// parameter boot is the machine's boot ID. Each process of a node has a number, its incarnation: inc is this process's number,
+// and before is that of the previous process.
 //
-// The old note counts only if the previous process wrote it. Every process raises the incarnation in the high-water file. So any
-// later start invalidates the note, even the start of a release that writes no notes.
+// The mapped files stay valid if the previous process shut down cleanly, or if the machine has not rebooted since it ran. In that
+// case, the new note's field Name keeps the boot ID that the files carry.
+//
+// A note that is older than the previous process is ignored. Every process raises the incarnation in the high-water file. So any
+// later start invalidates a note, even the start of a release that writes no notes.
 func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	s := CleanShutdown{Incarnation: inc, Boot: boot, Name: boot}
 	var old CleanShutdown

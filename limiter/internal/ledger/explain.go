@@ -19,9 +19,9 @@ func NewBucket(id rule.BucketID, rl rule.Rule) *table.Bucket {
 	return b
 }
 
-// Explain returns this node's state of a bucket, without its debts. If rl.Window is 0, it uses the bucket's last rule. The result
-// ok is false if that rule is unknown, or if the rule is invalid. The parameter id is the bucket's original ID, even if a reset
-// has given the bucket a new one.
+// Explain returns this node's state of a bucket, without its debts. The parameter id is the bucket's original ID, even if a reset
+// has given the bucket a new one. The parameter rl is the bucket's rule. If rl.Window is 0, Explain takes the rule that this node
+// last used for the bucket. The result ok is false if there is no such rule, or if the rule is invalid.
 func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule.Explanation, ok bool) {
 	v := l.View.Load()
 	sh := &l.Shards[rule.ShardOf(&id)]
@@ -89,9 +89,9 @@ type Total struct {
 	NextMillis int64
 }
 
-// Sum adds up the nodes' views of one bucket, taken at about the same time. The result is exact if there is a view from every
-// node. For a fixed window, Sum skips views of a different window than that of explanations[0]. The parameter cost is the next
-// request's cost in units.
+// Sum computes a bucket's state in the whole cluster from the nodes' explanations, which must be from about the same time. The
+// result is exact if every node has supplied one. For a fixed window, Sum skips any explanation that describes a different window
+// than the first one does. The parameter cost is the next request's cost in units.
 func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	defer deductDebt(&total, explanations)
 	if len(explanations) == 0 || !rule.ValidRule(&explanations[0].Rule) {

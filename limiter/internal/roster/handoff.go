@@ -22,8 +22,9 @@ import (
 // together with its own. If a share went from A to B and then to C, C may use it only in windows that both A's and B's lists
 // cover.
 //
-// A sliding window is listed by subwindows. To use the share in subwindow 20, the heir needs a complete list for all windows
-// around it, so for subwindows 5 to 35. Windows shorter than a minute are not listed, because they end before the list arrives.
+// A sliding window is listed by subwindows. To use the share in subwindow 20, the heir needs a complete list for every window
+// that contains subwindow 20. These windows span the subwindows 5 to 35. Windows shorter than a minute are not listed, because
+// they end before the list arrives.
 
 // RecordedMillis is one minute. Windows of this length or longer keep their counters in the records file, so they survive a
 // restart. In shorter windows, a restarted node has no share until a window begins after its old high-water mark. That takes some
@@ -37,15 +38,17 @@ type HandoffList struct {
 	// LostThrough is the time up to which the leaver had lost its counters. The list is incomplete for windows that begin at or
 	// before this time.
 	LostThrough int64
-	// Ended is the latest clock reading at which the leaver acted. By then the leaver may have dropped the counters of old
-	// windows (see Slack), so the list is incomplete for those.
+	// Ended is the latest time at which the removed node acted, by its own clock. By then it may have dropped the counters of old
+	// windows, so the list is incomplete for those windows. The field Slack says how long it kept counters.
 	Ended int64
-	// Slack is the leaver's margin for clock differences, in milliseconds. The leaver kept a window's counters for one window
-	// length plus Slack after the window's end. With a Slack of 2 s, it kept the minute that ends at 12:00:00 until 12:01:02.
+	// Slack is the removed node's margin for clock differences, in milliseconds. After a window had ended, that node kept the
+	// window's counters for one more window length plus this margin. With a margin of 2 s, it kept the counters of the minute
+	// that ends at 12:00:00 until 12:01:02.
 	Slack int64
-	// Until is the time from which no entry affects a decision. It is one window length after the end of the latest entry.
+	// Until is when the list expires: one window length after its latest subwindow has ended. From then on, no entry affects a
+	// decision.
 	Until int64
-	// Entries is sorted by bucket ID and subwindow. It is set to nil after Until has passed.
+	// Entries is sorted by bucket ID and subwindow. It is set to nil once the list has expired (see the field Until).
 	Entries atomic.Pointer[[]HandoffEntry]
 }
 
@@ -58,13 +61,13 @@ type HandoffEntry struct {
 	Limit int64 // the bucket's limit in units, as the leaver last saw it
 	Span  rule.Span
 	Alg   rule.Algorithm
-	// Overflow is true for the entry of an overflow bucket. If one of the buckets that it stands for has no entry, this entry
-	// applies instead.
+	// Overflow is true if the entry belongs to an overflow bucket, which counts several buckets together. The entry then applies
+	// to each of those buckets that has no entry of its own.
 	Overflow bool
 	// Lost is true if the leaver could not prove what it had spent in the window.
 	Lost bool
-	// WholeWindow is true if the entry has one count for a whole sliding window, so that N numbers windows and not subwindows.
-	// Only releases below level 4 (see docs/upgrade.md) wrote such entries.
+	// WholeWindow is true if the entry has one count for a whole sliding window. The field N is then the number of a window, not
+	// of a subwindow. Only old releases wrote such entries: those below compatibility level 4 (see docs/upgrade.md).
 	WholeWindow bool
 }
 
@@ -97,8 +100,9 @@ func (h *Handoff) of(leaver string) *HandoffList {
 	return nil
 }
 
-// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. A Slack of 0 marks
-// such a list, because a node that lists its own counters always writes a positive Slack. l may be nil.
+// OfPledges reports whether the list was built from the pledges of a removed node, and not from its counters. Such a list is
+// marked by l.Slack == 0. In a list built from counters, that field (a margin for clock differences) is always positive. l may be
+// nil.
 func (l *HandoffList) OfPledges() bool { return l != nil && l.Slack == 0 }
 
 // Covers reports whether the list shows all that the removed node spent in subwindow n of the grid g.
@@ -152,8 +156,9 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 	var highWater int64
 	for _, f := range leaves {
 		if highWater = max(highWater, f.MarkMillis); f.Heir == self {
-			// f.Leaver may have passed on the shares of any node removed before it. So use the latest of all their high-water
-			// marks.
+			// This node is the heir, so its counts may include the removed node's spending. That node may itself have inherited
+			// from any node that was removed earlier. None of them spent after its own high-water mark, so the latest of these
+			// marks bounds the windows with inherited spending.
 			v.InheritedTo = highWater + 1
 		}
 		if _, twice := index[f.Leaver]; twice || rule.FinalHeir(leaves, f.Leaver) != self {
@@ -225,8 +230,8 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 	}
 	r.Holds = holds
 	for k := range v.InheritedLeaves {
-		// Add the removed node even if this roster gives it no share, because it may have borrowed units, or passed on the share
-		// of another removed node.
+		// List the removed node even if this roster gives it no share. It may still have borrowed units, or have passed on the
+		// share of another removed node.
 		slot := -1
 		if pos := slices.Index(r.Peers, v.InheritedLeaves[k].Leaver); pos >= 0 && pos < r.Size {
 			slot = pos
@@ -238,8 +243,9 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 // Left reports whether the node at position pos has left and handed its share to an heir.
 func (r *Version) Left(pos int) bool { return r.Holds != nil && len(r.Holds[pos]) == 0 }
 
-// Holding returns the units of limit that the node at position pos holds: its own share plus the shares that it has inherited.
-// low is the bucket's rule.LowHash. If r is nil or pos is negative, the result is 0.
+// Holding returns how many units of the given limit one node holds: its own share plus the shares that it has inherited. The
+// parameter pos is the node's position in the roster, and low is a hash of the bucket's ID (rule.LowHash). If r is nil or pos is
+// negative, the result is 0.
 func (r *Version) Holding(low uint64, pos int, limit int64) (sum int64) {
 	if r == nil || pos < 0 {
 		return 0

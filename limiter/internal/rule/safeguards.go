@@ -23,8 +23,8 @@ const (
 	DebitReturns
 	// DebitGrants: after a roster change, a node may give (grant) units to a peer. It debits itself, so it cannot spend them too.
 	DebitGrants
-	// GrantFromItsSubwindow: after a roster change, a peer may give (grant) units to this node. They do not count in windows that
-	// ended before the grant.
+	// GrantFromItsSubwindow: after a roster change, a peer may give (grant) units to this node. The node cannot spend them in a
+	// subwindow that ended before the peer gave them.
 	GrantFromItsSubwindow
 	// ChargeHandedBack: a reset gives a bucket a temporary ID. When the bucket returns to its original ID, what was spent under
 	// the temporary ID still counts.
@@ -46,7 +46,8 @@ const (
 	// MergeByMaximum: a lender reports its total loan in every answer. The borrower keeps the highest total, so a repeated answer
 	// adds nothing.
 	MergeByMaximum
-	// AdoptOverflow: a new bucket starts with its overflow bucket's count, because its client may have been counted there.
+	// AdoptOverflow: while memory is full, a client without a bucket is counted in a shared overflow bucket. When the client gets
+	// its own bucket, that bucket starts with the overflow bucket's count.
 	AdoptOverflow
 	// NoHandBackToOverflow: a reset gives a bucket a temporary ID. Just after the bucket has returned to its original ID, no
 	// overflow bucket decides for it. An overflow bucket does not know what was spent under the temporary ID.
@@ -82,7 +83,8 @@ const (
 	RecordLentTokens
 	// RecordCrowdedTokens: after a restart, a token bucket whose record did not fit into the file counts as empty.
 	RecordCrowdedTokens
-	// ReplayRosters: if the roster changed while a token bucket was unused, each part of that time refills under its own roster.
+	// ReplayRosters: the roster may change while a token bucket is idle. The refill for that time is then computed piece by
+	// piece, each piece with the share that the node had then.
 	ReplayRosters
 	// SummaryOfSpending: after a roster change, the nodes exchange summaries of their spending. A token bucket is refilled only
 	// if the summaries show that no node has spent from it.
@@ -99,8 +101,8 @@ const (
 	ResumePledges
 	// InheritUnpledged: the heir of a removed node gets only the part of the share that the node had not pledged.
 	InheritUnpledged
-	// ChargeLostHeir: an heir may itself be removed without a handoff. Its pledge then also counts against its inherited shares,
-	// because it may have spent from them.
+	// ChargeLostHeir: an heir may itself be removed without a handoff, so that only its pledge shows what it spent. Whatever it
+	// pledged beyond its own share is then deducted from the shares that it had inherited, because it may have spent from them.
 	ChargeLostHeir
 	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise it could be refused within its limit.
 	AwaitOverdue
@@ -121,8 +123,8 @@ const (
 	RepeatNotes
 	// NewestNote: a report about a debt that arrives late does not replace a newer report.
 	NewestNote
-	// ExpireUnused: a debt shrinks by the units that expire unused. Units that pay another debt of the same bucket do not count
-	// as unused.
+	// ExpireUnused: a debt shrinks by itself when units of the bucket's limit expire unspent. But while one debt of a bucket is
+	// being paid, it takes all those units, so the bucket's other debts do not shrink.
 	ExpireUnused
 
 	// SafeguardsEnd is the first unused bit.

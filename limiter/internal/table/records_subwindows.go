@@ -7,13 +7,15 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// This file stores sliding windows in the records file. Each subwindow has three counts, in whole units: used, lent and borrowed.
-// Only the difference of lent and borrowed is stored, so one of the two is 0.
+// This file stores sliding windows in the records file, which consists of slots of six 64-bit words. Each subwindow has three
+// counts, in whole units: used, lent and borrowed. Only the difference of lent and borrowed is stored, so one of the two is 0.
 //
 // A count is split into bytes, called digits. A slot holds one digit of one count for 20 consecutive subwindows. So most buckets
 // need one slot. A bucket needs more if it has loans, or more than 255 units in a subwindow.
 //
-//	words 0 to 2  as in records.go; the shape has algSubwindows as its algorithm, plus count <<30 | digit position <<27
+//	word 0        upper half: window length and flags as in records.go | algSubwindows <<22 | digit position <<27 | count <<30
+//	              lower half: a hash, as in records.go
+//	words 1, 2    the bucket ID
 //	words 3 to 5  the number of the first subwindow (4 bytes), then a ring of 20 bytes: subwindow n uses byte n mod 20
 //
 // The digits of a count lie in different slots, so they cannot change atomically. The order of the stores makes a crash safe: the
@@ -25,7 +27,8 @@ const (
 	// algSubwindows is the algorithm number in the slots of sliding windows. Releases from before subwindows consider a file with
 	// this number damaged, and trust nothing in it.
 	algSubwindows = 10
-	// shapeLane is the bit position of a slot's lane (which byte of which count it holds) in the upper half of the slot's word 0.
+	// shapeLane locates the bits that say which byte of which count a slot holds (see the type lane). They begin at this bit of
+	// the upper half of the slot's word 0.
 	shapeLane = 27
 	// RingLen is the number of consecutive subwindows that one slot of the records file covers.
 	RingLen = 20
@@ -108,12 +111,13 @@ func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	return slot
 }
 
-// slotFor returns the index in b.Slots of a slot for subwindow n and lane ln (one byte of one count). If necessary, it shifts a
-// slot forward to cover n, or allocates a slot. If both fail, it notes in the header that a record is missing, and returns -1.
+// slotFor finds a slot that can store one byte of a count of subwindow n, and returns the slot's index in b.Slots. The parameter
+// ln says which byte of which count. If no slot covers n, slotFor shifts a slot's range of subwindows forward, or allocates a new
+// slot. If both fail, it notes in the file's header that a record is missing, and returns -1.
 func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 	g := b.Grid()
-	// Transfers can be booked in subwindow n until n+15. So if n gets no slot, the header must declare the records incomplete up
-	// to the start of n+15.
+	// The node can still record a transfer for subwindow n when its clock has reached subwindow n+15. So if no slot is available,
+	// the file's header must say that records may be missing up to the start of subwindow n+15.
 	reach := g.Begin(g.Last(n))
 	if n < RingLen || n > math.MaxUint32 {
 		r.mu.Lock()

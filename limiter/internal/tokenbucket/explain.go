@@ -7,7 +7,7 @@ import (
 )
 
 // Explain fills e with b's state on this node and with the estimates about the peers. It sets e.Base to this node's share of the
-// burst, and e.Used to the node's capacity minus the tokens that it holds.
+// burst. It sets e.Used to the tokens that the node lacks to be full: share − lent + borrowed − the tokens that it has now.
 func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	n := b.Span.At(t.Millis)
 	e.Window, e.BeginMillis, e.EndMillis = n, b.Span.Begin(n), b.Span.End(n)

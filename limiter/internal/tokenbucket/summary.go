@@ -16,13 +16,18 @@ import (
 // When the roster changes, a node's new share of a token bucket starts empty, because the previous holder may have spent the
 // tokens. A spend summary shows which tokens were really spent: the node asks all other nodes when they last touched each bucket.
 //
-// Proof that a summary may raise a node's tokens: the limit holds as long as the nodes together hold no more than one ideal,
-// central bucket would. If no node has touched a bucket for as long as it takes to fill, the ideal bucket is full, and every node
-// may fill its share. Or suppose that a node's full share shrank from 5 tokens to 3, and no node has touched the bucket since.
-// The ideal bucket still has the other 2, so the node may take them back when its share grows again. The nodes need not agree on
-// a summary.
+// It is safe to add tokens on the evidence of a summary. Imagine one ideal, central bucket that sees all requests. The limit
+// holds as long as the nodes together have no more tokens than that bucket. There are two cases:
 //
-// An encoded summary has this format. The numbers are unsigned varints, and each age is one byte (see ageCode).
+//  1. No node has touched the bucket for as long as it takes to fill. Then the ideal bucket is full, and every node may fill
+//     its share.
+//  2. A node's share was full and then shrank, say from 5 tokens to 3, and no node has touched the bucket since. Then the ideal
+//     bucket still has the other 2 tokens, so the node may take them back when its share grows again.
+//
+// Each node can reason like this alone, so the nodes need not agree on a summary.
+//
+// An encoded summary has the following format. The capitalized names are fields of roster.SpendSummary. The numbers are unsigned
+// varints, and each element of Ages is one byte (see ageCode).
 //
 //	magic (8 bytes) · Known · Due · Taken · length of the node IDs · the node IDs, one on each line · Ages
 
@@ -34,8 +39,8 @@ const (
 	maxSummaryNames = 1 << 16
 	// MaxSummary bounds the bytes that [EncodeSummary] returns.
 	MaxSummary = mapped.MaxSummarySlots + maxSummaryNames + 64
-	// maxSummaries is the number of completed spend summaries that a node keeps. An older summary can reach further into the past
-	// than the newest, because the newest lacks the spending of nodes that have died since.
+	// maxSummaries is how many summaries of the cluster's spending a node keeps. The newest one is not always enough: it knows
+	// nothing about the spending of nodes that have died, so an older one may reach further into the past.
 	maxSummaries = 3
 	// ageUntouched is the age code for buckets that have no recent spending.
 	ageUntouched = 255
@@ -55,8 +60,9 @@ func ageOf(code byte) int64 {
 	return min((int64(code)-e<<3)<<e, rule.MaxRefill/1e9) * 1e9
 }
 
-// idleFor returns how long no node had touched a bucket at the time c.At, in nanoseconds. The parameter tag is a hash of the
-// bucket's ID. The result untouched is true if all known spending from the bucket has been refilled.
+// idleFor returns for how many nanoseconds a bucket had been unused on all nodes when the summary c was collected (c.At). The
+// parameter tag is a hash of the bucket's ID. The result untouched is true if c shows no recent spending: all tokens that it
+// knows to have been spent have been refilled since.
 func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
 	if nanos = c.Known; code != ageUntouched {
@@ -65,9 +71,10 @@ func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
 }
 
-// later returns a copy of c, the spend summary of removed nodes, as of the later Unix millisecond ms. The copy does not increase
-// the times since the last spending, which is safe because shorter times prove fewer tokens. Once all buckets have had the time
-// to refill, the copy shows all of them as untouched.
+// later returns a copy of the spend summary c, brought forward to the time ms in Unix milliseconds. The summary must be that of
+// removed nodes, which spend nothing more. The copy keeps each bucket's idle time unchanged, although time has passed. That is
+// safe, because a shorter idle time can only lead to fewer tokens. Once enough time has passed for all buckets to refill, the
+// copy shows no recent spending at all.
 func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d := *c
 	passed := min(max(ms-c.Taken, 0), rule.MaxRefill/1e6) * 1e6
@@ -123,8 +130,8 @@ func (bs *Buckets) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	return c
 }
 
-// summarizeShard adds one shard's records in the token file to c. fileClock is the current time on the token file's clock.
-// summarizeShard reports false if the shard is closed.
+// summarizeShard adds to the summary c when each of the shard's token buckets was last used. It reads these times from the token
+// buckets' file, which has its own clock; fileClock is that clock's current time. It returns false if the shard is closed.
 func (bs *Buckets) summarizeShard(shard int, fileClock int64, c *roster.SpendSummary) bool {
 	sh, f := &bs.Shards[shard], bs.TokenFile
 	sh.Mu.Lock()
@@ -211,7 +218,7 @@ func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []
 	}
 	bs.summaries.Store(&list)
 	if len(c.Ages) > 1 {
-		bs.MarkAllDirty() // This node may now hold more than its last updates said.
+		bs.MarkAllDirty() // The summary may have refilled buckets, so gossip their state again.
 	}
 	return true
 }

@@ -14,9 +14,9 @@ import (
 // of half of what it can spare. For example, a donor with 20 spare units is asked for 3: it lends between 3 and 10. If a peer
 // does not answer (see roster.Peer) or denies loans, the node stops asking that peer for a time that grows with each failure.
 
-// wakePeers limits needless retries in large clusters, where a retry is expensive because it iterates over all peers. If more
-// than wakePeers peers have reported on a bucket, an answer wakes the waiting requests only if a loan was expected or has
-// arrived.
+// wakePeers is a number of peers above which a node avoids needless retries of waiting requests. A retry iterates over all peers,
+// so it is expensive in a large cluster. Normally every answer from a peer wakes the bucket's waiting requests. If the bucket
+// knows more peers than this, an answer wakes them only if it brings a loan or was expected to bring one.
 const wakePeers = 32
 
 // MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
@@ -43,8 +43,8 @@ func (ws *Windows) MayBorrow(
 	all := cost + b.Ask.BySubwindow[n&1]
 	own, used := ws.usedInWindow(sh, v, b, n)
 	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
-		// With these requests, this node alone would exceed the limit. Do not ask the peers, although they may still show spare
-		// units if the limit was lowered.
+		// This node's own spending plus this request and the waiting ones would already exceed the limit, so no loan can help.
+		// The peers' reports may still show spare units, if the limit was lowered recently.
 		return false
 	}
 	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available ||
@@ -103,7 +103,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 		case age >= table.AskAgainNanos || age <= -table.AskAgainNanos:
 			k.AskSeq = 0
 			sh.Stats.AsksUnanswered++
-			if age < roster.LongWait { // a timeout from longer ago says nothing about the peer's current state
+			if age < roster.LongWait { // only a recent unanswered request shows that the peer is slow now
 				ws.Overdue(b, k.Peer, t)
 			}
 		case k.AskSubwindow == n:
@@ -144,11 +144,12 @@ func (ws *Windows) SendAsk(
 	}
 	k.AskSeq, k.AskSubwindow, k.AskWant, k.AskSent, k.Unanswered = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
 	if m.Search {
-		k.AskWant = 0 // a search asks peers that may have nothing, so no units are expected
+		k.AskWant = 0 // this request goes to all peers, even those with nothing to spare, so expect no units
 	}
 	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
-	// Known is the total that this node has received from the peer in this subwindow. It makes a repeated request harmless. If
-	// Known is 5 and the peer has already lent 8, a request for 3 gets nothing more.
+	// m.Known tells the peer how much this node has received from it in this subwindow. That makes a repeated request harmless.
+	// Suppose that the peer has lent 8 units, but only 5 have arrived. If this node asks for 3 again, the peer lends nothing new
+	// and only repeats its total of 8.
 	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
@@ -276,8 +277,8 @@ func (ws *Windows) lend(
 	if m.KnownInc == ws.Inc {
 		confirmed = min(m.Known, answer.Total)
 	}
-	// An earlier answer may have been lost. So subtract the loans that the borrower has not confirmed. This answer delivers them,
-	// because it carries the total of all loans.
+	// An earlier answer may have been lost, so the borrower may not know of all that it was lent. Subtract that part from the
+	// wanted amount. This answer delivers it anyway, because every answer carries the total of all loans.
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
 		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
@@ -296,9 +297,9 @@ func (ws *Windows) lend(
 	}
 }
 
-// debit records that this node gives amount milliunits of the subwindow win to a peer. The parameter "to" selects the counter of
-// all that was given to that peer. The result is that counter. If win has no room for a new counter, debit gives nothing and
-// returns nil.
+// debit records that this node gives amount milliunits of the subwindow win to a peer. The subwindow keeps a running total of
+// what it has given to each peer, and the parameter "to" identifies the total to raise. debit returns the raised total. If win
+// has no room for another total, debit gives nothing and returns nil.
 func (ws *Windows) debit(
 	sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, amount int64,
 ) *wire.TransferCounter {
@@ -372,9 +373,9 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 	if ws.Disabled&rule.MergeByMaximum == 0 {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
-	// Accept a transfer only if this node's clock has been in the subwindow. Once a subwindow's counters are dropped, a repeated
-	// packet would be credited a second time. The node guards against that by no longer acting in old subwindows, but only in
-	// those that its clock has been in (see Table.Gone).
+	// Accept a transfer only for a subwindow that this node's clock has been in. Otherwise it could be credited twice: once now,
+	// and again if the packet is repeated after the subwindow's counters have been dropped. The node normally prevents that by
+	// refusing to act in old subwindows, but this guard (Table.Gone) covers only subwindows that its clock has been in.
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
@@ -399,8 +400,8 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 // MoveOn moves the waiting request w to the next subwindow of a sliding window, if that subwindow has begun. It reports whether
 // it moved the request.
 //
-// Moving helps if later requests have overtaken w. Suppose that w waits in subwindow 20, and the window from 5 to 20 is full. The
-// units spent in subwindow 5 are free again in subwindow 21, but never in 20.
+// Moving helps if later requests have taken the units that w was waiting for. Suppose that w waits in subwindow 20, and the
+// window from 5 to 20 is full. The units spent in subwindow 5 become free in subwindow 21, so w can pass there but never in 20.
 //
 // But a moved request counts against the client's limit until a later time. So moving is the last resort, and advances by only
 // one subwindow at a time.

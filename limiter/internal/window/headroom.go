@@ -14,15 +14,16 @@ import (
 // although the result for a busy bucket hardly ever changes. So an admission caches in the bucket how many more units may be
 // spent. This amount is the headroom, and the next requests only subtract from it.
 //
-// The cache changes no decision and no packet. Headroom becomes invalid when its subwindow ends, or when the replicated state
-// (roster.View) or the clock's history changes. Looking up the bucket with table.Shard.Get invalidates it too. Only gossip
-// updates the headroom instead of invalidating it.
+// The cache changes no decision and no packet. It becomes invalid when its subwindow ends, or when the replicated state
+// (roster.View) or the record of the node's clock (clock.History) changes. Looking up the bucket with table.Shard.Get invalidates
+// it too. The one exception is a peer's gossip, which adjusts the cache and keeps it valid (see mergeUpdate).
 //
-// The shard's other ways to a bucket (Slab, All and Peek) do not invalidate the headroom. So code that uses them must not change
-// how much the bucket may spend. The periodic sweep is safe, because it drops only expired subwindows.
+// Code can also reach a bucket through the shard's Slab, All and Peek. These do not invalidate the cache, so such code must not
+// change how much the bucket may spend. The periodic sweep obeys this rule, because it drops only expired subwindows.
 
-// SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache is valid only while v and history
-// are current. The caller must pass the values that it loaded before the decision.
+// SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache stays valid only until the
+// replicated state v or the clock's history is replaced. So the caller must pass the same v and history that it loaded before it
+// decided on c.
 func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
 	_, b := ws.BucketOf(c)
 	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b) || ws.NoHeadroom {
@@ -51,8 +52,8 @@ func (ws *Windows) TakeHeadroom(
 		sh := &ws.Shards[rule.ShardOf(&rule.TicketOf(c).ID)]
 		b := sh.Find(&rule.TicketOf(c).ID)
 		if b == nil || sh.Left || b.Headroom.Stale && ws.Disabled&rule.InvalidateHeadroom == 0 || !covers(b, v, history, c, t) {
-			// The costs that this loop has already subtracted need not be added back. The caller now takes the slow path, which
-			// invalidates the cached headroom of these buckets.
+			// Earlier iterations have already subtracted their costs from their buckets' cached spare units. That needs no
+			// undoing: the caller now takes the slow path, which invalidates those caches.
 			return false
 		}
 		b.Headroom.Available -= c.Cost
@@ -71,16 +72,17 @@ func (ws *Windows) TakeHeadroom(
 		verdicts[i] = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: headroom.Remaining}
 		rule.SetReset(&verdicts[i], headroom.ResetAt)
 	}
-	for i := range len(charges) - 1 { // a later charge may have taken from the same bucket
+	for i := range len(charges) - 1 { // update Remaining, in case a later charge used the same bucket
 		id := &rule.TicketOf(&charges[i]).ID
 		verdicts[i].Remaining = ws.Shards[rule.ShardOf(id)].Find(id).Headroom.Remaining
 	}
 	return true
 }
 
-// mergeUpdate stores a peer's gossiped counters, and keeps b's headroom (its cached spare units) valid. That is safe because
-// gossip moves no units: it changes only the remaining units that clients are told. Looking up b has invalidated b.Headroom, so
-// the caller passes an earlier copy as headroom.
+// mergeUpdate stores a peer's gossiped counters without invalidating b's headroom (its cached spare units). That is safe because
+// gossip moves no units. It changes only the number of remaining units that is reported to clients.
+//
+// The caller's lookup of b has already invalidated b.Headroom. So the parameter headroom must be a copy from before that lookup.
 func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) {
 	if headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
 		ws.mergePeer(b, peer, h, m, t)
@@ -92,7 +94,8 @@ func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer ui
 	b.Headroom = headroom
 }
 
-// covers reports whether b's headroom is valid for the charge's rule at the time t, and is large enough for the charge's cost.
+// covers reports whether the charge c can be paid from b's headroom (its cached spare units). The cache must be large enough, and
+// must still be valid for c's rule at the time t.
 func covers(b *table.Bucket, v *roster.View, history *clock.History, c *rule.Charge, t rule.Instant) bool {
 	headroom := &b.Headroom
 	return headroom.View == v && headroom.History == history &&
