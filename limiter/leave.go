@@ -20,7 +20,7 @@ import (
 const (
 	// handoffPrefix begins the name of a handoff's file. The handoff's SHA-256 follows in hexadecimal.
 	handoffPrefix = "limits.list-"
-	// maxStored is the maximum number of unconfirmed handoffs that this node stores. A handoff is confirmed once the log names
+	// maxStored is the maximum number of unconfirmed handoffs that this node stores. A handoff is confirmed once Raft's log names
 	// this node as the heir.
 	maxStored = 16
 	// handoffKeepMillis is how long a handoff's file is kept after its writer has stopped spending. It is twice the longest
@@ -53,8 +53,9 @@ func (l *Limiter) Leave() error {
 // Leaving reports whether Leave was called, in this process or an earlier one.
 func (l *Limiter) Leaving() bool { return l.left.Load() }
 
-// WriteBequest writes this node's handoff to w. The handoff lists what the node has spent, and the heir must store it with
-// StoreBequest. The result describes the handoff, for the Leave entry in the log.
+// WriteBequest writes this node's handoff (its "bequest") to w. The handoff lists what the node has spent, and the heir must
+// store it with StoreBequest. The result identifies the handoff. It belongs in the entry of Raft's log that records the departure
+// (see [Leave]).
 //
 // WriteBequest holds only a small part of the handoff in memory at a time. A second call may write a different handoff if the
 // replicated state has changed in between. WriteBequest returns ErrNotLeaving if Leave has not been called. It also returns any
@@ -66,9 +67,9 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	return ledger.WriteHandoff(w, l.ledger)
 }
 
-// StoreBequest reads a leaving node's handoff from r, and stores it durably. The parameter leaver is that node's ID, and the
-// parameter list is the handoff's SHA-256 (Bequest.List). The handoff takes effect once the replicated state names this node as
-// its heir. Storing a handoff twice is harmless.
+// StoreBequest reads a leaving node's handoff (its "bequest") from r, and stores it durably. The parameter leaver is that node's
+// ID. The parameter named list is the handoff's SHA-256, from Bequest.List. The handoff takes effect once the replicated state
+// names this node as the heir. Storing a handoff twice is harmless.
 //
 // StoreBequest returns ErrLeaving, ErrBequest or a file error if it fails, and ErrConfig if Config.Dir is empty.
 func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {

@@ -10,17 +10,19 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// borrowOrRefuse asks the peers for the units that the refused charges lack, and queues w. It reports whether the request is
-// pending. If w.Probe is true (for TryTake, which never waits), borrowOrRefuse only reports whether the request would wait.
+// borrowOrRefuse handles a request that this node cannot pay from its own share. It asks the peers for the missing units, and
+// queues the request's waiter w. It reports whether the request must wait. If w.Probe is true (for TryTake, which never waits),
+// borrowOrRefuse only reports whether the request would wait.
 //
 // A request may wait only if the peers' spare units suffice for it and for all earlier waiting requests. Otherwise it is refused
 // at once, unless it has already waited and can retry in the next subwindow.
 //
-// A refusal blames only the exhausted policies. So if a loan could have covered a charge, that charge gets the verdict Admitted.
+// If the request is refused, only the charges that no loan could cover keep the verdict Refused. The others get the verdict
+// Admitted, so that the refusal names only the exhausted policies.
 func (l *Ledger) borrowOrRefuse(
 	v *roster.View, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) bool {
-	if !w.Probe { // All calls of TryTake share one waiter, which has Probe set, so it must not be modified.
+	if !w.Probe { // All calls of TryTake share one waiter, the one with w.Probe set. Do not modify it.
 		w.LongWait = false
 	}
 	// Bit i of borrowable is set if a loan could cover charges[i]. Charges after the first 64 have no bit. If the request is
@@ -93,18 +95,20 @@ func (l *Ledger) CancelWait(w *table.Waiter, charges []rule.Charge) {
 	l.Unlock(mask)
 }
 
-// Arrival returns the time that a retry of the waiting request w must use as its clock reading. The result is the current time t,
-// with the wall clock set back to w.Millis. That is when the request arrived, unless it has since moved to a later subwindow. If
-// w.Millis is too long ago, Arrival returns t unchanged.
+// Arrival returns the clock reading with which the waiting request w is tried again. It is the current time t, but with the wall
+// clock set back to the request's arrival, w.Millis. (If the request has moved to a later subwindow, w.Millis is a time in that
+// subwindow.) If w.Millis is too long ago, Arrival returns t unchanged.
 //
 // The request must count in the subwindow of its arrival, because its loans belong to that subwindow. A later subwindow would
 // also be unfair. Suppose that the limit is 1 a minute, and a request arrives in subwindow 0 but counts in subwindow 1. It would
 // still count a minute later, in subwindow 16, and block the client's next request.
 func (l *Ledger) Arrival(w *table.Waiter, charges []rule.Charge, t rule.Instant) rule.Instant {
 	w.NowMillis = t.Millis
-	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6) // Peers do not lend in a subwindow that is older than this.
+	// Set the clock back by no more than the allowed clock skew, because peers do not lend in a subwindow that ended earlier.
+	maxAge := min(l.SkewMillis, 2*roster.LongWait/1e6)
 	if slices.ContainsFunc(charges, func(c rule.Charge) bool { return c.Rule.Algorithm == rule.TokenBucket }) {
-		maxAge = roster.MaxPause / 1e6 // The wall clock selects a token bucket's roster, so the time must stay nearly current.
+		// A token bucket must use the current roster. The wall clock selects that roster, so it may lag only a little.
+		maxAge = roster.MaxPause / 1e6
 	}
 	if t.Millis > w.Millis && t.Millis <= w.Millis+maxAge {
 		t.Millis = w.Millis

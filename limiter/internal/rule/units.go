@@ -6,7 +6,7 @@ import "math/bits"
 const (
 	// MaxLimit is the highest limit or burst, in units.
 	MaxLimit = int64(1e12)
-	// MaxWindow is the longest ordinary window, in seconds (31 days).
+	// MaxWindow is the longest window that is given as a duration, in seconds (31 days). Calendar windows can be longer.
 	MaxWindow = int64(2_678_400)
 	// MaxCost is the highest cost of a charge, in units.
 	MaxCost = MaxLimit

@@ -37,7 +37,8 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	}
 	to, minWindow := next.HighWater, int64(0)
 	if horizon := tb.View.Load().Horizon; !tb.Available && horizon != 0 && horizon < t.Millis {
-		// Unless limits.on_isolation is "available", the node decides nothing in windows that begin after the horizon.
+		// The clock has passed the horizon, and limits.on_isolation is not "available". So the node acts only in windows that
+		// began before the horizon and are long enough to be still open.
 		to, minWindow = horizon, max(t.Millis-horizon-tb.SlackMillis, 0)
 	}
 	current.To, current.MinWindow = max(current.To, to), min(current.MinWindow, minWindow)
@@ -88,8 +89,9 @@ func (tb *Table) Acted(b *Bucket, n int64) bool {
 // expired reports whether the counters of subwindow n may be dropped. Normally they may be dropped one window length plus
 // SlackMillis after the subwindow ends (see [Table.Gone]).
 //
-// That rule covers only subwindows that this node's clock has been in. But a sliding window books transfers up to 15 subwindows
-// back: a node that starts in subwindow 115 can have counters in 100. These counters expire when those of 115 would.
+// That rule covers only subwindows that this node's clock has been in. But a sliding window can book a transfer up to 15
+// subwindows in the past. So a node that starts in subwindow 115 can have counters in subwindow 100, which its clock has never
+// been in. Those counters expire together with the counters of subwindow 115.
 func (tb *Table) expired(b *Bucket, n int64) bool {
 	g, epochs := b.Grid(), tb.History.Load().Epochs
 	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
@@ -97,9 +99,9 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 		!slices.ContainsFunc(epochs, func(e clock.Epoch) bool { return e.Ended < goneAt && e.Touches(g, n, g.Last(n), tb.SkewMillis) })
 }
 
-// lastLost returns the latest lost subwindow from first to last, inclusive, or first-1 if there is none. A subwindow is lost if
-// the node may have acted in it but has no counters. Either an earlier process left no valid record, or the counters were dropped
-// because of their age.
+// lastLost returns the latest lost subwindow in the inclusive range [first, last], or first-1 if there is none. A subwindow is
+// lost if the node may have spent or lent in it but has no counters. This happens if an earlier process left no valid record, or
+// if the counters were dropped because of their age.
 func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	found := first - 1
 	epochs := tb.History.Load().Epochs
@@ -129,8 +131,8 @@ func (tb *Table) lostWindow(b *Bucket, n int64) bool {
 	return b.Alg != rule.SlidingWindow && tb.lastLost(b.Grid(), n, n) == n
 }
 
-// LostFor returns how long this node has no share of b because it cannot prove what it spent. The result counts subwindows from n
-// on: 2 means that the node has a share again in subwindow n+2, and 0 that it has one now.
+// LostFor returns the number of subwindows for which this node has no share of b, because it cannot prove what it spent. They are
+// counted from subwindow n: 2 means that the node has a share again in subwindow n+2, and 0 means that it has one now.
 func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
@@ -149,8 +151,9 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	return tb.lastLost(g, first, g.Last(n)) + 1 - first
 }
 
-// ComesBack reports whether the clock has jumped out of subwindow n and may still return to it. For example, after a jump from
-// 12:00:10 to 15:00:00, this is true of the minute 12:00 for another 50 seconds.
+// ComesBack reports whether the wall clock has jumped out of subwindow n, and would be in it again if the jump were corrected.
+// For example, the clock jumps from 12:00:10 to 15:00:00. For the next 50 seconds, a correction would return it to the minute
+// 12:00.
 func (tb *Table) ComesBack(b *Bucket, n int64) bool {
 	epochs := tb.History.Load().Epochs
 	return slices.ContainsFunc(epochs[min(len(epochs), 1):], func(epoch clock.Epoch) bool {

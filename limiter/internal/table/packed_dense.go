@@ -5,8 +5,9 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// If a peer spends a little in many subwindows, the usual encoding takes a byte for each subwindow, and three more bytes to say
-// which subwindows are present. The dense form gives each subwindow only as many bits as the largest count needs:
+// This file has a compact encoding for the counts of a peer that spends a little in many subwindows. The usual encoding
+// (wire.AppendCounts) takes a byte for each subwindow, and three more bytes to say which subwindows are present. The dense form
+// gives each subwindow only as many bits as the largest count needs:
 //
 //	dense  (bits per subwindow − 1) <<5 | number of subwindows (1 byte) ·
 //	       the units used in each subwindow, with the newest subwindow in the lowest bits

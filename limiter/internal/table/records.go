@@ -18,7 +18,7 @@ import (
 
 // The records file keeps the counters of windows of a minute or more, so that they survive the death of the process. It consists
 // of one page of header, followed by slots of 48 bytes. All values are 64-bit words in the machine's byte order. That is safe
-// because the file is valid under only one boot ID, so no other machine accepts it.
+// because the file is valid under only one boot ID (the kernel's ID for one boot), so no other machine accepts it.
 //
 // A slot holds two fixed windows of one bucket, one with an even number and one with an odd number. They are usually consecutive.
 // Sliding windows use a different slot format, which records_subwindows.go describes.
@@ -38,8 +38,8 @@ import (
 //	shape   window length in seconds | algorithm <<22 | overflow bucket <<26
 //	window  present <<63 | lost <<62 | ceiling <<31 | either received, or winLent | given
 //
-// The ceiling is an upper bound on used + given. Only the difference of given and received is stored: 5 given and 2 received
-// become 3 given and 0 received. Given is stored only to tell how much of the ceiling was not spent on this node.
+// The ceiling is an upper bound on used + given. Given and received are offset against each other, so only one of them is stored:
+// 5 given and 2 received become 3 given. The amount given serves only to tell how much of the ceiling was lent and not used here.
 //
 // A window is a single word, so it changes atomically. Whenever the process dies, the file holds either the old record or the new
 // record. The node stores the record before it admits a request, lends units, or relies on received units. The ceiling is rounded
@@ -58,15 +58,16 @@ const (
 	wordLost = 6 // the index of the header word with the time up to which records may be missing
 	wordUsed = 7 // the index of the header word that counts the slots ever used
 
-	shapeAlg      = 22      // the bit position of the algorithm in a slot's shape (the upper half of its word 0)
-	shapeOverflow = 1 << 26 // the bit in a slot's shape that marks an overflow bucket
+	shapeAlg      = 22      // the position of the algorithm in the upper half of a slot's word 0 (the "shape")
+	shapeOverflow = 1 << 26 // the bit in the upper half of a slot's word 0 that marks an overflow bucket
 
 	winPresent = 1 << 63
 	winLost    = 1 << 62
 	winCeiling = 31        // the bit position, in a window's word, of the upper bound on used + given
 	winCount   = 1<<31 - 1 // the mask of one encoded count
-	// winLent marks the low 31 bits of a window's word as the amount given, instead of the amount received. The marker is the
-	// exponent 31, which no real count has. Earlier releases consider a file with this exponent damaged, and trust nothing in it.
+	// winLent marks that the low 31 bits of a window's word hold the amount given, not the amount received. A count is stored as
+	// a floating-point number (see scaleBits), and the marker is the exponent 31, which no real count has. Earlier releases
+	// consider a file with this exponent damaged, and trust nothing in it.
 	winLent = 31 << scaleBits
 	// lentBits is the width of the mantissa for the units given to peers. Up to two million units are stored exactly.
 	lentBits = scaleBits - 5
@@ -90,8 +91,8 @@ type recordFile struct {
 	inUse int
 }
 
-// slotCount returns the number of slots in a records file for maxBuckets buckets. It allows 1.5 slots for each bucket. A slot
-// holds two fixed windows, and a bucket needs a second slot while window n is open and window n-2 has not expired yet.
+// slotCount returns the number of slots in a records file for maxBuckets buckets: 1.5 for each bucket. One slot holds two fixed
+// windows. A bucket needs a second slot only while it has three, because window n has opened before window n-2 has expired.
 func slotCount(maxBuckets int) int {
 	return min(max(maxBuckets+maxBuckets/2, minSlots), mapped.MaxSlots)
 }
@@ -190,8 +191,8 @@ func scaleDown(v int64) uint64 {
 func scaleUp(v int64) uint64 {
 	x := scaleDown(v)
 	if unscale(x) < v {
-		// If this increment overflows the mantissa, the exponent rises by 1 and the mantissa becomes 0. The correct mantissa
-		// would have only its top bit set, so unscale sets that bit.
+		// Round up. If the mantissa is all ones, the carry raises the exponent by 1 and leaves a mantissa of 0 instead of 100…0
+		// in binary. The function unscale restores that top bit.
 		x++
 	}
 	return x
@@ -276,7 +277,8 @@ func (r *recordFile) popFree(begin int64) int32 {
 }
 
 // NoteLost notes in the header that a window could not be recorded. The parameter begin is the window's start in Unix
-// milliseconds. After a restart, the node has no share in unrecorded windows that start by that time. The caller holds r.mu.
+// milliseconds. After a restart, any window that began at or before that time and has no record counts as lost: the node has no
+// share in it. The caller holds r.mu.
 func (r *recordFile) NoteLost(begin int64) {
 	if begin > int64(r.Words[wordLost]) || r.Words[wordLost] == 0 {
 		r.set(wordLost, uint64(begin))
@@ -328,8 +330,8 @@ func LoadRecords(
 	r = NewRecords(words, slots, boot, lostThrough)
 	r.Unmap = unmap
 	r.CopyFrom(restored)
-	// The new file must reach the disk before the rename. A note of a clean shutdown (clock.CleanShutdown) may still say that the
-	// records are on disk. After a power cut, that note would make the node trust an incomplete file.
+	// Flush the new file to disk before the rename. Otherwise a power cut could leave it incomplete, and the node might still
+	// trust it: the note from the last clean shutdown (clock.CleanShutdown) may still say that the records are safely on disk.
 	if err := mapped.Sync(words); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
@@ -339,10 +341,10 @@ func LoadRecords(
 	return r, restored, lostThrough, nil
 }
 
-// AsidePrefix begins the name of a records file that an earlier release set aside. During an upgrade (while the cluster's level
-// was below 4), that release renamed its records file at shutdown. It left a file in the older format under RecordsName. The
-// prefix is followed by the process's incarnation (the number of its start), so the file can be ignored if another process has
-// run since.
+// AsidePrefix begins the name of a records file that an earlier release set aside. That release kept a downgrade possible while
+// the cluster's feature level was below 4 (see docs/upgrade.md). At shutdown, it renamed its records file and left one in the
+// older format under RecordsName. The prefix is followed by the number of the process (its incarnation), so that the file can be
+// ignored if another process has run since.
 const AsidePrefix = RecordsName + "-"
 
 // TakeBackRecords restores the records file that an earlier release renamed at shutdown (see AsidePrefix). It takes only the file
@@ -368,13 +370,14 @@ type Record struct {
 	Lost     bool  // true if the node cannot prove what it spent in the fixed window
 	N        int64 // the number of the fixed window, or of the first subwindow in Digits
 	Ceiling  int64 // an upper bound on the milliunits used and given in the fixed window
-	Given    int64 // a lower bound on the milliunits given, after subtracting those received
-	Received int64 // a lower bound on the milliunits received, after subtracting those given
+	Given    int64 // a lower bound on given − received in milliunits, or 0 if that is negative
+	Received int64 // a lower bound on received − given in milliunits, or 0 if that is negative
 	Slot     int32 // the slot that holds the record
 	// Sliding is true for the record of a sliding window. Such a record uses Lane and Digits, not Ceiling, Given and Received.
 	Sliding bool
-	// Lane says which count (used, lent or borrowed) Digits belongs to, and which byte of that count it holds.
+	// Lane says what the field Digits holds: which kind of count (used, lent or borrowed), and which byte of it.
 	Lane lane
-	// Digits[i] is one byte of a count of subwindow N+i. The count's other bytes are in other records.
+	// A sliding window's counts are split into bytes, and each byte goes to another record. Digits[i] is this record's byte of
+	// the count for subwindow N+i.
 	Digits [RingLen]byte
 }

@@ -16,8 +16,10 @@ import (
 // tells the donor that the lease has ended, so that the donor can refill. If that message is lost, the lease expires by itself.
 //
 // A lease never ends later for the borrower than for the donor: the borrower measures it from the ask, and the donor from the
-// answer. A repeated ask keeps its sequence number, so it gets the same lease, and the borrower accepts that lease only once. The
-// refill rate is not lent, because a client that moves to another node would leave the rate unused for the rest of the lease.
+// answer. A repeated ask keeps its sequence number, so it gets the same lease, and the borrower accepts that lease only once.
+//
+// Nodes lend only tokens, not their refill rate. If a client moved to another node, a borrowed rate would stay unused until the
+// lease ended.
 
 const (
 	// maxAsks bounds the number of peers that a node asks for tokens at once. It is this high because the fractions of one token
@@ -93,8 +95,8 @@ func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *r
 }
 
 // expectedAtMost is an optimistic estimate of the milliunits that a peer holds. It adds one milliunit to the result of
-// [expected], because peers round their reports down. In a large cluster it also adds the refill of two gossip intervals, because
-// updates are relayed there and arrive later.
+// [expected], because peers round their reports down. In a large cluster, updates arrive later because other nodes relay them.
+// There it also adds the tokens that the peer gains in two gossip intervals.
 func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
 	if len(r.Peers) > MaxDirectPeers+1 && k != nil && mono-k.Heard > table.StaleNanos {
 		mono += 2 * int64(rule.DefaultGossipInterval)
@@ -157,9 +159,9 @@ type lender struct {
 	tie   uint64 // a hash that orders peers with equal estimates
 }
 
-// lenders appends the peers with the most tokens to best, the richest first, and never exceeds that slice's capacity. The result
-// sum is the estimated milliunits of all available peers. A peer with an unanswered loan request counts towards sum, but is not
-// appended.
+// lenders finds the peers that have the most tokens. It appends them to the slice best, the richest first, up to the slice's
+// capacity. The second result estimates the milliunits that all available peers hold together. A peer that has yet to answer a
+// loan request counts towards that total, but is not appended.
 func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender) (_ []lender, sum int64) {
 	withinLimit, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
 	for pos, peer := range r.Peers {
@@ -179,7 +181,8 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 			continue
 		}
 		if k != nil && k.AskSeq != 0 && t.Mono < k.AskMono+rule.LeaseNanos/2 {
-			spare = max(spare, k.AskWant) // If the answer was lost, the donor repeats the same lease.
+			// The last ask is unanswered. The peer may have lent the tokens already, and will repeat that lease if asked again.
+			spare = max(spare, k.AskWant)
 		}
 		if spare == 0 {
 			continue
@@ -205,9 +208,9 @@ func (c *lender) before(d *lender) bool {
 	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
 }
 
-// MayBorrow reports whether a request with the given cost, in milliunits, should wait for a loan. It should if the peers are
-// estimated to hold the tokens that b lacks. Estimates can be wrong, so a waiting request also goes on waiting if its client
-// seems to be within its limit. That means that this node has not refused the client in the last second. w may be nil.
+// MayBorrow reports whether a request should wait for a loan. The cost is in milliunits, and w may be nil. The request should
+// wait if the peers are estimated to hold the tokens that b lacks. That estimate can be wrong. So a request that is already
+// waiting may also continue if this node has not refused its client in the last second.
 func (bs *Buckets) MayBorrow(
 	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
@@ -227,15 +230,18 @@ func (bs *Buckets) Borrow(
 		}
 	}
 	if !bs.WithinLimit(b, t) || bs.Disabled&rule.AwaitProgress != 0 {
-		w.Borrowed = 0 // Arriving loans extend the wait only for a client that stays within its limit.
+		// A request may wait longer while it keeps receiving tokens, as counted in w.Borrowed. Deny this extra time to a client
+		// that is over its limit.
+		w.Borrowed = 0
 	}
 }
 
 // tokensElsewhere reports whether the peers are estimated to hold enough tokens for this request and all waiting requests. The
-// cost is in milliunits. The result is false while this node pauses its borrowing in favor of competing nodes (see contest.go).
+// cost is in milliunits.
 //
-// The parameter begun is true if the request has already begun to borrow. Such a request ignores the pause, because its own loans
-// have drained the peers, which would look like competition.
+// A node that has lost the peers' tokens to a competing node stops borrowing for a while (see contest.go). The result is then
+// false, unless the parameter begun is true, which means that the request has already begun to borrow. Such a request has drained
+// the peers itself, and must not mistake that for competition.
 func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
@@ -247,8 +253,9 @@ func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rul
 	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono))
 }
 
-// askLenders asks peers to lend the missing milliunits, given in need. It first subtracts the amounts of unanswered loan
-// requests. If the peers' estimated tokens are not enough, it also asks the known peers that seem to have none.
+// askLenders asks peers for loans. The parameter need is the number of milliunits that this node lacks. Amounts that it has
+// already asked for, and still awaits, are not asked for again. If the peers do not seem to hold enough, askLenders also asks
+// those that last reported no tokens.
 func (bs *Buckets) askLenders(
 	sh *table.Shard, v *roster.View, b *table.Bucket, rl *rule.Rule, need int64, t rule.Instant, out *wire.Outbox,
 ) {
@@ -277,8 +284,8 @@ func (bs *Buckets) askLenders(
 	var buf [maxAsks]lender
 	best, sum := bs.lenders(b, r, rl, t, buf[:0])
 	search := sum < need
-	// The first peer that is asked may lend more than is needed: up to half of its tokens, but no more than this node has free
-	// capacity for.
+	// Let the first peer lend more than is needed, up to half of its tokens. That larger loan must fit in the unfilled part of
+	// this node's capacity.
 	more := max(b.Tokens.Missing, 0)
 	for i := range best {
 		want := min(best[i].spare, need)
@@ -313,9 +320,10 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 	}
 }
 
-// askTokens queues a packet that asks the peer at roster position pos for a loan. The parameter want is the needed amount, and
-// the peer may raise the loan up to the parameter more. Both are in milliunits. A repetition of an unanswered ask keeps its
-// sequence number for half a lease's duration, so that the peer does not lend twice.
+// askTokens queues a packet that asks the peer at roster position pos for a loan. The parameter want is the amount needed. The
+// parameter more is the size of a larger loan that this node would also accept. Both are in milliunits.
+//
+// If an unanswered ask is repeated within half a second, it keeps its sequence number, so that the peer does not lend twice.
 func (bs *Buckets) askTokens(
 	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
 ) {

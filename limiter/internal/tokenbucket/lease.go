@@ -44,8 +44,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
 			}
 			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
-				// No request of this node has priority over the asker, which may need the tokens that this node has borrowed.
-				// Borrowed tokens may not be lent on, so return them to their owners. The asker can get them there.
+				// The asker may need the tokens that this node has borrowed, and no request that waits here has priority over it.
+				// A node may lend only its own tokens. So return the borrowed ones to their owners, where the asker can get them.
 				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
@@ -75,8 +75,9 @@ func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 	return -1
 }
 
-// lend debits b for a new lease to the peer that sent m, and returns the lent milliunits, or 0. It lends no more than this node's
-// own capacity, which is passed in own. Borrowed tokens are never lent on, because their lease would end before the new lease.
+// lend debits b for a new lease to the peer that sent m, and returns the lent milliunits, or 0. It lends at most the parameter
+// own: this node's share of the burst, minus what it has already lent. It never lends borrowed tokens, because their lease would
+// end before the new lease.
 func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk) int64 {
 	tk := b.Tokens
 	have := min(tk.Content, own)
@@ -92,7 +93,7 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 		end = tk.At + 1
 	}
 	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Amount: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
-	spend(tk, x) // The lease lowers the capacity by the same amount, so tk.Missing does not change.
+	spend(tk, x) // Content and capacity both fall by x, so their difference, tk.Missing, stays the same.
 	bs.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
 	markDirty(sh, b)
@@ -157,8 +158,8 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	b.Wake()
 }
 
-// giveBack ends all leases that this node has borrowed for b. The node keeps as many tokens as fit in its own capacity, which is
-// passed in own (in milliunits). It returns the excess to the lenders.
+// giveBack ends all leases that this node has borrowed for b. The parameter own is the number of milliunits that the node can
+// hold without a lease. The node keeps up to that many, and returns the excess to the lenders.
 func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.Instant, out *wire.Outbox) {
 	tk := b.Tokens
 	if tk.Loans == nil || len(tk.Loans.In) == 0 || bs.Disabled&rule.LeaseExpires != 0 {

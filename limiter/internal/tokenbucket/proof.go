@@ -7,9 +7,9 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// This file proves how many tokens a node may hold after a restart. A new process does not know the node's earlier shares, so it
-// would start every bucket empty. But the token file records each bucket's content, and the rosters tell how much has been
-// refilled since. Both ways give a safe lower bound, so the node uses the greater one.
+// This file proves how many tokens a node may hold after a restart. Without evidence of what was spent, a new process must start
+// every bucket empty. But the token file survives restarts and records each bucket's content, and the rosters tell how much has
+// been refilled since. An empty start and the recorded content both lead to a safe lower bound, so the node uses the greater one.
 
 // maxReplayed bounds the number of past rosters that are used to compute a bucket's refill since its last record.
 const maxReplayed = 32
@@ -17,13 +17,14 @@ const maxReplayed = 32
 // proof is a bucket's proven content at some past time. It is the starting point of [Buckets.replay].
 type proof struct {
 	content int64 // the milliunits that the bucket held
-	at      int64 // the monotonic time of content, which may be before this process started
+	at      int64 // the monotonic time when the bucket held that amount; it may be before this process started
 	limit   int64 // the limit to refill with
 	burst   int64 // the burst to refill up to
-	roster  int   // the position in View.Rosters of a roster that had begun by the time at
+	roster  int   // the index in View.Rosters of a roster that had already begun when the bucket held that amount
 
-	// No node touched the bucket between the monotonic times quietFrom and quietTo. If a roster shrank this node's share in that
-	// period, no other node has spent the tokens above the smaller share, so replay does not discard them.
+	// No node touched the bucket between the monotonic times quietFrom and quietTo. Normally, when a new roster shrinks this
+	// node's share, [Buckets.replay] discards the tokens that no longer fit, because other nodes may have spent them. In this
+	// period nobody has, so it keeps them.
 	quietFrom, quietTo int64
 }
 
@@ -36,8 +37,9 @@ func monoAt(ps *roster.Phases, ms int64) int64 {
 	return min(max(ms-ps.Wall, -rule.Forever/1e6), rule.Forever/1e6) * 1e6
 }
 
-// raiseToProven raises b's content to the highest amount that is provably unspent. The evidence is b's record in the token file,
-// and the spend summaries, which tell when any node last spent from b. The caller must have just called advance for b.
+// raiseToProven raises b's content to the highest amount that is provably unspent. One piece of evidence is b's record in the
+// token file. The other is the spend summaries, which tell when any node last spent from b. The caller must have just refilled b
+// (see [Buckets.advance]).
 func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
 	tk := b.Tokens
 	if !bs.recordsTokens(b) || tk.Missing == 0 || b.Overflow || limit == 0 || ps.Newest == nil || hasLoans(tk) {
@@ -79,9 +81,9 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	}
 }
 
-// replay returns the milliunits that b holds now if nothing was spent since the time p.at. It starts with p.content, and adds the
-// refill under each roster since that time. For a few seconds after each roster change (pauseMillis), the smaller of the old and
-// new shares applies.
+// replay computes the milliunits that b holds now, assuming that nothing was spent since the moment that p describes. It starts
+// with p.content, and adds the refill under each roster since then. For a few seconds after each roster change (see
+// [Buckets.pauseMillis]), the smaller of the old and new shares applies.
 func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	rosters, now, pause := ps.View.Rosters, b.Tokens.At, bs.pauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
@@ -115,8 +117,9 @@ func (bs *Buckets) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	}
 }
 
-// provesMore reports whether new evidence of unspent tokens may have appeared between the monotonic times "from" and "now". Such
-// evidence comes with a change of the rosters in force, or with a newly completed summary of all nodes' spending.
+// provesMore reports whether [Buckets.raiseToProven] may find more unspent tokens now than at the earlier time "from". Both times
+// are monotonic. That is the case if, in between, the rosters in force have changed or a summary of all nodes' spending was
+// completed.
 func (bs *Buckets) provesMore(ps *roster.Phases, from, now int64) bool {
 	if list := bs.Summaries(); len(list) > 0 && from < list[0].Ended && list[0].Ended <= now {
 		return true
@@ -143,8 +146,8 @@ func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
 	return bs.TokenFile != nil && int64(b.Span) >= roster.RecordedMillis
 }
 
-// recordTokens writes b's content to the token file, under the given bucket ID. For an overflow bucket, it writes a content of 0.
-// It must be called before a client or a peer learns of the change, so that a crash cannot undo the spending.
+// recordTokens writes the number of tokens in b to the token file, under the given bucket ID. An overflow bucket is recorded as
+// empty. Call recordTokens before a client or a peer learns of a change to b, so that a crash cannot undo the spending.
 func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	if !bs.recordsTokens(b) || bs.Disabled&rule.RecordSpentTokens != 0 {
 		return

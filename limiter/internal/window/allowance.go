@@ -81,8 +81,8 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
-	// Checking the window that ends with n is enough. The later windows around n have the same roster, and so the same share.
-	// They are no fuller, because no subwindow after n has counters.
+	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
+	// same roster, and so the same share. They hold no more usage, because no subwindow after n has counters.
 	s := allowance{base: ws.share(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
@@ -153,8 +153,9 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 	ws.addOtherID(s, sh, v, b, n)
 }
 
-// freeByWindow returns the milliunits that may still be spent in the middle subwindow of s. Up to 16 windows contain that
-// subwindow, so the result has one element for each of them, earliest first. Each element is
+// freeByWindow returns the milliunits that may still be spent in the middle subwindow of s. For example, if s covers subwindows 5
+// to 35, that is subwindow 20. The result has one element for each window that contains it: 5 to 20, 6 to 21, and so on. A grant
+// is a transfer of unspent units from a node whose share has shrunk. Each element is
 //
 //	share + grants received after a roster change − Σ max(0, used + given − received) over the other subwindows
 func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64) (free [rule.SlidingSubwindows]int64) {
@@ -200,8 +201,8 @@ func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 
 	}
 	n := int64(r.Size)
 	q, rest := limit/n, limit%n
-	// Of a limit of 10, one of three nodes gets 4 instead of 3, and the bucket's ID decides which. An overflow bucket counts for
-	// many IDs, so it must assume the smaller share.
+	// A limit may not divide evenly. If three nodes share a limit of 10, one gets 4 and the others get 3. The bucket's ID decides
+	// which node gets 4. An overflow bucket stands for many IDs, so it must assume the smaller share.
 	if rest == 0 || b.Overflow {
 		return q * rule.Unit
 	}

@@ -59,8 +59,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
 		return k
 	}
-	// Ignore a report for an earlier subwindow than the stored one. The exception is a stored report from the future, which means
-	// that one of the two clocks was ahead.
+	// Ignore a report that is about an earlier subwindow than the stored report. But accept it if the stored subwindow has not
+	// begun yet. Then the peer's clock or this node's clock was ahead when that report was stored.
 	if m.N < k.N && g.Begin(k.N) <= t.Millis+ws.SkewMillis {
 		return k
 	}
@@ -103,8 +103,8 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	}
 	var s usageBySubwindow
 	if ws.collectUsage(&s, sh, v, b, n); s.foreign {
-		// Make the peers' auditors skip these counts. They may still have a removed node's last report, and would count its units
-		// twice.
+		// These counts include usage from a removed node or from before a reset, so tell the peers' auditors to skip them. An
+		// auditor may still have the removed node's last report, and would count its units twice.
 		c.Inexact = wire.AllInexact
 		clear(c.Subwindows[:g.Subwindows])
 		for i := range g.Subwindows {
@@ -122,8 +122,8 @@ func (ws *Windows) ownCounters(c *wire.Counters, sh *table.Shard, v *roster.View
 
 // peerShare is a node's share, as far as this node knows. A restart or a roster change can reduce a share for some subwindows.
 type peerShare struct {
-	Base int64 // the share during the next wait subwindows, in milliunits
-	full int64 // the share after those subwindows, in milliunits
+	Base int64 // the share for now, which may be reduced, in milliunits
+	full int64 // the share without any reduction, in milliunits
 	wait int64 // the number of subwindows until the node has its full share
 	lost bool  // true if the node has reported that it lost its counters
 }
@@ -135,8 +135,8 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	o.Base = o.full
 	switch {
 	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows:
-		// Use the share that the peer reported. The exception is a full share of a limit that has changed since: the peer then
-		// has its full share of the new limit.
+		// Use the share that the peer reported, unless the limit has changed since and the reported share was not reduced. In
+		// that case, assume that the peer has its full share of the new limit.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
@@ -148,7 +148,7 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	return o
 }
 
-// spare returns the milliunits of a peer's share o that are free in subwindow n. k is the peer's last report, or nil.
+// spare returns the milliunits that a peer with the share o has free in subwindow n. k is the peer's last report, or nil.
 func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	if k == nil {
 		return o.Base
@@ -246,8 +246,9 @@ func (ws *Windows) remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n
 // indexes are the following subwindows.
 type Forecast [rule.SlidingSubwindows]int64
 
-// add adds one node's free milliunits to the forecast that starts at subwindow n. o is the node's share, and c is its counters or
-// nil. The unused rest of a loan counts as free, because the borrower will return it to the lender.
+// add adds one node's free milliunits to f, a forecast that starts at subwindow n. The parameter o is the node's share. The
+// parameter c holds the node's counters, and may be nil. Units that the node has borrowed but not used count as free, because it
+// will return them to the lender.
 func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	var held, left int64
 	for i := g.Subwindows - 1; i >= 0; i-- {
@@ -265,8 +266,8 @@ func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
 	}
 }
 
-// When returns the earliest time at which the forecast can pay cost (in milliunits). The result is never before ms. Times are
-// Unix milliseconds. The forecast must start at subwindow n, and ms must lie in n.
+// When returns the earliest time at which cost milliunits will be free, in Unix milliseconds. The parameter ms is the current
+// time, and the result is never earlier. The parameter n is the subwindow that contains ms. The forecast must start there.
 func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 	i := int64(0)
 	for i < g.Subwindows && f[i] < cost {

@@ -15,7 +15,8 @@ import (
 // These are the formats of the packets for windows. A number in parentheses is a fixed size in bytes, and such integers are
 // little endian. Other integers are unsigned varints, or signed varints if they are marked "zigzag". A node hash is the
 // rule.NodeHash of a node's ID. An incarnation is a number that rises with each start of a node. A transfer counter is the total
-// that one node has given to another in a subwindow.
+// that one node has given to another in a subwindow. A grant is a transfer of unspent units after a roster change. Net is used +
+// given − received. A subwindow is inexact if the auditor must skip it. A search is an ask that goes to every peer.
 //
 //	header     version (1) · type (1) · sender's node hash (8) · sender's incarnation (8) · sequence number (8) ·
 //	           sender's clock in Unix milliseconds (8)
@@ -29,17 +30,17 @@ import (
 //	answer     header · receiver's node hash (8) · bucket · asker's incarnation · ask's sequence number · flags (1) ·
 //	           value of the transfer counter · counters' subwindow minus the bucket's subwindow · counters
 //	transfers  header · receiver's node hash (8) · bucket · limit · 1 if inexact (1) · number of transfers · each transfer
-//	transfer   its subwindow minus the bucket's subwindow · 0 for a loan, or the subwindows after which a grant counts ·
+//	transfer   its subwindow minus the bucket's subwindow · a grant's delay in subwindows, or 0 for a loan ·
 //	           receiver's incarnation · value of the transfer counter
 //	updates    header · number of entries (1) · bucket and counters of each entry
 //	relay      header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
 //	group      origin's node hash (8) · origin's incarnation · sequence number · origin's clock (zigzag) ·
 //	           number of entries (1) · bucket and counters of each entry
 //
-// In the "counts" format, the flags say which of the fields after "base" (the node's share) are present. A set has one bit for
-// each subwindow, and the lowest bit stands for the newest subwindow. Limits and the amounts in "counts" are in units. All other
-// amounts are in milliunits. If a packet does not decode exactly to its last byte, the receiver drops the whole packet and counts
-// it as malformed.
+// In the "counts" format, "base" is the node's share, and "wait" is the number of subwindows until it has its full share. The
+// flags say which of the fields after "base" are present. A set has one bit for each subwindow, and the lowest bit stands for the
+// newest subwindow. Limits and the amounts in "counts" are in units. All other amounts are in milliunits. If a packet does not
+// decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed.
 //
 // The limiter trusts every sender that the transport lets in. A member could, for example, claim transfers that it never debited.
 // The transport must therefore authenticate members and encrypt packets.
@@ -47,8 +48,8 @@ import (
 // wireVersion is the first byte of every packet.
 const wireVersion = 1
 
-// These are the packet types for windows. Never reuse the numbers 1 to 4, because old releases (nodes below level 4) used them
-// for other formats.
+// These are the packet types for windows. Never reuse the numbers 1 to 4, because old releases used them for other formats. Those
+// are the releases below feature level 4 (see docs/upgrade.md).
 const (
 	TypeAsk       = 14 // an [AskMessage]
 	TypeAnswer    = 15 // an [AnswerMessage]
@@ -62,11 +63,11 @@ const FlagDenied = 1
 
 // These are the flags in the first byte of encoded counts. Bit 4 is retired and must not be reused.
 const (
-	countsWait    = 1 << 0   // The wait field is present.
-	countsLost    = 1 << 1   // Counters.Lost is true.
-	countsInexact = 1 << 2   // The set of inexact subwindows is present.
+	countsWait    = 1 << 0   // Counters.Wait is present.
+	countsLost    = 1 << 1   // Counters.Lost is true: the node cannot prove what it spent.
+	countsInexact = 1 << 2   // The set of subwindows that the auditor must skip is present.
 	countsLoans   = 1 << 3   // The set of subwindows with transfers is present.
-	countsNewest  = 1 << 5   // Only the newest subwindow is used, so the set of used subwindows is left out.
+	countsNewest  = 1 << 5   // Only the newest subwindow has usage, so the set of subwindows with usage is left out.
 	countsFlags   = 1<<6 - 1 // This is the highest valid value of the byte.
 )
 
@@ -78,7 +79,8 @@ const (
 	// MaxEntries bounds the number of entries in a packet or a group, and the number of groups in a packet, because each of these
 	// numbers is stored in one byte.
 	MaxEntries = 255
-	// MaxEntry bounds the bytes of one bucket's update. Only a sliding window with many used subwindows can need more.
+	// MaxEntry is the number of bytes that a packet must have free before one bucket's update is added. Every update fits in that
+	// space, except that of a sliding window with usage in many subwindows.
 	MaxEntry = 16 + 5 + 1 + 10 + 6*10 + 1
 	// MaxTransfers bounds the transfers in one [TransferMessage].
 	MaxTransfers = 32
@@ -117,9 +119,10 @@ type AskMessage struct {
 	Search bool
 	// KnownInc is the donor's incarnation (process number) as the asker last saw it, or 0 if the asker has seen none.
 	KnownInc uint64
-	// Known is the total, in milliunits, that the asker has received from the donor's process KnownInc in this subwindow. It
-	// keeps a repeated ask from getting a second loan. For example, if the donor has lent 3,000 and Known is 2,000, an answer was
-	// lost or is under way. So the donor subtracts 1,000 from Want.
+	// Known is the total, in milliunits, that the asker has received from the donor in this subwindow. It covers only the donor's
+	// process that the field KnownInc names. The total keeps a repeated ask from getting a second loan. For example, the donor
+	// has lent 3,000, but the asker knows of 2,000. An answer was lost or is under way, so the donor lends 1,000 less than the
+	// field Want asks for.
 	Known    int64
 	Counters Counters // the asker's own counters
 }
@@ -141,13 +144,14 @@ type Transfer struct {
 	TransferCounter
 }
 
-// TransferMessage gives a peer units that it has not asked for. They are either the unused rest of a loan, or a grant: unspent
-// units that follow a share to the peer after a roster change.
+// TransferMessage gives a peer units that it has not asked for. It can return the unused rest of a loan, or repeat a transfer
+// whose packet may have been lost. It can also carry a grant: after a roster change, a node whose share has shrunk gives unspent
+// units to a node whose share has grown.
 type TransferMessage struct {
 	Receiver uint64 // the hash of the receiver's node ID
 	BucketName
 	Limit     int64 // the rule's limit in units, as the sender knows it
-	Inexact   bool  // true if the auditor must skip the sender's counters, as after a refund
+	Inexact   bool  // true if the auditor must skip the sender's counters, for example after a refund
 	Transfers []Transfer
 }
 
