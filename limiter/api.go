@@ -15,7 +15,7 @@ type (
 	Rule = rule.Rule
 	// Algorithm says how a limit is spread over time.
 	Algorithm = rule.Algorithm
-	// BucketID identifies a bucket, which holds the counters of one subject under one policy. [Limiter.Bucket] computes the ID.
+	// BucketID identifies a bucket, which holds the counters of one client under one policy. [Limiter.Bucket] computes the ID.
 	BucketID = rule.BucketID
 	// Charge is the cost of one request under one policy. It names a Bucket, the bucket's Rule, and the Cost in units.
 	Charge = rule.Charge
@@ -51,7 +51,7 @@ type (
 	Leave = rule.Leave
 	// Bequest describes a handoff: the list that tells a leaving node's heir what the node has spent.
 	Bequest = roster.Bequest
-	// Pledge is a node's promise to take no more than Units from its share of a bucket in one window.
+	// Pledge is a node's promise, in the cluster's log, to use at most Pledge.Units of its share of a bucket in one window.
 	Pledge = rule.Pledge
 	// Isolation says what a node does while it is cut off from the cluster's log.
 	Isolation = rule.Isolation
@@ -81,7 +81,7 @@ func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 type (
 	// Explanation is one node's state of a bucket at one instant, including what its peers have reported.
 	Explanation = rule.Explanation
-	// CellView is the total that one node has transferred to another in the current window.
+	// CellView is the total of units that this node has given to one peer in the current window, or has received from it.
 	CellView = rule.CellView
 	// AskView is a request to borrow units that a peer has not answered yet.
 	AskView = rule.AskView
@@ -97,9 +97,10 @@ type (
 	Total = ledger.Total
 )
 
-// Sum adds up the nodes' views of one bucket, taken at about the same time. The result is exact if the slice parts has a view
-// from every node. For a fixed window, Sum skips views of a different window than that of parts[0]. The parameter cost is the
-// next request's cost in units.
+// Sum computes a bucket's state in the whole cluster. Each element of parts is one node's result of [Limiter.Explain], and all
+// should be from about the same time. The result is exact if no node is missing. For a fixed window, Sum skips the nodes that are
+// in a different window than parts[0]. The parameter cost is the cost in units of the client's next request, for which Sum
+// predicts when it can pass.
 func Sum(parts []Explanation, cost int64) Total { return ledger.Sum(parts, cost) }
 
 // The reasons for Refused.

@@ -20,8 +20,8 @@ const (
 type Config struct {
 	// NodeID is this node's ID, as it appears in the rosters.
 	NodeID string
-	// Incarnation is the number of this process, and must be greater at each start of the node. If it is 0, the limiter counts
-	// the starts itself, which requires Dir.
+	// Incarnation numbers the starts of this node: 1 for the first, and a greater number for each restart. If it is 0, the
+	// limiter counts the starts itself, which requires Dir.
 	Incarnation uint64
 	// BucketKey is the key of the hash that computes bucket IDs. It must be the same on every node, and must never change.
 	BucketKey [16]byte
@@ -38,9 +38,9 @@ type Config struct {
 	Clock func() time.Time
 	// Transport sends packets to other nodes. It may be nil for a single node.
 	Transport Transport
-	// Pledges makes the node commit an upper bound on its spending in calendar weeks, months and years to the cluster's log. The
-	// rest of its share then survives the loss of this machine. If Pledges is true, the caller must commit the results of
-	// NextPledges. The value must be the same on all nodes and at every start.
+	// Pledges turns on pledges for calendar weeks, months and years. The node then announces in the cluster's log how much it
+	// will spend at most. If its machine is lost, the rest of its share can still be used. The caller must commit the results of
+	// [Limiter.NextPledges] to the log. The setting must be the same on all nodes and at every start.
 	Pledges bool
 	// Isolation says what the node does while it is cut off from the cluster's log. The default is Strict.
 	Isolation Isolation

@@ -42,9 +42,9 @@ import (
 const (
 	// highWaterEvery is how often the high-water mark is raised.
 	highWaterEvery = 2 * time.Second
-	// packEach is the number of buckets that each shard checks for idleness per gossip interval. Idle buckets are packed
-	// (serialized) to save memory. At this rate, each bucket of a full shard is examined every four seconds. So a client that
-	// calls every second or two never looks idle.
+	// packEach is the number of buckets that each shard checks for idleness per gossip interval. A bucket is idle if it was not
+	// used since its last check, and is then packed (serialized) to save memory. In a full shard, a bucket's turn comes every
+	// four seconds. So a client that calls every second or two never looks idle.
 	packEach = 2
 )
 
@@ -65,7 +65,7 @@ type Limiter struct {
 	highWater        *clock.HighWaterFile // nil if the node keeps no files; highWaterMu guards it once Open has returned
 	highWaterFailing atomic.Bool          // true if the last write of the high-water mark failed
 	shutdown         clock.CleanShutdown
-	kick             chan struct{} // wakes highWaterLoop
+	kick             chan struct{} // wakes the goroutine that raises the high-water mark
 	left             atomic.Bool   // true if Leave was called, in this process or an earlier one
 	handoffMu        sync.Mutex    // held while files from leaving nodes are stored or removed
 
@@ -142,8 +142,8 @@ func (l *Limiter) instant() rule.Instant {
 	return rule.Instant{Millis: now.UnixMilli(), Mono: mono}
 }
 
-// Bucket returns the ID of a subject's bucket under a policy. The ID depends neither on the limit nor on resets, so the caller
-// may cache it.
+// Bucket returns the ID of the bucket that counts one client under a policy. The parameter subject identifies the client, for
+// example by its address or key. The ID depends neither on the limit nor on resets, so the caller may cache it.
 func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 	return rule.NewBucketID(&l.cfg.BucketKey, policy, rl, subject)
 }
@@ -194,8 +194,8 @@ func (l *Limiter) takeCharge(c Charge) Verdict {
 	return verdicts[0]
 }
 
-// probe is the waiter that TryTake passes to the ledger, to learn whether a request would have to wait. The ledger never queues
-// or modifies it, so all requests can share it.
+// probe is a placeholder for the state of a waiting request. TryTake passes it to the ledger, which then only reports whether the
+// request would have to wait. The ledger never queues or modifies the placeholder, so all requests can share it.
 var probe = table.Waiter{Probe: true}
 
 // TryTake is like Take, but never waits. The result wouldWait is true if the request needs a loan, and the peers have reported

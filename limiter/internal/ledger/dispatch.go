@@ -11,9 +11,9 @@ import (
 // linter finds the places where a new algorithm must be added. The caller of each function except Receive holds the lock of the
 // bucket's shard.
 
-// try subtracts c's cost from the bucket's counters in memory, if the limit allows it. It subtracts at once because a request may
-// charge one bucket twice, and the second charge must see the first. The caller must call undo or commit before it releases the
-// lock.
+// try charges c to its bucket provisionally, if the limit allows it. The counters in memory change at once, because a request may
+// charge one bucket twice, and the second charge must see the first. The caller must call l.undo or l.commit before it releases
+// the shard's lock.
 func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcome {
 	if !rule.ValidCharge(c) {
 		return rule.Refused
@@ -48,8 +48,8 @@ func (l *Ledger) undo(c *rule.Charge) {
 	rule.TicketOf(c).Charged = 0
 }
 
-// commit makes the charge c final, after [Ledger.try] has admitted it. The algorithm writes the bucket's record, queues the
-// bucket for gossip, and may add packets to out.
+// commit makes the charge c final, after [Ledger.try] has admitted it. It saves the bucket's counters for a restart, and queues
+// the bucket for gossip. It may add packets for peers to out.
 func (l *Ledger) commit(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	sh, b := l.BucketOf(c)
 	switch b.Alg {
@@ -106,8 +106,9 @@ func (l *Ledger) report(
 	return 0
 }
 
-// mayBorrow reports whether the peers have reported enough spare units for charges[i]. It sets w.LongWait if the request should
-// wait longer than usual, as on a node without a share. w may be nil.
+// mayBorrow reports whether the peers have reported enough spare units for charges[i]. The parameter w is the request's waiting
+// state, or nil. mayBorrow sets w.LongWait if the request should wait longer than usual, for example because this node has no
+// share.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
 	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {

@@ -25,9 +25,9 @@ func (l *Ledger) Depart() {
 	}
 }
 
-// handoffLists returns the lists of spending that make up this node's handoff. The result own is this node's list, still without
-// its entries. The result others holds the lists inherited from departed nodes. The result applied is the log index of the newest
-// departure that this node knows. The handoff includes nothing from later departures.
+// handoffLists returns the parts of this node's handoff, each of which lists what one node has spent. The result own is this
+// node's list, still without its entries. The result others holds the lists that this node has inherited from nodes that left
+// earlier. The result applied is the log index of the latest removal of a node that the lists take into account.
 func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
@@ -38,9 +38,9 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 		case epoch.EarlierProcess:
 			own.LostThrough = max(own.LostThrough, min(epoch.To, l.LostThrough))
 		}
-		// own.Ended is the latest time at which this node acted. From it, the heir computes which windows this node may have
-		// dropped as expired. An epoch is a period in which the wall clock did not jump. Epochs of up to a minute are skipped,
-		// because the handoff's windows last at least a minute and cannot have expired within them.
+		// Tell the heir how far this node's clock has advanced. The heir needs that time to know which old windows this node may
+		// have dropped. Each epoch is a period in which the wall clock did not jump. An epoch of up to a minute is skipped,
+		// because no window of a minute or more can have expired in it. A handoff has no shorter windows.
 		if epoch.Ended-epoch.From > roster.RecordedMillis {
 			own.Ended = max(own.Ended, epoch.Ended)
 		}
@@ -54,9 +54,9 @@ func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.Hando
 	return own, others, v.Leave
 }
 
-// handoffEntries appends the handoff entries of one shard to out, and returns the result. It adds an entry for each subwindow
-// whose counters are not 0 or were lost. It skips subwindows that the handoff cannot describe completely, such as those of
-// windows shorter than a minute.
+// handoffEntries appends one shard's counters to out, as entries of this node's handoff, and returns the extended slice. Each
+// entry describes one subwindow of one bucket. A subwindow gets an entry if its counters are not 0, or if this node has lost
+// them. It gets none if the handoff cannot be complete for it, as in windows shorter than a minute.
 func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster.HandoffEntry) []roster.HandoffEntry {
 	sh := &l.Shards[shard]
 	sh.Mu.Lock()
@@ -82,8 +82,8 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 	return out
 }
 
-// AddHandoff stores a leaving node's handoff under its SHA-256. The handoff takes effect once a departure in the replicated state
-// names that SHA-256.
+// AddHandoff stores a leaving node's handoff under sum, its SHA-256. The handoff takes effect only when the replicated state
+// records that the node has left with this SHA-256.
 func (l *Ledger) AddHandoff(sum [32]byte, handoff *roster.Handoff) {
 	l.handoffMu.Lock()
 	defer l.handoffMu.Unlock()
@@ -137,12 +137,12 @@ func (l *Ledger) ExpireHandoffs() {
 	}
 }
 
-// announce queues buckets for gossip after a change of the replicated state. The parameter old is the previous state, and v is
-// the new one. The peers lack counters in these cases:
-//   - If this node has become an heir, announce queues the buckets in the handoff. The peers must learn that they can now borrow
-//     the departed node's spare units from this node.
-//   - If the roster has a new node, announce queues all buckets, because the new node has received no updates yet. It also queues
-//     all buckets if this node has inherited a handoff that was built from pledges.
+// announce queues buckets for gossip if a change of the replicated state leaves the peers without counters that they need. The
+// parameter old is the previous state, and v is the new one. There are three cases:
+//   - This node has become an heir. The buckets in the handoff are queued, so that the peers learn that they can now borrow the
+//     departed node's spare units from this node.
+//   - This node has become the heir of a lost node, and knows only that node's pledges. All buckets are queued.
+//   - The roster has a new node. All buckets are queued, because the new node has received no updates yet.
 func (l *Ledger) announce(old, v *roster.View) {
 	for k := range v.InheritedLeaves {
 		list := v.InheritedLeaves[k].List
@@ -179,7 +179,8 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
 	own, others, applied := l.handoffLists()
 	if len(others) >= roster.MaxLists {
-		// Drop the oldest lists. This is safe, because without a node's list the heir does not use that node's share.
+		// A handoff holds the spending of at most roster.MaxLists nodes, so leave out the nodes that left first. This is safe,
+		// because the heir does not use a node's share unless it knows what that node has spent.
 		others = others[len(others)-roster.MaxLists+1:]
 	}
 	out.Bytes([]byte(roster.HandoffMagic))

@@ -26,17 +26,17 @@ type relay struct {
 
 	// turn counts the gossip rounds, so that each round picks different peers to forward this node's updates.
 	turn uint64
-	// credit is the number of bytes that this node may still send to all peers together. It is used only in large clusters, where
-	// nodes forward updates. The last packet of a round can make it negative.
+	// credit is the remaining byte budget for gossip, to all peers together. It is used only in large clusters, where nodes
+	// forward each other's updates. It can be negative, because the last packet of a round may overdraw it.
 	credit int
-	// own is the remaining budget for this node's own updates, in bytes per peer. The last packet of a round can make it
-	// negative.
+	// The field own is the remaining budget for this node's own updates, in bytes per peer. It can be negative, because the last
+	// packet of a round may overdraw it.
 	own int
 	// packet is the buffer in which Ledger.forward builds its packets.
 	packet []byte
-	// batching is true if a round sends only urgent updates, such as those of buckets near their limit. A busy node sends the
-	// other updates only in every second round, which halves its packets. If the byte budget is too small for all updates,
-	// batching stays false, so that no round's budget is wasted.
+	// batching is true if the next gossip round sends only urgent updates, such as those of buckets near their limit. A busy node
+	// sets it for every second round. The other updates then wait for one round, which halves the node's packets. A node that has
+	// used up its byte budget does not set it, because that node needs every round to catch up.
 	batching bool
 }
 
@@ -54,9 +54,9 @@ type relayQueue struct {
 	cuts []int
 }
 
-// Gossip runs one gossip round. It sends this node's updates, and forwards the updates that it relays for its peers. The
-// parameter budget limits the bytes that a call sends, on average, to all peers together. Gossip calls send with no lock held.
-// send must not retain the packet.
+// Gossip runs one gossip round. It sends this node's updates, and in a large cluster also forwards those of its peers. The
+// parameter budget is the average number of bytes that a round may send, to all peers together. The function send is called with
+// no lock held, and must not retain the packet.
 func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packet []byte)) {
 	if l.Restarted.Swap(false) {
 		l.MarkAllDirty()
@@ -82,12 +82,12 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 		l.Relay.batching = !l.Relay.batching && sent > rule.MaxPacket && l.Relay.own > 0
 		return
 	}
-	l.Relay.batching = false // Skip no round, because forwarding already delays each update by one round.
+	l.Relay.batching = false // Hold no updates back for a later round, because forwarding already delays them by one round.
 	r := &v.Rosters[len(v.Rosters)-1]
 	mates, relays := l.routes(r, to, t.Mono)
-	// This node sends its updates directly to the peers in mates and relays, and the relays forward them to all other nodes. In
-	// return, this node forwards about as much for its peers. So one byte of its own updates costs it about len(to)+len(relays)
-	// bytes of the budget.
+	// Work out how many bytes of its own updates this node can afford. It sends each byte several times, and also forwards its
+	// peers' updates, which are about as large. With 25 nodes, it sends its own to 8 peers, and forwards those of 4 peers to 4
+	// others. That makes 8 + 4 × 4 = 24 copies. In general, there are at most about len(to)+len(relays) copies.
 	each := max(budget/(len(to)+len(relays)), 1)
 	l.Relay.own = min(l.Relay.own+each, each)
 	l.Relay.credit = min(l.Relay.credit+max(budget, 1), max(budget, 1))
@@ -105,8 +105,9 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	}
 	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, emit(&l.Relay.levels))
 	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, emit(&l.Relay.Updates))
-	// Share the remaining bytes so that neither queue starves. The token buckets' updates (levels) may use half. The windows'
-	// updates may use all that remains, and anything still left goes to the token buckets again.
+	// Divide the remaining byte budget so that neither kind of update starves. First the token buckets' updates (the queue
+	// l.Relay.levels) may use half of it. Then the windows' updates may use the rest. The token buckets get whatever is still
+	// left.
 	rest := l.Relay.credit / 2
 	l.Relay.credit -= rest
 	l.forward(t, &l.Relay.levels, mates, send)
@@ -137,10 +138,12 @@ func (l *Ledger) SendHeartbeats(t rule.Instant, send func(peer uint16, packet []
 	}
 }
 
-// routes returns the peers to which this node sends updates in a large cluster. The roster r is divided into segments of about √n
-// nodes. The result mates holds the other nodes of this node's segment. It also holds any gossip peers (the parameter to) outside
-// r. The result relays holds one node of each other segment, to forward the updates there. Nodes that have sent a packet recently
-// are preferred as relays. The parameter mono is the current monotonic time.
+// routes returns the peers to which this node sends updates in a large cluster. It divides the n nodes of the roster r into
+// segments of about √n nodes. The parameter to lists all peers that need updates, and mono is the current monotonic time.
+//
+// The result mates holds the other nodes of this node's segment, and the peers that are not in the roster. The result relays
+// holds one node of each other segment, which forwards the updates within its segment. A node is preferred as a relay if this
+// node has heard from it recently.
 func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, relays []uint16) {
 	size := segmentSize(len(r.Peers))
 	for first := 0; first < len(r.Peers); first += size {
@@ -153,7 +156,8 @@ func (l *Ledger) routes(r *roster.Version, to []uint16, mono int64) (mates, rela
 			}
 			continue
 		}
-		// Each node starts at a different position in the segment, so that the nodes do not all pick the same relay.
+		// Pick one node of this other segment to forward the updates. Each sender starts its search at a different position, so
+		// that the senders do not all pick the same node.
 		start := int((l.Relay.turn + uint64(max(r.Self, 0))) % uint64(len(segment)))
 		pick := segment[start]
 		for i := range segment {
@@ -206,7 +210,7 @@ func (r *relayQueue) push(group []byte) {
 	r.Ends = append(r.Ends, len(r.groups))
 }
 
-// forward sends the groups of updates in r.Sending to every peer in mates. It stops when no group is left, or when the byte
+// forward sends the queued updates in r.Sending to every peer in the slice mates. It stops when none are left, or when the byte
 // budget l.Relay.credit is used up.
 func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
@@ -249,15 +253,16 @@ func (r *relayQueue) drop(bytes, groups int) {
 	r.cuts = left
 }
 
-// onRelay merges a packet that holds groups of updates. Each group has the window counters or token bucket levels of one node,
-// which need not be the packet's sender. If the packet is marked for forwarding, onRelay also queues the groups to be sent on. It
-// reports whether the packet was well-formed. A malformed packet has no effect.
+// onRelay processes a gossip packet that can hold the updates of several nodes, in one group for each node. The updates are
+// either window counters or the contents of token buckets. If the packet is marked for forwarding, onRelay also queues the groups
+// to be sent on. It reports whether the packet was well-formed. A malformed packet has no effect.
 func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
 	mustForward := r.Byte()
 	count := int(r.Byte())
 	check := r
 	for range count {
-		l.mergeGroup(t, h.Kind, &check, &roster.View{}) // An empty view knows no sender, so this call only parses the group.
+		// This first pass only checks the packet's format. It merges nothing, because the empty View lists no peers.
+		l.mergeGroup(t, h.Kind, &check, &roster.View{})
 	}
 	if !check.Done() || mustForward > 1 {
 		return false
@@ -278,8 +283,9 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	return true
 }
 
-// mergeGroup reads one node's group of updates from r: either window counters or token bucket levels. If that node is a peer in
-// v's two newest rosters, mergeGroup merges the group's entries. It reports whether it merged any entry.
+// mergeGroup reads one node's updates from r, and stores them as that node's latest reports. The parameter kind says whether they
+// are for windows or for token buckets. The updates are skipped if they are this node's own, or if their node is in neither of
+// v's two newest rosters. The result is true if any update was accepted.
 func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (merged bool) {
 	if kind == wire.TypeLevels {
 		r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {

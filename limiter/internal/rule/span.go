@@ -2,8 +2,8 @@ package rule
 
 import "sluice/limiter/calendar"
 
-// Span is a Rule.Window multiplied by 1000. For an ordinary window, it is the length in milliseconds. For a calendar window, it
-// is a code and not a length, so use [Span.Length].
+// Span describes the windows of a rule. For an ordinary window, it is the length in milliseconds. For a calendar window, such as
+// a month, it is a code and not a length, so use [Span.Length]. In both cases it equals Rule.Window × 1000.
 type Span int64
 
 // SpanOf converts a Rule.Window to a Span.
@@ -39,9 +39,9 @@ func (w Span) At(ms int64) int64 {
 	return n
 }
 
-// Begin returns the beginning of window n in Unix milliseconds. This time selects the window's roster, and no node enters the
-// window earlier. For a calendar window, the result does not depend on the node's time-zone table, so that all nodes select the
-// same roster. The result can therefore be an hour or two before the local midnight at which window n−1 ends.
+// Begin returns the earliest time, in Unix milliseconds, at which any node can enter window n. The roster that is in force at
+// this time divides the window's limit. All nodes must choose the same roster, even if their time-zone tables differ. So for a
+// calendar window, Begin does not use the table, and its result can be an hour or two before the real local midnight.
 func (w Span) Begin(n int64) int64 {
 	if c, ok := w.calendar(); ok {
 		return c.Earliest(n) * 1000

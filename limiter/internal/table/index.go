@@ -14,15 +14,17 @@ type index struct {
 type Entry uint32
 
 const (
-	// EntryUnpacked is set in the entry of a bucket that is a struct in Shard.Slab, and not packed in Shard.Arena.
+	// EntryUnpacked is the bit that says where a bucket is stored. If it is set, the bucket is an ordinary struct in Shard.Slab.
+	// Otherwise the bucket is idle, and has been serialized (packed) into Shard.Arena.
 	EntryUnpacked Entry = 1 << 31
-	// entryTag masks the seven hash bits, which let a lookup skip most other buckets without reading their IDs.
+	// entryTag masks the seven bits that an entry keeps of its ID's hash. A lookup reads a bucket's ID only if these bits match.
 	entryTag Entry = 0x7f << 24
-	// entryAt masks the location: an index into Shard.Slab if the bucket is unpacked, otherwise the address of its arena block.
+	// entryAt masks the bits of an entry that hold the bucket's location. The location is an index into Shard.Slab, or the
+	// address of a serialized bucket in Shard.Arena.
 	entryAt Entry = 1<<24 - 1
 	// noEntry marks a position that has never been used. A lookup stops there.
 	noEntry Entry = 0
-	// Tombstone marks a deleted entry. It cannot be mistaken for a block address, because the arena has no page 0.
+	// Tombstone marks a deleted entry. No bucket has the address 1, because the pages of Shard.Arena are numbered from 1.
 	Tombstone Entry = 1
 
 	// indexSlots is the number of entries in a page.
@@ -107,8 +109,9 @@ func (p *indexPage) put(h uint64, e Entry) {
 	p.live++
 }
 
-// split frees space in the page for the hash h. If at least half of the page's entries mark deleted buckets, split removes those
-// entries. Otherwise it divides the page in two. It returns false if the directory would grow beyond maxDepth.
+// split makes room in the page to which the hash h belongs. If at least half of the page's entries mark deleted buckets, split
+// removes those entries. Otherwise it divides the page in two. It returns false if the index has reached its size limit,
+// maxDepth.
 func (sh *Shard) split(h uint64) bool {
 	x := &sh.Index
 	old := x.page(h)
@@ -150,8 +153,8 @@ func (sh *Shard) split(h uint64) bool {
 	return true
 }
 
-// Change replaces a bucket's index entry. h is the hash of the bucket's ID. The entry "from" must exist, and "to" takes its
-// place. If the new entry is Tombstone, the bucket is removed from the index.
+// Change replaces a bucket's index entry. The parameter h is the hash of the bucket's ID. The parameter from is the old entry,
+// which must exist, and the parameter to is the new one. If the new entry is Tombstone, the bucket is removed from the index.
 func (x *index) Change(h uint64, from, to Entry) {
 	tag := tagOf(h)
 	p := x.page(h)

@@ -5,20 +5,21 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Tokens is this node's portion of a token bucket. The nodes' capacities add up to at most the burst, and their rates add up to
-// at most the limit per window. So in any period t, the cluster admits at most burst + rate · t.
+// Tokens is this node's portion of a token bucket. The most tokens that a node can hold is its capacity. The nodes' capacities
+// add up to at most the burst, and their refill rates add up to at most the rule's rate. So in any period t, the cluster admits
+// at most burst + rate · t.
 //
-// When the rule changes, the bucket refills at the lower of the old and the new rate. Its content does not jump unless it was
-// full. So the bound above still holds, with the highest limit and burst that were in force.
+// When the rule changes, the bucket refills at the lower of the old and the new rate. A higher burst adds tokens at once only to
+// a full bucket. So the bound above still holds, with the highest limit and burst that were in force.
 //
-// A small burst is divided among the nodes in milliunits, not in whole tokens: of a burst of 1, three nodes hold about 333 each.
-// With whole tokens, one node would hold that burst and need the whole rate. So the split of the rate would depend on the burst.
-// While the nodes disagree about the burst, their rates could then add up to more than the limit.
+// The burst is divided in thousandths of a token: with a burst of 1, three nodes hold a third of a token each. If only whole
+// tokens were divided, one node would get that token and the whole rate. Each node's rate would then depend on the burst. So two
+// nodes that know different bursts, as during a rule change, could together refill faster than the limit allows.
 type Tokens struct {
 	// Content is the amount of tokens that this node holds, in milliunits (thousandths of a token).
 	Content int64
-	// Frac is the part of the next milliunit that has been refilled so far. Divided by the window length in nanoseconds, it gives
-	// a fraction below 1.
+	// Frac carries the remainder of the last refill over to the next one. The remainder is less than one milliunit: it is Frac
+	// divided by the window's length in nanoseconds.
 	Frac int64
 	// At is the time up to which the bucket has been refilled, in monotonic nanoseconds.
 	At int64
@@ -26,7 +27,7 @@ type Tokens struct {
 	Limit int64
 	// Burst is the rule's burst at the last refill, in units.
 	Burst int64
-	// Spent is true if the bucket may not have refilled yet after spending or lending. If it is false, the bucket is like a new
+	// Spent becomes true when tokens are spent or lent. It becomes false once the bucket is known to be full again, like a new
 	// one.
 	Spent bool
 	// SpentAt is the latest time at which tokens were spent or lent, in monotonic nanoseconds. It is valid if Spent is true.
@@ -35,25 +36,25 @@ type Tokens struct {
 	SpentLimit int64
 	// Highest is the largest burst that was in force since the bucket was last full.
 	Highest int64
-	// Due is used only in an overflow bucket, whose clients can have different rules. It is the monotonic time by which each
-	// client's own bucket would be full again.
+	// Due is set only in an overflow bucket, which counts many clients together. Their rules can refill at different speeds. Due
+	// is the monotonic time by which all these clients would have a full bucket again, had each been counted alone.
 	Due int64
-	// Missing is this node's capacity minus Content, in milliunits.
+	// Missing is the number of milliunits that this node's portion of the bucket lacks to be full.
 	Missing int64
-	// Filled is the total of milliunits by which the bucket has come closer to full (all decreases of Missing). It limits
-	// refunds, so that tokens are not returned twice. For example, a request takes 5 tokens from a full bucket, and 3 are
+	// Filled is a running total of the milliunits that have been refilled (all decreases of the field Missing). A refund uses it
+	// to leave out tokens that have already come back. For example, a request takes 5 tokens from a full bucket, and 3 are
 	// refilled. A refund then returns only 2.
 	Filled int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64
-	// Generation identifies the latest reset for which this bucket was emptied. After a reset, requests are counted under a
-	// temporary ID for a while. This bucket does not see that spending, so it is emptied once when its own ID comes back into
-	// use.
+	// Generation identifies the latest reset for which this bucket was emptied. After a reset, the client's requests go to a
+	// temporary bucket for a while, and then return to this one. This bucket does not know what was spent meanwhile, so it is
+	// emptied at that point. Generation keeps it from being emptied twice for the same reset.
 	Generation uint64
 	// Counted is the number of units admitted since CountFrom. The auditor uses it (see tokenbucket/audit.go).
 	Counted int64
-	// CountFrom is the time from which Counted counts admissions, in monotonic nanoseconds. It is a multiple of wire.LevelNanos.
-	// While it is in the future, admissions are not counted.
+	// CountFrom is when the count in the field Counted began, in monotonic nanoseconds. It is rounded to whole milliseconds
+	// (wire.LevelNanos). A time in the future means that counting is paused until then.
 	CountFrom int64
 	// Loans is nil until the bucket needs state about peers.
 	Loans *TokenLoans
@@ -67,22 +68,22 @@ type TokenLoans struct {
 	Out []Lease
 	// Levels holds each peer's last report on the bucket, sorted by the peer's number.
 	Levels []Level
-	// Listed is true while the bucket is in Shard.Borrowers.
+	// Listed is true while the bucket is in Shard.Borrowers, the list of buckets that may have borrowed tokens to give back.
 	Listed bool
 	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
 	FailedBorrows uint8
-	// YieldTo is the time, in monotonic nanoseconds, until which this node leaves the tokens to other nodes. It is set after the
-	// node has failed to borrow enough for a request.
+	// YieldTo is the end of a pause in borrowing, in monotonic nanoseconds. A node pauses after it has failed to borrow enough
+	// for a request, so that the nodes do not keep competing for the same tokens.
 	YieldTo int64
 }
 
-// Lease is a temporary loan of tokens, together with the capacity to hold them. The borrower has the tokens and the capacity
-// until the lease ends by its own clock. The lender lacks them until the lease ends by the lender's clock, which is later. So the
-// two nodes never have them at once. Each request for a loan yields at most one lease.
+// Lease is a temporary loan of tokens. It also moves that much of the bucket's capacity (the room for tokens) to the borrower.
+// Each node ends the lease by its own clock: the borrower after 1 s, and the lender after 1.25 s. So the two nodes never have the
+// tokens or the capacity at once. Each request for a loan yields at most one lease.
 type Lease struct {
 	Amount int64  // the amount lent, in milliunits
 	End    int64  // the end of the lease on this node, in monotonic nanoseconds
-	Inc    uint64 // the incarnation of the borrower's process; set only on the lender
+	Inc    uint64 // the number of the borrower's process, which rises with each restart; set only on the lender
 	Seq    uint64 // the sequence number of the borrower's request for the lease
 	Peer   uint16 // the number of the other node in Table.Peers
 }
@@ -102,7 +103,7 @@ type Level struct {
 	Content int64
 	// Heard is when the report arrived, in this node's monotonic nanoseconds, rounded up to a multiple of wire.LevelNanos.
 	Heard int64
-	// Inc is the incarnation (the number of the start) of the peer's process that sent the report.
+	// Inc is the number of the peer's process that sent the report. The number rises with each restart of the peer.
 	Inc uint64
 	// Seq is the sequence number of the packet that carried the report. It is 0 if the peer has not reported yet.
 	Seq uint64
@@ -120,15 +121,15 @@ type Level struct {
 	// Replaced is the sequence number of an unanswered request for a lease that a newer request has replaced. If a lease still
 	// arrives for the old request, this node gives it back.
 	Replaced uint64
-	// ServedInc is the peer's incarnation (the number of its start) in the last request that this node answered.
+	// ServedInc is the number of the peer's process that sent the request in ServedSeq. It rises with each restart of the peer.
 	ServedInc uint64
 	// ServedSeq is the sequence number of the peer's newest request for a lease that this node has answered. A request with a
 	// lower number is a late duplicate.
 	ServedSeq uint64
 	// BackoffUntil is the time, in monotonic nanoseconds, before which this node does not ask the peer for a lease.
 	BackoffUntil int64
-	// Counted is the number of units that the peer reported to have admitted, or 0 if that is unknown. The auditor uses it (see
-	// tokenbucket/audit.go).
+	// Counted is the number of units that the peer has admitted since CountFrom, according to its report. It is 0 if unknown. The
+	// auditor uses it (see tokenbucket/audit.go).
 	Counted int64
 	// CountFrom is the earliest possible start of the period that Counted covers, in this node's monotonic nanoseconds.
 	CountFrom int64

@@ -15,8 +15,9 @@ import (
 //
 //	the sum of their counts ≤ burst + rate · (now − S)
 //
-// Here, now is the time at which the last of their updates arrived. A lost, late or repeated update makes the left side smaller
-// or the right side greater, and so does leaving out a node. So neither can cause a false alarm.
+// Here, "now" is the time at which the last of their updates arrived. The auditor reports an excess if the inequality fails. A
+// lost, late or repeated update can only lower the left side or raise the right side. The same is true of leaving out a node. So
+// none of these can cause a false alarm.
 //
 // To compare a peer's count with S, the auditor needs the count's earliest possible start on this node's clock. Wall clocks may
 // differ by any amount, so the node asks the peer for a reading of its monotonic clock (see roster.ClockBound).
@@ -25,8 +26,8 @@ import (
 // stops counting for as long as an empty bucket takes to fill. If it lends or returns tokens to a peer meanwhile, that peer
 // pauses its count for the same duration.
 //
-// Tokens that were left unused after S hide an excess of the same size: if 5 went unused and 8 too many were admitted later, the
-// auditor sees an excess of 3. It does not see an excess that a restart has caused.
+// The auditor can miss an excess. Tokens that went unused after S hide an excess of the same size: if 5 went unused and 8 too
+// many were admitted later, the auditor sees an excess of 3. It also misses any excess that a restart has caused.
 
 const (
 	// clockEvery is the interval, in nanoseconds, at which the auditor asks a peer for a reading of its monotonic clock.
@@ -35,23 +36,24 @@ const (
 	clockAgain = int64(1e9)
 	// maxClockAsks bounds the peers that are asked for their clock in one gossip interval.
 	maxClockAsks = 16
-	// countFills is the age at which a node restarts the auditor's count of admitted units. The unit is the time that an empty
-	// bucket takes to fill. Without restarts, unused tokens would add up during a long attack, and hide an excess of the same
-	// size.
+	// countFills says how long a node counts admitted units for the auditor before it starts again from 0. The period is
+	// countFills times as long as an empty bucket takes to fill. In an endless count, the tokens that nobody used would add up,
+	// and would hide an excess of the same size.
 	countFills = 64
-	// countNanos is the minimum age, in nanoseconds, at which the auditor's count restarts, however fast the bucket fills.
+	// countNanos is the shortest time, in nanoseconds, after which a node restarts its count for the auditor because of its age.
+	// It matters for buckets that fill quickly (see countFills).
 	countNanos = int64(60e9)
-	// auditStarts bounds the work of one audit, which checks the limit from the start of each node's count. At most this many
-	// starts are checked.
+	// auditStarts bounds the work of one audit. The nodes began to count at different times, and an audit checks the limit once
+	// for the period since each of these times. It checks at most auditStarts periods.
 	auditStarts = 16
 )
 
-// SetClockBound stores c, which converts readings of the peer p's monotonic clock to this node's clock. It keeps the old
-// conversion instead if that is more precise or belongs to a newer process of the peer.
+// SetClockBound stores c as the way to convert the peer p's monotonic clock to this node's clock. It keeps the old conversion
+// instead if that one is more precise, or if c dates from before the peer's latest restart.
 //
-// The parameter now is the monotonic time at which the peer's answer arrived. The peer must have read its clock before now, so an
-// old conversion that gives a later time is wrong and is replaced. This happens if a clock stood still, as in a frozen virtual
-// machine.
+// The parameter now is the monotonic time at which the clock reading in c arrived. The peer cannot have read its clock later than
+// that. If the old conversion says that it did, the old conversion is wrong and is replaced. This happens after a clock has stood
+// still, as in a frozen virtual machine.
 func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
@@ -101,8 +103,8 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 	}
 }
 
-// count adds admitted units to the auditor's count. It starts a new count if the bucket was full, or if the current count is too
-// old. nanos is the length of the rule's window.
+// count adds admitted units to tk.Counted, the total that the auditor checks. The total starts again from 0 if the bucket was
+// full, or if counting began too long ago. The parameter nanos is the length of the rule's window.
 func count(tk *table.Tokens, units, nanos int64) {
 	if tk.At < tk.CountFrom {
 		return
@@ -129,16 +131,16 @@ func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos), rule.MaxRefill/times) * times
 }
 
-// markInexact stops counting admissions for the auditor, so that a refund or a changed rule cannot cause a false alarm. Counting
-// resumes when an empty bucket would be full again and all leases have ended. The refill time is computed with lowestLimit, the
-// lowest limit that may have applied to the tokens. nanos is the length of the rule's window.
+// markInexact pauses the counting of admissions for the auditor, so that a refund or a changed rule cannot cause a false alarm.
+// The pause lasts as long as an empty bucket takes to fill, plus the time for all leases to end. The bucket is assumed to gain
+// lowestLimit units per window, so pass the lowest limit that may have applied. The parameter nanos is the window's length.
 func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 	till := rule.MaxRefill
 	if lowestLimit > 0 {
 		till = NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, lowestLimit*rule.Unit, nanos)
 	}
-	// Add two lease durations: a lender may repeat a lost answer during the first, and the borrower may hold the tokens during
-	// the second.
+	// Lent tokens can stay in use for two lease durations. If the lender's answer is lost, the lender may send it again for one
+	// duration. The borrower may then hold the tokens for another.
 	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.LevelNanos) * wire.LevelNanos
 	tk.CountFrom, tk.Counted = max(tk.CountFrom, till), 0
 }
@@ -153,13 +155,15 @@ func forgetCounts(tk *table.Tokens) {
 	}
 }
 
-// countAge returns the milliseconds from the start of the auditor's count until the monotonic time mono, rounded up.
+// countAge returns how long this node has been counting admissions for the auditor, in milliseconds, rounded up. The parameter
+// mono is the current monotonic time.
 func countAge(tk *table.Tokens, mono int64) int64 {
 	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
 }
 
-// mergeCount stores a peer's count for the auditor in k. The peer has admitted "counted" units in the last "age" milliseconds.
-// The parameter theirs is the peer's monotonic clock when it sent the count.
+// mergeCount stores in k how many units a peer has admitted, for the auditor. The parameter counted is the number of units, and
+// the parameter age is the number of milliseconds in which the peer admitted them. The parameter theirs is the peer's monotonic
+// clock when it sent these figures.
 //
 // The count is ignored if the peer's limit or burst differs from b's, because the auditor cannot tell which rule applied. It is
 // also ignored until the peer has reported its clock, which is needed to convert the count's start to this node's time.
@@ -174,7 +178,8 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, co
 		return
 	}
 	if c.At(theirs) > k.Heard {
-		p.Bound.CompareAndSwap(c, nil) // One of the clocks stood still, so the bound is wrong. See SetClockBound.
+		// By the conversion c, the report was sent after it arrived. So one of the clocks has stood still, and c is wrong.
+		p.Bound.CompareAndSwap(c, nil)
 		return
 	}
 	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.LevelNanos), wire.LevelNanos)*wire.LevelNanos, k.Heard)
@@ -203,8 +208,9 @@ func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 	}
 }
 
-// excess returns the milliunits by which the nodes' counts exceed burst + rate · (time since start), or 0. It includes only the
-// counts that began at or after the monotonic time start.
+// excess returns the milliunits that the nodes have admitted beyond b's rule in a period. The parameter start is the monotonic
+// time at which the period begins. The rule allows burst + rate · (time since start). A node is left out if it began to count
+// before start. The result is 0 if there is no excess.
 func excess(b *table.Bucket, start int64) int64 {
 	tk := b.Tokens
 	sum, end := int64(0), start

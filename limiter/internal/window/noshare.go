@@ -14,14 +14,16 @@ import (
 // least half of the limit is left, the client is not at fault. So the request waits for up to roster.LongWait, even if the peers
 // promptly deny the loan.
 
-// MaxHolderSilence is a duration in nanoseconds. A node without a share normally lets requests wait longer for a loan. It does
-// not if all nodes of the roster have been silent for this long.
+// MaxHolderSilence is the time, in nanoseconds, after which a node without a share considers a silent peer unreachable. Such a
+// node normally lets requests wait longer for a loan. It stops doing so if all nodes of the roster are unreachable.
 const MaxHolderSilence = int64(time.Second)
 
-// waitsWithoutShare reports whether a request should wait longer because this node has no share. It should if both of these
-// conditions hold:
+// waitsWithoutShare reports whether a request should wait longer for a loan because this node has no share. The parameter n is
+// the number of the current subwindow. The request should wait longer if all of these conditions hold:
 //
-//   - The roster did not list this node at the start of the current window, or does not list it in the current subwindow n.
+//   - This node holds no share now (neither its own nor an inherited one), or held none when the current window began.
+//   - This node has not spent more than it holds.
+//   - Some node of the roster has been heard from within MaxHolderSilence.
 //   - According to their gossip, the running nodes have at least half of the limit left, and enough for c.
 func (ws *Windows) waitsWithoutShare(
 	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,
@@ -31,8 +33,8 @@ func (ws *Windows) waitsWithoutShare(
 		return false // this node has a share (its own or an inherited one), or has already spent more than it holds
 	}
 	if !slices.ContainsFunc(r.Peers, func(p uint16) bool {
-		// HeardAt is 0 before a peer's first packet, and t.Mono is small just after this node's start. So a node that has just
-		// started does not treat its peers as silent.
+		// A node that has just started treats no peer as silent. HeardAt is 0 until the peer's first packet, and t.Mono also
+		// starts near 0, so their difference is small.
 		return t.Mono-ws.Peers.At(p).HeardAt.Load() < MaxHolderSilence
 	}) {
 		return false

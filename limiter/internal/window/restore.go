@@ -9,8 +9,9 @@ import (
 func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 	ws.Table = tb
 	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
-	// A sliding window can have records in two formats: by subwindow (r.Sliding), or the old format with one count for the whole
-	// window. Restore the subwindows first, because the old counts are merged into them.
+	// A sliding window's records can have two formats. The current one (r.Sliding is true) has a count for each subwindow. The
+	// old one has a single count for the whole window. Restore the current format first, because an old count is merged into the
+	// restored subwindows.
 	for _, sliding := range [...]bool{true, false} {
 		for _, r := range c.Restored {
 			if r.Sliding == sliding {
@@ -20,8 +21,9 @@ func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
 		}
 	}
 	for _, r := range c.Restored {
-		// A new bucket starts with the count of its overflow bucket. That count reaches the bucket's record only when the bucket
-		// spends in the window. So the restart may have lost the count, and it is copied again here.
+		// While memory was full, this client may have been counted in a shared overflow bucket. When the client got its own
+		// bucket, that count was copied into it, but only in memory. The copy is saved only once the bucket spends in the window.
+		// So the restart may have lost the copy. Make it again.
 		sh := &ws.Shards[rule.ShardOf(&r.ID)]
 		if b := sh.Get(&r.ID); b != nil {
 			ws.ChargeOverflow(sh, b)
@@ -48,13 +50,14 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		if b = sh.Overflows[r.ID]; b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
 		}
-		// If the records file was full, this overflow bucket's count may be too low. The node then cannot prove what it spent in
-		// the window.
+		// The records of windows that began by tb.LostThrough may be incomplete, for example because the file was full. This
+		// overflow bucket's count may then be too low. Mark the window as lost, so that the node has no share in it.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
 	} else if b = sh.Get(&r.ID); b == nil {
 		if b = sh.Add(&r.ID, r.Span, r.Alg); b == nil {
-			// The shard's index has rejected the ID, which happens only if IDs were crafted to collide. The record cannot be
-			// restored, so the node gives up its share in every window that begins up to the record's end.
+			// The shard's hash table has rejected the ID, which happens only if IDs were crafted to collide. So the spending in
+			// this record cannot be restored. To be safe, the node gives up its share in the record's windows and in all earlier
+			// ones.
 			tb.LostThrough = max(tb.LostThrough, g.Begin(r.N+table.RingLen*int64(rule.Bit(r.Sliding))))
 			return
 		}
@@ -73,7 +76,7 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		}
 		return
 	}
-	// Inexact makes the auditor skip these counters, because the record does not say under which limit they were spent.
+	// The record does not say which limit applied to this spending. So set the field Inexact, which makes the auditor skip it.
 	*b.Open(r.N) = table.Subwindow{
 		N: r.N, Used: r.Ceiling - r.Given, Given: r.Given, Received: r.Received, Slot: r.Slot, Lost: r.Lost, Inexact: true,
 	}
@@ -99,8 +102,8 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 		case table.CountLent:
 			w.Given += x
 		case table.CountBorrowed:
-			// Restore a loan only if no record of the window is missing, because a missing record might show that the loan was
-			// spent.
+			// Restore borrowed units only if all records of the window have survived. Otherwise a missing record might have shown
+			// that the units were spent, and the node would spend them twice.
 			if b.Grid().Aligned(w.N) > tb.LostThrough {
 				w.Received += x
 			}
@@ -108,9 +111,9 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 	}
 }
 
-// restoreWholeWindow restores a record in the old format, which has one count for a whole sliding window. Releases below level 4
-// (see docs/upgrade.md) wrote that format. The record does not say when its units were spent. So they count as late as possible:
-// in the last subwindow in which the node can have acted.
+// restoreWholeWindow restores a record in the old format, which has one count for a whole sliding window. Old releases wrote that
+// format (below level 4 in docs/upgrade.md). The record does not say in which subwindows its units were spent. To be safe, they
+// all count in the last subwindow in which the node may have spent them, so that they expire as late as possible.
 func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 	g := b.Grid()
 	n := g.Nearest(r.N, tb.History.Load().LatestWindow())
