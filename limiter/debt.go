@@ -11,7 +11,7 @@ import (
 // the limit. If the bucket cannot pay the whole cost now, the rest becomes a debt. All nodes then refuse the bucket's requests
 // until the debt is paid or the bucket is reset. A bucket with a limit of 0 keeps no debt, because it could never pay.
 //
-// The charge cannot be refunded. Spend may wait for loans from peers, several times as long as Take.
+// The charge cannot be refunded. Spend may borrow from peers several times, so it can block several times as long as Take.
 //
 // The verdict describes the bucket after the charge. Its outcome is Admitted if the cost was paid in full. Otherwise the outcome
 // is Refused, and the verdict says when a request of one unit will pass. After Close, the outcome is Undecided and nothing is
@@ -42,7 +42,8 @@ func (l *Limiter) debtLoop() {
 		sleep := l.collector.Collect()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
-			// Wake signals cannot shorten this first part of the pause, so a flood of new debts cannot keep the loop busy.
+			// Always sleep for MinCollectPause, even if a new debt arrives. Otherwise a flood of new debts would keep the loop
+			// busy.
 			select {
 			case <-l.stop:
 			case <-time.After(debt.MinCollectPause * time.Millisecond):

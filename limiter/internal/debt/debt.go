@@ -25,10 +25,10 @@ import (
 // whatever happens to a debt.
 //
 //   - The origin pays with ordinary requests to the ledger as units become available (collect.go).
-//   - The origin reports the debt to the other nodes in a note (packets.go). Every node admits a request only if the bucket can
-//     pay both the request and all debts.
-//   - If an origin is down or removed, it does not pay, and the units that are held back for it expire unused. Those units count
-//     as paid. Every node computes this by itself (debtShard.Owed), so a debt neither ends with its origin nor lasts forever.
+//   - The origin reports the debt to the other nodes (packets.go). Every node admits a request only if the bucket can pay
+//     both the request and all debts.
+//   - If the origin is down or removed, it does not pay. The other nodes still refuse requests, so the bucket's units go unused.
+//     Every node counts those units as payment (debtShard.Owed). So a debt outlives its origin, but does not last forever.
 //   - Every node keeps all debts that it knows in a file (file.go).
 
 // maxDebtWait bounds the retry delay in a verdict, in milliseconds. It is about 31 years.
@@ -39,7 +39,7 @@ const maxDebtWait = int64(1e12)
 type debt struct {
 	wire.DebtNote
 	Origin uint64 // the hash of the ID of the node that owes the debt
-	Inc    uint64 // the owing node's incarnation (process number) in the packet that reported the debt
+	Inc    uint64 // the number of the owing node's process that reported the debt; it rises with each restart
 	Seq    uint64 // the sequence number of the packet that reported the debt
 	slot   int    // the debt's index in debtShard.slots, which also determines its position in the file
 	due    int64  // the time of the next payment in Unix milliseconds; only the owing node uses it
@@ -67,7 +67,7 @@ type Debts struct {
 	used     atomic.Bool   // true once a debt has been added; until then, requests do not look at the shards
 	PerShard int           // the maximum number of debts in one shard
 	File     *DebtFile     // the file that stores the debts, or nil if the node keeps no files
-	Wake     chan struct{} // signals the collector's goroutine that a debt was added or raised
+	Wake     chan struct{} // signals the goroutine that pays debts, when a debt was added or raised
 	Evicted  atomic.Uint64 // counts the unpaid debts that were dropped for lack of space
 	Shards   [rule.ShardCount]debtShard
 }
@@ -192,9 +192,9 @@ func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *
 // Add creates and returns an empty debt in the bucket with the given ID. The parameter origin is the hash of the owing node's ID,
 // self is the hash of this node's ID, and mono is the monotonic time. The caller holds sh.mu.
 //
-// A node can store as many debts as buckets. If there is no space left, Add evicts another debt. The alternative, refusing
-// requests until there is space, would let an attacker block a policy for years with huge charges on invented keys. Add never
-// evicts this node's own unpaid debt for a peer's debt, and returns nil instead.
+// A node has room for as many debts as it has for buckets. If the room is used up, Add evicts another debt. Refusing requests
+// until there is room would be worse: an attacker could block a policy for years with huge charges on invented keys. Add never
+// evicts this node's own unpaid debt to store a peer's debt. It returns nil instead.
 func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono int64) *debt {
 	if ds.full(sh, &id) {
 		victim := ds.victim(sh, &id, self)
@@ -217,8 +217,9 @@ func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono 
 // Owed returns the units of d that are still unpaid at the Unix millisecond ms. The parameter generation is the serial number of
 // the bucket's last reset, which cancels older debts. The caller holds sh.mu.
 //
-// Units of the bucket that have expired unused count as payment, and are divided among its debts in proportion to their size.
-// For example, 20 expired units reduce debts of 30 and 10 to 15 and 5.
+// A debt shrinks even if its node does not pay: the units that the limit would have allowed since the time d.Idle count as
+// payment. They are divided among the bucket's debts in proportion to their size. For example, 20 such units reduce debts of 30
+// and 10 to 15 and 5.
 func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	if d.Generation < generation || d.Units == 0 {
 		return 0
@@ -243,9 +244,11 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 	return d.Units - rule.MulFloor(min(expired, all), d.Units, all)
 }
 
-// postpone delays the shrinking of the other debts in d's bucket. Debts shrink by themselves as the bucket's units expire unused.
-// But while d is being paid, its node takes all units, so none expire. The parameter idle is the end of that period, and ms is
-// the current time, both in Unix milliseconds. The caller holds sh.mu, and must call postpone before it changes d.Units.
+// postpone keeps the other debts in d's bucket from shrinking while d is being paid. Normally a debt shrinks by itself, because
+// the bucket's unused units count as payment. But the node that pays d takes all units, so none are unused.
+//
+// The parameter idle is the time until which that node has used up the bucket, and ms is the current time. Both are Unix
+// milliseconds. The caller holds sh.mu, and must call this method before it changes d.Units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
 	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
@@ -266,11 +269,11 @@ func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 // owing is the sum of all debts in one bucket.
 type owing struct {
 	units int64 // the total of the unpaid units
-	idle  int64 // payments of the debts use up the bucket until this time, in Unix milliseconds
+	idle  int64 // a time in Unix milliseconds; until then, payments on the debts have used up the bucket's units
 }
 
-// Owed returns the total of the debts in c's bucket at t. It also stores c.Rule in each of these debts, because the limit may
-// have changed since they arose.
+// Owed returns the total of the debts in c's bucket at the time t. It also updates the rule of each debt to c.Rule, because the
+// limit may have changed since the debt arose.
 func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	sh := co.Debts.Shard(&c.Bucket)
 	if sh.count.Load() == 0 || !rule.ValidCharge(c) || c.Rule.Limit == 0 {
@@ -309,8 +312,8 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	if v.Outcome == rule.Undecided || need <= most {
 		return v
 	}
-	// If a peer has paid a debt from the bucket and its gossip is late or lost, v shows units that no longer exist. So the wait
-	// also considers all.idle, the time until which the owing nodes have used up the bucket.
+	// The verdict v can be too optimistic: a peer may have spent the bucket's units on a debt, and its gossip may be late or
+	// lost. So the retry delay also uses the time all.idle, until which such payments have used up the bucket.
 	wait := all.idle - t.Millis
 	switch s := rule.SpanOf(c.Rule.Window); c.Rule.Algorithm {
 	case rule.FixedWindow:

@@ -54,9 +54,9 @@ func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
 // Take applies either all of the charges or none, and fills verdicts. It adds the packets to send to out.
 //
-// The parameter w holds the state of a request that may wait, or is nil. If such a request lacks units and the peers have
-// reported enough to spare, Take asks for a loan. It queues w at the first bucket that lacks units, and the result pending is
-// true. The caller must call Take again when w is woken, or after the duration w.Pause(). To give up, the caller calls
+// The parameter w holds the request's waiting state, or is nil if the request may not wait. If this node lacks units and the
+// peers have reported enough to spare, Take asks for a loan. It then queues w at the first bucket that lacks units, and returns
+// pending = true. The caller must call Take again when w is woken, or after the duration w.Pause(). To give up, the caller calls
 // CancelWait, and then calls Take a last time with a nil w.
 //
 // If w.Probe is true, Take only reports whether the request would wait, and never queues or modifies w. Only such a waiter may be
@@ -83,8 +83,8 @@ func (l *Ledger) takeLocked(
 		l.Advance(sh, t.Millis)
 		closed = closed || sh.Closed
 	}
-	// Keep the waiting request w queued until the shards are locked. Otherwise a peer could borrow the units that arrived for w,
-	// before w spends them.
+	// Remove the waiting request w from its queue only now, with the shards locked. While w is queued, the units that arrived for
+	// it are reserved. If it left the queue earlier, a peer could borrow them before w spends them.
 	if w != nil && w.On != nil {
 		w.On.DropWaiter(w)
 	}
@@ -151,8 +151,8 @@ func (l *Ledger) decide(
 			}
 		}
 	}
-	// Cache each bucket's spare units (its headroom) for the next requests. Skip this if the decision has produced a packet. The
-	// packet may give units away, so the count of spare units could be too high.
+	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if
+	// the decision has produced a packet. The packet may give units away, which would make the cached number too high.
 	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
 		l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
 	}
@@ -195,8 +195,8 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		}
 		sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
-		// A client that is counted in an overflow bucket gets no refund. The lookup before the check of sh.Closed is safe: in a
-		// closed shard, BucketOf does not read the unmapped records file.
+		// A client that is counted in an overflow bucket gets no refund. It is safe to call BucketOf before checking sh.Closed.
+		// The records file of a closed shard is no longer mapped, but BucketOf does not read it then.
 		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
 		}

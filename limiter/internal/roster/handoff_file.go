@@ -12,13 +12,14 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// A handoff has the same format on its way to the heir and in the heir's file. Integers are little endian, and the numbers in
-// parentheses are sizes in bytes.
+// A handoff has the same format on its way to the heir and in the heir's file. It holds one list of spending for the leaving
+// node, and one for each removed node whose share that node had inherited. Integers are little endian, and the numbers in
+// parentheses are sizes in bytes. Capitalized names are fields of HandoffList and HandoffEntry, which explain them.
 //
 //	handoff  magic (8) · number of lists (2) · lists
-//	list     length of the leaver's ID (1) · ID · lost through (8) · ended (8) · slack (8) · blocks
+//	list     length of the node's ID (1) · the node's ID · LostThrough (8) · Ended (8) · Slack (8) · blocks
 //	block    number of entries (4) · entries; an empty block ends the list
-//	entry    bucket ID (16) · subwindow number (8) · used (8) · net (8) · limit (8) · window length in seconds (4) ·
+//	entry    bucket ID (16) · subwindow number (8) · Used (8) · Net (8) · Limit (8) · window length in seconds (4) ·
 //	         algorithm (1) · flags (1) · zero (2)
 //
 // A handoff is identified by the SHA-256 of all its bytes. The log entry that hands the shares to the heir contains that hash.
@@ -28,7 +29,7 @@ const (
 	HandoffMagic = "SLLEAVE1"
 	// entryLen is the size of an entry in bytes.
 	entryLen = 56
-	// MaxLists is the maximum number of lists in one handoff.
+	// MaxLists is the maximum number of lists in one handoff. Each list holds the spending of one removed node.
 	MaxLists = 256
 	// blockEntries is the maximum number of entries in a block. It bounds the buffer that writing a list needs.
 	blockEntries = 4096
@@ -36,17 +37,17 @@ const (
 	// These are the bits of an entry's flags.
 	entryOverflow  = 1
 	entryLost      = 2
-	entrySubwindow = 4 // the entry's number counts subwindows of a sliding window, not whole windows
+	entrySubwindow = 4 // the entry is for one subwindow of a sliding window, so HandoffEntry.N is a subwindow's number
 )
 
-// Bequest describes a handoff, which is a leaving node's list of what it has spent. Its values go to the heir, and into the log
-// entry for the removal (rule.Leave).
+// Bequest is the summary of a handoff, in which a leaving node lists what it has spent. The summary is sent to the heir. It also
+// supplies the values for the log entry that removes the node (rule.Leave).
 type Bequest struct {
 	List       [32]byte // the SHA-256 of the handoff
-	MarkMillis int64    // the leaving node's high-water mark in Unix milliseconds, for Leave.MarkMillis
-	// Applied is the log index of the latest node removal known when the handoff was written. If a later removal has made this
-	// node an heir, the handoff lacks the newly inherited counts. In that case the log must refuse the handoff, and the node must
-	// write it again.
+	MarkMillis int64    // the leaving node's high-water mark in Unix milliseconds; it acted in no window that begins later
+	// Applied is the log index of the latest node removal that the leaving node knew when it wrote the handoff. A later removal
+	// may make the leaving node itself an heir. Its handoff then lacks the counts that it has just inherited. So the log must
+	// refuse the handoff, and the node must write a new one.
 	Applied uint64
 	// Bytes is the size of the handoff.
 	Bytes int64
@@ -196,8 +197,8 @@ func (in *listReader) bytes(n int) []byte {
 
 func (in *listReader) int64() int64 { return int64(binary.LittleEndian.Uint64(in.bytes(8))) }
 
-// fail returns the error for a handoff that cannot be read. That is the reader's I/O error, if there was one other than an early
-// end. Otherwise the error wraps rule.ErrBequest, and names the malformed part (the parameter what).
+// fail returns the error for a handoff that cannot be read. If an I/O error occurred, it returns that error. If the handoff is
+// malformed or ends too early, it returns an error that wraps rule.ErrBequest. The parameter what names the faulty part.
 func (in *listReader) fail(what string) error {
 	if in.err != nil && !errors.Is(in.err, io.EOF) && !errors.Is(in.err, io.ErrUnexpectedEOF) {
 		return in.err

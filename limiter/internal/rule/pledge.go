@@ -17,8 +17,8 @@ type Pledge struct {
 // UntilMillis returns when p expires, in Unix milliseconds. The log may drop p once the horizon has passed that time.
 func (p Pledge) UntilMillis() int64 { return PledgedUntil(SpanOf(p.Window), p.Number) }
 
-// PledgedUntil returns the time, in Unix milliseconds, until which the log must keep pledges for window n. The result does not
-// depend on the node's time-zone table.
+// PledgedUntil returns the time, in Unix milliseconds, until which the log must keep the pledges for window n. That is one window
+// length plus two days after the window's end. All nodes compute the same time, even if their time zone databases differ.
 func PledgedUntil(w Span, n int64) int64 { return w.Begin(n+1) + w.Length() + 2*DayMillis }
 
 // ValidPledge reports whether p is for a valid window that needs pledges.

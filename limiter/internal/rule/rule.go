@@ -14,8 +14,8 @@ type Algorithm uint8
 const (
 	// FixedWindow admits at most Limit units in each interval [n·Window, (n+1)·Window) of Unix time.
 	FixedWindow Algorithm = 1
-	// SlidingWindow admits at most Limit units in any 16 consecutive sixteenths of the window. It never refuses a client that
-	// sends at most Limit units in every period of Window seconds.
+	// SlidingWindow divides time into subwindows of Window/16 seconds, and admits at most Limit units in any 16 consecutive
+	// subwindows. It never refuses a client that sends at most Limit units in every period of Window seconds.
 	SlidingWindow Algorithm = 2
 	// TokenBucket holds Burst units when it is full, and refills at an even rate of Limit units per Window seconds. It admits
 	// at most Burst + Limit · t / Window units in any period of t seconds.
@@ -51,14 +51,16 @@ func TicketOf(c *Charge) *Ticket { return &c.ticket }
 type Ticket struct {
 	// ID is the bucket's ID at the time of the decision. It differs from Charge.Bucket if the bucket was reset.
 	ID BucketID
-	// Charged tells where the cost was charged, or is 0 if it was not charged. For a window, it is the subwindow's number plus 1.
-	// For a token bucket, it is the bucket's serial number (table.Tokens.Birth). So even a late Refund finds the right counter.
-	// Refund sets Charged to 0, so a second Refund of the same Charge does nothing.
+	// The field Charged identifies the counter that paid the cost, so that even a late Refund finds it. For a window, the value
+	// is the subwindow's number plus 1. For a token bucket, it is the bucket's serial number (table.Tokens.Birth). The value 0
+	// means that nothing is charged. Refund sets it to 0, so a second Refund of the same Charge does nothing.
 	Charged int64
-	// RefundUntil caps the refund of a token bucket's charge. The bucket keeps a running total of its refill, in milliunits
-	// (table.Tokens.Filled). RefundUntil is the total at which the bucket is full again after this charge. Suppose that a charge
-	// takes 5 tokens from a full bucket, and 3 are refilled. A refund then returns only 2, because without the charge the bucket
-	// would have had no space for those 3.
+	// RefundUntil keeps a refund from returning tokens that the refill has already replaced. Suppose that a charge takes 5 tokens
+	// from a full bucket, and 3 are refilled. A refund then returns only 2, because without the charge the bucket would have had
+	// no space for those 3.
+	//
+	// The bucket keeps a running total of its refill, in milliunits (table.Tokens.Filled). RefundUntil is the value that this
+	// total will have when the bucket is full again after the charge.
 	RefundUntil int64
 	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
 	Spare int64
@@ -73,7 +75,7 @@ const (
 	// Refused means that at least one limit is exhausted. Nothing was charged.
 	Refused Outcome = 2
 	// Undecided means that this node cannot decide now without the risk of exceeding the limit. Nothing was charged, and the
-	// caller should answer with 503. [ReasonMark] and the reasons after it list the causes.
+	// caller should answer with 503. The [Reason] constants from [ReasonMark] on list the possible causes.
 	Undecided Outcome = 3
 )
 

@@ -7,56 +7,58 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// This is the packed form of a token bucket, in the notation of packed.go. A token bucket has no slot in the records file, so its
-// packed form always contains the ID. Capitalized names are fields of Tokens, TokenLoans, Lease and Level.
+// An idle token bucket is packed: it is serialized into a few bytes to save memory. The format follows. "·" separates fields, "|"
+// combines bits, and a number in parentheses is a size in bytes. Other integers are varints (see packed.go). Capitalized names
+// are fields of the structs Tokens, TokenLoans, Lease and Level, which tokens.go explains. Unlike a window, a token bucket has no
+// slot in the records file that could supply its ID, so the ID is always stored.
 //
 //	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent (1) · ID (16) · window length in seconds ·
-//	        the rest only with tokensHeld:
+//	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
-//	        each if the flags require it: Highest · At − SpentAt and SpentLimit · Generation ·
-//	        Counted and its age in milliseconds · FailedBorrows (1) and YieldTo − At ·
-//	        number of leases given out, and each lease ·
+//	        without tokHighest: Highest · with tokensSpent but without tokSpentNow: At − SpentAt and SpentLimit ·
+//	        with tokGeneration: Generation · with tokCounted: Counted and At − CountFrom in milliseconds ·
+//	        with tokensLost: FailedBorrows (1) and YieldTo − At · with tokensLent: number of leases given out, and each lease ·
 //	        always: each peer
 //	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
 //	        with levelHeard: Content · Heard, in milliseconds after the previous peer's Heard or after At · Inc · Seq ·
 //	        with levelServed: Seq − ServedSeq · ServedInc, unless levelServedInc is set ·
 //	        with levelDenied: Denied (1) ·
-//	        with levelCounted: Counted · its age in milliseconds
+//	        with levelCounted: Counted · Heard − CountFrom in milliseconds
 //
 // The format has no place for leases that this node has borrowed, because the node returns them in the next gossip interval.
 
-// These flags share the first byte of a packed token bucket with the algorithm.
+// The first byte of a packed (serialized) token bucket holds the algorithm's number and these flags.
 const (
-	tokensLost  = 0x08 // TokenLoans.FailedBorrows is not 0.
-	tokensHeld  = 0x20 // Bucket.Tokens is not nil.
-	tokensSpent = 0x40 // Tokens.Spent is true.
-	tokensLent  = 0x80 // TokenLoans.Out is not empty.
+	tokensLost  = 0x08 // The node's last attempt to borrow failed (TokenLoans.FailedBorrows is not 0).
+	tokensHeld  = 0x20 // The bucket has a token state (Bucket.Tokens is not nil).
+	tokensSpent = 0x40 // The bucket may not have refilled since it last spent or lent (Tokens.Spent is true).
+	tokensLent  = 0x80 // The node has lent tokens to peers (TokenLoans.Out is not empty).
 )
 
 // These constants describe the flag byte that follows the window length in a packed token bucket.
 const (
-	tokBurst      = 1 << 0 // Burst equals Limit, and is omitted.
-	tokHighest    = 1 << 1 // Highest equals Burst, and is omitted.
-	tokSpentNow   = 1 << 2 // SpentAt equals At and SpentLimit equals Limit, so both are omitted.
-	tokGeneration = 1 << 3 // Generation is not 0.
-	tokCounted    = 1 << 4 // Counted is not 0, or CountFrom is in the future.
-	tokPeers      = 5      // The number of peers is shifted left by this many bits.
-	manyPeers     = 7      // This value in a three-bit field means that the real number follows as a varint.
+	tokBurst      = 1 << 0 // The burst equals the limit, so Tokens.Burst is omitted.
+	tokHighest    = 1 << 1 // The highest recent burst is the current one, so Tokens.Highest is omitted.
+	tokSpentNow   = 1 << 2 // Tokens.SpentAt and Tokens.SpentLimit are omitted, because they equal Tokens.At and Tokens.Limit.
+	tokGeneration = 1 << 3 // The bucket was emptied after a reset (Tokens.Generation is not 0).
+	tokCounted    = 1 << 4 // The count of admissions for the auditor (Tokens.Counted) is stored: it is not 0, or is suspended.
+	tokPeers      = 5      // The number of peers is stored above the flags, shifted left by this many bits.
+	manyPeers     = 7      // Three bits hold a number of peers or a peer's number. 7 means that it follows as a varint.
 )
 
 // These constants describe the first byte of a packed Level (a peer's report on a token bucket).
 const (
 	levelHeard     = 1 << 0 // The peer has reported its tokens.
 	levelServed    = 1 << 1 // This node has answered a request for a lease from the peer.
-	levelServedInc = 1 << 2 // ServedInc equals Inc, and is omitted.
-	levelDenied    = 1 << 3 // Denied is not 0.
-	levelCounted   = 1 << 4 // Counted is not 0.
-	levelPeer      = 5      // The peer's number is shifted left by this many bits.
+	levelServedInc = 1 << 2 // One process of the peer sent both its report and its request, so Level.ServedInc is omitted.
+	levelDenied    = 1 << 3 // The peer denied the last request for a lease (Level.Denied is not 0).
+	levelCounted   = 1 << 4 // The peer has reported admissions for the auditor (Level.Counted is not 0).
+	levelPeer      = 5      // The peer's number is stored above the flags, shifted left by this many bits.
 )
 
-// MakeTokens sets b.Tokens to an empty token state and returns it. It reuses b.Spare if possible.
+// MakeTokens sets b.Tokens to an empty state and returns it. To save an allocation, it reuses the struct in b.Spare, if any.
 func (b *Bucket) MakeTokens() *Tokens {
 	tk := b.Spare
 	if tk == nil {
@@ -71,8 +73,7 @@ func (b *Bucket) MakeTokens() *Tokens {
 	return tk
 }
 
-// TokenMemory returns the Tokens struct that b has allocated, whether it is in use or spare. It returns nil if b has no such
-// struct.
+// TokenMemory returns the Tokens struct that b has allocated: b.Tokens if it is in use, otherwise b.Spare, which may be nil.
 func (b *Bucket) TokenMemory() *Tokens {
 	if b.Tokens != nil {
 		return b.Tokens
@@ -186,9 +187,10 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendMissing appends tk.Missing, this node's capacity minus its tokens, to p. The capacity is usually the burst divided by the
-// number of nodes, so it is enough to store that number. For up to 127 nodes this takes one byte: the number <<1, plus 1 if the
-// capacity was rounded up. In all other cases, appendMissing appends a zero byte and the amount.
+// appendMissing appends tk.Missing to p. That field is the amount of tokens that this node's portion of the bucket lacks to be
+// full. It can be computed from the portion's capacity, which is usually the burst divided by the number of nodes. So for up to
+// 127 nodes, one byte is enough: the number of nodes <<1, plus 1 if the division was rounded up. In all other cases,
+// appendMissing appends a zero byte and then the amount.
 func appendMissing(p []byte, tk *Tokens) []byte {
 	if n := tk.nodes(); n != 0 {
 		roundedUp := tk.Content + tk.Missing - tk.Burst*rule.Unit/n
@@ -197,8 +199,8 @@ func appendMissing(p []byte, tk *Tokens) []byte {
 	return appendMilliunits(append(p, 0), tk.Missing)
 }
 
-// nodes infers the number of nodes from this node's capacity: a capacity of 25 with a burst of 100 gives 4. It returns 0 if no
-// number up to 127 fits.
+// nodes infers how many nodes divide the burst. If this node can hold 25 tokens of a burst of 100, the result is 4. The result is
+// 0 if no number up to 127 fits.
 func (tk *Tokens) nodes() int64 {
 	burst := tk.Burst * rule.Unit
 	if capacity := tk.Content + tk.Missing; capacity > 0 {
@@ -226,8 +228,8 @@ func appendLoan(p []byte, o *Lease, at int64) []byte {
 	return binary.AppendUvarint(p, uint64(o.Peer))
 }
 
-// appendLevel appends the packed form of a peer's report k to p. The report's arrival time is stored relative to the parameter
-// before, which is in monotonic milliseconds.
+// appendLevel serializes k, a peer's report on its tokens, and appends it to p. The report's arrival time is stored as an offset
+// from a base time. The parameter before is that base, in monotonic milliseconds.
 func appendLevel(p []byte, k *Level, before int64) []byte {
 	var flags byte
 	if k.Seq != 0 || k.Inc != 0 {
@@ -271,8 +273,8 @@ func appendLevel(p []byte, k *Level, before int64) []byte {
 	return p
 }
 
-// unpackTokens decodes the fields of a token bucket that follow the ID and the window length. kind is the packed form's first
-// byte.
+// unpackTokens decodes a serialized token bucket into b. The caller has already read the ID, the window length and the first
+// byte, which it passes as the parameter kind.
 func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	if kind&tokensHeld == 0 {
 		return

@@ -7,7 +7,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// PledgeKey identifies the window that a pledge applies to, by the bucket's ID and the window's length and number.
+// PledgeKey identifies what a pledge is for: one bucket (ID), a kind of calendar window (Span), and that window's number (N).
 type PledgeKey struct {
 	ID   rule.BucketID
 	Span rule.Span
@@ -21,7 +21,7 @@ type Pledge struct {
 	Held int64
 	// Wanted is the highest pledge that this node has tried to make, in milliunits. If it is above Held, a commit is pending.
 	Wanted int64
-	// Step is the margin that the last requested pledge added to the node's need, in milliunits.
+	// Step is the number of milliunits by which the last requested pledge exceeded what the node needed at that time.
 	Step int64
 	// At is when a pledge was last requested or committed, in monotonic nanoseconds.
 	At int64
@@ -31,10 +31,10 @@ type Pledge struct {
 type PledgeBook struct {
 	// On is true if pledges are enabled.
 	On bool
-	// Used is true once a client or a borrowing peer has referred to a window that needs pledges.
+	// Used is true once this node has tried to spend or lend in any window that needs pledges.
 	Used atomic.Bool
-	// Resumed is the time up to which expired pledges may have been deleted, in Unix milliseconds. For the windows of such
-	// pledges, a missing pledge proves nothing. Resumed is 0 until the pledges of this node's earlier processes are loaded.
+	// Resumed is a time in Unix milliseconds. Pledges that expired by then may have been deleted. So if such an old window has no
+	// pledge, the node may still have spent in it. Resumed is 0 until the node has loaded its pledges after a start.
 	Resumed atomic.Int64
 	// Ready signals that Queue has grown. It has a buffer of 1.
 	Ready chan struct{}
@@ -43,7 +43,7 @@ type PledgeBook struct {
 	Mu sync.Mutex
 	// Queue holds the windows whose pledges wait to be committed.
 	Queue []PledgeKey
-	// SweptAt is the horizon at the last deletion of expired pledges from the shards, in Unix milliseconds.
+	// SweptAt is the value that the horizon had when expired pledges were last deleted, in Unix milliseconds.
 	SweptAt int64
 }
 

@@ -21,8 +21,8 @@ const (
 	// borrowTrips is the number of round trips for which a request waits for a loan on a slow network. Borrowing the last units
 	// can take this many round trips while several nodes compete for them.
 	borrowTrips = 9
-	// subwindowTrips is the number of round trips after which a long-waiting request may move on to the next subwindow. Moving
-	// sooner would abandon loans that are merely slow.
+	// subwindowTrips is the number of round trips that a request with an extended wait spends on borrowing in one subwindow. Then
+	// it may try the next subwindow (see Stuck). With fewer trips, it would give up on loans that are merely slow.
 	subwindowTrips = 5
 	// maxRounds limits how often a waiting request asks the peers again immediately after an answer. After that many rounds, it
 	// asks only when its timer fires.
@@ -38,22 +38,22 @@ type waitTimer struct {
 	retriedAt int64
 	// total is how long the request has waited altogether.
 	total int64
-	// prompt is the time waited while the peers answered promptly. The request gives up when this time reaches 18 ms, or more on
-	// a slow network. It starts again at 0 whenever the wait is extended, for example because an answer is overdue.
+	// The field prompt is the time waited while the peers answered promptly. The request gives up when this time reaches 18 ms,
+	// or more on a slow network. Extending the wait, for example because an answer is overdue, resets this time to 0.
 	prompt int64
-	// Borrowed is this request's portion of the node's new leases, in milliunits. It starts again at 0 when the wait is extended.
+	// Borrowed is the milliunits of tokens that the node has borrowed for this request. Extending the wait resets it to 0.
 	Borrowed int64
-	// overdueAt is the latest time at which an answer for one of the request's buckets was found overdue. Each try updates it.
+	// overdueAt is when a peer's answer for one of the request's buckets was last found overdue, as of the previous try.
 	overdueAt int64
-	// Trips counts the consecutive round trips that the request has waited in its current subwindow.
+	// Trips counts the round trips to peers that the request has waited for in its current subwindow.
 	Trips int
-	// tripFrom is this node's sequence number when Trips last rose. Only the answer to a later message counts as a new round
-	// trip.
+	// tripFrom is the sequence number of the last message that this node had sent when Trips was last incremented. Only the
+	// answer to a later message counts as a new round trip.
 	tripFrom uint64
 	// NowMillis is the wall clock at the current retry, in Unix milliseconds. It is 0 during the first try.
 	NowMillis int64
-	// trip is the longest round trip among the answers that were not overdue. It is atomic because the waiting request reads it
-	// without the shard's lock.
+	// The field trip is the longest time that a peer took to answer, not counting overdue answers. It is atomic because the
+	// waiting request reads it without the shard's lock.
 	trip atomic.Int64
 }
 
@@ -80,8 +80,8 @@ func (w *Waiter) MayAsk() bool { return w.Rounds < maxRounds || !w.Woken }
 // short returns the number of nanoseconds for which the request waits if no answer is overdue.
 func (p *waitTimer) short() int64 { return max(shortWait, borrowTrips*p.trip.Load()) }
 
-// Pause returns the nanoseconds until the request's next retry, or 0 if the request must stop waiting. Each retry asks the peers
-// again, so the pauses grow during an extended wait, to save packets.
+// Pause returns the nanoseconds until the request's next retry, or 0 if the request must stop waiting. Each retry sends packets
+// to the peers. To save packets, the pauses grow longer if the wait is extended.
 func (p *waitTimer) Pause() int64 {
 	next := min(AskAgainNanos, p.short()-p.prompt)
 	if p.prompt == 0 {
@@ -97,40 +97,45 @@ func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
 	}
 }
 
-// AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. A waiting request could
-// otherwise overlook the delay: at each retry it sees only unanswered messages, and a resent message does not look old.
+// AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. Overdue alone could miss the
+// delay, because it is called only for a message that has been unanswered for too long. Resending a message restarts that time.
 func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
 	if b.Ask.Queued > 0 && tb.Disabled&(rule.AwaitOverdue|rule.NoteLateAnswers) == 0 {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
 
-// AnsweredAfter records that a peer answered for b in time, after a round trip of trip nanoseconds. On a slow network, this lets
-// b's waiting requests wait for nine round trips: 45 ms instead of 18 ms if a trip takes 5 ms. The longer wait applies only if
-// the client seems to stay within its limit.
+// AnsweredAfter records how long a peer took for a timely answer about b. The parameter trip is that round trip in nanoseconds.
+// On a slow network, b's requests may then wait for nine round trips: 45 ms instead of 18 ms if a round trip takes 5 ms. They get
+// the longer wait only if the client seems to stay within its limit.
 func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
 	if borrowTrips*trip <= shortWait || tb.Disabled&rule.AwaitRoundTrips != 0 || !tb.WithinLimit(b, t) {
 		return
 	}
 	if b.Tokens != nil && b.Tokens.Content < b.Ask.Waiting/4 {
-		return // The node has under a quarter of what it needs. If all nodes are out of tokens, waiting only costs packets.
+		// The node has less than a quarter of the tokens that its waiting requests need. All nodes may be out of tokens, and then
+		// a longer wait would only cost packets.
+		return
 	}
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		w.trip.Store(max(w.trip.Load(), trip))
 	}
 }
 
-// NoteBorrowed credits each of b's waiting requests with an equal part of a new lease. The parameter lent is in milliunits. If a
-// request has received half of its cost when its wait runs out, the wait starts again. Tokens count again if the node passes them
-// to a competing node and borrows them back. So while nodes compete, only the overall limit of half a second ends the wait.
+// NoteBorrowed records that the node has borrowed tokens for b. The parameter lent is their amount in milliunits. Each waiting
+// request is credited with an equal part. If a request has been credited with half of its cost when its wait runs out, it is
+// making progress, so its wait starts again.
+//
+// Competing nodes may pass the same tokens back and forth, and the tokens are credited each time. Such a wait ends only at the
+// overall limit of half a second.
 func (b *Bucket) NoteBorrowed(lent int64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		w.Borrowed += lent / int64(b.Ask.Queued)
 	}
 }
 
-// CountTrip counts a peer's answer as a round trip for the requests that wait in subwindow n. The parameter askSeq is the
-// sequence number of the answered message. Messages that were in flight at the same time count as one round trip.
+// CountTrip records a peer's answer: it increments the field Trips of the requests that wait in subwindow n. The parameter askSeq
+// is the sequence number of the answered message. Messages that were in flight at the same time count as one round trip.
 func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		if w.Subwindow == n && askSeq > w.tripFrom {
@@ -139,8 +144,8 @@ func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 	}
 }
 
-// Stuck reports whether the request should give up on its current subwindow and try a later one. It should once it has used half
-// of its waiting time, and the peers have answered without lending enough.
+// Stuck reports whether the request should stop borrowing in its current subwindow and try the next one. This is so once half of
+// its waiting time has passed, if the peers have answered but have not lent enough.
 func (p *waitTimer) Stuck() bool {
 	return p.prompt >= p.short()/2 && p.Trips > 0 || p.total >= roster.LongWait/2 && p.Trips >= subwindowTrips
 }
@@ -148,7 +153,7 @@ func (p *waitTimer) Stuck() bool {
 // ask holds a bucket's borrowing state: the requests that wait for a loan, and the timers that limit how often the node asks its
 // peers. Times are in monotonic nanoseconds.
 type ask struct {
-	// BackoffUntil is the earliest time at which the node may next borrow in advance, before a request has to wait.
+	// BackoffUntil is the time before which the node borrows only for waiting requests, and not in advance.
 	BackoffUntil int64
 	// Waiting is the total cost of the waiting requests, in milliunits.
 	Waiting int64
@@ -166,11 +171,12 @@ type ask struct {
 	// FailedSearches counts the consecutive searches that brought nothing. A search asks all peers for a loan. It is made when
 	// the cluster seems to have free units, but no peer reports any (see window/stranded.go).
 	FailedSearches uint8
-	// SearchedAt is when the node last asked all peers in search of unreported free units.
+	// SearchedAt is the time of the last search, in which the node asked all peers for a loan.
 	SearchedAt int64
-	// SearchFrom is the earliest time at which the node may again ask all peers in search of unreported free units.
+	// SearchFrom is the earliest time for the next search, in which the node asks all peers for a loan.
 	SearchFrom int64
-	// RepeatFrom is the earliest time at which this node may again resend its loan totals to a peer that searches for lost units.
+	// RepeatFrom is the earliest time at which this node may resend the totals of its loans. It resends them when a peer searches
+	// for free units, in case a packet with a loan was lost.
 	RepeatFrom int64
 }
 
@@ -192,8 +198,8 @@ type Waiter struct {
 	Cost int64
 	// Subwindow is the number of the subwindow in which the request waits.
 	Subwindow int64
-	// Millis is the time at which the request counts, in Unix milliseconds. It is the arrival time, unless the request has moved
-	// on to a later subwindow while waiting.
+	// Millis is the time, in Unix milliseconds, that selects the subwindow to which the request is charged. It is the request's
+	// arrival time, unless the request has moved on to a later subwindow while waiting.
 	Millis int64
 	// Rounds counts the tries in which the request has asked peers for a loan.
 	Rounds int

@@ -7,16 +7,18 @@ import (
 )
 
 const (
-	// maxPhases is the number of phases (periods with unchanged rosters) that a node remembers. Its earlier shares are unknown,
-	// so buckets count as empty when the oldest remembered phase begins, unless that phase is marked as starting full.
+	// maxPhases is the number of phases that a node remembers. A phase is a period with unchanged rosters. The node does not know
+	// its shares before the oldest remembered phase. So it assumes that its buckets were empty when that phase began, unless the
+	// phase's field Full is set.
 	maxPhases = 8
-	// stepBack is the largest backward step of the wall clock, in milliseconds, that does not make the node look up its rosters
-	// again. Small steps are normal, because a goroutine may use a clock reading some time after taking it.
+	// stepBack is how far the wall clock may go back, in milliseconds, before the node checks again which rosters are in force.
+	// Small backward steps are normal, because one goroutine may use an older clock reading than another has just used.
 	stepBack = int64(500)
 )
 
-// Restore initializes bs when the node starts. After a restart, peers may still hold leases from the previous process, so the
-// node holds no tokens until those have ended. It then starts with only the tokens that its token file proves unspent.
+// Restore initializes bs when the node starts. After a restart, peers may still hold tokens that the previous process lent them.
+// So the node's buckets stay empty until those leases have ended. Then each bucket gets only the tokens that are provably
+// unspent, according to the file in which the node records its token buckets.
 func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Table, bs.TokenFile = tb, c.Tokens
 	mono := c.StartMono
@@ -28,14 +30,15 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
 
-// pauseMillis returns the number of milliseconds after a roster change for which both the old and the new roster are in force.
-// During this pause, a node holds the smaller of its two shares. The pause covers the allowed difference between clocks plus the
-// duration of a lease.
+// pauseMillis returns the length of the transition after a roster change, in milliseconds. During the transition, both the old
+// and the new roster are in force, and a node holds the smaller of its two shares. The length is the allowed difference between
+// clocks plus the duration of a lease.
 //
-// Proof that the limit holds: each node keeps within its share under every roster of the last pauseMillis on its own clock. The
-// clocks differ by less than the pause, so these periods overlap. For example, with a pause of 3 s, clocks that show 10 and 11
-// cover 7 to 10 and 8 to 11. The periods also overlapped when the active leases were given. So all nodes keep within one common
-// roster, whose shares add up to the limit.
+// Proof that the limit holds: each node looks back by this length on its own clock, and keeps within its share under every roster
+// of that period. The clocks differ by less than this length, so the periods of all nodes overlap. For example, with a length of
+// 3 s, a node whose clock shows 10 looks back to 7, and a node at 11 looks back to 8. Both obey the roster of second 9. The
+// length includes a lease's duration, so the overlap also holds for the moments at which the active leases were given. So all
+// nodes obey one common roster, whose shares add up to the limit.
 //
 // A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides nothing beyond its
 // horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
@@ -71,8 +74,9 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	}
 }
 
-// nextPhase returns an updated copy of p, the node's list of phases (periods with unchanged rosters), for the time t. The copy
-// ends with a new phase if v shows a change in the rosters in force, or in the shares inherited from removed nodes.
+// nextPhase returns a copy of p that is up to date at the time t. The parameter p lists the node's phases, the periods with
+// unchanged rosters. The copy gets a new phase if the rosters in force have changed, or the shares that the node has inherited
+// from removed nodes.
 func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
 	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
@@ -112,8 +116,9 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 		// spent, so its buckets start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
 	case p.Last != 0:
-		// The node may have missed roster changes since it last checked. So add a phase for the gap, in which the node holds its
-		// smallest share under all rosters since that check. If v no longer has them all, the node holds no share in that phase.
+		// Rosters may have come and gone since the node last checked. To be safe, first add a phase (a period with fixed shares)
+		// that gives the node its smallest share under any roster since that check. If some of those rosters are no longer known,
+		// that phase gives it no share.
 		before := indexOfRoster(v, p.First-1)
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})

@@ -6,11 +6,12 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// addOtherID completes s, the usage around subwindow n, for a bucket that was reset.
+// addOtherID adds to s the usage that a reset bucket has under its other ID. The parameter s holds b's usage in all windows that
+// contain subwindow n.
 //
-// A reset moves a bucket to a temporary ID, and later the bucket returns to its original ID. A sliding window that spans the
-// return has counters under both IDs. b has one of them, and addOtherID adds the usage under the other. It adds only the
-// subwindows from the time when the bucket used that other ID.
+// A reset moves a bucket to a temporary ID, and later the bucket returns to its original ID. If it returns in the middle of a
+// sliding window, that window has counters under both IDs, but b holds only those of one ID. Of the other ID's counters,
+// addOtherID adds the subwindows during which that ID was in use.
 func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	id, ok := table.OtherID(v, b)
 	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {
@@ -37,7 +38,7 @@ func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.Vi
 		}
 		s.used[i] += other.used[i]
 		if other.net[i] > 0 && ws.Disabled&rule.LoanUnderItsName == 0 {
-			s.net[i] = max(s.net[i], 0) // an unused loan under one ID must not pay for usage under the other
+			s.net[i] = max(s.net[i], 0) // a negative value is an unused loan, which must not offset the other ID's usage
 		}
 		s.net[i] += max(other.net[i], 0)
 		s.foreign = true

@@ -6,8 +6,9 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// eachInherited calls visit for each subwindow of b that a removed node's handoff lists, and passes the handoff's entry. It
-// covers all windows that contain subwindow n. If b has no entry for a subwindow, the entry of b's overflow bucket is used.
+// eachInherited calls visit for each count that a removed node has handed over for b. It visits the subwindows of all windows
+// that contain subwindow n, each at most once. If the handoff has no entry for b in a subwindow, visit gets the entry of b's
+// overflow bucket, if there is one.
 func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry)) {
 	g := b.Grid()
 	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
@@ -29,17 +30,20 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 	}
 }
 
-// inherits reports whether this node may use the share of the removed node v.InheritedLeaves[k] for b in subwindow n. The share
-// may have passed through several heirs. Each earlier holder must have handed over its counts for all windows that contain n.
-// Otherwise that holder may have spent the whole share.
+// inherits reports whether this node may spend a removed node's share of b in subwindow n. The parameter k is that node's index
+// in v.InheritedLeaves.
+//
+// The share may have passed through several heirs that were removed in turn. Each earlier holder must have handed over its counts
+// for all windows that contain n. Without those counts, this node must assume that the whole share is spent.
 func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) bool {
 	g := b.Grid()
-	// An overflow bucket inherits nothing. The removed node may have counted its buckets separately, and those counts cannot be
-	// found from the overflow bucket's ID.
+	// An overflow bucket inherits no share. It counts many clients together, but the removed node may have counted each of them
+	// in a separate bucket. The overflow bucket's ID does not lead to those buckets, so their spending is unknown.
 	ok := !b.Overflow
 	for ; k >= 0 && ok && ws.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
 		if leave := &v.InheritedLeaves[k]; g.Begin(g.First(n)) <= leave.LatestWindow {
-			// It is enough to check the first subwindow: if the list is complete for it, the list is complete for later ones too.
+			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
+			// enough to check the earliest subwindow of those windows.
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n))
 			eachInherited(leave, b, n, func(_ int64, e *roster.HandoffEntry) { ok = ok && !e.Lost })
 		}
@@ -47,13 +51,13 @@ func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) boo
 	return ok
 }
 
-// addInheritedUsage adds the spending of removed nodes to s, the usage around subwindow n. It counts a removed node only if this
-// node inherits its share.
+// addInheritedUsage adds to s what removed nodes have spent from b, if this node has inherited their shares. The parameter s
+// holds b's usage in all windows that contain subwindow n.
 func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
 	for k := range v.InheritedLeaves {
 		if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() {
-			// The removed node's pledge is already subtracted from the inherited share, so adding it to s.net would count it
-			// twice. Add it only to s.used, so that clients are not told that those units remain.
+			// The removed node's pledge counts as spent. Add it to s.used, which lowers the remaining units that clients are
+			// told. Do not add it to s.net, which limits this node's spending, because inheritedShare already subtracts it.
 			r := v.Governing(b.Span.Begin(n))
 			s.used[0] += min(taken(leave.List, b, n), r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit)*rule.Unit)
 			s.foreign = true
@@ -80,9 +84,9 @@ func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bu
 				share = max(share-taken(list, b, n), 0)
 			}
 			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && ws.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
-				// The share came here through another heir, which was removed too. If only that heir's pledges are known, it may
-				// have taken from this share whatever it pledged beyond its own. For example, with an own share of 100 and a
-				// pledge of 130, subtract 30.
+				// The share came here through another heir, which was removed too. If that heir left only pledges and no counts,
+				// assume that it spent all that it pledged. Any amount above its own share came from the inherited share. For
+				// example, if its own share was 100 and it pledged 130, subtract 30.
 				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.LatestWindow {
 					share -= max(taken(leave.List, b, n)-r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), limit)*rule.Unit, 0)
 				}

@@ -13,7 +13,8 @@ import (
 )
 
 // If a node loses its counters, it normally loses its share until the window ends. In a calendar week, month or year, that would
-// cost too much. So before a node spends, it pledges in the cluster's log how much of its share it may take:
+// cost too much. So before a node spends, it pledges in the cluster's log how much of its share it may take. Only the first 8
+// units (the constant unpledged) need no pledge:
 //
 //	used + given − received ≤ max(unpledged, the node's highest committed pledge)
 //
@@ -22,10 +23,10 @@ import (
 // because the log accepts no more pledges from it.
 
 const (
-	// unpledged is the number of milliunits that a node may take from any bucket without a pledge. All releases must use the same
-	// value, because an heir assumes that a removed node without a pledge took at most this much.
+	// unpledged is the number of milliunits that a node may take from any bucket without a pledge. An heir assumes that a removed
+	// node without a pledge took at most this much. So the value must be the same in all versions of Sluice.
 	unpledged = 8 * rule.Unit
-	// pledgeSteps sets the smallest step: a pledge exceeds the current need by at least 1/pledgeSteps of the node's share.
+	// pledgeSteps sets how far a node pledges ahead of its need: by at least 1/pledgeSteps of its share, which is 0.5 %.
 	pledgeSteps = 200
 	// pledgeHurry is a duration in nanoseconds. If a node needs a new pledge within this time after the last one, it doubles the
 	// step by which it pledges ahead.
@@ -40,12 +41,11 @@ const (
 // needsPledge reports whether this node must pledge before it spends from b.
 func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
 
-// pledgedAvailable returns how many more milliunits this node may take from window n of b under its committed pledge. The result
-// late is true if a higher pledge has been waiting for the log for pledgeTimeout or longer.
+// pledgedAvailable returns how many more milliunits this node may take from window n of b under its committed pledge. The second
+// result, late, is true if the node has requested a higher pledge and the log has not committed it within pledgeTimeout.
 //
-// The parameter need is the milliunits that the caller wants to take. If taking them would nearly use up the pledge,
-// pledgedAvailable queues a higher pledge. That pledge never exceeds what the node has taken plus what it may still spend
-// (s.available).
+// The caller wants to take the milliunits in the parameter need. If that would nearly use up the pledge, pledgedAvailable queues
+// a higher one. A node never pledges more than it could take: what it has taken so far, plus s.available.
 func (ws *Windows) pledgedAvailable(
 	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
 ) (available int64, late bool) {
@@ -78,8 +78,9 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 	sh.Pledges[key] = p
 }
 
-// tryPledged decides whether the node's pledge covers the cost, in milliunits. The caller has already checked that the node's
-// share covers it. The outcome Refused means that the request may wait for a higher pledge.
+// tryPledged checks a cost, in milliunits, against this node's committed pledge. The caller has already checked the cost against
+// the node's share. If the pledge is too low, the outcome is Refused, and the request may wait for a higher pledge. If the higher
+// pledge is overdue or the request cannot wait, the outcome is Undecided.
 func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
 	switch available, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
 	case cost <= available:
@@ -90,8 +91,8 @@ func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s
 	return rule.Refused
 }
 
-// awaitsPledge reports whether this node and the responsive peers together have enough free milliunits to cover need. If they do,
-// only a missing pledge can be holding the request back.
+// awaitsPledge reports whether a request should wait for a pledge. It should if this node and its responsive peers together have
+// enough free units, because then only a missing pledge can be holding it back. The parameter need is the milliunits required.
 func (ws *Windows) awaitsPledge(
 	v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant,
 ) bool {
@@ -106,9 +107,8 @@ func (ws *Windows) awaitsPledge(
 	return need <= 0
 }
 
-// recoverable returns the most that this node can have taken from window n before it lost its counters. The result taken is in
-// milliunits, and comes from the node's pledges. The result ok is false if the pledges are not known, or if taken exceeds the
-// node's share.
+// recoverable returns the most milliunits that this node can have taken from window n before it lost its counters. The node's
+// pledges give this bound. The second result is false if the pledges are not known, or if the bound exceeds the node's share.
 func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
 	known := ws.Book.Resumed.Load()
 	if !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
@@ -142,8 +142,8 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 	}
 }
 
-// NextPledges removes pledges from the queue and returns them, so that the caller can propose them to the log. The parameter most
-// limits their number. About once a day, NextPledges also forgets the pledges of windows that are long over.
+// NextPledges removes a limited number of pledges from the queue and returns them, so that the caller can propose them to the
+// log. About once a day, it also forgets the pledges of windows that are long over.
 func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 	book, horizon := &ws.Book, ws.View.Load().Horizon
 	book.Mu.Lock()
@@ -197,8 +197,9 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 // ResumePledges stores the pledges that this node committed before it restarted. With them, the node can spend again in windows
 // whose counters it has lost.
 //
-// The log drops a pledge once the horizon has passed the pledge's expiry. So the given list is complete only for pledges that
-// expire after the given horizon (Unix milliseconds). The caller must therefore read the list first and the horizon second.
+// The log drops a pledge once the horizon has passed the pledge's expiry. So the parameter horizon, in Unix milliseconds, tells
+// which pledges may be missing from the list. The caller must read the list first and the horizon second. Otherwise a pledge that
+// the log drops between the two reads would seem never to have existed.
 func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
 	ws.Pledged(t, list)
 	ws.Book.Resumed.Store(max(horizon, 1))
@@ -207,8 +208,8 @@ func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int
 	}
 }
 
-// taken returns the most milliunits that a removed node can have spent or lent in window n of b. The parameter list holds that
-// node's pledges.
+// taken returns an upper bound on the milliunits that a removed node has spent or lent in window n of b. It finds the bound in
+// the given list of that node's pledges.
 func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	most := int64(unpledged)
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
@@ -221,8 +222,9 @@ func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 	return most
 }
 
-// PledgeList encodes the pledges of a removed node as a handoff for its heir. It rounds horizon up to the next day. Repeated
-// attempts on one day thus produce the same bytes, and the heir stores only one file.
+// PledgeList encodes the pledges of a removed node as a handoff for its heir. The handoff includes the given horizon, which tells
+// the heir which old pledges the log may have dropped. The horizon is rounded up to the next day, so that repeated calls on one
+// day produce the same bytes and the heir stores only one file.
 func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) {
 	var b bytes.Buffer
 	out := roster.ListWriter{W: bufio.NewWriter(&b), Digest: sha256.New()}
@@ -231,7 +233,7 @@ func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) 
 	var entries []roster.HandoffEntry
 	for _, p := range list {
 		if !rule.ValidPledge(p) {
-			return nil, rule.ErrBequest // a newer release made the pledge, for a window that this one does not know
+			return nil, rule.ErrBequest // the pledge is for a kind of window that only a newer version of Sluice knows
 		}
 		entries = append(entries, roster.HandoffEntry{
 			ID: p.Bucket, N: p.Number, Net: p.Units * rule.Unit, Span: rule.SpanOf(p.Window), Alg: rule.FixedWindow,

@@ -26,7 +26,7 @@ import (
 // message that requests a loan. An update is a gossip message with a node's counters.
 type Windows struct {
 	*table.Table
-	Book       table.PledgeBook // the state of the pledges that all shards share
+	Book       table.PledgeBook // the queue of pledges to commit, and other pledge state that belongs to no single shard
 	NoHeadroom bool             // set only by tests, to turn off the cache of decisions (see headroom.go)
 }
 
@@ -37,8 +37,9 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	n := g.At(t.Millis)
 	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 &&
 		v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
-		// A reset had moved the bucket to a temporary ID, and it has just returned to its original ID. Part of the window was
-		// counted under the temporary ID, and the overflow bucket does not know how much.
+		// A reset gave the client's bucket a temporary ID, and the bucket has recently returned to its original ID. So part of
+		// the sliding window was counted under the temporary ID. The client is now counted in the overflow bucket b, which cannot
+		// look up that part. Admitting the request could therefore exceed the limit.
 		return rule.Undecided
 	}
 	SetLimit(b, c.Rule.Limit)
@@ -96,8 +97,8 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 // Report fills in the verdict's remaining units, reset time and retry time. It returns why the charge was not admitted, or 0 if
 // it was admitted.
 //
-// The parameter counted is false if the caller only inspects the bucket. The auditor then records no refusal. The parameter last
-// is true if the request has waited for a loan without success.
+// If the caller only inspects the bucket, it passes counted = false, and Report records no refusal for the auditor. If the
+// request has waited for a loan in vain and this is its final try, the caller passes last = true.
 func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
@@ -109,8 +110,8 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		verdict.RetryAfter = 1
 		return ws.whyUndecided(v, c, t)
 	case b == nil:
-		// The bucket had spent nothing, and was evicted to make room for another bucket of the same request. Without its
-		// counters, only the reset time can be reported.
+		// The bucket is gone: it was still unused, so it was evicted to make room for another bucket of the same request. Report
+		// only the time at which the window ends.
 	case verdict.Outcome == rule.Refused:
 		left := ws.remaining(sh, v, b, n, c.Rule.Limit)
 		if counted {
@@ -119,13 +120,14 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		if last {
 			noteFailedWait(b, t)
 		}
-		// Tell the client that less than the cost remains. Peers may have more, but this node could not borrow it in time.
+		// The request is refused, so report fewer remaining units than it costs. Peers may have more units, but this node could
+		// not borrow them in time.
 		verdict.Remaining = min(left, c.Cost-1)
 		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
 		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
 		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
-			// A peer's answer was recently overdue, so a loan may still be in transit, where no node's counters show it. Tell the
-			// client to retry soon.
+			// The cluster seems to have enough units, and a peer's answer was recently overdue. So a loan may still be on its way
+			// to this node. Tell the client to retry soon.
 			at = t.Millis + 1
 		}
 		why = ws.WhyRefused(v, b, c, st.lost, t, last)
