@@ -71,7 +71,8 @@ func (r *reader) value(depth int) value {
 	if r.At == len(r.Body) || depth > maxDepth {
 		return ""
 	}
-	start, ok := r.At, false
+	start := r.At
+	var ok bool
 	switch r.Body[start] {
 	case '"':
 		_, ok = r.Quoted()

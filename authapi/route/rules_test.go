@@ -94,7 +94,8 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 	case 200:
 		got["grpc"] = "200"
 	default:
-		got["grpc"] = strconv.Itoa(a.Status) + " " + apitest.Answer{a.Status, http.Header{"Content-Type": {"application/problem+json"}}, string(a.Body)}.Problem(t).Code
+		refusal := apitest.Answer{Status: a.Status, Header: http.Header{"Content-Type": {"application/problem+json"}}, Body: string(a.Body)}
+		got["grpc"] = strconv.Itoa(a.Status) + " " + refusal.Problem(t).Code
 	}
 	return got
 }
