@@ -76,7 +76,7 @@ func GenerationID(id rule.BucketID, number uint64) rule.BucketID {
 	var zero [16]byte
 	var n [8]byte
 	binary.LittleEndian.PutUint64(n[:], number)
-	h, _ := rule.Sip128(&zero, id[:], n[:])
+	h, _ := rule.Hash128(&zero, id[:], n[:])
 	binary.LittleEndian.PutUint64(n[:], h)
 	copy(id[1:8], n[:])
 	return id

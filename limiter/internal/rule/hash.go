@@ -5,9 +5,9 @@ import (
 	"math/bits"
 )
 
-// Sip128 returns the SipHash-2-4 of the concatenated parts, with 128 bits of output (Aumasson and Bernstein, 2012). SipHash is
-// a keyed hash for short inputs that an attacker may choose. Sip128 does not allocate.
-func Sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
+// Hash128 returns the SipHash-2-4 of the concatenated parts, with 128 bits of output (Aumasson and Bernstein, 2012). SipHash is
+// a keyed hash for short inputs that an attacker may choose. Hash128 does not allocate.
+func Hash128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 	k0 := binary.LittleEndian.Uint64(key[:8])
 	k1 := binary.LittleEndian.Uint64(key[8:])
 	s := sipState{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d ^ 0xee, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
@@ -78,7 +78,7 @@ func Mix64(x uint64) uint64 {
 // node IDs.
 func NodeHash(id string) uint64 {
 	var zero [16]byte
-	lo, _ := Sip128(&zero, []byte(id))
+	lo, _ := Hash128(&zero, []byte(id))
 	return lo
 }
 
@@ -99,8 +99,8 @@ func NewBucketID(key *[16]byte, policy string, rule Rule, subject []byte) Bucket
 	fixed[16] = byte(rule.Algorithm)
 	var buf [96]byte // []byte(policy) would allocate for a name longer than 32 bytes
 	name := append(buf[:0], policy...)
-	lo, hi := Sip128(key, fixed[:], name, subject)
-	class, _ := Sip128(key, name)
+	lo, hi := Hash128(key, fixed[:], name, subject)
+	class, _ := Hash128(key, name)
 	var id BucketID
 	binary.LittleEndian.PutUint64(id[0:], hi)
 	binary.LittleEndian.PutUint64(id[8:], lo)

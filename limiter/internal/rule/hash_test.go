@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSip128_Vectors(t *testing.T) {
+func TestHash128_Vectors(t *testing.T) {
 	t.Parallel()
 	// From the reference implementation's vectors_sip128: key 00..0f, input 00..n-1.
 	var key [16]byte
@@ -21,7 +21,7 @@ func TestSip128_Vectors(t *testing.T) {
 		for i := range in {
 			in[i] = byte(i)
 		}
-		lo, hi := Sip128(&key, in)
+		lo, hi := Hash128(&key, in)
 		var got [16]byte
 		for i := range 8 {
 			got[i], got[8+i] = byte(lo>>(8*i)), byte(hi>>(8*i))
@@ -32,7 +32,7 @@ func TestSip128_Vectors(t *testing.T) {
 	}
 }
 
-func TestSip128_Parts(t *testing.T) {
+func TestHash128_Parts(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	key := [16]byte{7}
@@ -44,8 +44,8 @@ func TestSip128_Parts(t *testing.T) {
 		n := rng.IntN(len(in))
 		i := rng.IntN(n + 1)
 		j := i + rng.IntN(n-i+1)
-		lo, hi := Sip128(&key, in[:n])
-		plo, phi := Sip128(&key, in[:i], in[i:j], in[j:n])
+		lo, hi := Hash128(&key, in[:n])
+		plo, phi := Hash128(&key, in[:i], in[i:j], in[j:n])
 		if lo != plo || hi != phi {
 			t.Fatalf("%d bytes in parts at %d, %d: got another hash than in one", n, i, j)
 		}

@@ -100,7 +100,7 @@ func slotCount(maxBuckets int) int {
 // BootWords returns the 128-bit hash of a boot ID, as the header of the records file stores it.
 func BootWords(boot string) (uint64, uint64) {
 	var zero [16]byte
-	return rule.Sip128(&zero, []byte(boot))
+	return rule.Hash128(&zero, []byte(boot))
 }
 
 // NewRecords initializes an empty records file with the given number of slots. The slice words must be all zero. The parameter
