@@ -83,7 +83,7 @@ type (
 	Explanation = rule.Explanation
 	// CellView is the total of units that this node has given to one peer in the current window, or has received from it.
 	CellView = rule.CellView
-	// AskView is a request to borrow units that a peer has not answered yet.
+	// AskView is a request for a loan. The peer has not answered it yet.
 	AskView = rule.AskView
 	// PeerView holds the counters that a peer last reported for a bucket.
 	PeerView = rule.PeerView

@@ -44,8 +44,8 @@ type Stats struct {
 	// node cannot decide in them. GoneUntilMillis then says when it can decide again, in Unix milliseconds. That time depends on
 	// the window's length; this value assumes a window of one minute.
 	GoneUntilMillis int64
-	// Held is true if the clock has passed the high-water mark, or if a jump of the clock is not on disk yet. The node decides
-	// nothing while Held is true.
+	// Held is true while the node decides nothing, because it must first write its clock's time to disk. That happens if the
+	// clock has passed the high-water mark, or has jumped.
 	Held          bool
 	HorizonMillis int64  // the newest State.HorizonMillis that SetState has received
 	RosterIndex   uint64 // the log index of the newest roster

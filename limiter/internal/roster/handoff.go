@@ -35,8 +35,8 @@ const RecordedMillis = int64(60_000)
 // Unix milliseconds.
 type HandoffList struct {
 	Leaver string
-	// LostThrough is the time up to which the leaver had lost its counters. The list is incomplete for windows that begin at or
-	// before this time.
+	// LostThrough is a time in Unix milliseconds. The removed node had no counters for windows that begin at or before it, for
+	// example after a power loss. The list is incomplete for those windows.
 	LostThrough int64
 	// Ended is the latest time at which the removed node acted, by its own clock. By then it may have dropped the counters of old
 	// windows, so the list is incomplete for those windows. The field Slack says how long it kept counters.

@@ -101,8 +101,8 @@ const (
 	ResumePledges
 	// InheritUnpledged: the heir of a removed node gets only the part of the share that the node had not pledged.
 	InheritUnpledged
-	// ChargeLostHeir: an heir may itself be removed without a handoff, so that only its pledge shows what it spent. Whatever it
-	// pledged beyond its own share is then deducted from the shares that it had inherited, because it may have spent from them.
+	// ChargeLostHeir: B inherits A's share, and is then removed without a handoff. B may have spent from A's share. So if B
+	// pledged more than B's own share, the next heir gets that much less of A's share.
 	ChargeLostHeir
 	// AwaitOverdue: a request keeps waiting if a live peer is slow to answer. Otherwise it could be refused within its limit.
 	AwaitOverdue

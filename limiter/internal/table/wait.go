@@ -38,8 +38,8 @@ type waitTimer struct {
 	retriedAt int64
 	// total is how long the request has waited altogether.
 	total int64
-	// The field prompt is the time waited while the peers answered promptly. The request gives up when this time reaches 18 ms,
-	// or more on a slow network. Extending the wait, for example because an answer is overdue, resets this time to 0.
+	// The field prompt is the time waited since a peer's answer was last overdue. The request gives up when this time reaches
+	// 18 ms, or more on a slow network. Retried sets it back to 0 whenever the request has a reason to wait longer.
 	prompt int64
 	// Borrowed is the milliunits of tokens that the node has borrowed for this request. Extending the wait resets it to 0.
 	Borrowed int64

@@ -93,7 +93,8 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 		end = tk.At + 1
 	}
 	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Amount: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
-	spend(tk, x) // Content and capacity both fall by x, so their difference, tk.Missing, stays the same.
+	// The lease above lowers the capacity by x, and spend lowers the content by x. Their difference, tk.Missing, stays the same.
+	spend(tk, x)
 	bs.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
 	markDirty(sh, b)

@@ -373,9 +373,9 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 	if ws.Disabled&rule.MergeByMaximum == 0 {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
-	// Accept a transfer only for a subwindow that this node's clock has been in. Otherwise it could be credited twice: once now,
-	// and again if the packet is repeated after the subwindow's counters have been dropped. The node normally prevents that by
-	// refusing to act in old subwindows, but this guard (Table.Gone) covers only subwindows that its clock has been in.
+	// A repeated packet adds nothing only while this node remembers the transfer. After it has dropped a subwindow's counters,
+	// Table.Gone rejects such packets. But Gone knows only the subwindows in which this node may have acted. So a transfer for
+	// any other subwindow is ignored here, or it could be credited twice.
 	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
 		return 0
 	}
