@@ -53,7 +53,7 @@ var layers = []area{
 		testsUse: "raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
-			"apitest/contract authtest authtest/idp authtest/issuertest grpcapi",
+			"apitest/contract authtest authtest/idp authtest/issuertest grpcapi why",
 			".",
 			"explain internal/testhook",
 			"oauth operator usage",

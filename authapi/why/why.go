@@ -1,0 +1,16 @@
+// Package why keeps programs compiling that name the types in the signatures of authapi.Server.Why and authapi.Config.Nodes.
+//
+// Deprecated: Use package sluice/authapi/explain, which defines these types.
+package why
+
+import "sluice/authapi/explain"
+
+// The types of package explain, under their released names.
+type (
+	Question = explain.Question
+	Answer   = explain.Answer
+	Subject  = explain.Subject
+	Limit    = explain.Limit
+	Share    = explain.Share
+	Nodes    = explain.Nodes
+)
