@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -27,9 +26,8 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
-	Uses      atomic.Value // the key's counter of uses; only package organization reads and writes it
-	fields    *keyFields   // nil for most credentials
-	madeFrom  *[32]byte    // of a key's token: the SHA-256 of the key
+	fields    *keyFields // nil for most credentials
+	madeFrom  *[32]byte  // of a key's token: the SHA-256 of the key
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.

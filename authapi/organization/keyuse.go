@@ -36,7 +36,7 @@ const (
 	useShards = 64
 )
 
-// KeyUses collects the uses of API keys on this node. Noting a cached key usually takes no lock, and allocates nothing.
+// KeyUses collects the uses of API keys on this node. Noting a key that is in use allocates nothing.
 //
 // Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Package
 // meter has the exact counts.
@@ -61,12 +61,11 @@ type useShard struct {
 }
 
 type keyUse struct {
-	id      string
-	last    atomic.Int64 // Unix milliseconds
-	first   atomic.Int64 // time of the first unwritten use
-	count   atomic.Int64 // uses that are not written
-	listed  atomic.Bool  // in pending or held
-	dropped atomic.Bool  // no longer among the shard's keys
+	id     string
+	last   atomic.Int64 // Unix milliseconds
+	first  atomic.Int64 // time of the first unwritten use
+	count  atomic.Int64 // uses that are not written
+	listed atomic.Bool  // in pending or held
 	// The address of the last use, or of one at the same moment. Both halves change under mu.
 	high, low atomic.Uint64
 	mu        sync.Mutex
@@ -88,11 +87,7 @@ func NewKeyUses(view cluster.State, c *cluster.Client, clock cluster.Clock, log 
 // Note records that a key was used from an address.
 func (u *KeyUses) Note(key *credential.Entry, from netip.Addr, at time.Time) {
 	now := at.UnixMilli()
-	k, _ := key.Uses.Load().(*keyUse)
-	if k == nil || k.dropped.Load() {
-		k = u.find(key.Principal.KeyID, now)
-		key.Uses.Store(k)
-	}
+	k := u.find(key.Principal.KeyID, now)
 	k.last.Store(now)
 	a := from.As16()
 	high, low := binary.BigEndian.Uint64(a[:8]), binary.BigEndian.Uint64(a[8:])
@@ -221,7 +216,6 @@ func (u *KeyUses) collect(now int64) {
 		if sweep {
 			for id, k := range shard.keys {
 				if !k.listed.Load() && now-k.last.Load() > useForget.Milliseconds() {
-					k.dropped.Store(true)
 					delete(shard.keys, id)
 				}
 			}
