@@ -16,7 +16,7 @@ import (
 var layers = []area{
 	{
 		folder:   "cmd/sluice",
-		uses:     "authapi/... bench bench/floor node/...",
+		uses:     "authapi/... bench bench/floor bench/scale node/...",
 		testsUse: "docs/docstest",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
@@ -94,10 +94,10 @@ var layers = []area{
 	{
 		folder: "bench", // it sees a cluster only through HTTP
 		rows: []string{
-			". floor",
+			". floor scale",
 			"internal/compare",
 			"internal/capacity",
-			"internal/accuracy internal/load",
+			"internal/accuracy internal/load internal/local",
 			"internal/wire",
 			"internal/apiclient",
 			"internal/option internal/report internal/stats",

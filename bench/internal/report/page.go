@@ -59,11 +59,16 @@ func (p *Page) Write(w io.Writer) error {
 
 // AddProvenance adds the facts that say where the figures come from. targets is 0 if the report covers other servers than Sluice.
 func (p *Page) AddProvenance(from *Provenance, targets int) {
+	p.AddMachine(from)
+	p.AddFact("cluster", "%s", from.Cluster.text(targets))
+}
+
+// AddMachine is AddProvenance without the cluster.
+func (p *Page) AddMachine(from *Provenance) {
 	p.AddFact("started", "%s", from.Started.Format(time.RFC3339))
 	if len(from.Command) > 0 {
 		p.AddFact("command", "%s", strings.Join(from.Command, " "))
 	}
 	p.AddFact("program", "%s, commit %s", cmp.Or(from.Version, "unknown version"), cmp.Or(from.Commit, "unknown"))
 	p.AddFact("machine", "%d × %s, GOMAXPROCS %d, %s, %s", from.CPUs, cmp.Or(from.CPU, "CPU"), from.GOMAXPROCS, from.Go, from.Platform)
-	p.AddFact("cluster", "%s", from.Cluster.text(targets))
 }

@@ -26,6 +26,9 @@ type Command struct {
 	Capacity benchCapacityCommand `cmd:"" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
 	Run      benchRunCommand      `cmd:"" help:"Measure the throughput and latency of a running cluster."`
 	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit, or wastes it."`
+	Keys     benchKeysCommand     `cmd:"" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
+	Gateway  benchGatewayCommand  `cmd:"" help:"Start a node on this machine, and measure its gateway beside nginx."`
+	Start    benchStartCommand    `cmd:"" help:"Measure how long a node with many keys takes to start, and its memory and disk."`
 	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, as a baseline for measurements."`
 	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail if the second is worse."`
 }

@@ -78,7 +78,7 @@ type commandLine struct {
 	Export     backupcli.ExportCommand   `cmd:"" help:"Export users, organizations, members and keys as JSON lines, without secrets."`
 	Import     backupcli.ImportCommand   `cmd:"" help:"Import users and keys, with their hashes, from JSON lines."`
 	Completion completionCommand         `cmd:"" help:"Print a shell completion script."`
-	Bench      benchcli.Command          `cmd:"" help:"Measure a running cluster."`
+	Bench      benchcli.Command          `cmd:"" help:"Measure a running cluster, or one that is started for the measurement."`
 	Cert       nodecli.CertCommand       `cmd:"" help:"Create certificates for the traffic between nodes."`
 	Secret     clustercli.SecretCommand  `cmd:"" help:"Create secrets, and rotate the key that encrypts secrets at rest."`
 	Version    versionCommand            `cmd:"" help:"Print the version."`
