@@ -6,7 +6,7 @@
 // authtest has fakes of all four.
 //
 // Every answer is well-formed and carries a request id, whatever went wrong. All answers except those of /livez and /readyz
-// also carry the limit headers. Errors reveal no internals. A cached credential is checked without a disk, a lock or an
+// also carry the limit headers. Errors reveal no internals. A cached credential is checked without a disk, a global lock or an
 // allocation. Nothing of a request is kept after its handler has returned.
 //
 // The package knows neither Raft nor gossip, and opens no listeners: it serves those that it is given.

@@ -247,6 +247,7 @@ func (n *Node) openStores() error {
 		return err
 	}
 	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.disks.WaitForSpace}
+	c.IndexBytes = n.cfg.Auth.IndexBytes()
 	m, err := n.data.Membership()
 	if err != nil {
 		return err

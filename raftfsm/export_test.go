@@ -55,7 +55,7 @@ type HashIndex struct{ x hashIndex }
 // NewHashIndex is a complete one of nothing.
 func NewHashIndex() *HashIndex {
 	h := new(HashIndex)
-	h.x.complete.Store(true)
+	h.x.filled.Store(true)
 	return h
 }
 
@@ -86,12 +86,12 @@ func (h *HashIndex) LongestSearch() (longest int) {
 }
 
 // Unindex makes the state look hashes up in their records, as before the index is complete.
-func (f *FSM) Unindex() { f.current.Load().keys.complete.Store(false) }
+func (f *FSM) Unindex() { f.current.Load().keys.filled.Store(false) }
 
 // AwaitIndex waits for the index to be complete.
 func (f *FSM) AwaitIndex(t testing.TB) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !f.current.Load().keys.complete.Load(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(10 * time.Second); !f.current.Load().keys.complete(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the hashes of keys are not indexed")
 		}

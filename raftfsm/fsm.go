@@ -139,9 +139,7 @@ func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
 			return err
 		}
 	}
-	if b.Effects()&rules.ChangedAccess != 0 {
-		f.epoch.Add(1)
-	}
+	f.epochs.Raise(b.Touched()...)
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)
 	f.waiting.wake(at.Index)

@@ -17,10 +17,14 @@ import (
 // key's record decides. Safe for concurrent use.
 //
 // The index is filled in the background after a start or a restore, at a few microseconds per key. Until it is complete,
-// lookups read the records. A stale entry costs only one more read.
+// lookups read the records. A stale entry costs only one more read. If the index outgrows its bound, it gives up its memory, and
+// lookups read the records until the next start.
 type hashIndex struct {
-	complete atomic.Bool
-	shards   [hashShards]hashShard
+	maxBytes  int64 // 0: no bound
+	bytes     atomic.Int64
+	filled    atomic.Bool
+	abandoned atomic.Bool
+	shards    [hashShards]hashShard
 }
 
 const hashShards = 64
@@ -40,7 +44,10 @@ type hashSlot struct {
 	id          [16]byte
 }
 
-const keyIDHead = "key_"
+const (
+	hashSlotBytes = 24
+	keyIDHead     = "key_"
+)
 
 // fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early if going
 // returns false.
@@ -51,7 +58,7 @@ func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) 
 	iterator := txn.NewIterator(options)
 	defer iterator.Close()
 	for iterator.Rewind(); iterator.Valid(); iterator.Next() {
-		if n++; n%1024 == 0 && !going() {
+		if n++; n%1024 == 0 && (x.abandoned.Load() || !going()) {
 			return n, nil
 		}
 		item := iterator.Item()
@@ -63,9 +70,12 @@ func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) 
 			return n, err
 		}
 	}
-	x.complete.Store(true)
+	x.filled.Store(true)
 	return n, nil
 }
+
+// complete reports whether the index has all hashes. It may be abandoned at any time, so ask again after find has found nothing.
+func (x *hashIndex) complete() bool { return x.filled.Load() && !x.abandoned.Load() }
 
 // place returns where a hash belongs. ok is false if the length is wrong; such a value is never looked up.
 func (x *hashIndex) place(hash []byte) (shard *hashShard, fingerprint uint64, ok bool) {
@@ -119,6 +129,20 @@ func (x *hashIndex) find(hash []byte, n int) (id string, ok bool) {
 
 // add notes that a hash is of the key with that id; both are copied.
 func (x *hashIndex) add(hash, id []byte) {
+	x.insert(hash, id)
+	if x.maxBytes == 0 || x.bytes.Load() <= x.maxBytes || x.abandoned.Swap(true) {
+		return
+	}
+	for i := range x.shards {
+		s := &x.shards[i]
+		s.mu.Lock()
+		s.slots, s.used, s.others = nil, 0, nil
+		s.mu.Unlock()
+	}
+}
+
+// insert is add without the bound.
+func (x *hashIndex) insert(hash, id []byte) {
 	s, fingerprint, ok := x.place(hash)
 	if !ok {
 		return
@@ -126,6 +150,9 @@ func (x *hashIndex) add(hash, id []byte) {
 	packed, ok := packKeyID(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if x.abandoned.Load() {
+		return
+	}
 	if !ok {
 		if s.others == nil {
 			s.others = make(map[uint64][]string)
@@ -136,6 +163,7 @@ func (x *hashIndex) add(hash, id []byte) {
 	if (s.used+1)*5 > len(s.slots)*4 {
 		old := s.slots
 		s.slots = make([]hashSlot, len(old)+len(old)/4+16)
+		x.bytes.Add(int64(len(s.slots)-len(old)) * hashSlotBytes)
 		for _, slot := range old {
 			if slot.fingerprint != 0 {
 				s.insert(slot)
@@ -157,7 +185,7 @@ func (s *hashShard) insert(slot hashSlot) {
 // remove forgets a hash. If another hash has the same fingerprint, both entries stay, because they cannot be told apart.
 func (x *hashIndex) remove(hash []byte) {
 	s, fingerprint, ok := x.place(hash)
-	if !ok || !x.complete.Load() { // its own entry may be yet to come, and what is found another's
+	if !ok || !x.complete() { // its own entry may be yet to come, and what is found another's
 		return
 	}
 	s.mu.Lock()

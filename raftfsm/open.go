@@ -33,6 +33,8 @@ type Config struct {
 	// Room waits until the disk has space for what an entry or a snapshot may make Badger write. If it gives up, it returns
 	// false; the FSM then applies nothing more and returns ErrFailed. With nil, the FSM never waits.
 	Room func() bool
+	// IndexBytes bounds the memory of the index that speeds up look-ups of API keys. 0 means no bound.
+	IndexBytes int64
 
 	boot func() string           // bootID, except in tests
 	step func(name string) error // called between the steps of a restore; an error is a crash there
@@ -47,7 +49,7 @@ type FSM struct {
 	current atomic.Pointer[handle] // nil once closed
 	retired sync.WaitGroup         // closing of databases that were replaced
 
-	epoch    atomic.Uint64
+	epochs   record.Epochs
 	index    atomic.Uint64
 	time     atomic.Int64
 	limiter  atomic.Pointer[state.LimiterState]
@@ -240,6 +242,7 @@ func (f *FSM) adopt(h *handle) error {
 	if err != nil {
 		return err
 	}
+	h.keys.maxBytes = f.config.IndexBytes
 	filling := h.db.NewTransaction(false) // before anything is committed that the index has to follow
 	f.at = at
 	f.requests = rules.Requests{}
@@ -253,7 +256,7 @@ func (f *FSM) adopt(h *handle) error {
 		f.retire(old)
 	}
 	// After the swap: whoever reads the new epoch reads the new state.
-	f.epoch.Add(1)
+	f.epochs.Raise(state.OnEverything)
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)
 	f.waiting.wake(at.Index)
@@ -280,7 +283,9 @@ func (f *FSM) fillIndexes(h *handle, txn *badger.Txn) {
 	switch {
 	case err != nil:
 		f.logger.Warn("hashes of keys not indexed, each is looked up in the database", "error", err)
-	case h.keys.complete.Load():
+	case h.keys.abandoned.Load():
+		f.logger.Info("too many keys for their index, each is looked up in the database at its first use")
+	case h.keys.complete():
 		f.logger.Debug("hashes of keys indexed", "hashes", n)
 	}
 }
@@ -357,7 +362,7 @@ func (f *FSM) Time() int64 { return f.time.Load() }
 // Epoch returns a number that rises with each entry that may end or narrow what a credential can do, and with each restore. It
 // rises after the change is readable and before the proposer gets its answer. So a credential that was read after Epoch
 // returned e stays correct as long as Epoch returns e.
-func (f *FSM) Epoch() uint64 { return f.epoch.Load() }
+func (f *FSM) Epoch() uint64 { return f.epochs.Now() }
 
 // WaitApplied returns once the entry at index is applied here. index is a command's or a configuration's; see
 // AppliedIndex. Errors: the context's cause, ErrClosed, ErrFailed.

@@ -75,6 +75,8 @@ func (f *FSM) View() *View { return f.view }
 // viewed is the FSM as the Store of its View.
 type viewed struct{ *FSM }
 
+func (v viewed) Epochs() *record.Epochs { return &v.epochs }
+
 func (v viewed) Begin() (record.Reading, error) {
 	h, err := v.acquire()
 	if err != nil {
@@ -89,11 +91,11 @@ func (t *reader) End() {
 }
 
 func (t *reader) KeyOfHash(hash [32]byte, n int) (id string, indexed bool) {
-	if !t.handle.keys.complete.Load() {
+	if !t.handle.keys.complete() {
 		return "", false
 	}
-	id, _ = t.handle.keys.find(hash[:], n)
-	return id, true
+	id, found := t.handle.keys.find(hash[:], n)
+	return id, found || t.handle.keys.complete()
 }
 
 func (t *reader) MayHavePlan(id string) bool { return t.handle.plans.may(id) }

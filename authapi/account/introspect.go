@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -72,10 +73,10 @@ type introspection struct {
 }
 
 // withKeyFields adds the fields of the credential's key to in, which may be nil.
-func (s *Service) withKeyFields(in *introspection, cred *credential.Entry) (_ *introspection, err error) {
+func (s *Service) withKeyFields(in *introspection, cred *credential.Entry, now time.Time) (_ *introspection, err error) {
 	if in != nil {
 		in.Owner, in.Environment, in.AllowedNetworks = cred.Principal.Owner, cred.Principal.Environment, cred.Networks()
-		in.Metadata, err = s.credentials.Metadata(cred)
+		in.Metadata, err = s.credentials.Metadata(cred, now)
 	}
 	return in, err
 }
@@ -160,7 +161,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 	if cred.ValidTo != credential.Never {
 		in.Expires = cred.ValidTo / 1000
 	}
-	return s.withKeyFields(in, cred)
+	return s.withKeyFields(in, cred, c.Now)
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
@@ -173,7 +174,7 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 		return nil, err
 	}
 	if cl.Key != nil {
-		return s.withKeyFields(s.introspectKeyToken(cred, &cl, org), cred)
+		return s.withKeyFields(s.introspectKeyToken(cred, &cl, org), cred, c.Now)
 	}
 	in, err := s.introspectUser(cl.UserID, cred.Principal.OrganizationID, org)
 	if err != nil || in == nil {

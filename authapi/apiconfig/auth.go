@@ -1,6 +1,7 @@
 package apiconfig
 
 import (
+	"cmp"
 	"time"
 
 	"sluice/authapi/password"
@@ -31,6 +32,8 @@ type Auth struct {
 	Introspectors []string
 	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
 	NoCredentialCache bool
+	// CredentialCacheBytes bounds the memory for keys and tokens in use. 0 means DefaultCredentialCacheBytes.
+	CredentialCacheBytes int64
 	// RegistrationClosed means that only operators create accounts.
 	RegistrationClosed bool
 	// Invitations makes a membership begin only when the user accepts it.
@@ -60,4 +63,13 @@ func (a Auth) WithDefaults() Auth {
 	web.SetDefault(&a.Argon2.Iterations, password.MinIterations)
 	web.SetDefault(&a.Argon2.Parallelism, password.MinParallelism)
 	return a
+}
+
+// DefaultCredentialCacheBytes has room for more than a million API keys and a hundred thousand tokens.
+const DefaultCredentialCacheBytes = 384 << 20
+
+// CacheShares divides CredentialCacheBytes between the keys in use, the tokens in use, and the state's index of all keys.
+func (a *Auth) CacheShares() (keys, tokens, index int64) {
+	eighth := cmp.Or(a.CredentialCacheBytes, DefaultCredentialCacheBytes) / 8
+	return 5 * eighth, 2 * eighth, eighth
 }

@@ -14,7 +14,7 @@ import (
 type State interface {
 	// Epoch rises, before the entry's proposer gets its answer, whenever an applied entry may end or narrow what a
 	// credential can do (a revocation, rotation, ended session, changed scopes, own limit or plan, role, disabled user,
-	// signing key). A cache entry made while reading at epoch e holds exactly as long as Epoch() == e, e read first.
+	// signing key). What was read after Epoch returned e holds at least as long as it returns e.
 	Epoch() uint64
 	// Level returns the feature level that every member supports (state.Level). New fields of commands and records are written
 	// only if it is high enough. Wait-free.

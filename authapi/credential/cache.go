@@ -2,83 +2,150 @@ package credential
 
 import (
 	"encoding/binary"
-	"sync/atomic"
+	"sync"
 )
-
-// credentialCache remembers valid credentials in a fixed number of slots, without a lock. A reader loads pointers and a writer
-// replaces one. Losing an entry costs one look-up, so an LRU is not worth its cost on every hit.
-type credentialCache struct {
-	sets []cacheSet
-	mask uint64
-}
 
 const (
-	cacheWays = 4
-	// cacheSets times cacheWays credentials are remembered; an entry is some 500 bytes, and 16 for each configured policy
-	// whose bucket the credential alone decides.
-	cacheSets = 1 << 14
+	cacheShards = 256
+	// itemOverhead is what an item takes in a shard's list and map, with the room that both keep for growth. In bytes.
+	itemOverhead = 80
+	// sweepSteps is how many items put checks for expiry. With more than one, expired items cannot pile up.
+	sweepSteps = 3
 )
 
-type cacheSet [cacheWays]atomic.Pointer[Entry]
-
-func newCredentialCache(sets int) *credentialCache {
-	return &credentialCache{sets: make([]cacheSet, sets), mask: uint64(sets - 1)}
+// cached is what a cache holds.
+type cached interface {
+	// hashStart returns the result of [hashStart] for the credential's hash.
+	hashStart() uint64
+	// validTo returns when the credential expires, in Unix milliseconds.
+	validTo() int64
 }
 
-func (cc *credentialCache) set(hash *[32]byte) *cacheSet {
-	return &cc.sets[binary.LittleEndian.Uint64(hash[:8])&cc.mask]
+// cache remembers valid credentials within a number of bytes. It is safe for concurrent use.
+//
+// It grows with the credentials that are used. When it is full, it evicts by the clock algorithm: a hand goes round the items, and
+// takes those that were not used again since it last passed. So a flood of credentials that are used once does not push out those that
+// are used all the time.
+type cache[T cached] struct {
+	shardBytes int64 // the bound of each shard
+	shards     [cacheShards]cacheShard[T]
 }
 
-// get returns the entry that is valid for the set with the number live, at this epoch and time. It returns nil on a miss.
-func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int64) *Entry {
-	set := cc.set(hash)
-	for i := range set {
-		e := set[i].Load()
-		if e != nil && e.Hash == *hash {
-			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo && (e.Principal.Foreign == nil || !e.Principal.Foreign.Withdrawn()) {
-				return e
-			}
-			return nil
+type cacheShard[T cached] struct {
+	mu          sync.Mutex // guards what follows
+	places      map[uint64]int32
+	items       []cacheItem[T]
+	bytes       int64
+	hand, sweep int // the next items to look at for eviction, and for expiry
+}
+
+type cacheItem[T cached] struct {
+	value T
+	epoch uint64 // the last one in which value is known to hold
+	bytes int32
+	used  bool
+}
+
+// hashStart returns the part of a credential's hash by which a cache finds it. The cache's user compares the rest.
+func hashStart(hash []byte) uint64 { return binary.LittleEndian.Uint64(hash) }
+
+func newCache[T cached](bytes int64) *cache[T] { return &cache[T]{shardBytes: bytes / cacheShards} }
+
+// get returns a value that holds in the present epoch, which the caller has read before. If the value is known only from an earlier
+// epoch, changed decides whether it still holds.
+func (c *cache[T]) get(start, epoch uint64, changed func(value T, since uint64) bool) (value T, ok bool) {
+	s := &c.shards[start%cacheShards]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, ok := s.places[start]
+	if !ok {
+		return value, false
+	}
+	item := &s.items[at]
+	if item.epoch < epoch {
+		if changed(item.value, item.epoch) {
+			s.remove(int(at))
+			return value, false
+		}
+		item.epoch = epoch
+	}
+	item.used = true
+	return item.value, true
+}
+
+// put stores a value that refers to so many bytes of memory. epoch is from before anything was read for it.
+func (c *cache[T]) put(value T, bytes int, epoch uint64, nowMillis int64) {
+	start := value.hashStart()
+	s := &c.shards[start%cacheShards]
+	bytes += itemOverhead
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at, ok := s.places[start]; ok {
+		s.remove(int(at))
+	}
+	if int64(bytes) > c.shardBytes {
+		return
+	}
+	s.dropExpired(nowMillis)
+	for s.bytes+int64(bytes) > c.shardBytes {
+		s.evict()
+	}
+	if s.places == nil {
+		s.places = map[uint64]int32{}
+	}
+	s.places[start] = int32(len(s.items))
+	s.items = append(s.items, cacheItem[T]{value: value, epoch: epoch, bytes: int32(bytes)})
+	s.bytes += int64(bytes)
+}
+
+// dropExpired looks at the next few items, and removes those that have expired.
+func (s *cacheShard[T]) dropExpired(nowMillis int64) {
+	for range min(sweepSteps, len(s.items)) {
+		if s.sweep %= len(s.items); s.items[s.sweep].value.validTo() <= nowMillis {
+			s.remove(s.sweep)
+		} else {
+			s.sweep++
 		}
 	}
-	return nil
 }
 
-// put stores e. It prefers the slot of the same credential, then an empty slot, then one with an outdated entry.
-func (cc *credentialCache) put(e *Entry) {
-	set := cc.set(&e.Hash)
-	victim := int(e.Hash[8]) % cacheWays
-	best := 0
-	for i := range set {
-		old := set[i].Load()
-		switch {
-		case old != nil && old.Hash == e.Hash:
-			set[i].Store(e)
-			return
-		case old == nil && best < 2:
-			victim, best = i, 2
-		case old != nil && (old.Epoch != e.Epoch || old.live != e.live) && best < 1:
-			victim, best = i, 1
-		}
+// evict removes one item. The shard must not be empty.
+func (s *cacheShard[T]) evict() {
+	for s.hand %= len(s.items); s.items[s.hand].used; s.hand = (s.hand + 1) % len(s.items) {
+		s.items[s.hand].used = false
 	}
-	set[victim].Store(e)
+	s.remove(s.hand)
+	s.hand++ // past the newest item, which has taken the place and gets a whole round
 }
 
-// Remember puts a good credential into the cache, unless the cache is off or the limiter has not started.
-func (s *Store) Remember(cred *Entry) {
-	if !s.cfg.Auth.NoCredentialCache && cred.Payer.Named() {
-		s.cache.put(cred)
+// remove removes an item, and moves the last one to its place.
+func (s *cacheShard[T]) remove(at int) {
+	last := len(s.items) - 1
+	s.bytes -= int64(s.items[at].bytes)
+	delete(s.places, s.items[at].value.hashStart())
+	if at != last {
+		s.items[at] = s.items[last]
+		s.places[s.items[at].value.hashStart()] = int32(at)
+	}
+	s.items[last] = cacheItem[T]{}
+	s.items = s.items[:last]
+}
+
+// addTo adds the cache's figures to size. usual is the size of a typical value.
+func (c *cache[T]) addTo(size *CacheSize, usual int64) {
+	for i := range c.shards {
+		s := &c.shards[i]
+		s.mu.Lock()
+		size.Entries += len(s.items)
+		size.Room += len(s.items) + int((c.shardBytes-s.bytes)/(usual+itemOverhead))
+		size.Bytes += s.bytes
+		s.mu.Unlock()
 	}
 }
 
-// CacheSize returns how many entries the cache has, and how many it has room for.
-func (s *Store) CacheSize() (entries, room int) {
-	for i := range s.cache.sets {
-		for j := range s.cache.sets[i] {
-			if s.cache.sets[i][j].Load() != nil {
-				entries++
-			}
-		}
-	}
-	return entries, len(s.cache.sets) * cacheWays
+// CacheSize says how full the caches of keys and tokens are together.
+type CacheSize struct {
+	Entries int
+	Room    int // an estimate of how many entries fit
+	Bytes   int64
 }

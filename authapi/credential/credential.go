@@ -3,8 +3,13 @@
 // Start with [New], [Store.Remembered] and [Store.Lookup]. [Store.Identify] alone says what a credential is. [Tokens] issues
 // and verifies access tokens. [Secrets] makes refresh tokens and CSRF tokens. [Store.NewKey] makes an API key.
 //
-// A cache hit takes no lock and allocates nothing. An [Entry] is valid for one epoch of the state and one set of policies,
-// so a revocation takes effect as soon as this node has applied it.
+// A cache hit allocates nothing, and locks only one shard of a cache. Keys and tokens have a cache each, so that tokens, which are
+// large and easy to make, cannot push keys out.
+//
+// A cached credential holds until one of its dependencies changes ([state.Dependency], remember.go). The state notes what has
+// changed before it raises its epoch, and each request reads the epoch. So a revocation takes effect as soon as this node has
+// applied it, and other credentials stay cached. A look-up reads the epoch before the records. So if a change overtakes it, its
+// result is already out of date when it enters the cache, and is never used.
 //
 // A token's whole header selects the signing key, and the key decides the algorithm. So a token cannot choose how it is
 // verified.
@@ -12,9 +17,8 @@
 // The cache holds only valid credentials. A cache of failures would have to be emptied for every new key, because a key must
 // work on all nodes at once. The address's limit already bounds what failures cost.
 //
-// A change of the settings does not raise the epoch; entries carry the number of their set instead. The set is swapped a moment
-// after the log entry is applied. A credential that is looked up in between would otherwise be cached with the new epoch and
-// the old policies.
+// A change of the settings does not raise the epoch. A cached key holds nothing of the settings: each request applies its own to
+// it. A token's entry carries the number of its set of policies, and is looked up again under another.
 //
 // The formats are described in keyformat.go, token.go and refreshtoken.go. The state holds only hashes of API keys and refresh
 // tokens.
@@ -55,7 +59,10 @@ type Store struct {
 	tokens  *Tokens
 	issuers *issuer.Registry
 	refresh refreshKeyHolder
-	cache   *credentialCache
+
+	changes      Changes
+	keys         *cache[packedKey]
+	tokenEntries *cache[*Entry]
 	// importedPrefixes is how imported keys of other forms begin.
 	importedPrefixes [][]byte
 }
@@ -68,7 +75,12 @@ func New(cfg Config) (*Store, error) {
 	s := &Store{
 		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
-		cache:   newCredentialCache(cacheSets),
+		changes: allChanges{},
+	}
+	keyBytes, tokenBytes, _ := cfg.Auth.CacheShares()
+	s.keys, s.tokenEntries = newCache[packedKey](keyBytes), newCache[*Entry](tokenBytes)
+	if changes, ok := cfg.State.(Changes); ok {
+		s.changes = changes
 	}
 	for _, prefix := range cfg.Auth.ImportedKeyPrefixes {
 		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
@@ -106,7 +118,8 @@ const (
 	MethodJWT       Method = "jwt"
 )
 
-// Principal is who a request comes from. It is immutable and shared between requests of the same credential.
+// Principal is who a request comes from. It must not be changed. It and its Scopes are valid only during the request, but its
+// strings may be kept.
 type Principal struct {
 	Method         Method
 	UserID         string   // JWT: the user; key: ""

@@ -4,8 +4,9 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
-	"sync/atomic"
+	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/web"
@@ -20,19 +21,46 @@ const (
 	maxCachedMetadata = 1024
 )
 
-// keyFields is the part of an Entry that only keys with networks or metadata have.
+// keyFields is the part of a packedKey that only keys with networks, metadata, many scopes or a shared limit have. It is immutable.
 type keyFields struct {
-	networks    []netip.Prefix // nil: all
+	networks    []netip.Prefix   // nil: all
+	limits      []state.KeyLimit // both results of state.APIKey.Limits, if the limit is shared
+	scopes      []string         // if they do not fit into a Buffer, or cannot be split at spaces
 	forwarded   string
 	hasMetadata bool
-	metadata    atomic.Pointer[[]byte] // as JSON; nil until it is first needed
+	metadata    []byte // as JSON; nil until it is first needed
+}
+
+// bytes estimates the memory that f refers to. f may be nil.
+func (f *keyFields) bytes() int {
+	const self, network, limit, scope = 128, 32, 112, 40
+	if f == nil {
+		return 0
+	}
+	return self + network*cap(f.networks) + limit*len(f.limits) + scope*len(f.scopes) + len(f.forwarded) + cap(f.metadata)
 }
 
 func (s *Store) fieldsOf(k *state.APIKey) (*keyFields, error) {
-	if k.Networks == "" && !k.HasMetadata {
+	shared := k.SharesItsLimit()
+	listed := len(k.Scopes) > bufferScopes || slices.ContainsFunc(k.Scopes, func(scope string) bool { return strings.Contains(scope, " ") })
+	if k.Networks == "" && !k.HasMetadata && !shared && !listed {
 		return nil, nil
 	}
 	f := &keyFields{networks: k.Networks.Prefixes(), hasMetadata: k.HasMetadata}
+	if listed {
+		f.scopes = make([]string, len(k.Scopes))
+		for i, scope := range k.Scopes {
+			f.scopes[i] = strings.Clone(scope) // it is a part of the whole record
+		}
+	}
+	if shared {
+		first, narrower := k.Limits()
+		f.limits = append([]state.KeyLimit{first}, narrower...)
+		for i := range f.limits { // the strings are parts of whole records
+			l := &f.limits[i]
+			l.KeyID, l.Environment = strings.Clone(l.KeyID), strings.Clone(l.Environment)
+		}
+	}
 	if !k.HasMetadata || len(s.cfg.Auth.ForwardedMetadata) == 0 {
 		return f, nil
 	}
@@ -52,10 +80,10 @@ func (s *Store) fieldsOf(k *state.APIKey) (*keyFields, error) {
 
 // Networks returns the networks from which the credential works, or nil for all. The caller must not change them.
 func (e *Entry) Networks() []netip.Prefix {
-	if e.fields == nil {
+	if e.key.fields == nil {
 		return nil
 	}
-	return e.fields.networks
+	return e.key.fields.networks
 }
 
 // CheckNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.
@@ -79,19 +107,20 @@ func (e *Entry) CheckNetwork(client netip.Addr) *web.Problem {
 
 // ForwardedMetadata returns the pairs of Config.ForwardedMetadata in the form of a URL's query. e may be nil.
 func (e *Entry) ForwardedMetadata() string {
-	if e == nil || e.fields == nil {
+	if e == nil || e.key.fields == nil {
 		return ""
 	}
-	return e.fields.forwarded
+	return e.key.fields.forwarded
 }
 
 // Metadata returns the metadata of a credential's key as JSON, or nil if there is none. The caller must not change it.
-func (s *Store) Metadata(e *Entry) ([]byte, error) {
-	if e.fields == nil || !e.fields.hasMetadata {
+func (s *Store) Metadata(e *Entry, now time.Time) ([]byte, error) {
+	fields := e.key.fields
+	if fields == nil || !fields.hasMetadata {
 		return nil, nil
 	}
-	if text := e.fields.metadata.Load(); text != nil {
-		return *text, nil
+	if fields.metadata != nil {
+		return fields.metadata, nil
 	}
 	key, err := s.state.Key(e.Principal.KeyID)
 	if err != nil || key == nil {
@@ -99,7 +128,10 @@ func (s *Store) Metadata(e *Entry) ([]byte, error) {
 	}
 	text, err := key.Metadata.MarshalJSON()
 	if err == nil && len(text) <= maxCachedMetadata {
-		e.fields.metadata.Store(&text)
+		// The copy keeps the epoch of e, so it is dropped if the key has changed since.
+		entry, more := *e, *fields
+		entry.key.fields, more.metadata = &more, text
+		s.Remember(&entry, now)
 	}
 	return text, err
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -15,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Entry is what is known of one good credential: an entry of the cache. It is immutable, except for Uses.
+// Entry is what is known of one good credential. It must not be changed. The entry of an API key may lie in a [Buffer].
 type Entry struct {
 	Hash      [32]byte // SHA-256 of the credential as sent
 	live      uint64   // policy.Set.Seq of the settings that it was looked up with
@@ -26,8 +25,8 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
-	fields    *keyFields // nil for most credentials
-	madeFrom  *[32]byte  // of a key's token: the SHA-256 of the key
+	key       packedKey // of a key or a key's token
+	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
@@ -48,14 +47,6 @@ func failedKey(k *state.APIKey, detail, why string) *web.Problem {
 // failedSession is Invalid for a genuine token of a session that has ended.
 func failedSession(cl *Claims) *web.Problem {
 	return Invalid("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
-}
-
-// Remembered returns the cached entry of a credential, or nil. live is the number of the request's set (policy.Set.Seq).
-func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
-	if s.cfg.Auth.NoCredentialCache {
-		return nil
-	}
-	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
 }
 
 // Lookup checks a credential against this node's state, without catching up. keyOnly says that it came where only an API key
@@ -105,7 +96,7 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 }
 
 // keyEntry is LookupKey for a key that has been read.
-func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (_ *Entry, err error) {
+func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
 	k, org := &auth.Key, auth.Organization
 	validTo := Never
 	switch {
@@ -131,55 +122,11 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	case auth.Disabled, k.DisabledBy != "":
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
-	cred := keyCredential(k)
-	cred.ValidTo = validTo
-	if cred.fields, err = s.fieldsOf(k); err != nil {
+	fields, err := s.fieldsOf(k)
+	if err != nil {
 		return nil, err
 	}
-	cred.Payer = set.KeyPayer(s.limits, cred.Principal.KeyID, k, org)
-	return cred, nil
-}
-
-// keyCredential builds the entry of a key. It copies its strings into one allocation, so that they do not keep the record in
-// memory.
-func keyCredential(k *state.APIKey) *Entry {
-	size := len(k.ID) + len(k.OrganizationID) + len(k.Owner)
-	for _, scope := range k.Scopes {
-		size += len(scope) + 1
-	}
-	var text strings.Builder
-	text.Grow(size)
-	text.WriteString(k.ID)
-	text.WriteString(k.OrganizationID)
-	text.WriteString(k.Owner)
-	for i, scope := range k.Scopes {
-		if i > 0 {
-			text.WriteByte(' ')
-		}
-		text.WriteString(scope)
-	}
-	rest := text.String()
-	next := func(n int) (part string) {
-		part, rest = rest[:n], rest[n:]
-		return part
-	}
-	made := &struct { // in one allocation
-		credential Entry
-		principal  Principal
-		scopes     [2]string
-	}{}
-	made.principal = Principal{Method: MethodAPIKey, KeyID: next(len(k.ID)), OrganizationID: next(len(k.OrganizationID)), ExpiresAt: k.ExpiresAt}
-	made.principal.Owner, made.principal.Environment = next(len(k.Owner)), k.Env()
-	made.credential.Principal, made.credential.Scopes = &made.principal, rest
-	scopes := slices.Clip(append(made.scopes[:0], k.Scopes...))
-	for i, scope := range k.Scopes {
-		if i > 0 {
-			next(1)
-		}
-		scopes[i] = next(len(scope))
-	}
-	made.principal.Scopes = scopes
-	return &made.credential
+	return packKey(auth, &hash, validTo, fields).unpack(new(Buffer), set), nil
 }
 
 // lookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
@@ -197,9 +144,23 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 	default:
 		return nil, err
 	}
-	if cl.Key != nil {
-		return s.lookupKeyToken(set, &cl, now)
+	signedTo, err := s.tokens.verifiedUntil(raw)
+	if err != nil {
+		return nil, err
 	}
+	lookup := s.lookupSession
+	if cl.Key != nil {
+		lookup = s.lookupKeyToken
+	}
+	cred, err := lookup(set, &cl, now)
+	if err == nil {
+		cred.ValidTo = min(cred.ValidTo, signedTo)
+	}
+	return cred, err
+}
+
+// lookupSession is lookupToken for the verified claims of a user's token.
+func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
 	auth, err := s.state.TokenAuth(cl.SessionID, cl.UserID, cl.OrganizationID)
 	if err != nil {
 		return nil, err
@@ -209,7 +170,7 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 	}
 	session, org := &auth.Session, auth.OrganizationID
 	if session.EndedAt != 0 || session.UserID != cl.UserID || session.ExpiresAt <= now.UnixMilli() || !auth.UserActive {
-		return nil, failedSession(&cl)
+		return nil, failedSession(cl)
 	}
 	// Keep the claims' strings: the session's strings would keep its whole record in memory.
 	cred := &Entry{
@@ -222,7 +183,7 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}
-	if cred.Payer, err = s.sessionPayer(set, &cl, auth); err != nil {
+	if cred.Payer, err = s.sessionPayer(set, cl, auth); err != nil {
 		return nil, err
 	}
 	return cred, nil
@@ -231,7 +192,7 @@ func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry,
 // UserNames are the names of a token's user for the identity headers. A name that is not sent is "".
 type UserNames struct{ Username, Email string }
 
-// namesOf reads a user's names, or returns nil if none are sent to applications. A change of the names raises the epoch.
+// namesOf reads a user's names, or returns nil if none are sent to applications. They are part of state.OnAccount.
 func (s *Store) namesOf(userID string) (*UserNames, error) {
 	if s.cfg.HTTP.Identity.Username == "" && s.cfg.HTTP.Identity.Email == "" {
 		return nil, nil

@@ -6,11 +6,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// sessionPayer returns the buckets of a user's token. It refuses a token for an organization that the user has left.
+// sessionPayer returns the limits of a user's token. It refuses a token for an organization that the user has left.
 func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth) (policy.Payer, error) {
 	switch {
 	case !auth.Chosen:
-		return set.UserPayer(s.limits, s.state, cl.UserID, auth.OrganizationID)
+		return set.UserPayer(s.state, cl.UserID, auth.OrganizationID)
 	case auth.Role == "" && auth.Session.OrganizationID != auth.OrganizationID:
 		return policy.Payer{}, ErrUnknown // this node may be behind both the membership and the refresh that chose it
 	case auth.Role == "":
@@ -24,5 +24,5 @@ func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth)
 	if org == nil {
 		return policy.Payer{}, ErrUnknown
 	}
-	return set.MemberPayer(s.limits, cl.UserID, org), nil
+	return set.MemberPayer(cl.UserID, org), nil
 }

@@ -192,6 +192,23 @@ func (t *Tokens) Verify(raw []byte, now time.Time) (Claims, error) {
 	return cl, err
 }
 
+// verifiedUntil returns when the key that has signed a valid token stops verifying, in Unix milliseconds.
+func (t *Tokens) verifiedUntil(raw []byte) (int64, error) {
+	ring, err := t.current()
+	if err != nil {
+		return 0, err
+	}
+	header, _, _ := bytes.Cut(raw, []byte("."))
+	switch key := ring.byHeader[string(header)]; {
+	case key == nil: // it has just been removed
+		return 0, nil
+	case key.record.VerifiesTo == 0:
+		return Never, nil
+	default:
+		return key.record.VerifiesTo, nil
+	}
+}
+
 // verifyFully is Verify without the cache. For a valid token it also returns the key.
 func (t *Tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (Claims, *signingKey, error) {
 	header, _, _ := bytes.Cut(raw, []byte("."))

@@ -105,7 +105,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
-	cred := a.credentials.Remembered(&hash, c.Settings.Seq(), c.Now)
+	cred := a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now)
 	if cred != nil && c.inKeyPlace() && !cred.IsKey() {
 		cred = nil
 	}
@@ -186,7 +186,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		c.peekAddress()
 		return nil, err
 	}
-	a.credentials.Remember(cred)
+	a.credentials.Remember(cred, c.Now)
 	return cred, nil
 }
 

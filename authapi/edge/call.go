@@ -34,8 +34,9 @@ type Call struct {
 	params  [router.MaxParams]string // values of the pattern's {…}, in order
 
 	id       requestID
-	asked    *Description     // set only in a check that did not come over HTTP
-	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
+	key      credential.Buffer // holds Principal and Credential of a cached API key
+	asked    *Description      // set only in a check that did not come over HTTP
+	decision *policy.Decision  // reused with the call; if it is empty, there are no limit headers
 	// page: the answer is one of the console's files.
 	page bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
@@ -62,7 +63,7 @@ type Call struct {
 // [Call.again] discards all of it. So a field belongs here if a second attempt must not see its value.
 type attempt struct {
 	Principal  *credential.Principal
-	Credential *credential.Entry // the cache's entry of the credential; nil for anonymous
+	Credential *credential.Entry // nil for anonymous
 
 	route *Route
 	// target is the configured route of the request, or of the request that a check describes; nil for none.

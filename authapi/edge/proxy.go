@@ -142,7 +142,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	var validTo int64
 	if secret != nil {
 		hash := sha256.Sum256(secret)
-		cred := e.credentials.Remembered(&hash, set.Seq(), now)
+		cred := e.credentials.Remembered(&c.key, &hash, set, now)
 		if cred == nil {
 			var err error
 			cred, err = e.credentials.Lookup(set, secret, hash, c.inKeyPlace(), now)
@@ -161,7 +161,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 			return false
 		}
 		c.Principal, c.Credential = cred.Principal, cred
-		epoch, validTo = cred.Epoch, cred.ValidTo
+		validTo = cred.ValidTo
 	}
 	var foreign *web.Problem
 	if c.permitRule(rule) != nil || errors.As(guardRoute(c, ctx.Request.Header.Host()), &foreign) {

@@ -34,7 +34,8 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 
 // NoteOf returns a note that says who has made the call, when, and to which route.
 func NoteOf(c *Call) refusal.Note {
-	note := refusal.Note{ID: c.id.buffer, IDLen: c.id.length, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: c.Principal}
+	note := refusal.Note{ID: c.id.buffer, IDLen: c.id.length, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: *c.Principal}
+	note.Principal.Scopes = nil // they belong to the call
 	switch {
 	case c.target != nil:
 		note.Method, note.Pattern = "route", c.target.Name

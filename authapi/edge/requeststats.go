@@ -29,13 +29,15 @@ func groupOf(r *Route) traffic.Group {
 // CacheCount holds the figures of a cache, counted from the server's start.
 type CacheCount struct {
 	Hits, Misses  uint64
-	Entries, Room int // current size and capacity
+	Entries, Room int // current size, and an estimate of the capacity
+	Bytes         int64
 }
 
 // CredentialCache returns the figures of the credential cache. Invalid credentials count as misses.
 func (e *Edge) CredentialCache() CacheCount {
 	var n CacheCount
-	n.Entries, n.Room = e.credentials.CacheSize()
+	size := e.credentials.CacheSize()
+	n.Entries, n.Room, n.Bytes = size.Entries, size.Room, size.Bytes
 	n.Hits, n.Misses = e.requests.Looks()
 	return n
 }

@@ -57,6 +57,7 @@ type check struct {
 	sent
 	edge.Check
 	hash [sha256.Size]byte
+	key  credential.Buffer // holds the Credential of a cached API key
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
@@ -172,7 +173,7 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 }
 
 func (s *Service) remembered(c *edge.Call, q *check) bool {
-	q.Credential = s.Credentials.Remembered(&q.hash, q.Settings.Seq(), c.Now)
+	q.Credential = s.Credentials.Remembered(&q.key, &q.hash, q.Settings, c.Now)
 	return q.Credential != nil
 }
 
@@ -193,7 +194,7 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, edge.Asker(c, q.Client), c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
-		store.Remember(cred)
+		store.Remember(cred, c.Now)
 	}
 }
 
@@ -234,7 +235,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 		q.Credential, q.Failure = nil, credential.Invalid("the credential is not valid")
 	}
 	if q.Credential != nil {
-		if v.metadata, err = s.Credentials.Metadata(q.Credential); err != nil {
+		if v.metadata, err = s.Credentials.Metadata(q.Credential, c.Now); err != nil {
 			return v, err
 		}
 	}

@@ -135,10 +135,11 @@ func (x *auditExport) Close() error {
 
 // Watch is for an export that outlives its call. The function that it returns fails once the caller may no longer do op.
 func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
-	caller, from, checked := c.Credential, c.Client.Addr, s.state.Epoch()
+	// The credential's epoch, because a change may have come since it was checked. The principal ends with the call.
+	caller, keyHash, from, checked := *c.Principal, c.Credential.KeyHash(), c.Client.Addr, c.Credential.Epoch
 	return func() error {
 		if epoch := s.state.Epoch(); epoch != checked {
-			if err := s.stillReads(caller, from, op, org); err != nil {
+			if err := s.stillReads(&caller, keyHash, from, op, org); err != nil {
 				return err
 			}
 			checked = epoch
@@ -148,10 +149,9 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 }
 
 // stillReads returns errExportEnded if a credential may no longer do op in an organization.
-func (s *Service) stillReads(old *credential.Entry, from netip.Addr, op Operation, org string) error {
-	p := old.Principal
+func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from netip.Addr, op Operation, org string) error {
 	if p.Method == credential.MethodAPIKey {
-		now, err := s.credentials.LookupKey(s.settings.Live(), old.KeyHash(), s.clock().UnixMilli())
+		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())
 		return orEnded(err == nil && now.Principal.Owner == "" && now.CheckNetwork(from) == nil && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
 	}
 	o, err := s.state.Organization(org)

@@ -79,7 +79,7 @@ func (d *Decision) Bills() (bills []Bill) {
 			continue
 		}
 		of := d.counted()
-		c := limiter.Charge{Bucket: m.bucketOf(d.limits, d.payer, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
+		c := limiter.Charge{Bucket: m.bucket(d.limits, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
 		if i := slices.IndexFunc(d.charges[:d.n+d.shadows], func(paid limiter.Charge) bool { return paid.Bucket == c.Bucket }); i >= 0 {
 			c = d.charges[i]
 		} else if d.limits.Peek(c).Outcome != limiter.Admitted {

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"slices"
 
 	"sluice/limiter"
@@ -19,35 +18,54 @@ type KeyCeiling struct {
 // nameCeiling is what headers call the plan's limit next to a key's own. No configured policy can have a dot in its name.
 const nameCeiling = policyAPIKey + ".ceiling"
 
-// keyPolicy returns the limit of a key, the ceiling if that needs a second bucket, and the other policies that count the key's requests.
-// If the key spends from its maker's limit, it returns the maker's limit and ceiling.
+// KeyPayer returns the limits of an API key. If the key spends from its maker's limit, that limit is the payer's own. KeyPayer
+// allocates nothing, so it can run for each request.
 //
 // A capped key always spends from the plan's bucket, however low its own limit is. A new window means a new bucket, so otherwise a
 // customer could get a fresh limit by changing the window.
-func (set *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *Limit, group *policyGroup) {
-	plan, group := set.keyPlan(org)
+func (set *Set) KeyPayer(k *Key) Payer {
+	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
+	p.policy, p.group = set.keyPlan(k.Plan)
 	if k.Environment == state.EnvTest {
-		group = group.test
+		p.group = p.group.test
 	}
 	if k.Owner != "" {
-		group = group.owned
+		p.group = p.group.owned
 	}
-	first, _ := k.Limits()
-	own, ok := set.ownRule(first)
-	switch {
+	own, ok := set.ownRule(k.First)
+	switch plan := p.policy.Rule; {
 	case !ok:
-		return plan, nil, group
-	case !set.underCeiling(first, k.OrganizationID, group):
-	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm: // both name the same bucket
-		own.Limit, own.Burst = min(own.Limit, plan.Rule.Limit), min(own.Burst, plan.Rule.Burst)
-		if own == plan.Rule {
-			return plan, nil, group
+		return p
+	case !set.underCeiling(k.First, k.Organization, p.group):
+	case own.Window == plan.Window && own.Algorithm == plan.Algorithm: // both name the same bucket
+		own.Limit, own.Burst = min(own.Limit, plan.Limit), min(own.Burst, plan.Burst)
+		if own == plan {
+			return p
 		}
 	default:
-		ceiling = newPolicy(nameCeiling, plan.index, plan.Rule)
-		ceiling.Space = plan.Space
+		p.capped = true
 	}
-	return newPolicy(policyAPIKey, plan.index, own), ceiling, group
+	p.own = own
+	return p
+}
+
+// keyLimits is the memory for the limits that are made for one key. They are made for each request, because they would take
+// several times as much memory as all else that is cached about a key.
+type keyLimits struct {
+	own, ceiling packedLimit
+	narrower     *[state.MaxKeyChain]packedLimit // nil until it is needed
+}
+
+// of returns the payer's limit, and its ceiling if that needs a second bucket. They are valid until the next call.
+func (l *keyLimits) of(p *Payer) (limit, ceiling *Limit) {
+	if p.own.Window == 0 {
+		return p.policy, nil
+	}
+	if p.capped {
+		ceiling = l.ceiling.set(nameCeiling, p.policy.index, p.policy.Rule)
+		ceiling.Space = p.policy.Space
+	}
+	return l.own.set(policyAPIKey, p.policy.index, p.own), ceiling
 }
 
 // ownRule returns the rule of a key's own limit. ok is false if the key has none.
@@ -80,7 +98,7 @@ type LimitInForce struct {
 // LimitsInForce returns the limits of a key, its makers and its plan, the tightest in the long run first. It leaves out a limit that
 // cannot be reached because of another one.
 func (set *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce []LimitInForce) {
-	plan, group := set.keyPlan(org)
+	plan, group := set.keyPlan(org.Plan)
 	first, narrower := k.Limits()
 	var all []LimitInForce
 	for _, l := range append([]state.KeyLimit{first}, narrower...) {
@@ -110,15 +128,18 @@ func (set *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce
 }
 
 // keyPlan returns the limit of an organization's plan, or the layer's limit without a plan, and the other policies of its keys.
-func (set *Set) keyPlan(org *state.Organization) (*Limit, *policyGroup) {
-	return cmp.Or(set.policies.keyPlans[org.Plan], set.policies.apiKey), cmp.Or(set.policies.keys[org.Plan], set.policies.keys[""])
+func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
+	if limit := set.policies.keyPlans[plan]; limit != nil {
+		return limit, set.policies.keys[plan]
+	}
+	return set.policies.apiKey, set.policies.keys[""]
 }
 
 // AbovePlan reports whether a key may send more than its plan allows, in the long run or at once.
 func (set *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
-	plan, _ := set.keyPlan(org)
-	p, ceiling, _ := set.keyPolicy(k, org)
-	return ceiling == nil && (moreGenerous(p.Rule, plan.Rule) || p.most() > plan.most())
+	p := set.KeyPayer(KeyOf(k, org))
+	own := Limit{Rule: p.Rule()}
+	return !p.capped && (moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most())
 }
 
 // count adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have one label, so only one of

@@ -38,6 +38,7 @@ type Decision struct {
 	charged  bool
 	set      *policySet  // nil: the layer's policy is alone
 	made     packedLimit // a limit that exists only for this request
+	key      keyLimits
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
@@ -101,32 +102,23 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	}
 	d.set = set
 	s := d.counted()
-	for i := range set.enforced {
-		m := &set.enforced[i]
-		d.add(m.Limit, m.bucketOf(d.limits, d.payer, &s), max(cost, 1))
+	for _, p := range set.enforced {
+		d.add(p, p.bucket(d.limits, &s), max(cost, 1))
 	}
 	d.subject = s.buf[:0]
-}
-
-// bucketOf is the member's bucket for a request.
-func (m *member) bucketOf(limits Limits, p *Payer, s *subjectOf) limiter.BucketID {
-	if m.fixed >= 0 && p != nil {
-		return p.buckets[m.fixed]
-	}
-	return m.bucket(limits, s)
 }
 
 // GatherOwn names the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no configured policy.
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
-	d.add(p.policy, p.bucket, max(cost, 1))
-	if p.ceiling != nil {
-		d.add(p.ceiling, p.ceilingBucket, max(cost, 1))
+	limit, ceiling := d.key.of(p)
+	d.add(limit, d.bucket(limit, p.subject()), max(cost, 1))
+	if ceiling != nil {
+		d.add(ceiling, d.bucket(ceiling, p.key), max(cost, 1))
 	}
-	if p.family != nil {
-		for _, l := range p.family.narrower {
-			d.add(l.Limit, l.bucket, max(cost, 1))
-		}
+	for i := range p.narrower {
+		child := d.key.child(d.live, p, i)
+		d.add(child, d.bucket(child, p.narrower[i].KeyID), max(cost, 1))
 	}
 }
 

@@ -30,7 +30,8 @@ func newFailedAddress(anonymous *Limit) *Limit {
 
 // GatherFailure names what a failed check of a service spends from. byAddress means that the service has named its client.
 func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
-	own := cmp.Or(service.ceiling, service.policy)
+	limit, ceiling := d.key.of(service)
+	own := cmp.Or(ceiling, limit)
 	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
 	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
 	d.add(made, d.bucket(made, service.key), 1)

@@ -2,11 +2,11 @@ package policy
 
 import "sluice/raftfsm/state"
 
-// ForeignPayer returns the buckets of a subject of another issuer. Its plan is the most generous of plans that is configured.
+// ForeignPayer returns the limits of a subject of another issuer. Its plan is the most generous of plans that is configured.
 // A subject without an organization counts as an organization by itself.
 //
 // The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
-func (set *Set) ForeignPayer(limits Limits, issuer, subject, organization string, plans []string) (p Payer) {
+func (set *Set) ForeignPayer(issuer, subject, organization string, plans []string) (p Payer) {
 	p.user = issuer + "\x01" + subject
 	if p.organization = p.user; organization != "" {
 		p.organization = issuer + "\x02" + organization
@@ -19,7 +19,6 @@ func (set *Set) ForeignPayer(limits Limits, issuer, subject, organization string
 		}
 	}
 	p.group = set.policies.users[plan]
-	p.name(limits, p.user)
 	return p
 }
 
@@ -36,6 +35,3 @@ func (set *Set) ForeignAllows(granted []string, need string) bool {
 
 // Organization returns the name under which policies count the payer's organization. It contains no zero byte.
 func (p *Payer) Organization() string { return p.organization }
-
-// Limit returns the limit of the payer's layer, plan or key.
-func (p *Payer) Limit() *Limit { return p.policy }

@@ -99,8 +99,7 @@ type Limit struct {
 	finder       *price.Finder // nil unless answers state the cost
 }
 
-// packedLimit is a Limit with room for its texts. A key with its own limit has its own Limit, and each answer reads all its
-// texts. So they lie together.
+// packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
 type packedLimit struct {
 	room [64]byte
 	Limit
@@ -196,11 +195,6 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 	return true
 }
 
-// perRequest reports whether the bucket depends on more than the credential.
-func (p *Limit) perRequest() bool {
-	return slices.Contains(p.by, ByAddress) || slices.Contains(p.by, ByRoute)
-}
-
 // subjectOf is what a bucket's subject is made of.
 type subjectOf struct {
 	address                 []byte
@@ -247,20 +241,12 @@ func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
-	enforced, shadow []member
-}
-
-// member is a policy in a set.
-type member struct {
-	*Limit
-	// fixed is the place of its bucket in Payer.buckets; -1 if the bucket depends on the request.
-	fixed int
+	enforced, shadow []*Limit
 }
 
 // policyGroup holds the sets of one layer and plan.
 type policyGroup struct {
 	plan   string       // "" for none
-	fixed  []*Limit     // those whose buckets the credential alone decides
 	routes []*policySet // by route.CompiledRoute.Slot; the first is that of requests without a route
 	// managing is the part of routes[0] that counts managing calls.
 	managing *policySet
@@ -422,18 +408,11 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 			set = &policySet{}
 			known[id.String()] = set
 			for _, p := range of {
-				m := member{p, -1}
-				if !p.perRequest() {
-					if m.fixed = slices.Index(g.fixed, p); m.fixed < 0 {
-						m.fixed = len(g.fixed)
-						g.fixed = append(g.fixed, p)
-					}
-				}
 				if p.Shadow {
-					set.shadow = append(set.shadow, m)
+					set.shadow = append(set.shadow, p)
 					continue
 				}
-				set.enforced = append(set.enforced, m)
+				set.enforced = append(set.enforced, p)
 			}
 		}
 		if len(of)+1 > MaxCharges && tooMany == nil {
@@ -449,18 +428,6 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 	}
 	g.managing = g.routes[0].managing()
 	return g, tooMany
-}
-
-// fixedBuckets names the buckets of a credential, in the order of g.fixed.
-func (g *policyGroup) fixedBuckets(limits Limits, s subjectOf) []limiter.BucketID {
-	if len(g.fixed) == 0 {
-		return nil
-	}
-	buckets := make([]limiter.BucketID, len(g.fixed))
-	for i, p := range g.fixed {
-		buckets[i] = p.bucket(limits, &s)
-	}
-	return buckets
 }
 
 // checkPolicy says what is wrong with a policy by itself. taken are the names before it.

@@ -26,7 +26,7 @@ func (p *Limit) countsManaging() bool { return isRate(p.Rule) && slices.Contains
 
 // managing returns the part of a set that counts managing calls.
 func (s *policySet) managing() *policySet {
-	other := func(m member) bool { return !m.countsManaging() }
+	other := func(p *Limit) bool { return !p.countsManaging() }
 	return &policySet{slices.DeleteFunc(slices.Clone(s.enforced), other), slices.DeleteFunc(slices.Clone(s.shadow), other)}
 }
 
@@ -64,17 +64,15 @@ func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 // address. A limit of 0 or of more than an hour is replaced by the same number a minute, and at least by the layer's default.
 func (d *Decision) GatherManaging(p *Payer) {
 	d.payer = p
-	subject, shared := cmp.Or(p.key, p.user), p.family != nil
-	if shared {
-		subject = p.family.self
+	subject := cmp.Or(p.self, p.user)
+	limit, ceiling := d.key.of(p)
+	if !p.shared && isRate(limit.Rule) {
+		d.add(limit, d.bucket(limit, subject), 1)
 	}
-	if !shared && isRate(p.policy.Rule) {
-		d.add(p.policy, p.bucket, 1)
+	if !p.shared && ceiling != nil && isRate(ceiling.Rule) {
+		d.add(ceiling, d.bucket(ceiling, subject), 1)
 	}
-	if !shared && p.ceiling != nil && isRate(p.ceiling.Rule) {
-		d.add(p.ceiling, p.ceilingBucket, 1)
-	}
-	d.addStandIn(p.policy, p.ceiling, shared, subject)
+	d.addStandIn(limit, ceiling, p.shared, subject)
 	d.gatherSet(p.group.managing, 1)
 }
 

@@ -4,12 +4,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// MemberPayer returns the buckets of a user who chose to act for org. Only that organization's plan and quotas count.
-func (set *Set) MemberPayer(limits Limits, userID string, org *state.Organization) Payer {
+// MemberPayer returns the limits of a user who chose to act for org. Only that organization's plan and quotas count.
+func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
 	p := Payer{user: userID, organization: org.ID, policy: set.policies.user, group: set.policies.users[""]}
 	if plan := set.policies.userPlans[org.Plan]; plan != nil {
 		p.policy, p.group = plan, set.policies.users[org.Plan]
 	}
-	p.name(limits, userID)
 	return p
 }

@@ -2,25 +2,43 @@ package policy
 
 import (
 	"cmp"
-	"strings"
 
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
-// Payer holds the buckets that the requests of one credential spend from. It is immutable, and valid only with the set that made it.
+// Payer says which limits the requests of one credential spend from. It is valid only with the set that made it.
 type Payer struct {
-	policy *Limit // of the layer, the plan or the key itself
-	bucket limiter.BucketID
-	// ceiling is the plan's limit if it counts a key in a separate bucket, besides the key's own limit. Otherwise it is nil.
-	ceiling       *Limit
-	ceilingBucket limiter.BucketID
-	family        *family // nil unless several keys spend from the limit
-	// The configured policies of the layer and plan, and their buckets by policyGroup.fixed.
-	group   *policyGroup
-	buckets []limiter.BucketID
+	policy *Limit       // of the layer or the plan
+	group  *policyGroup // the configured policies of the layer and plan
+	// own is a key's own limit, which takes the place of policy. Its window is 0 if there is none.
+	own limiter.Rule
+	// capped means that policy counts the key besides own, in a separate bucket.
+	capped bool
+	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
+	shared   bool
+	self     string
+	narrower []state.KeyLimit // see [state.APIKey.Limits]
 	// The ids that requests are counted by.
 	key, user, organization, owner string
+}
+
+// Key holds what decides the limits of an API key. Nothing in it depends on the settings.
+type Key struct {
+	ID, Organization, Owner string
+	Environment             string
+	Plan                    string // of the organization
+	// First and Narrower are the results of [state.APIKey.Limits], and Shared is that of [state.APIKey.SharesItsLimit].
+	First    state.KeyLimit
+	Narrower []state.KeyLimit
+	Shared   bool
+}
+
+// KeyOf returns what decides the limits of k, which belongs to org.
+func KeyOf(k *state.APIKey, org *state.Organization) *Key {
+	key := &Key{ID: k.ID, Organization: k.OrganizationID, Owner: k.Owner, Environment: k.Environment, Plan: org.Plan, Shared: k.SharesItsLimit()}
+	key.First, key.Narrower = k.Limits()
+	return key
 }
 
 // PlanState is the part of the replicated state that decides a user's plan.
@@ -29,40 +47,23 @@ type PlanState interface {
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 }
 
-// KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole
-// record in memory.
-func (set *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
-	p := Payer{key: id, organization: k.OrganizationID, owner: k.Owner}
-	p.policy, p.ceiling, p.group = set.keyPolicy(k, org)
-	if p.family = set.newFamily(limits, id, k); p.family != nil {
-		first, _ := k.Limits()
-		p.key = strings.Clone(first.KeyID)
-	}
-	p.name(limits, p.key)
-	return p
-}
-
-// UserPayer returns the buckets of a user whose token is for the organization own.
-func (set *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p Payer, err error) {
+// UserPayer returns the limits of a user whose token is for the organization own.
+func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
 	p.user, p.organization = userID, own
-	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err != nil {
-		return Payer{}, err
-	}
-	p.name(limits, userID)
-	return p, nil
+	p.policy, p.group, err = set.userPolicy(plans, userID, own)
+	return p, err
 }
 
-// name asks the limiter for the buckets. The layer's comes first: if it has a name, so have all.
-func (p *Payer) name(limits Limits, subject string) {
-	p.bucket = limits.Bucket(p.policy.Space, p.policy.Rule, []byte(subject))
-	if p.ceiling != nil {
-		p.ceilingBucket = limits.Bucket(p.ceiling.Space, p.ceiling.Rule, []byte(subject))
-	}
-	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization, owner: p.owner})
-}
+// subject returns the id that the payer's own limit counts by.
+func (p *Payer) subject() string { return cmp.Or(p.key, p.user) }
 
-// Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
-func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
+// Rule returns the limit of the payer's layer, plan or key.
+func (p *Payer) Rule() limiter.Rule {
+	if p.own.Window != 0 {
+		return p.own
+	}
+	return p.policy.Rule
+}
 
 // Plan returns the plan of the credential's organization. It is PlanNone if there is no plan, or if the settings no longer have it.
 func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }

@@ -10,8 +10,8 @@
 // # Policies
 //
 // A request is counted by its layer's policy and by the configured policies that select it. Compile works out which those are:
-// a group for each layer and plan, and in it a set for each route (limit.go). A [Payer] holds the buckets that depend only on
-// the credential. So a request searches for no policy, and hashes only buckets that count by address or route.
+// a group for each layer and plan, and in it a set for each route (limit.go). A [Payer] holds the credential's group, so a
+// request searches for no policy.
 //
 // A bucket's identity has the policy's name, window, algorithm and dimensions, but not its limit. So a lowered limit still sees
 // what was spent. A plan has one limit; further windows are policies that name the plan.
@@ -51,7 +51,7 @@ type Limits interface {
 
 // Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets
 // refer to each other by their positions in it. So a request takes one Set at its beginning and keeps it, or starts again
-// ([ErrMoved]). A cached credential is valid only for the Set that it was looked up with. It knows that Set by its number, so
+// ([ErrMoved]). A cached token is valid only for the Set that it was looked up with. It knows that Set by its number, so
 // that it does not keep the Set in memory.
 type Set struct {
 	seq       uint64 // see Seq

@@ -110,10 +110,9 @@ func (s *Shadows) Close() {
 func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
 	of := d.counted()
-	for i := range d.set.shadow {
-		m := &d.set.shadow[i]
+	for _, m := range d.set.shadow {
 		at := d.n + d.shadows
-		d.charges[at] = limiter.Charge{Bucket: m.bucketOf(d.limits, d.payer, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
+		d.charges[at] = limiter.Charge{Bucket: m.bucket(d.limits, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wait {
 			s.later(counters[m.index], d.charges[at])

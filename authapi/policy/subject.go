@@ -54,7 +54,7 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 	for _, g := range groups {
 		for slot, policies := range g.routes {
 			for _, m := range slices.Concat(policies.enforced, policies.shadow) {
-				at := place{p: m.Limit}
+				at := place{p: m}
 				if slices.Contains(m.by, ByRoute) {
 					at.route = set.matcher.Routes()[slot-1].Name
 				}
@@ -108,40 +108,39 @@ func (s Subject) named() (Subject, error) {
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
 func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
-	p, ceiling, group := set.keyPolicy(k, org)
+	var made keyLimits
+	payer := set.KeyPayer(KeyOf(k, org))
+	p, ceiling := made.of(&payer)
+	group := payer.group
 	planSource := ""
 	if group.plan != "" {
 		planSource = "plan " + group.plan
 	}
-	first, _ := k.Limits()
 	sourceOf := func(keyID string) string {
 		if keyID == k.ID {
 			return "the key's own limit"
 		}
 		return "the limit of its maker " + keyID
 	}
-	source := sourceOf(first.KeyID)
-	if plan, _ := set.keyPlan(org); p == plan {
+	source := sourceOf(payer.key)
+	if p == payer.policy {
 		source = planSource
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(first.KeyID))}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key))}
 	if ceiling != nil {
-		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(first.KeyID)))
+		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(payer.key)))
 	}
-	f := set.newFamily(limits, k.ID, k)
-	if f != nil {
-		for _, l := range f.narrower {
-			out.Buckets = append(out.Buckets, layerBucket(limits, l.Limit, sourceOf(l.keyID), []byte(l.keyID)))
-		}
+	for i, l := range payer.narrower {
+		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID)))
 	}
-	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: first.KeyID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, f != nil, k.ID)
+	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID)
 	return out.named()
 }
 
 // keyGroups returns the groups of an organization's keys without an owner, in one environment or in both ("").
 func (set *Set) keyGroups(org *state.Organization, environment string) []*policyGroup {
-	_, live := set.keyPlan(org)
+	_, live := set.keyPlan(org.Plan)
 	switch environment {
 	case state.EnvLive:
 		return []*policyGroup{live}

@@ -18,7 +18,7 @@ func (s *Service) noteOf(c *edge.Call, name string, bucket limiter.BucketID) (n 
 	if c != nil {
 		n = edge.NoteOf(c)
 	} else {
-		n.At, n.Principal = s.clock().UnixMilli(), credential.Anonymous
+		n.At, n.Principal = s.clock().UnixMilli(), *credential.Anonymous
 	}
 	n.Policy, n.Bucket = name, bucket
 	return n

@@ -48,7 +48,7 @@ type Note struct {
 	Policy          string           // that refused; "" if no limit did
 	Bucket          limiter.BucketID // of Policy
 	Address         netip.Addr
-	Principal       *credential.Principal
+	Principal       credential.Principal
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
 	Method, Pattern string       // of an endpoint; or "route" and the name of a configured route
 
@@ -149,7 +149,7 @@ type Filter struct {
 
 // sender returns whose credential the request had, even if it was not accepted.
 func (n *Note) sender() (organization, key, user string) {
-	switch p := n.Principal; {
+	switch p := &n.Principal; {
 	case p.Foreign != nil:
 		return "", "", p.Foreign.Subject
 	case p.Method != credential.MethodAnonymous || n.Failed == nil:
@@ -253,7 +253,7 @@ func (m *Memory) Entries(requestID, node string) []cluster.AuditEntry {
 }
 
 func (n *Note) entry(node string) cluster.AuditEntry {
-	p := n.Principal
+	p := &n.Principal
 	e := cluster.AuditEntry{
 		Event: eventRefused, Actor: cluster.Party{Type: cluster.KindAnonymous}, Result: cluster.ResultDenied,
 		Subject:        cluster.Party{Type: cluster.KindEndpoint, ID: web.TextOrNull(n.route())},

@@ -10,7 +10,7 @@ import (
 )
 
 func noteOf(client byte, at int64) *Note {
-	n := &Note{At: at, Status: 429, Policy: "p", Bucket: limiter.BucketID{client}, Principal: credential.Anonymous, Address: netip.AddrFrom16([16]byte{0x20, client, 15: 1})}
+	n := &Note{At: at, Status: 429, Policy: "p", Bucket: limiter.BucketID{client}, Principal: *credential.Anonymous, Address: netip.AddrFrom16([16]byte{0x20, client, 15: 1})}
 	n.IDLen = copy(n.ID[:], fmt.Sprint("request", at))
 	return n
 }

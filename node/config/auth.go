@@ -34,10 +34,11 @@ type AuthConfig struct {
 	OnLeakedKey       string            `toml:"on_leaked_key"`      // "revoke" or "warn"
 	ForwardedMetadata []string          `toml:"forwarded_metadata"` // names in the metadata of keys
 	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
-	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
-	Introspectors       []string     `toml:"introspectors"`    // ids of organizations
-	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
-	Argon2              Argon2Config `toml:"argon2"`
+	ImportedKeyPrefixes  []string     `toml:"imported_key_prefixes"`
+	Introspectors        []string     `toml:"introspectors"`    // ids of organizations
+	CredentialCache      bool         `toml:"credential_cache"` // false for measurements
+	CredentialCacheBytes int64        `toml:"credential_cache_bytes"`
+	Argon2               Argon2Config `toml:"argon2"`
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuers.Entry `toml:"issuers"`
 }
@@ -53,24 +54,25 @@ type Argon2Config struct {
 
 func defaultAuth() AuthConfig {
 	return AuthConfig{
-		TokenTTL:            tomlfile.Duration(apiconfig.DefaultTokenTTL),
-		RefreshTTL:          tomlfile.Duration(apiconfig.DefaultRefreshTTL),
-		RefreshReuseGrace:   tomlfile.Duration(apiconfig.DefaultRefreshReuseGrace),
-		MaxStaleness:        tomlfile.Duration(5 * time.Second),
-		OnStale:             "refuse",
-		SigningAlgorithm:    apiconfig.DefaultSigningAlgorithm,
-		SigningRotation:     tomlfile.Duration(apiconfig.DefaultSigningRotation),
-		MaxSessions:         apiconfig.DefaultMaxSessions,
-		Registration:        "open",
-		AuditRetention:      tomlfile.Duration(apiconfig.DefaultAuditRetention),
-		KeyPrefix:           credential.DefaultKeyPrefix,
-		OnLeakedKey:         "revoke",
-		ForwardedMetadata:   []string{},
-		ImportedKeyPrefixes: []string{},
-		Introspectors:       []string{},
-		Issuers:             []issuers.Entry{},
-		CredentialCache:     true,
-		Argon2:              Argon2Config{MemoryKiB: password.MinMemoryKiB, Iterations: password.MinIterations, Parallelism: password.MinParallelism},
+		TokenTTL:             tomlfile.Duration(apiconfig.DefaultTokenTTL),
+		RefreshTTL:           tomlfile.Duration(apiconfig.DefaultRefreshTTL),
+		RefreshReuseGrace:    tomlfile.Duration(apiconfig.DefaultRefreshReuseGrace),
+		MaxStaleness:         tomlfile.Duration(5 * time.Second),
+		OnStale:              "refuse",
+		SigningAlgorithm:     apiconfig.DefaultSigningAlgorithm,
+		SigningRotation:      tomlfile.Duration(apiconfig.DefaultSigningRotation),
+		MaxSessions:          apiconfig.DefaultMaxSessions,
+		Registration:         "open",
+		AuditRetention:       tomlfile.Duration(apiconfig.DefaultAuditRetention),
+		KeyPrefix:            credential.DefaultKeyPrefix,
+		OnLeakedKey:          "revoke",
+		ForwardedMetadata:    []string{},
+		ImportedKeyPrefixes:  []string{},
+		Introspectors:        []string{},
+		Issuers:              []issuers.Entry{},
+		CredentialCache:      true,
+		CredentialCacheBytes: apiconfig.DefaultCredentialCacheBytes,
+		Argon2:               Argon2Config{MemoryKiB: password.MinMemoryKiB, Iterations: password.MinIterations, Parallelism: password.MinParallelism},
 	}
 }
 
@@ -108,6 +110,7 @@ func (v *validator) auth() {
 	if a.SigningRotation != 0 && a.SigningRotation < a.TokenTTL {
 		v.fail("auth.signing_rotation", "%s is shorter than %s, which is %s; \"0s\" turns the rotation off", a.SigningRotation, v.also("auth.token_ttl"), a.TokenTTL)
 	}
+	v.count("auth.credential_cache_bytes", a.CredentialCacheBytes, 4<<20, 1<<40)
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
 	v.oneOf("auth.registration", a.Registration, "open", "closed")
 	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
@@ -118,26 +121,33 @@ func (v *validator) auth() {
 	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
 }
 
+// IndexBytes returns the share of credential_cache_bytes that the state's index of API keys may take.
+func (c AuthConfig) IndexBytes() int64 {
+	_, _, index := (&apiconfig.Auth{CredentialCacheBytes: c.CredentialCacheBytes}).CacheShares()
+	return index
+}
+
 // api translates the section, except for its issuers, which can change live.
 func (c AuthConfig) api() authapi.AuthConfig {
 	return authapi.AuthConfig{
-		TokenTTL:            c.TokenTTL.D(),
-		RefreshTTL:          c.RefreshTTL.D(),
-		RefreshReuseGrace:   c.RefreshReuseGrace.D(),
-		ServeStale:          c.OnStale == "serve",
-		SigningAlgorithm:    c.SigningAlgorithm,
-		SigningRotation:     c.SigningRotation.D(),
-		MaxSessions:         c.MaxSessions,
-		RegistrationClosed:  c.Registration == "closed",
-		Invitations:         c.Invitations,
-		CookieSessions:      c.CookieSessions,
-		AuditRetention:      c.AuditRetention.D(),
-		KeyPrefix:           c.KeyPrefix,
-		KeepLeakedKeys:      c.OnLeakedKey == "warn",
-		ForwardedMetadata:   slices.Clone(c.ForwardedMetadata),
-		ImportedKeyPrefixes: slices.Clone(c.ImportedKeyPrefixes),
-		Introspectors:       slices.Clone(c.Introspectors),
-		NoCredentialCache:   !c.CredentialCache,
+		TokenTTL:             c.TokenTTL.D(),
+		RefreshTTL:           c.RefreshTTL.D(),
+		RefreshReuseGrace:    c.RefreshReuseGrace.D(),
+		ServeStale:           c.OnStale == "serve",
+		SigningAlgorithm:     c.SigningAlgorithm,
+		SigningRotation:      c.SigningRotation.D(),
+		MaxSessions:          c.MaxSessions,
+		RegistrationClosed:   c.Registration == "closed",
+		Invitations:          c.Invitations,
+		CookieSessions:       c.CookieSessions,
+		AuditRetention:       c.AuditRetention.D(),
+		KeyPrefix:            c.KeyPrefix,
+		KeepLeakedKeys:       c.OnLeakedKey == "warn",
+		ForwardedMetadata:    slices.Clone(c.ForwardedMetadata),
+		ImportedKeyPrefixes:  slices.Clone(c.ImportedKeyPrefixes),
+		Introspectors:        slices.Clone(c.Introspectors),
+		NoCredentialCache:    !c.CredentialCache,
+		CredentialCacheBytes: c.CredentialCacheBytes,
 		Argon2: authapi.Argon2Config{
 			MemoryKiB:   uint32(c.Argon2.MemoryKiB),
 			Iterations:  uint32(c.Argon2.Iterations),

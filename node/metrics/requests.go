@@ -52,7 +52,8 @@ var requestMetrics = []metric{
 	{"sluice_credential_cache_hits_total", kindCounter, "Well-formed credentials found in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Hits) })},
 	{"sluice_credential_cache_misses_total", kindCounter, "Well-formed credentials looked up in the replicated state, including invalid ones.", one(func(s *scrape) float64 { return float64(s.cache.Misses) })},
 	{"sluice_credential_cache_entries", kindGauge, "Credentials in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Entries) })},
-	{"sluice_credential_cache_entries_max", kindGauge, "Capacity of the credential cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
+	{"sluice_credential_cache_entries_max", kindGauge, "Estimated capacity of the credential cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
+	{"sluice_credential_cache_bytes", kindGauge, "Memory of the credentials in the cache. auth.credential_cache_bytes bounds it.", one(func(s *scrape) float64 { return float64(s.cache.Bytes) })},
 
 	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at once (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
 	{"sluice_password_hashes_running", kindGauge, "Passwords being hashed now.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Running) })},

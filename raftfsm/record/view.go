@@ -20,8 +20,8 @@ type View struct {
 
 // Store is the state behind a View. All methods are safe for concurrent use.
 type Store interface {
-	// Epoch must rise after every change that may end or narrow what a credential can do, once Begin sees that change.
-	Epoch() uint64
+	// Epochs must be raised after every change that concerns a credential, once Begin sees that change.
+	Epochs() *Epochs
 	// Level returns the cluster's level.
 	Level() uint64
 	// Begin starts a Reading that sees everything committed before the call.
@@ -46,7 +46,12 @@ type Reading interface {
 func NewView(store Store) *View { return &View{store: store, facts: newFacts()} }
 
 // Epoch returns a number that rises with every change that may end or narrow what a credential can do.
-func (v *View) Epoch() uint64 { return v.store.Epoch() }
+func (v *View) Epoch() uint64 { return v.store.Epochs().Now() }
+
+// Changed calls [Epochs.Changed].
+func (v *View) Changed(d state.Dependency, since uint64) bool {
+	return v.store.Epochs().Changed(d, since)
+}
 
 // Level returns the cluster's level; see [state.Level].
 func (v *View) Level() uint64 { return v.store.Level() }

@@ -32,7 +32,7 @@ func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
 			return err
 		}
 		makers.Bind(key)
-		found.auth.Disabled = makers.Disabled || makers.TooLong
+		found.auth.Disabled, found.auth.Makers = makers.Disabled || makers.TooLong, makers.Makers
 		auth = &found.auth
 		return nil
 	})

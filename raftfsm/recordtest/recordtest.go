@@ -23,7 +23,8 @@ import (
 
 // Store is a [record.Store] in memory. It is safe for concurrent use.
 type Store struct {
-	epoch, level atomic.Uint64
+	epochs record.Epochs
+	level  atomic.Uint64
 
 	mu       sync.RWMutex
 	keys     []string // sorted
@@ -56,7 +57,7 @@ func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 	}
 	b.Keep()
 	s.setLocked(string(record.AtApplied), s.at.Encode())
-	s.commitLocked(b.Changes(), b.Effects()&rules.ChangedAccess != 0)
+	s.commitLocked(b.Changes(), b.Touched()...)
 	return result, nil
 }
 
@@ -67,7 +68,7 @@ func (s *Store) Edit(change func(*rules.Batch)) {
 	b := rules.NewBatch(reading{s}, &s.requests)
 	change(b)
 	b.Keep()
-	s.commitLocked(b.Changes(), true)
+	s.commitLocked(b.Changes(), state.OnEverything)
 }
 
 // Set writes one entity without index entries.
@@ -78,14 +79,14 @@ func (s *Store) Set(key []byte, entity any) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.commitLocked(map[string][]byte{string(key): value}, true)
+	s.commitLocked(map[string][]byte{string(key): value}, state.OnEverything)
 }
 
 // Delete removes one record.
 func (s *Store) Delete(key []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.commitLocked(map[string][]byte{string(key): nil}, true)
+	s.commitLocked(map[string][]byte{string(key): nil}, state.OnEverything)
 }
 
 // Keys returns the keys of a kind in order.
@@ -107,7 +108,7 @@ func (s *Store) Fail(err error) {
 	s.err = err
 }
 
-func (s *Store) commitLocked(changes map[string][]byte, raiseEpoch bool) {
+func (s *Store) commitLocked(changes map[string][]byte, touched ...state.Dependency) {
 	for key, value := range changes {
 		s.setLocked(key, value)
 	}
@@ -116,9 +117,7 @@ func (s *Store) commitLocked(changes map[string][]byte, raiseEpoch bool) {
 		panic(err)
 	}
 	s.level.Store(level)
-	if raiseEpoch {
-		s.epoch.Add(1)
-	}
+	s.epochs.Raise(touched...)
 }
 
 func (s *Store) setLocked(key string, value []byte) {
@@ -135,8 +134,8 @@ func (s *Store) setLocked(key string, value []byte) {
 	}
 }
 
-// Epoch implements [record.Store].
-func (s *Store) Epoch() uint64 { return s.epoch.Load() }
+// Epochs implements [record.Store].
+func (s *Store) Epochs() *record.Epochs { return &s.epochs }
 
 // Level implements [record.Store].
 func (s *Store) Level() uint64 { return s.level.Load() }

@@ -37,7 +37,7 @@ func secureAccount(b *Batch, c state.SecureAccount) state.Result {
 		c.Audit = withDescendants(b, c.Audit, key)
 		markRevoked(b, key, c.At, state.BindsLife)
 		saveKey(b, key)
-		b.effects |= ChangedAccess
+		b.touch(state.OnRecord(key.ID))
 		count++
 	}
 	audit(b, slices.DeleteFunc(slices.Clone(c.Audit), func(e state.AuditEvent) bool { return slices.Contains(left, e.SubjectID) }))
@@ -54,6 +54,7 @@ func unlinkAll(b *Batch, user string) int {
 		keepVerified(b, identity)
 		b.delete(identity)
 		b.delete(r.key)
+		b.touch(state.OnAccount(user))
 	}
 	return len(records)
 }

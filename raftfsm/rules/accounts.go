@@ -36,7 +36,7 @@ func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Re
 	if holder != nil {
 		holder.Email = ""
 		b.store(record.User.Key(holder.ID), holder)
-		b.effects |= ChangedAccess
+		b.touch(state.OnAccount(holder.ID))
 	}
 	PutUser(b, &user)
 	addOrg(b, org, user.ID)
@@ -135,7 +135,7 @@ func endOne(b *Batch, s *state.Session, at int64, reason string) {
 	old := *s
 	s.EndedAt, s.EndReason = max(at, 1), clip(reason, maxReason)
 	saveSession(b, &old, s)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(s.ID))
 }
 
 // openIDs lists the ids of a user's sessions that have not ended, expired ones too, ascending.
@@ -269,6 +269,9 @@ func spendToken(b *Batch, c state.RefreshSession) state.Result {
 		s.RefreshedAt, s.ExpiresAt = c.At, c.ExpiresAt
 		s.Generation++
 		saveSession(b, &old, s)
+		if s.ExpiresAt < old.ExpiresAt {
+			b.touch(state.OnRecord(s.ID))
+		}
 		return state.Result{Outcome: state.OutcomeRotated, ExpiresAt: s.ExpiresAt}
 	case c.GraceMillis > 0 && len(s.PreviousHash) > 0 && bytes.Equal(c.PresentedHash, s.PreviousHash) &&
 		bytes.Equal(c.SuccessorHash, s.RefreshHash) && c.At-s.RefreshedAt <= c.GraceMillis:
@@ -331,7 +334,7 @@ func setPassword(b *Batch, c state.SetPassword) state.Result {
 	user.PasswordHash = c.NewHash
 	b.store(record.User.Key(user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
-	b.effects |= ChangedAccess
+	b.touch(state.OnAccount(user.ID))
 	audit(b, c.Audit)
 	return state.Result{Count: count}
 }

@@ -286,7 +286,12 @@ func TestRefreshSession(t *testing.T) {
 			At: at, GraceMillis: 10_000, ExpiresAt: expires, ReuseAudit: []state.AuditEvent{fsmtest.Event("reuse", "", "token.reused", at)}}
 	}
 	start := f.Now
+	f.Register("bob")
 	f.Raises(false, func() {
+		later := fsmtest.Get[*state.Session](t)(f.View.Session("ses_bob")).ExpiresAt + 1
+		f.Must(state.RefreshSession{SessionID: "ses_bob", PresentedHash: fsmtest.Hash("refresh ses_bob"), SuccessorHash: fsmtest.Hash("next"), At: start, ExpiresAt: later})
+	})
+	f.Raises(true, func() { // the session now ends sooner
 		result := f.Must(refresh("refresh ses_ada", "two", start))
 		if result.Outcome != state.OutcomeRotated || result.ExpiresAt != expires {
 			t.Errorf("first: %+v", result)

@@ -29,21 +29,21 @@ type Batch struct {
 	done        map[string][]byte // a nil value deletes the key
 	size        int
 	doneEffects Effects
+	doneTouched []state.Dependency
 
 	// The current entry.
 	at      record.Applied
 	cmd     map[string][]byte // a nil value deletes the key
 	effects Effects
+	touched []state.Dependency
 }
 
 // Effects is a set of bits. It tells the store's owner what to refresh after a commit.
 type Effects uint8
 
 const (
-	// ChangedAccess means that a credential may have gained or lost rights, so the epoch must rise.
-	ChangedAccess Effects = 1 << iota
 	// ChangedCluster means that the horizon, the rosters, the nodes or the secrets key changed. It also comes with each bit below.
-	ChangedCluster
+	ChangedCluster Effects = 1 << iota
 	// ChangedResets means that the generations of buckets changed.
 	ChangedResets
 	// ChangedSettings means that the settings or the level changed.
@@ -66,7 +66,7 @@ func NewBatch(r record.Reader, requests *Requests) *Batch {
 // The current entry's changes stay: they were made on top of the finished ones.
 func (b *Batch) Restart(r record.Reader) {
 	b.reader, b.seen = r, make(map[string][]byte)
-	b.done, b.size, b.doneEffects = make(map[string][]byte), 0, 0
+	b.done, b.size, b.doneEffects, b.doneTouched = make(map[string][]byte), 0, 0, nil
 }
 
 // Changes returns the changes of the finished entries by key. A nil value deletes the key. The caller must not change the map.
@@ -77,6 +77,12 @@ func (b *Batch) Size() int { return b.size }
 
 // Effects returns the effects of the finished entries.
 func (b *Batch) Effects() Effects { return b.doneEffects }
+
+// Touched returns the dependencies of credentials that the finished entries have changed.
+func (b *Batch) Touched() []state.Dependency { return b.doneTouched }
+
+// touch notes that the credentials with this dependency may have gained or lost rights.
+func (b *Batch) touch(d state.Dependency) { b.touched = append(b.touched, d) }
 
 func (b *Batch) fail(err error) {
 	if b.err == nil {
@@ -210,11 +216,12 @@ func (b *Batch) Keep() {
 	}
 	clear(b.cmd)
 	b.doneEffects |= b.effects
-	b.effects = 0
+	b.doneTouched = append(b.doneTouched, b.touched...)
+	b.effects, b.touched = 0, b.touched[:0]
 }
 
 // drop forgets the changes of the current entry.
 func (b *Batch) drop() {
 	clear(b.cmd)
-	b.effects = 0
+	b.effects, b.touched = 0, b.touched[:0]
 }

@@ -18,7 +18,7 @@ func initCluster(b *Batch, c state.InitCluster) state.Result {
 	}
 	b.store(record.AtSecrets, c.Secrets)
 	b.store(record.SigningKey.Numbered(1), c.SigningKey)
-	b.effects |= ChangedAccess
+	b.touch(state.OnEverything)
 	return state.Result{}
 }
 
@@ -63,7 +63,7 @@ func putSigningKey(b *Batch, c state.PutSigningKey) state.Result {
 		b.store(record.SigningKey.Numbered(sequence), newest)
 	}
 	b.store(record.SigningKey.Numbered(sequence+1), c.Key)
-	b.effects |= ChangedAccess
+	b.touch(state.OnSigningKeys)
 	audit(b, c.Audit)
 	return state.Result{}
 }

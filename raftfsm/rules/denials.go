@@ -37,7 +37,7 @@ func denyToken(b *Batch, c state.DenyToken) state.Result {
 			b.put(record.DenialEnd.Timed(d.ExpiresAt, hash), nil)
 		}
 	}
-	b.effects |= ChangedAccess
+	b.touch(state.OnDenial(name))
 	audit(b, c.Audit)
 	return state.Result{ExpiresAt: d.ExpiresAt}
 }

@@ -102,7 +102,7 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 				return state.CodeKeyLimit
 			}
 			key.Restore()
-			b.effects |= ChangedAccess
+			b.touch(state.OnRecord(key.ID))
 		case key.Owner == "": // that would revoke it
 			return state.CodeConflict
 		}
@@ -115,7 +115,7 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 		putMetadata(b, key.ID, key.Metadata)
 	}
 	if key.Bounds() != before.Bounds() || key.DisabledBy != before.DisabledBy {
-		b.effects |= ChangedAccess
+		b.touch(state.OnRecord(key.ID))
 	}
 	return ""
 }

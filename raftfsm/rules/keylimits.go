@@ -27,7 +27,7 @@ func setKeyLimit(b *Batch, c state.SetKeyLimit) state.Result {
 		key.Inherits &^= state.SharesLimit
 	}
 	saveKey(b, key)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(key.ID))
 	audit(b, c.Audit)
 	return state.Result{}
 }

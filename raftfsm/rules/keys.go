@@ -42,9 +42,6 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
 		if b.level() >= state.KeyFamilyLevel {
 			key.Inherit(maker)
-			if key.Inherits != 0 && maker.Made == 1 { // from now on the maker's limit is shared
-				b.effects |= ChangedAccess
-			}
 		}
 	}
 	PutKey(b, &key)
@@ -91,7 +88,10 @@ func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 		if maker == "" || k == nil {
 			break
 		}
-		k.Made = max(k.Made+n, 0)
+		had := k.Made > 0
+		if k.Made = max(k.Made+n, 0); k.Owner != "" && had != (k.Made > 0) {
+			b.touch(state.OnRecord(k.ID)) // its limit begins or ceases to be shared
+		}
 		saveKey(b, k)
 		if suspended(b, k) {
 			return
@@ -177,7 +177,7 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 		key.ChangeLimit(c.RateLimit, c.RateWindow, b.level() >= 3)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
-		b.effects |= ChangedAccess
+		b.touch(state.OnRecord(key.ID))
 	}
 	saveKey(b, key)
 	audit(b, c.Audit)
@@ -214,7 +214,7 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 		noteRotation(b, key.CreatedBy, c.At)
 	}
 	b.put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(key.ID))
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
@@ -262,7 +262,7 @@ func endKey(b *Batch, c state.RevokeKey, binds uint64) state.Result {
 	events := withDescendants(b, c.Audit, key)
 	markRevoked(b, key, c.At, binds)
 	saveKey(b, key)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(key.ID))
 	audit(b, events)
 	return state.Result{}
 }
@@ -324,7 +324,7 @@ func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
 		markRevoked(b, key, c.At, state.BindsLife)
 	}
 	saveKey(b, key)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(key.ID))
 	audit(b, events)
 	return state.Result{Count: 1}
 }

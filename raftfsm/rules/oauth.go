@@ -202,6 +202,7 @@ func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
 		}
 		keepVerified(b, record.IdentityKey(i.Provider, i.Subject))
 		b.store(record.IdentityKey(i.Provider, i.Subject), i)
+		b.touch(state.OnAccount(i.UserID))
 		audit(b, c.Audit)
 		return state.Result{Count: 1}
 	}
@@ -210,7 +211,7 @@ func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
 		return refuse(state.CodeConflict)
 	}
 	PutIdentity(b, i)
-	b.effects |= ChangedAccess // it may have verified the user's address
+	b.touch(state.OnAccount(i.UserID)) // it may have verified the user's address
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
@@ -234,7 +235,7 @@ func unlinkIdentity(b *Batch, c state.UnlinkIdentity) state.Result {
 	keepVerified(b, record.IdentityKey(c.Provider, subject))
 	b.delete(record.IdentityKey(c.Provider, subject))
 	b.delete(record.UserIdentityKey(user.ID, c.Provider, subject))
-	b.effects |= ChangedAccess
+	b.touch(state.OnAccount(user.ID))
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

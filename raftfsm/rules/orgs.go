@@ -97,6 +97,7 @@ func PutMembership(b *Batch, m *state.Membership) {
 func dropMembership(b *Batch, org, user string) {
 	b.delete(record.Member.Pair(org, user))
 	b.delete(record.UserMember.Pair(user, org))
+	b.touch(state.OnAccount(user))
 }
 
 func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
@@ -152,7 +153,7 @@ func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
 	org.DeletedAt = max(c.At, 1)
 	putMetadata(b, org.ID, "")
 	b.store(record.Org.Key(org.ID), org)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(org.ID))
 	audit(b, c.Audit)
 	return state.Result{}
 }
@@ -185,7 +186,7 @@ func addMember(b *Batch, c state.AddMember) state.Result {
 	}
 	PutMembership(b, &m)
 	dropInvitation(b, m.OrganizationID, m.UserID)
-	b.effects |= ChangedAccess // the organization's plan may be the more generous one
+	b.touch(state.OnAccount(m.UserID)) // the organization's plan may be the more generous one
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
@@ -208,7 +209,7 @@ func updateMember(b *Batch, c state.UpdateMember) state.Result {
 	}
 	m.Role = c.Role
 	PutMembership(b, m)
-	b.effects |= ChangedAccess
+	b.touch(state.OnAccount(m.UserID))
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
@@ -224,7 +225,6 @@ func removeMember(b *Batch, c state.RemoveMember) state.Result {
 		return refuse(state.CodeLastOwner)
 	}
 	dropMembership(b, org.ID, m.UserID)
-	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
 }
@@ -268,7 +268,8 @@ func transferOrg(b *Batch, c state.TransferOrg) state.Result {
 	from.Role, to.Role = state.RoleAdmin, state.RoleOwner
 	PutMembership(b, from)
 	PutMembership(b, to)
-	b.effects |= ChangedAccess
+	b.touch(state.OnAccount(from.UserID))
+	b.touch(state.OnAccount(to.UserID))
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
@@ -287,7 +288,19 @@ func setPlan(b *Batch, c state.SetPlan) state.Result {
 	}
 	org.Plan = c.Plan
 	b.store(record.Org.Key(org.ID), org)
-	b.effects |= ChangedAccess
+	touchPlan(b, org.ID)
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
+}
+
+// touchPlan touches the credentials whose limits an organization's plan decides: its keys, and its members' tokens.
+func touchPlan(b *Batch, org string) {
+	b.touch(state.OnRecord(org))
+	list := members(b, org, maxMembers+1)
+	if len(list) > maxMembers {
+		b.touch(state.OnEverything)
+	}
+	for _, m := range list {
+		b.touch(state.OnAccount(m.UserID))
+	}
 }

@@ -47,7 +47,7 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 		node.RemovedAt = b.at.Time
 		b.store(record.Node.Key(id), *node)
 	}
-	b.effects |= ChangedAccess
+	b.touch(state.OnEverything)
 	b.effects |= ChangedCluster
 	audit(b, c.Audit)
 	return state.Result{}

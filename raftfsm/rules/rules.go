@@ -19,7 +19,8 @@
 // must never change for an entry that may already exist. Add a command, or make the new behaviour depend on the cluster's level
 // ([state.Level]). Otherwise replicas would differ.
 //
-// A rule that may narrow what a credential can do must set [ChangedAccess]. Otherwise caches would keep the old rights.
+// A rule that changes what a credential can do, or what requests tell about it, must touch each [state.Dependency] that it changes.
+// Otherwise caches would keep the old rights for as long as the node runs.
 //
 // Most tests of the rules are in package raftfsm (rules*_test.go), where they also pass through restarts and snapshots.
 package rules

@@ -37,7 +37,7 @@ func deleteUser(b *Batch, c state.DeleteUser) state.Result {
 	endAll(b, user.ID, "", at, "account_deleted")
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
 	b.store(record.User.Key(user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(user.ID))
 	audit(b, c.Audit)
 	return state.Result{Count: count}
 }
@@ -74,6 +74,7 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 				org.Name = "" // it was the user's own
 			}
 			b.store(record.Org.Key(id), org)
+			b.touch(state.OnRecord(id))
 			if count++; count > maxEnded {
 				return 0, state.CodeMembershipLimit
 			}
@@ -99,7 +100,7 @@ func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
 		endAll(b, user.ID, "", user.DisabledAt, c.Reason)
 	}
 	b.store(record.User.Key(user.ID), user)
-	b.effects |= ChangedAccess
+	b.touch(state.OnRecord(user.ID))
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

@@ -146,6 +146,8 @@ type KeyAuth struct {
 	// Disabled is true while the user from whom the key descends is disabled, or if the chain of makers is longer than
 	// MaxKeyChain. A deleted account disables nothing, because the key belongs to the organization.
 	Disabled bool
+	// Makers is [Lineage.Makers]. It is shared.
+	Makers []Dependency
 }
 
 // TokenAuth holds everything needed to authenticate an access token, read at one moment of the state.

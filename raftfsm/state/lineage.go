@@ -29,6 +29,8 @@ type Lineage struct {
 	Scopes    []string
 	// DisabledBy is the id of the nearest maker key that is switched off; "" for none.
 	DisabledBy string
+	// Makers has a dependency for each maker, up to the user at the beginning.
+	Makers []Dependency
 
 	suspensions []suspension // the nearest last
 	terms       *terms       // nil unless the direct maker has an owner
@@ -41,6 +43,9 @@ func LineageOf(maker string, user func(id string) *User, key func(id string) *AP
 	var chain []*APIKey // the direct maker first
 	for range MaxKeyChain {
 		var k *APIKey
+		if maker != "" {
+			l.Makers = append(l.Makers, OnRecord(maker))
+		}
 		if u := findMaker(maker, user); u != nil {
 			l.Disabled = u.DisabledAt != 0 && u.DeletedAt == 0
 		} else if maker != "" {

@@ -1,0 +1,161 @@
+package credential
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy"
+	"sluice/raftfsm/state"
+)
+
+// packedKey is all that a request needs to know of a valid API key. It takes a fifth of the memory of an Entry, and does not
+// depend on the settings. It is immutable.
+type packedKey struct {
+	// text has the hash of the secret, and then numbers as varints and texts after their length:
+	//
+	//	Entry.ValidTo, or 0 for Never; the key's id; its organization; the dependencies of its makers, 8 bytes each
+	//	owner, environment, the organization's plan, scopes with spaces between them
+	//	expiry, own limit, its window, and 1 if it is capped
+	text   packed
+	fields *keyFields // nil for most keys
+}
+
+// Buffer is the memory for the Entry of an API key. The zero value is ready for use.
+type Buffer struct {
+	entry     Entry
+	principal Principal
+	scopes    [bufferScopes]string
+}
+
+// bufferScopes is how many scopes a Buffer has room for. A longer list is kept in keyFields.
+const bufferScopes = 8
+
+// packKey packs a key that is valid with the secret of this hash until validTo.
+func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, fields *keyFields) packedKey {
+	k := &auth.Key
+	var room [256]byte
+	b := append(room[:0], hash[:]...)
+	number := func(n int64) { b = binary.AppendUvarint(b, uint64(n)) }
+	text := func(s string) {
+		number(int64(len(s)))
+		b = append(b, s...)
+	}
+	number(validTo % Never)
+	text(k.ID)
+	text(k.OrganizationID)
+	number(int64(8 * len(auth.Makers)))
+	for _, maker := range auth.Makers {
+		b = binary.LittleEndian.AppendUint64(b, uint64(maker))
+	}
+	text(k.Owner)
+	text(k.Environment)
+	text(auth.Organization.Plan)
+	text(strings.Join(k.Scopes, " "))
+	number(k.ExpiresAt)
+	number(k.RateLimit)
+	number(k.RateWindow)
+	if k.RateCapped {
+		number(1)
+	} else {
+		number(0)
+	}
+	return packedKey{packed(b), fields}
+}
+
+// unpack makes the key's entry in buf. It allocates nothing.
+func (k packedKey) unpack(buf *Buffer, set *policy.Set) *Entry {
+	e, p := &buf.entry, &buf.principal
+	*e = Entry{Principal: p, key: k}
+	copy(e.Hash[:], k.text)
+	rest := k.text[sha256.Size:]
+	e.ValidTo = rest.end()
+	key := policy.Key{ID: rest.text(), Organization: rest.text()}
+	rest.text() // the makers
+	key.Owner, key.Environment, key.Plan, e.Scopes = rest.text(), rest.text(), rest.text(), rest.text()
+	*p = Principal{Method: MethodAPIKey, KeyID: key.ID, OrganizationID: key.Organization, Owner: key.Owner, ExpiresAt: rest.number()}
+	p.Environment = (&state.APIKey{Environment: key.Environment}).Env()
+	key.First = state.KeyLimit{
+		KeyID: key.ID, Environment: key.Environment, RateLimit: rest.number(), RateWindow: rest.number(), RateCapped: rest.number() == 1,
+	}
+	if f := k.fields; f != nil && f.limits != nil {
+		key.Shared, key.First, key.Narrower = true, f.limits[0], f.limits[1:]
+	}
+	e.Payer = set.KeyPayer(&key)
+
+	if k.fields != nil && k.fields.scopes != nil {
+		p.Scopes = k.fields.scopes
+		return e
+	}
+	scopes := buf.scopes[:0]
+	for scope := range strings.SplitSeq(e.Scopes, " ") {
+		if scope != "" {
+			scopes = append(scopes, scope)
+		}
+	}
+	p.Scopes = slices.Clip(scopes)
+	return e
+}
+
+// is reports whether the key has this hash.
+func (k packedKey) is(hash *[32]byte) bool {
+	var own [sha256.Size]byte
+	copy(own[:], k.text)
+	return sameHash(own[:], hash)
+}
+
+func sameHash(a []byte, b *[32]byte) bool { return subtle.ConstantTimeCompare(a, b[:]) == 1 }
+
+func (k packedKey) hashStart() uint64 { return k.text.word() }
+
+func (k packedKey) validTo() int64 {
+	rest := k.text[sha256.Size:]
+	return rest.end()
+}
+
+// dependencies returns the ids of the key and its organization, and a word for each maker.
+func (k packedKey) dependencies() (id, organization string, makers packed) {
+	rest := k.text[sha256.Size:]
+	rest.end()
+	return rest.text(), rest.text(), packed(rest.text())
+}
+
+// bytes returns the memory that the key refers to. The allocator rounds a small size up to a multiple of 16.
+func (k packedKey) bytes() int { return (len(k.text)+15)&^15 + k.fields.bytes() }
+
+// packed is a part of packedKey.text. Its methods take a value off the beginning.
+type packed string
+
+func (p *packed) number() int64 {
+	var n uint64
+	for shift := 0; ; shift += 7 {
+		b := (*p)[0]
+		*p = (*p)[1:]
+		if n |= uint64(b&0x7f) << shift; b < 0x80 {
+			return int64(n)
+		}
+	}
+}
+
+// end takes a time for which 0 means Never.
+func (p *packed) end() int64 {
+	if n := p.number(); n != 0 {
+		return n
+	}
+	return Never
+}
+
+func (p *packed) text() string {
+	n := p.number()
+	text := (*p)[:n]
+	*p = (*p)[n:]
+	return string(text)
+}
+
+func (p *packed) word() uint64 {
+	word := binary.LittleEndian.Uint64([]byte((*p)[:8]))
+	*p = (*p)[8:]
+	return word
+}

@@ -1,0 +1,102 @@
+package credential
+
+import (
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/raftfsm/state"
+)
+
+// Sizes for the cache's accounts, in bytes.
+const (
+	usualKeyBytes = 128
+	// tokenBytes is a token's Entry and Principal with their ids.
+	tokenBytes = 768
+	// foreignBytes is the issuer.Token that an Entry keeps alive, without its scopes.
+	foreignBytes = 1024
+)
+
+// Changes is implemented by a cluster.State that can tell what a new epoch has changed. Without it, each epoch empties the cache.
+type Changes interface {
+	// Changed reports whether d may have changed in an epoch after since.
+	Changed(d state.Dependency, since uint64) bool
+}
+
+// allChanges is the Changes of a state that cannot tell.
+type allChanges struct{}
+
+func (allChanges) Changed(state.Dependency, uint64) bool { return true }
+
+// Remembered returns the entry of a cached credential under the request's settings, or nil. The entry of an API key is made in buf.
+// So it is valid until buf is used again, but its strings may be kept.
+func (s *Store) Remembered(buf *Buffer, hash *[32]byte, set *policy.Set, now time.Time) *Entry {
+	start, epoch := hashStart(hash[:]), s.state.Epoch()
+	if key, ok := s.keys.get(start, epoch, s.keyChanged); ok && key.is(hash) {
+		if e := key.unpack(buf, set); now.UnixMilli() < e.ValidTo {
+			e.Epoch = epoch
+			return e
+		}
+		return nil
+	}
+	e, ok := s.tokenEntries.get(start, epoch, s.tokenChanged)
+	if !ok || !sameHash(e.Hash[:], hash) || e.live != set.Seq() || now.UnixMilli() >= e.ValidTo ||
+		e.Principal.Foreign != nil && e.Principal.Foreign.Withdrawn() {
+		return nil
+	}
+	return e
+}
+
+// Remember puts the result of a look-up into the cache, unless the cache is off.
+func (s *Store) Remember(e *Entry, now time.Time) {
+	switch {
+	case s.cfg.Auth.NoCredentialCache:
+	case e.IsKey():
+		s.keys.put(e.key, e.key.bytes(), e.Epoch, now.UnixMilli())
+	default:
+		s.tokenEntries.put(e, e.bytes(), e.Epoch, now.UnixMilli())
+	}
+}
+
+// CacheSize returns how full the cache is.
+func (s *Store) CacheSize() (size CacheSize) {
+	s.keys.addTo(&size, usualKeyBytes)
+	s.tokenEntries.addTo(&size, tokenBytes)
+	return size
+}
+
+// keyChanged reports whether the key, its organization or one of its makers may have changed after an epoch.
+func (s *Store) keyChanged(key packedKey, since uint64) bool {
+	id, organization, makers := key.dependencies()
+	changed := s.changes.Changed(state.OnRecord(id), since) || s.changes.Changed(state.OnRecord(organization), since)
+	for makers != "" && !changed {
+		changed = s.changes.Changed(state.Dependency(makers.word()), since)
+	}
+	return changed
+}
+
+// tokenChanged reports whether something that a token's entry was made from may have changed after an epoch.
+func (s *Store) tokenChanged(e *Entry, since uint64) bool {
+	changed := func(d state.Dependency) bool { return s.changes.Changed(d, since) }
+	switch p := e.Principal; {
+	case p.Foreign != nil:
+		return changed(state.OnDenial(p.Foreign.Subject)) || changed(state.OnDenial(p.Foreign.ID))
+	case p.Method == MethodAPIKey:
+		return changed(state.OnSigningKeys) || s.keyChanged(e.key, since)
+	default:
+		return changed(state.OnSigningKeys) || changed(state.OnRecord(p.SessionID)) || changed(state.OnRecord(p.UserID)) ||
+			changed(state.OnAccount(p.UserID))
+	}
+}
+
+func (e *Entry) hashStart() uint64 { return hashStart(e.Hash[:]) }
+
+func (e *Entry) validTo() int64 { return e.ValidTo }
+
+// bytes estimates the memory that a token's entry keeps alive.
+func (e *Entry) bytes() int {
+	n := tokenBytes + e.key.bytes() + 2*len(e.Scopes) + 16*len(e.Principal.Scopes)
+	if e.Principal.Foreign != nil {
+		n += foreignBytes
+	}
+	return n
+}
