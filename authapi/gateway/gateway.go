@@ -1,7 +1,7 @@
 // Package gateway passes requests and WebSockets on to upstreams.
 //
-// Start with [Gateway.Configure], then proxy.go for the headers and exchange.go for attempts and bodies. A request arrives here
-// after the edge has admitted it. docs/gateway.md describes what users see.
+// Start with [Gateway.Configure], then proxy.go for a request's way, outgoing.go for its headers and exchange.go for attempts. A
+// request arrives here after the edge has admitted it. docs/gateway.md describes what users see.
 //
 // # Requests
 //
@@ -10,10 +10,14 @@
 // both directions, because a recipient might end a line at them. Bodies are streamed, and timeouts bound idleness, not size. A
 // request is retried only if nothing was sent or repeating it is harmless.
 //
-// Upstreams are called with net/http's transport, not fasthttp's client. It reads an answer while it sends the body, so an
-// upstream that refuses an upload does not look broken. It also supports contexts and upgrades. This costs about 100
-// allocations per request. httputil.ReverseProxy does not fit: fasthttp's adaptor hides the connection that deadlines and
-// upgrades need, and a separate net/http server would need a second edge.
+// # Connections
+//
+// The gateway keeps its own connections to upstreams. The handler writes the request, and one goroutine for each connection
+// reads the answer with net/http's strict parser. A short request takes one write, and so does a short answer. A long body is
+// sent by another goroutine, so an upstream that refuses an upload does not look broken.
+//
+// net/http's Transport needs more hand-overs between goroutines and about 100 allocations for each request. fasthttp's client
+// cannot read an answer while it sends the body, and does not notice that an idle connection was closed.
 //
 // # Health
 //
@@ -68,7 +72,6 @@ type Gateway struct {
 	log      *slog.Logger
 
 	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
-	hangups hangups
 	tunnels tunnels
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64

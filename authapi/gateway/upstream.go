@@ -1,28 +1,18 @@
 package gateway
 
 import (
-	"crypto/tls"
 	"crypto/x509"
-	"net"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/conn"
 	"sluice/authapi/histogram"
 	"sluice/authapi/route"
 )
 
-const (
-	// maxAnswerHeader bounds the header of an upstream's answer, in bytes.
-	maxAnswerHeader = 16 << 10
-	// upstreamIdle is shorter than the idle time of common servers (5 s in Node.js), so that they rarely close first.
-	upstreamIdle = 4 * time.Second
-	// longestEjection is how often a repeated ejection doubles.
-	longestEjection = 3
-)
+// longestEjection is how often a repeated ejection doubles.
+const longestEjection = 3
 
 // outcome is what became of one attempt at an upstream.
 type outcome int
@@ -49,7 +39,6 @@ const (
 // request has no other choice, it goes to an ejected upstream.
 type upstreams struct {
 	all         []*upstream
-	transport   *http.Transport
 	maxFails    int
 	eject       time.Duration
 	retries     int
@@ -67,6 +56,7 @@ type upstreams struct {
 // upstream is one server of a route, with its counters and health.
 type upstream struct {
 	route.Upstream
+	conns *connPool
 
 	counts  [outcomes]atomic.Uint64
 	ejected atomic.Uint64 // ejections so far
@@ -92,32 +82,12 @@ func newUpstreams(matched *route.CompiledRoute) *upstreams {
 	p := &upstreams{
 		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,
 		connect: r.ConnectTimeout, timeout: r.Timeout, authorities: r.UpstreamCA,
-		transport: newUpstreamTransport(r.ConnectTimeout, r.Timeout, r.MaxRequests, r.UpstreamCA),
 	}
 	for _, address := range matched.Upstreams {
-		p.all = append(p.all, &upstream{Upstream: address, took: histogram.New(histogram.Bounds)})
+		conns := newConnPool(address, r.ConnectTimeout, r.MaxRequests, r.UpstreamCA)
+		p.all = append(p.all, &upstream{Upstream: address, conns: conns, took: histogram.New(histogram.Bounds)})
 	}
 	return p
-}
-
-// newUpstreamTransport is net/http's client of HTTP/1.1, which keeps connections, streams both ways at once, hands connections
-// over after a 101 and is strict about what an upstream answers. It does not ask for compression, ignores the environment's
-// proxy, and verifies certificates.
-func newUpstreamTransport(connect, timeout time.Duration, idle int, ca *x509.CertPool) *http.Transport {
-	protocols := new(http.Protocols)
-	protocols.SetHTTP1(true)
-	return &http.Transport{
-		DialContext:            (&net.Dialer{Timeout: connect, KeepAlive: conn.KeepAlive}).DialContext,
-		TLSHandshakeTimeout:    connect,
-		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: ca},
-		Protocols:              protocols,
-		DisableCompression:     true,
-		MaxIdleConns:           0, // bounded by those of each host
-		MaxIdleConnsPerHost:    idle,
-		IdleConnTimeout:        upstreamIdle,
-		ResponseHeaderTimeout:  timeout,
-		MaxResponseHeaderBytes: maxAnswerHeader,
-	}
 }
 
 // pick chooses the upstream for the next attempt and counts the request as in flight until leave. tried is a bit set of the
@@ -210,4 +180,8 @@ func (p *upstreams) same(q *upstreams) bool {
 }
 
 // close closes the idle connections.
-func (p *upstreams) close() { p.transport.CloseIdleConnections() }
+func (p *upstreams) close() {
+	for _, u := range p.all {
+		u.conns.closeIdle()
+	}
+}

@@ -69,12 +69,7 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	if len(upgrade) != 1 || !web.EqualFold(web.TrimSpace(upgrade[0]), "websocket") || len(h.PeekAll("Sec-Websocket-Key")) != 1 {
 		return false
 	}
-	for _, name := range connectionNames(web.Strings(h.PeekAll("Connection"))) {
-		if bytes.EqualFold(name, []byte("upgrade")) {
-			return true
-		}
-	}
-	return false
+	return listed(connectionList(h.PeekAll("Connection")), []byte("upgrade"))
 }
 
 // newTunnel registers a tunnel. It returns state.ErrOverloaded if the route has too many or the server is shutting down.
@@ -155,11 +150,12 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 }
 
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
+func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, resp *http.Response) error {
 	peer, ok := resp.Body.(io.ReadWriteCloser)
 	upgrade := resp.Header["Upgrade"]
+	key := string(c.HTTP.Request.Header.Peek("Sec-Websocket-Key"))
 	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
-		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(out.header.Get("Sec-Websocket-Key")) || !plainHeader(resp.Header) {
+		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(key) || !plainHeader(resp.Header) {
 		resp.Body.Close()
 		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
@@ -192,7 +188,7 @@ func webSocketAccept(key string) string {
 // run passes bytes until either side ends. client reads what fasthttp has read already first.
 func (t *tunnel) run(client net.Conn) {
 	defer t.end()
-	t.x.watch.stop() // from here on, a read notices a hang-up
+	t.x.unwatch() // from here on, a read notices a hang-up
 	t.touch()
 	done := make(chan struct{})
 	go func() {

@@ -1,0 +1,47 @@
+//go:build !race
+
+package gateway_test
+
+import (
+	"bytes"
+	"net"
+	"testing"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+)
+
+// TestGateway_Allocations counts the allocations of the whole process for a short request with a key. The client and the upstream
+// allocate nothing for a GET.
+func TestGateway_Allocations(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	up := &fasthttp.Server{Handler: func(ctx *fasthttp.RequestCtx) { ctx.SetBodyString("the answer") }}
+	go up.Serve(ln)
+	t.Cleanup(func() { ln.Close() })
+	e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+		c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock)
+	}, "http://"+ln.Addr().String())
+	header := " /x?a=1 HTTP/1.1\r\nHost: a\r\nAccept: */*\r\nConnection: keep-alive\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
+	for _, request := range []string{"GET" + header + "\r\n", "POST" + header + "Content-Length: 4\r\n\r\nbody"} {
+		conn, _ := dial(e, "")
+		sent, answer := []byte(request), make([]byte, 4096)
+		got := testing.AllocsPerRun(200, func() {
+			if _, err := conn.Write(sent); err != nil {
+				t.Fatal(err)
+			}
+			// One read gets everything, because the gateway writes a short answer at once.
+			if n, err := conn.Read(answer); err != nil || !bytes.HasSuffix(answer[:n], []byte("the answer")) {
+				t.Fatalf("%q, %v", answer[:n], err)
+			}
+		})
+		const most = 20 // most of them are net/http's, for the answer's header
+		if got > most {
+			t.Errorf("%.4s: %v allocations a request, want at most %d", request, got, most)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package gateway_test
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+)
+
+// TestConnections_IdleOnesAreWatched has an upstream that spoils an idle connection. The gateway closes that connection, so
+// even a request that cannot be retried gets its own answer.
+func TestConnections_IdleOnesAreWatched(t *testing.T) {
+	t.Parallel()
+	for name, spoil := range map[string]func(net.Conn){
+		"closed":          func(conn net.Conn) { conn.(*net.TCPConn).CloseWrite() },
+		"a second answer": func(conn net.Conn) { io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\npoison!") },
+	} {
+		for framing, first := range map[string]string{
+			"length": answerOK, "chunks": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+		} {
+			t.Run(name+", "+framing, func(t *testing.T) {
+				t.Parallel()
+				idle, closed := make(chan struct{}), make(chan error, 1)
+				s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+					if n > 1 {
+						return good(n, conn, r, req)
+					}
+					io.WriteString(conn, first)
+					<-idle
+					spoil(conn)
+					_, err := r.ReadByte()
+					closed <- err
+					return false
+				})
+				e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Retries = -1 }, s.url)
+				a := e.Do("GET", "/x", "")
+				close(idle)
+				e.Want(a, 200, "")
+				if within(t, "end of the connection", closed) == nil {
+					t.Error("the upstream got more bytes")
+				}
+				if a := e.Do("POST", "/x", "body"); a.Status != 200 || a.Body != "ok" {
+					t.Errorf("the next request got %d %q", a.Status, a.Body)
+				}
+			})
+		}
+	}
+}
+
+// TestConnections_AreReused sends bodies around the size of the buffers, and gets answers in each framing, on one connection.
+func TestConnections_AreReused(t *testing.T) {
+	t.Parallel()
+	s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
+		body, _ := io.ReadAll(req.Body)
+		size, _ := strconv.Atoi(req.URL.Query().Get("size"))
+		resp := http.Response{
+			StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Request: req, ContentLength: int64(size),
+			Header: http.Header{"X-Read": {strconv.Itoa(len(body))}}, Body: io.NopCloser(strings.NewReader(strings.Repeat("y", size))),
+		}
+		if req.URL.Query().Has("chunks") {
+			resp.TransferEncoding, resp.Trailer = []string{"chunked"}, http.Header{"X-Sum": {"1"}}
+		}
+		var whole bytes.Buffer
+		resp.Write(&whole)
+		_, err := conn.Write(whole.Bytes())
+		return err == nil
+	})
+	e := newRoute(t, nil, s.url)
+	for _, sent := range []int{0, 1, 8 << 10} {
+		for _, size := range []int{0, 1, 8000, 8 << 10, 16 << 10, 100_000} {
+			for _, framing := range []string{"", "&chunks"} {
+				target := "/x?size=" + strconv.Itoa(size) + framing
+				a := e.Do("POST", target, strings.Repeat("x", sent))
+				if a.Status != 200 || a.Header.Get("X-Read") != strconv.Itoa(sent) || a.Body != strings.Repeat("y", size) {
+					t.Fatalf("%d bytes to %s: status %d, %s bytes read, %d answered", sent, target, a.Status, a.Header.Get("X-Read"), len(a.Body))
+				}
+				e.Want(e.Do("HEAD", target, ""), 200, "")
+			}
+		}
+	}
+	if n := s.conns.Load(); n != 1 {
+		t.Errorf("%d connections, want 1", n)
+	}
+}

@@ -1,0 +1,132 @@
+package gateway
+
+import (
+	"bytes"
+	"net/http"
+	"strings"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+)
+
+const eventStream = "text/event-stream"
+
+func isEventStream(h http.Header) bool {
+	kind := h.Get("Content-Type")
+	return len(kind) >= len(eventStream) && strings.EqualFold(kind[:len(eventStream)], eventStream)
+}
+
+// copyAnswerHeader copies the answer's headers, except hop-by-hop headers and those that this node sets. It rewrites upstream
+// URLs for the client.
+func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
+	h := &c.HTTP.Response.Header
+	named := []byte(strings.Join(resp.Header["Connection"], ","))
+	for key, values := range resp.Header {
+		name := []byte(key)
+		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.HasNamePrefix(name, "access-control-") {
+			continue
+		}
+		for _, value := range values {
+			if key != web.HeaderAccelRedirect || value != web.RetryLocation {
+				h.Add(key, x.readdress(key, value))
+			}
+		}
+	}
+	if resp.ProtoAtLeast(1, 1) {
+		h.Add("Via", viaHTTP11)
+	} else {
+		h.Add("Via", viaHTTP10)
+	}
+}
+
+// Via entries by HTTP version. They name the product, so that clients do not learn the node's name.
+const (
+	viaHTTP11 = "1.1 sluice"
+	viaHTTP10 = "1.0 sluice"
+)
+
+// plainHeader reports whether all names are valid tokens and no value has a control character, which a client might take for
+// the end of a line.
+func plainHeader(h http.Header) bool {
+	for name, values := range h {
+		if !plainName([]byte(name)) {
+			return false
+		}
+		for _, value := range values {
+			if !plainValue([]byte(value)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// plainName reports whether b is a token, as methods and the names of headers must be.
+func plainName(b []byte) bool {
+	for _, ch := range b {
+		if !web.IsTokenChar(ch) {
+			return false
+		}
+	}
+	return len(b) > 0
+}
+
+// plainWord reports whether b has no space and no control character.
+func plainWord(b []byte) bool {
+	for _, ch := range b {
+		if ch <= ' ' || ch == 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// plainValue reports whether b has no control character other than a tab.
+func plainValue(b []byte) bool {
+	for _, ch := range b {
+		if ch < ' ' && ch != '\t' || ch == 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// connectionList joins the lines of a Connection header, which name the headers that belong to this hop only.
+func connectionList(lines [][]byte) []byte {
+	if len(lines) == 1 {
+		return lines[0]
+	}
+	return bytes.Join(lines, []byte{','})
+}
+
+// listed reports whether a list with commas has the entry name, in any case.
+func listed(list, name []byte) bool {
+	for len(list) > 0 {
+		var entry []byte
+		if entry, list = web.NextEntry(list); bytes.EqualFold(entry, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// hopHeader reports whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is
+// among them: trailers are not passed on, which a recipient of theirs may do (section 6.5.1). named is the value of
+// Connection.
+func hopHeader(key, named []byte) bool {
+	switch string(key) {
+	case "Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authenticate",
+		"Proxy-Authorization", "Proxy-Authentication-Info", "Content-Length", "Host", "Expect", "Http2-Settings":
+		return true
+	}
+	return listed(named, key)
+}
+
+// limitHeader reports whether a response header is one that this node sets for every response.
+func limitHeader(key []byte) bool {
+	switch string(key) {
+	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":
+		return true
+	}
+	return web.HasNamePrefix(key, "x-ratelimit-") || web.HasNamePrefix(key, "x-auth-")
+}

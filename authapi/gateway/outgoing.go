@@ -1,0 +1,193 @@
+package gateway
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+
+	"golang.org/x/net/http/httpguts"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/route"
+	"sluice/authapi/web"
+)
+
+// outgoing is the part of a request that is the same for all upstreams, with the buffers that sending it needs. It is valid
+// only until the handler returns.
+type outgoing struct {
+	method []byte
+	host   []byte // empty: the upstream's own
+	path   []byte // as sent, without the upstream's own
+	query  []byte
+	own    []field // the headers that this node sets
+	lines  []byte  // all header lines, except Host, the framing and those in changing
+	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
+	changing http.Header
+	length   int64  // of the body: -1 if it comes in chunks
+	body     []byte // a short body; a long one is in the exchange
+	upgrade  bool   // it is a WebSocket handshake
+	billed   bool   // the answer's body has to pass through billing
+
+	message []byte // what the current attempt writes
+
+	// The connection's goroutine sends one value to answered for each request that begins on it. It uses outgoing until then.
+	answered   chan answer
+	answerBody []byte // the body of an answer that has arrived at once
+}
+
+// field is one header.
+type field struct{ name, value []byte }
+
+var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan answer, 1)} }}
+
+// release keeps the buffers for another request.
+func (out *outgoing) release() {
+	*out = outgoing{
+		own: out.own[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
+		answered: out.answered, answerBody: out.answerBody[:0],
+	}
+	outgoings.Put(out)
+}
+
+// SetCanonical implements web.HeaderSetter.
+func (out *outgoing) SetCanonical(name, value []byte) {
+	i := out.ownIndex(name)
+	if i < 0 {
+		i = len(out.own)
+		out.own = slices.Grow(out.own, 1)[:i+1]
+		out.own[i].name = append(out.own[i].name[:0], name...)
+	}
+	out.own[i].value = append(out.own[i].value[:0], value...)
+}
+
+// ownIndex returns the position of a header in out.own, or -1.
+func (out *outgoing) ownIndex(name []byte) int {
+	for i := range out.own {
+		if bytes.Equal(out.own[i].name, name) {
+			return i
+		}
+	}
+	return -1
+}
+
+// scheme returns the scheme that upstreams are told the client uses.
+func (out *outgoing) scheme() string {
+	if i := out.ownIndex([]byte("X-Forwarded-Proto")); i >= 0 && string(out.own[i].value) == "https" {
+		return "https"
+	}
+	return "http"
+}
+
+// prepare builds the upstream's request in out. It copies the client's headers, except hop-by-hop headers, credentials and those
+// that only this node may set, and adds this node's headers. It checks everything that could end a line of the request.
+func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
+	in := &c.HTTP.Request
+	out.method, out.path, out.query = in.Header.Method(), upstreamPath(r.CompiledRoute, in.URI().PathOriginal()), in.URI().QueryString()
+	if r.Settings.PreserveHost {
+		out.host = in.Header.Host()
+	}
+	if !plainName(out.method) || !plainWord(out.path) || !plainWord(out.query) || !httpguts.ValidHostHeader(string(out.host)) {
+		return errMalformed("the method, the target or the host has a character that is not allowed")
+	}
+	if out.billed = edge.DecisionOf(c).Bills() != nil; out.billed || c.Traced() != nil {
+		out.changing = http.Header{}
+	}
+	g.edge.Introduce(c, out)
+	named := connectionList(in.Header.PeekAll("Connection"))
+	for key, value := range in.Header.All() {
+		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) || out.ownIndex(key) >= 0 {
+			continue
+		}
+		if !plainName(key) || !plainValue(value) {
+			return errMalformed("a header has a control character")
+		}
+		switch string(key) {
+		case edge.HeaderProtocol:
+			if value = []byte(edge.UpstreamProtocols(string(value))); len(value) == 0 {
+				continue
+			}
+		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again
+			if value = []byte(g.browsers.WithoutCookies(string(value))); len(value) == 0 {
+				continue
+			}
+		case "Accept-Encoding", "Range", "Traceparent", "Tracestate":
+			if out.changing != nil {
+				out.changing.Add(string(key), string(value))
+				continue
+			}
+		}
+		out.lines = appendLine(out.lines, key, value)
+	}
+	for _, f := range out.own {
+		if !plainValue(f.value) {
+			g.log.Warn("request not sent", "route", r.Name, "error", "the header "+string(f.name)+" has a control character", c.LogIDs())
+			return errBadGateway()
+		}
+		if !hopHeader(f.name, nil) {
+			out.lines = appendLine(out.lines, f.name, f.value)
+		}
+	}
+	via := viaHTTP11
+	if !in.Header.IsHTTP11() {
+		via = viaHTTP10
+	}
+	out.lines = appendLine(out.lines, "Via", via)
+	return nil
+}
+
+func errMalformed(detail string) *web.Problem {
+	return web.NewProblem(http.StatusBadRequest, "malformed_request", detail)
+}
+
+// upstreamPath returns the request's path for upstreams, without their base path.
+func upstreamPath(r *route.CompiledRoute, path []byte) []byte {
+	if r.Settings.StripPrefix {
+		return r.Below(path)
+	}
+	return path
+}
+
+// encode writes the request for u to out.message, with its body if that is short.
+func (out *outgoing) encode(u *upstream) {
+	b := append(append(out.message[:0], out.method...), ' ')
+	b = append(append(b, u.Base...), out.path...)
+	if u.Base == "" && len(out.path) == 0 {
+		b = append(b, '/')
+	}
+	if len(out.query) > 0 {
+		b = append(append(b, '?'), out.query...)
+	}
+	b = append(b, " HTTP/1.1\r\n"...)
+	if len(out.host) > 0 {
+		b = appendLine(b, "Host", out.host)
+	} else {
+		b = appendLine(b, "Host", u.conns.host)
+	}
+	b = append(b, out.lines...)
+	for name, values := range out.changing {
+		for _, value := range values {
+			b = appendLine(b, name, value)
+		}
+	}
+	if out.upgrade {
+		b = append(b, "Connection: Upgrade\r\nUpgrade: websocket\r\n"...)
+	}
+	switch {
+	case out.length < 0:
+		b = append(b, "Transfer-Encoding: chunked\r\n"...)
+	case out.length > 0, out.methodIn(http.MethodPost, http.MethodPut, http.MethodPatch): // many servers require a length for these
+		b = append(strconv.AppendInt(append(b, "Content-Length: "...), out.length, 10), "\r\n"...)
+	}
+	out.message = append(append(b, "\r\n"...), out.body...)
+}
+
+func (out *outgoing) methodIn(methods ...string) bool {
+	return slices.Contains(methods, string(out.method))
+}
+
+func appendLine[N, V string | []byte](b []byte, name N, value V) []byte {
+	b = append(append(b, name...), ": "...)
+	return append(append(b, value...), "\r\n"...)
+}
