@@ -18,6 +18,8 @@ func readFlatField(r *flatReader, record flat, field uint64) {
 		record.read(r, field)
 	case *Reset:
 		record.read(r, field)
+	case *ClusterLevel:
+		record.read(r, field)
 	default:
 		r.failed = true
 	}
@@ -226,6 +228,17 @@ func (e *Reset) read(r *flatReader, field uint64) {
 		e.Owner = r.string()
 	case 10:
 		e.Fill = r.int()
+	default:
+		r.failed = true
+	}
+}
+
+func (l *ClusterLevel) clear() { *l = ClusterLevel{} }
+
+func (l *ClusterLevel) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		l.Level = r.uint()
 	default:
 		r.failed = true
 	}
