@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -88,10 +86,10 @@ func (s stored) iterate(options badger.IteratorOptions, start []byte, visit reco
 func commit(db *badger.DB, changes map[string][]byte, at record.Applied) error {
 	txn := db.NewTransaction(true)
 	defer txn.Discard()
-	// In key order: Badger does not care, but the same bytes in the same order make runs comparable.
-	for _, key := range slices.Sorted(maps.Keys(changes)) {
+	// Sorting would gain nothing: Badger keeps a transaction's writes in a map, and writes them in the order of that map.
+	for key, value := range changes {
 		var err error
-		if value := changes[key]; value != nil {
+		if value != nil {
 			err = txn.Set([]byte(key), value)
 		} else {
 			err = txn.Delete([]byte(key))
