@@ -98,6 +98,9 @@ func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 	opts.Compression = options.Snappy
 	opts.BlockCacheSize = blockCache
 	opts.IndexCacheSize = 0
+	// A read asks every table that may have the key, and each false positive decompresses a block. Badger's filters are smaller
+	// than this rate implies: the default gives 7 bits per record and about 4 % of false positives. This gives 14 bits and 0.1 %.
+	opts.BloomFalsePositive = 0.0001
 	opts.ValueLogFileSize = 32 << 20 // holds values above 1 MiB only, of which there are none
 	opts.NumVersionsToKeep = 1
 	// Apply's durability comes from the Raft log; see Sync before snapshots and the RUNNING file.
