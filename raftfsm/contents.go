@@ -61,7 +61,7 @@ var sections = []struct {
 	{"audit_events", record.Audit, "aAb", false},
 	{"idempotency", record.Idempotency, "dD", false},
 	{"used_once", record.Once, "wW", false},
-	{"usage_pages", record.UsagePage, "GJL", false},
+	{"usage_pages", record.UsagePage, "GJLY", false},
 }
 
 // inspector adds up what it is shown, records in key order.

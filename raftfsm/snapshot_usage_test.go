@@ -1,8 +1,10 @@
 package raftfsm_test
 
 import (
+	"net/netip"
 	"testing"
 
+	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -25,5 +27,24 @@ func TestSnapshot_GoldenBytesOfKeyUsage(t *testing.T) {
 	}
 	if usage := fsmtest.Get[[]state.KeyUsage](t)(other.View.KeyUsage("key_1")); usage[0].Count != 7 || usage[0].LastIP != "2001:db8::1" {
 		t.Errorf("usage after the restore: %+v", usage)
+	}
+}
+
+// The pages of uses and their marks are in snapshots, and a restore into another cluster keeps them.
+func TestSnapshot_GoldenBytesOfKeyUsePages(t *testing.T) {
+	t.Parallel()
+	f, other := fsmtest.Fresh(t), fsmtest.Fresh(t)
+	f.Must(fsmtest.InitCluster("cluster_golden"))
+	var rows state.UsageWriter
+	rows.Add([]byte("key_1"), state.UsageCells{}.AppendTally(state.UseTally{Count: 7, LastAt: 500, Address: netip.MustParseAddr("192.0.2.1")}))
+	uses := state.AddKeyUses{Run: "a", Batch: 1, Rows: rows.Rows}
+	f.Must(uses)
+	other.Must(fsmtest.InitCluster("cluster_other"))
+	if err := other.FSM.Restore(fsmtest.Reader(replaced(t, other, golden(t, f, "v1-key-use-pages.snap"), raftfsm.Replacement{}))); err != nil {
+		t.Fatal(err)
+	}
+	other.Must(uses)
+	if got := fsmtest.Get[[]state.KeyUsage](t)(other.View.KeyUsage("key_1"))[0]; got != (state.KeyUsage{Count: 7, LastAt: 500, LastIP: "192.0.2.1"}) {
+		t.Errorf("usage after the restore: %+v", got)
 	}
 }

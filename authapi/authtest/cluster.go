@@ -118,7 +118,7 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 	}
 	c.index++
 	switch cmd.(type) {
-	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.PruneUsage:
+	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.AddKeyUses, state.PruneUsage:
 	default:
 		c.changes++
 	}

@@ -69,6 +69,10 @@ func Check(key, value []byte) error {
 		if len(key) < 4 || !state.ValidUsage(value) {
 			err = errors.New("not a page of usage")
 		}
+	case KeyUsePage:
+		if len(key) < 2 || !state.ValidKeyUses(value) {
+			err = errors.New("not a page of uses of keys")
+		}
 	case UsageMark:
 		err = state.Unmarshal(value, new(state.UsageMark))
 	case UsageExtent:

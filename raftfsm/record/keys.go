@@ -43,7 +43,8 @@ const (
 	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 4 on
 	Metadata       Kind = 'M' // M<key or org> -> the text of a state.Metadata. From level 4 on
 	KeyUse         Kind = 't' // t<key> -> time of last use; from logs older than KeyUsage
-	KeyUsage       Kind = 'T' // T<key> -> KeyUsage
+	KeyUsage       Kind = 'T' // T<key> -> KeyUsage; the key's row in a KeyUsePage adds to it
+	KeyUsePage     Kind = 'Y' // Y<bound> -> rows of the keys up to the id <bound>; 0xff for the last. From level 5 on
 	Session        Kind = 's' // s<session> -> Session
 	UserSession    Kind = 'S' // S<user> 0 <session>; sessions that have not ended
 	SessionEnd     Kind = 'x' // x<time><session>; time is EndedAt, or ExpiresAt while not ended
@@ -71,7 +72,7 @@ const (
 	Horizon        Kind = 'H' // H -> time: the horizon, if it is later than the one in LimiterState
 	Issuers        Kind = 'j' // j -> ProviderIssuers
 	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 4 on
-	UsageMark      Kind = 'J' // J<run> -> UsageMark
+	UsageMark      Kind = 'J' // J<run> -> UsageMark; J<run> 0 keys for the run's uses of keys
 	UsageExtent    Kind = 'L' // L -> UsageExtent
 )
 
@@ -127,6 +128,9 @@ func (k Kind) Numbered(index uint64) []byte {
 
 // OwnerKeyOf returns the key that lists an API key among its owner's.
 func OwnerKeyOf(org, owner, id string) []byte { return OwnerKey.Pair(org, owner+"\x00"+id) }
+
+// KeyUseMark returns the key of the mark that says which of a run's uses of keys were added.
+func KeyUseMark(run string) []byte { return UsageMark.Pair(run, "keys") }
 
 // OrgAuditKey returns the key that lists an event in its organization's audit log.
 func OrgAuditKey(org string, at int64, event string) []byte {

@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"math"
 	"strings"
 
 	"sluice/raftfsm/state"
@@ -85,12 +86,12 @@ func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) 
 }
 
 // findKey loads a key with its last use.
-func findKey(r Reading, id string) (*state.APIKey, error) {
-	key, err := find[state.APIKey](r, APIKey.Key(id))
+func findKey(uses *useFinder, id string) (*state.APIKey, error) {
+	key, err := find[state.APIKey](uses.r, APIKey.Key(id))
 	if err != nil || key == nil {
 		return nil, err
 	}
-	usage, err := findUsage(r, id)
+	usage, err := uses.find(id)
 	if err != nil {
 		return nil, err
 	}
@@ -113,41 +114,11 @@ func ReadMetadata(r Reader, id string) (state.Metadata, error) {
 	return state.Metadata(text), err
 }
 
-// findUsage loads a key's usage; zero if it was never used.
-func findUsage(r Reading, id string) (state.KeyUsage, error) {
-	usage, err := find[state.KeyUsage](r, KeyUsage.Key(id))
-	switch {
-	case err != nil:
-		return state.KeyUsage{}, err
-	case usage != nil:
-		return *usage, nil // which began with what the older record says
-	}
-	if !r.MayHaveKeyUse() {
-		return state.KeyUsage{}, nil
-	}
-	used, err := r.Get(KeyUse.Key(id))
-	return state.KeyUsage{LastAt: TimeOf(used)}, err
-}
-
-// KeyUsage finds what is known of the uses of keys, in the order of the ids; zero for a key that was never used.
-func (v *View) KeyUsage(ids ...string) (list []state.KeyUsage, err error) {
-	list = make([]state.KeyUsage, len(ids))
-	err = v.read(func(r Reading) error {
-		for i, id := range ids {
-			if list[i], err = findUsage(r, id); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	return list, err
-}
-
 // Key finds an API key by id.
 func (v *View) Key(id string) (key *state.APIKey, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
-		if key, err = findKey(r, id); err != nil || key == nil {
+		if key, err = findKey(&useFinder{r: r, now: math.MaxInt64}, id); err != nil || key == nil {
 			return err
 		}
 		return v.complete(r, epoch, key)
@@ -178,9 +149,10 @@ func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err
 	}
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
+		uses := &useFinder{r: r, now: math.MaxInt64}
 		return each(r, prefix, after, func(rest string) (bool, error) {
 			id := rest[strings.IndexByte(rest, 0)+1:]
-			key, err := findKey(r, id)
+			key, err := findKey(uses, id)
 			if err != nil {
 				return false, err
 			}

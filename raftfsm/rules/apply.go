@@ -129,6 +129,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return denyToken(b, c)
 	case state.AddUsage:
 		return addUsage(b, c)
+	case state.AddKeyUses:
+		return addKeyUses(b, c)
 	case state.PruneUsage:
 		return pruneUsage(b, c)
 	case state.UseOnce:

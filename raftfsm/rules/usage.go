@@ -1,20 +1,23 @@
 package rules
 
 import (
-	"bytes"
+	"math"
 
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
-// The rows of usage lie in pages, like the leaves of a B-tree. A record for each row would cost every node a read and a write for
-// each active key, which is more than the key's check costs.
-
 // These bounds are part of the rules, as those in rules.go are.
 const (
-	usagePageSize = 8 << 10 // a page with more bytes is split
-	usagePages    = 32      // pages that one entry reads
-	usageMarks    = 256     // marks that one PruneUsage looks at
+	usagePages = 32  // pages of usage that one entry reads
+	usageMarks = 256 // marks that one PruneUsage looks at
+)
+
+var (
+	// usageTable has separate pages for each day.
+	usageTable = table{kind: record.UsagePage, group: 2, pageSize: 8 << 10, pages: usagePages}
+	// keyUseTable has smaller pages, because the keys that are in use may be few and far apart.
+	keyUseTable = table{kind: record.KeyUsePage, pageSize: 4 << 10, pages: 64}
 )
 
 func addUsage(b *Batch, c state.AddUsage) state.Result {
@@ -22,92 +25,39 @@ func addUsage(b *Batch, c state.AddUsage) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	extent, mark := loadOrZero[state.UsageExtent](b, record.AtUsageExtent), loadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
-	in := arrivingRows{UsageReader: state.UsageReader{Rest: c.Rows}}
-	in.more = in.Next()
-	for in.more && (in.Name.Day() < extent.DaysFrom || c.Batch < mark.Batch || c.Batch == mark.Batch && bytes.Compare(in.Name, mark.Name) <= 0) {
+	in := arriving(c.Rows, state.UsageCells.AppendSum)
+	for in.more && (in.Name.Day() < extent.DaysFrom || mark.Covers(c.Batch, in.Name)) {
 		in.take()
 	}
 	if !in.more {
 		return state.Result{Count: in.taken}
 	}
-	var merged state.UsageWriter
-	for pages := 0; in.more && pages < usagePages; pages++ {
-		day := record.UsagePage.Key(string(in.Name[:2]))
-		page := pair{key: append(bytes.Clone(day), 0xff)}
-		if found := b.scan(day, record.UsagePage.Key(string(in.Name)), 1); len(found) > 0 {
-			page = found[0]
-		}
-		merged.Rows, merged.Last = merged.Rows[:0], merged.Last[:0]
-		in.merge(&merged, page)
-		replacePage(b, extent, page, merged.Rows)
-	}
+	extent.Bytes += usageTable.add(b, in)
 	b.store(record.UsageMark.Key(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, in.last.Day())})
 	b.store(record.AtUsageExtent, extent)
 	return state.Result{Count: in.taken}
 }
 
-// arrivingRows are the rows of an AddUsage.
-type arrivingRows struct {
-	state.UsageReader
-	more  bool // the reader stands at a row
-	taken int
-	last  state.UsageName // of the rows that are taken
-}
-
-func (in *arrivingRows) take() {
-	in.last = append(in.last[:0], in.Name...)
-	in.taken++
-	in.more = in.Next()
-}
-
-// merge writes the rows of a page together with the arriving rows up to its bound.
-func (in *arrivingRows) merge(out *state.UsageWriter, page pair) {
-	old := state.UsageReader{Rest: page.value}
-	var sum state.UsageCells
-	more := old.Next()
-	for ; in.more && bytes.Compare(in.Name, page.key[1:]) <= 0; in.take() {
-		for ; more && bytes.Compare(old.Name, in.Name) < 0; more = old.Next() {
-			out.Add(old.Name, old.Cells)
-		}
-		if !more || !bytes.Equal(old.Name, in.Name) {
-			out.Add(in.Name, in.Cells)
-			continue
-		}
-		sum = sum[:0].AppendSum(old.Cells, in.Cells)
-		out.Add(in.Name, sum)
-		more = old.Next()
+// addKeyUses leaves the extent alone: no PruneUsage removes these pages.
+func addKeyUses(b *Batch, c state.AddKeyUses) state.Result {
+	if !validID(c.Run) || !state.ValidKeyUses(c.Rows) {
+		return refuse(state.CodeInvalid)
 	}
-	if more {
-		out.Add(old.Name, old.Cells)
-		out.Rows = append(out.Rows, old.Rest...) // these rows follow the same name as before
+	mark := loadOrZero[state.UsageMark](b, record.KeyUseMark(c.Run))
+	in := arriving(c.Rows, func(sum, old, more state.UsageCells) state.UsageCells {
+		tally := old.Tally()
+		tally.Add(more.Tally(), b.at.Time)
+		return sum.AppendTally(tally)
+	})
+	for in.more && mark.Covers(c.Batch, in.Name) {
+		in.take()
 	}
-}
-
-// replacePage stores a copy of rows in the place of a page, and splits them if they are too many. Without rows it removes the page.
-func replacePage(b *Batch, extent *state.UsageExtent, page pair, rows []byte) {
-	put := func(key, rows []byte) {
-		extent.Bytes += int64(len(key) + len(rows))
-		b.put(key, bytes.Clone(rows))
+	if in.more {
+		keyUseTable.add(b, in)
+		today := uint16(min(b.at.Time/(24*60*60*1000), math.MaxUint16))
+		b.store(record.KeyUseMark(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, today)})
 	}
-	if page.value != nil {
-		extent.Bytes -= int64(len(page.key) + len(page.value))
-	}
-	switch {
-	case len(rows) == 0:
-		b.delete(page.key)
-	case len(rows) <= usagePageSize:
-		put(page.key, rows)
-	default:
-		var part state.UsageWriter
-		for r := (state.UsageReader{Rest: rows}); r.Next(); {
-			part.Add(r.Name, r.Cells)
-			if len(part.Rows) >= usagePageSize/2 && len(r.Rest) >= usagePageSize/4 {
-				put(record.UsagePage.Key(string(part.Last)), part.Rows)
-				part.Rows, part.Last = part.Rows[:0], part.Last[:0]
-			}
-		}
-		put(page.key, part.Rows)
-	}
+	return state.Result{Count: in.taken}
 }
 
 func pruneUsage(b *Batch, c state.PruneUsage) state.Result {
@@ -129,7 +79,7 @@ func dropUsage(b *Batch, extent *state.UsageExtent, before uint16) (count int) {
 		if day >= before {
 			break
 		}
-		replacePage(b, extent, page, nil)
+		extent.Bytes += usageTable.replace(b, page, nil)
 		extent.DaysFrom = max(extent.DaysFrom, day+1)
 		count++
 	}
@@ -157,7 +107,7 @@ func foldUsage(b *Batch, extent *state.UsageExtent, before uint16) (count int) {
 			cell = cell[:0].Append(state.WholeDay, r.Cells.Total())
 			folded.Add(r.Name, cell)
 		}
-		replacePage(b, extent, page, folded.Rows)
+		extent.Bytes += usageTable.replace(b, page, folded.Rows)
 		extent.Folded, extent.HoursFrom = page.key[1:], day+1
 		count++
 	}

@@ -46,7 +46,7 @@ var samples = []state.Command{
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
 	&state.DenyToken{},
-	&state.AddUsage{}, &state.PruneUsage{},
+	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{},
 	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }

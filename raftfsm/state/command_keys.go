@@ -2,7 +2,7 @@ package state
 
 // RecordKeyUse adds the uses that a node has collected to the keys' usage. It keeps the latest time, adds up counts, and
 // ignores unknown ids. Result.Count is the number of known keys. A use may count twice: a node that does not learn the outcome
-// sends it again.
+// sends it again. It writes a record for each key, so nodes send [AddKeyUses] instead from level 5 on.
 type RecordKeyUse struct {
 	Keys []KeyUses `cbor:"1,keyasint"`
 }

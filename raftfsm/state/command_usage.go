@@ -1,5 +1,7 @@
 package state
 
+import "bytes"
+
 // AddUsage adds requests that one process has counted to the cluster's usage.
 //
 // The process sends its batches in order, and the rows of a batch in the order of their names. The state remembers the last row
@@ -14,6 +16,14 @@ type AddUsage struct {
 	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them
 }
 
+// AddKeyUses adds the uses of keys that one process has counted. It is sent, repeated and answered like [AddUsage], and has its
+// own mark for each run. The rule does not check that the keys exist, because that would cost a read for each.
+type AddKeyUses struct {
+	Run   string `cbor:"1,keyasint"`
+	Batch uint64 `cbor:"2,keyasint"`
+	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them, with a key's id as the name and a [UseTally] as the cells
+}
+
 // PruneUsage removes some old usage. Days are counted from 1970-01-01 in UTC. Result.Count is the number of pages that it changed;
 // the proposer repeats the command until that is 0.
 type PruneUsage struct {
@@ -25,6 +35,9 @@ type PruneUsage struct {
 func (AddUsage) CommandType() uint16 { return TypeAddUsage }
 
 // CommandType implements Command.
+func (AddKeyUses) CommandType() uint16 { return TypeAddKeyUses }
+
+// CommandType implements Command.
 func (PruneUsage) CommandType() uint16 { return TypePruneUsage }
 
 // UsageMark is the last row that was added for one run.
@@ -32,6 +45,11 @@ type UsageMark struct {
 	Batch   uint64 `cbor:"1,keyasint"`
 	Name    []byte `cbor:"2,keyasint"`
 	LastDay uint16 `cbor:"3,keyasint"` // the latest day in any batch; once that day is dropped, the mark is not needed
+}
+
+// Covers reports whether the row of a batch with this name was added.
+func (m *UsageMark) Covers(batch uint64, name UsageName) bool {
+	return batch < m.Batch || batch == m.Batch && bytes.Compare(name, m.Name) <= 0
 }
 
 // UsageExtent says how much usage the state holds.

@@ -73,6 +73,7 @@ const (
 
 	TypeAddUsage   uint16 = 125
 	TypePruneUsage uint16 = 126
+	TypeAddKeyUses uint16 = 127
 
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
@@ -144,6 +145,7 @@ var commands = table(
 	// Usage
 	define[AddUsage](4, 0),
 	define[PruneUsage](4, essential),
+	define[AddKeyUses](5, 0),
 
 	// The cluster
 	define[PutNode](1, essential),

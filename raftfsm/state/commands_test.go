@@ -56,7 +56,7 @@ func TestEssential_IsWhateverEndsACredential(t *testing.T) {
 	for _, cmd := range samples {
 		switch cmd.CommandType() {
 		case state.TypeStartSession, state.TypeCreateSession, state.TypeSignInByIdentity, state.TypeRegisterIdentity,
-			state.TypeRegisterUser, state.TypeCreateKey, state.TypeImportAccounts, state.TypeAddUsage:
+			state.TypeRegisterUser, state.TypeCreateKey, state.TypeImportAccounts, state.TypeAddUsage, state.TypeAddKeyUses:
 			if state.Essential(cmd) {
 				t.Errorf("%T is essential, although it makes the state grow", cmd)
 			}

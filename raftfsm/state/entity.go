@@ -163,12 +163,12 @@ type TokenAuth struct {
 // MaxKeyChain is the longest chain of keys in which each made the next, the last one included.
 const MaxKeyChain = 16
 
-// KeyUsage is what is known of a key's uses. It changes every minute, the key hardly ever.
+// KeyUsage is what is known of a key's uses. It is kept apart from the key, which hardly ever changes.
 type KeyUsage struct {
 	LastAt     int64  `cbor:"1,keyasint"` // 0: never
 	LastIP     string `cbor:"2,keyasint"`
 	Count      int64  `cbor:"3,keyasint"` // never falls
-	RecordedAt int64  `cbor:"4,keyasint"` // the log's time when this was written; 0: never
+	RecordedAt int64  `cbor:"4,keyasint"` // the log's time of the key's last RecordKeyUse; 0: none
 }
 
 // Session is one sign-in. Its access tokens carry its id; ending it (EndedAt) ends them all.

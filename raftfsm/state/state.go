@@ -15,7 +15,7 @@
 //
 //   - Accounts: [User], [Session], [Identity], [ProviderIssuers], [IssuerUnknown], [OnceRecord], [TokenAuth].
 //   - Organizations: [Organization], [Membership], [RoleOwner], [Actor].
-//   - API keys: [APIKey], [KeyUsage], [KeyAuth], [Lineage], [LineageOf], [BindsScopes], [MaxKeyChain], [Sooner].
+//   - API keys: [APIKey], [KeyUsage], [UseTally], [KeyAuth], [Lineage], [LineageOf], [BindsScopes], [MaxKeyChain], [Sooner].
 //   - Scopes: [ScopeAllows], [ScopeCovers], [ScopesWithin].
 //   - Requests: [AuditEvent], [AuditFilter], [Pair], [Idempotency].
 //   - The cluster: [ClusterSecrets], [SigningKey], [NodeInfo], [Settings], [GossipKeyring], [GossipKey], [ClusterLevel].

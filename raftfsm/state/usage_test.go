@@ -2,6 +2,8 @@ package state_test
 
 import (
 	"bytes"
+	"math"
+	"net/netip"
 	"testing"
 
 	"sluice/raftfsm/state"
@@ -30,6 +32,34 @@ func FuzzUsageRows(f *testing.F) {
 			}
 		}
 		if !state.ValidUsage(out.Rows) {
+			t.Fatalf("wrote invalid rows: %q", out.Rows)
+		}
+	})
+}
+
+// Valid rows of uses stay valid if they are added up and written again.
+func FuzzKeyUseRows(f *testing.F) {
+	var w state.UsageWriter
+	w.Add([]byte("key_1"), state.UsageCells{}.AppendTally(state.UseTally{Count: 1<<53 - 1, LastAt: 5, Address: netip.IPv6Loopback()}))
+	w.Add([]byte("key_2"), state.UsageCells{}.AppendTally(state.UseTally{Count: 1, LastAt: math.MaxInt64}))
+	if !state.ValidKeyUses(w.Rows) {
+		f.Fatal("the seed is not valid")
+	}
+	f.Add(w.Rows)
+	f.Fuzz(func(t *testing.T, rows []byte) {
+		if !state.ValidKeyUses(rows) {
+			return
+		}
+		var out state.UsageWriter
+		var sum state.UseTally
+		for r := (state.UsageReader{Rest: rows}); r.Next(); {
+			sum.Add(r.Cells.Tally(), 1000)
+			cells := state.UsageCells{}.AppendTally(sum)
+			if out.Add(r.Name, cells); cells.Tally() != sum || sum.LastAt > 1000 {
+				t.Fatalf("%+v became %+v", sum, cells.Tally())
+			}
+		}
+		if !state.ValidKeyUses(out.Rows) {
 			t.Fatalf("wrote invalid rows: %q", out.Rows)
 		}
 	})

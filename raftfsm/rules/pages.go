@@ -1,0 +1,112 @@
+package rules
+
+import (
+	"bytes"
+
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// table describes sorted rows that lie in pages, like the leaves of a B-tree. A record for each row would cost every node a read
+// and a write for each active key, which is more than the key's check costs. Its bounds are part of the rules.
+//
+// A page's key ends with its bound: the greatest name that belongs into the page.
+type table struct {
+	kind     record.Kind
+	group    int // rows share a page only if this many bytes of their names are equal
+	pageSize int // a page with more bytes is split
+	pages    int // how many pages one entry reads
+}
+
+// arrivingRows are the rows of a command.
+type arrivingRows struct {
+	state.UsageReader
+	more  bool // the reader stands at a row
+	taken int
+	last  state.UsageName // of the rows that are taken
+
+	add addCells
+	sum state.UsageCells // a buffer for add
+}
+
+// addCells appends the sum of a stored row's cells and an arriving row's to sum. old is empty if no row has the name yet.
+type addCells func(sum, old, more state.UsageCells) state.UsageCells
+
+func arriving(rows []byte, add addCells) *arrivingRows {
+	in := &arrivingRows{UsageReader: state.UsageReader{Rest: rows}, add: add}
+	in.more = in.Next()
+	return in
+}
+
+func (in *arrivingRows) take() {
+	in.last = append(in.last[:0], in.Name...)
+	in.taken++
+	in.more = in.Next()
+}
+
+// add takes as many rows as one entry may, and returns by how many bytes the table has grown.
+func (t table) add(b *Batch, in *arrivingRows) (grown int64) {
+	var merged state.UsageWriter
+	for pages := 0; in.more && pages < t.pages; pages++ {
+		group := t.kind.Key(string(in.Name[:t.group]))
+		page := pair{key: append(bytes.Clone(group), 0xff)}
+		if found := b.scan(group, t.kind.Key(string(in.Name)), 1); len(found) > 0 {
+			page = found[0]
+		}
+		merged.Rows, merged.Last = merged.Rows[:0], merged.Last[:0]
+		in.merge(&merged, page)
+		grown += t.replace(b, page, merged.Rows)
+	}
+	return grown
+}
+
+// merge writes the rows of a page together with the arriving rows up to its bound.
+func (in *arrivingRows) merge(out *state.UsageWriter, page pair) {
+	old := state.UsageReader{Rest: page.value}
+	more := old.Next()
+	for ; in.more && bytes.Compare(in.Name, page.key[1:]) <= 0; in.take() {
+		for ; more && bytes.Compare(old.Name, in.Name) < 0; more = old.Next() {
+			out.Add(old.Name, old.Cells)
+		}
+		var stored state.UsageCells
+		if more && bytes.Equal(old.Name, in.Name) {
+			stored = old.Cells // a part of the page, so it outlives Next
+			more = old.Next()
+		}
+		in.sum = in.add(in.sum[:0], stored, in.Cells)
+		out.Add(in.Name, in.sum)
+	}
+	if more {
+		out.Add(old.Name, old.Cells)
+		out.Rows = append(out.Rows, old.Rest...) // these rows follow the same name as before
+	}
+}
+
+// replace stores a copy of rows in the place of a page, and splits them if they are too many. Without rows it removes the page.
+// It returns by how many bytes the table has grown.
+func (t table) replace(b *Batch, page pair, rows []byte) (grown int64) {
+	put := func(key, rows []byte) {
+		grown += int64(len(key) + len(rows))
+		b.put(key, bytes.Clone(rows))
+	}
+	if page.value != nil {
+		grown -= int64(len(page.key) + len(page.value))
+	}
+	switch {
+	case len(rows) == 0:
+		b.delete(page.key)
+	case len(rows) <= t.pageSize:
+		put(page.key, rows)
+	default:
+		var part state.UsageWriter
+		for r := (state.UsageReader{Rest: rows}); r.Next(); {
+			part.Add(r.Name, r.Cells)
+			if len(part.Rows) >= t.pageSize/2 && len(r.Rest) >= t.pageSize/4 {
+				put(t.kind.Key(string(part.Last)), part.Rows)
+				part.Rows, part.Last = part.Rows[:0], part.Last[:0]
+			}
+		}
+		put(page.key, part.Rows)
+	}
+	return grown
+}
