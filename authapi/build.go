@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/internal/testhook"
+	"sluice/authapi/meter"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
@@ -20,6 +21,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
+	"sluice/raftfsm/state"
 )
 
 // handlerTimeout is longer than a failover, so that a write outlives the loss of the leader.
@@ -64,7 +66,9 @@ func (s *Server) buildEdge() (err error) {
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
 	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
-	s.uses = organization.NewKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
+	if cfg.Usage.Meter == nil {
+		cfg.Usage = usage.Settings{Meter: meter.ForUses(cfg.Clock())}
+	}
 	s.credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
 		Auth: cfg.Auth, HTTP: listener,
@@ -75,7 +79,7 @@ func (s *Server) buildEdge() (err error) {
 	s.browsers = browser.New(s.credentials, cfg.Auth, listener)
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
-		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
+		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger,
 		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, HandlerTimeout: handlerTimeout,
 		Meter: cfg.Usage.Meter, Auth: cfg.Auth, HTTP: listener,
 	})
@@ -98,9 +102,10 @@ func (s *Server) buildHandlers() {
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.exports = organization.NewExports()
+	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Exports: s.exports, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	s.usage = usage.New(usage.Config{
 		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits,
@@ -119,7 +124,7 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer,
 		Credentials: s.credentials, Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers,
-		HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
+		KeyUsage: keyUsage, HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
 	})
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,

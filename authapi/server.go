@@ -44,7 +44,6 @@ type Server struct {
 	incidents     *cluster.Incidents
 	credentials   *credential.Store
 	browsers      *browser.Rules
-	uses          *organization.KeyUses
 	exports       *queue.Semaphore
 	edge          *edge.Edge
 	idempotency   *idempotency.Store
@@ -75,7 +74,9 @@ func New(cfg Config) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
-	s.workers.Go(func() { flushLoop(ctx, organization.UseTick, s.uses.Flush) })
+	if cfg.Usage.Meter == nil {
+		s.workers.Go(func() { flushLoop(ctx, time.Second, s.usage.FlushUses) })
+	}
 	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.incidents.Flush) })
 	s.workers.Go(func() { s.passwords.Survey(ctx) })
 	return s, nil

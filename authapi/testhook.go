@@ -8,7 +8,7 @@ func init() {
 		s := server.(*Server)
 		return testhook.Parts{
 			Clock: s.cfg.Clock, Routes: s.routeTable, Gubernator: s.gubernator.Handler, Acceptor: s.acceptor, Credentials: s.credentials,
-			Passwords: s.passwords, Incidents: s.incidents, Shadows: s.shadows, KeyUses: s.uses, Exports: s.exports,
+			Passwords: s.passwords, Incidents: s.incidents, Shadows: s.shadows, Exports: s.exports,
 		}
 	}
 }

@@ -352,25 +352,3 @@ func TestRevokeAndIntrospect_OverNodes(t *testing.T) {
 		t.Errorf("%d events of 9 keys: %s", n, r.body)
 	}
 }
-
-// What nodes saw of a key is in the state within a moment, and shown by any of them.
-func TestKeyUsage_OverNodes(t *testing.T) {
-	t.Parallel()
-	c := startForCallers(t, 3)
-	token, _, org := c.account(0, "ada")
-	id, secret := c.key(1, token, org, "events:read")
-	for i := range 30 {
-		c.want(c.call(i%3, "GET", "/api/v1/auth/verify", nil, "X-API-Key", secret, "X-Forwarded-For", "192.0.2.7"), 200)
-	}
-	nodetest.WaitFor(t, "the first write", func() error {
-		usage, err := c.Members[2].Node.State().KeyUsage(id)
-		if err != nil || usage[0].Count == 0 {
-			return fmt.Errorf("usage %+v, %w", usage, err)
-		}
-		return nil
-	})
-	r := c.want(c.call(2, "GET", "/api/v1/api-keys/"+id, nil, "Authorization", "Bearer "+token), 200)
-	if at, err := time.Parse(time.RFC3339, c.field(r, "last_used_at")); err != nil || time.Since(at) > time.Minute || c.field(r, "last_used_ip") != "192.0.2.7" {
-		t.Errorf("%s, %v", r.body, err)
-	}
-}

@@ -79,6 +79,7 @@ type Node struct {
 	disks      *consensus.Disks
 	fsm        *raftfsm.FSM
 	meter      *meter.Meter
+	overdue    overdueMembers
 	tracing    *tracing.Tracing // nil if tracing is off
 	settings   *settings.Live
 	replica    *consensus.Replica

@@ -16,8 +16,11 @@ import (
 
 const (
 	pathUsage        = "/v1/usage"
-	maxUsageQuestion = 1 << 10
-	maxUsageAnswer   = 1 << 20
+	maxUsageQuestion = 1 << 20 // the statistics of keys ask about 20,000 ids
+	maxUsageAnswer   = 8 << 20
+
+	// overdueFor is how long a question about keys stays open after its reader has stopped waiting.
+	overdueFor = time.Minute
 
 	// How long a node tries to send its last counts. One that only stops sends the rest after its next start.
 	lastCountsStopping = time.Second
@@ -52,13 +55,49 @@ func (n *Node) askOthersForUsage(ctx context.Context, q usage.Question) []*usage
 	var wg sync.WaitGroup
 	for i, m := range others {
 		wg.Go(func() {
-			if answer, err := peer.Call[usage.Answer](ctx, n.network.Client(), m.ID, pathUsage, q, maxUsageAnswer); err == nil {
-				answers[i] = &answer
+			call := func(ctx context.Context) *usage.Answer {
+				answer, err := peer.Call[usage.Answer](ctx, n.network.Client(), m.ID, pathUsage, q, maxUsageAnswer)
+				if err != nil {
+					return nil
+				}
+				return &answer
+			}
+			if q.Keys == "" {
+				answers[i] = call(ctx)
+			} else if n.gossip.LostFor(m.ID) == 0 {
+				answers[i] = n.overdue.ask(ctx, n.ctx, m.ID, call)
 			}
 		})
 	}
 	wg.Wait()
 	return answers
+}
+
+// overdueMembers keeps a member that hangs from slowing every read of keys. The zero value is ready to use.
+type overdueMembers struct {
+	ids sync.Map // of the members that owe an answer for which no reader waits any longer
+}
+
+// ask returns the result of call, or nil if wait ends first. The call then goes on until overdueFor has passed or life ends.
+// Meanwhile ask returns nil at once for that member. So a member that recovers is asked again as soon as it answers.
+func (o *overdueMembers) ask(wait, life context.Context, id string, call func(context.Context) *usage.Answer) *usage.Answer {
+	if _, overdue := o.ids.Load(id); overdue {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(life, overdueFor)
+	answer := make(chan *usage.Answer, 1)
+	go func() {
+		defer cancel()
+		answer <- call(ctx)
+	}()
+	select {
+	case a := <-answer:
+		return a
+	case <-wait.Done():
+		o.ids.Store(id, nil)
+		context.AfterFunc(ctx, func() { o.ids.Delete(id) })
+		return nil
+	}
 }
 
 // sendLastUsage sends the counts of a node that has stopped serving.

@@ -166,9 +166,9 @@ func TestIntrospect_LeavesTheTokenAlone(t *testing.T) {
 	if after := left(); before < 10 || after != before-1 {
 		t.Errorf("remaining of the user %d, then %d", before, after)
 	}
-	e.Clock.Advance(2 * time.Second)
-	apitest.FlushKeyUses(t, e.Server)
-	apitest.Eventually(t, "one use", func() bool { return e.KeyUsage(k["id"].(string)).Count == 1 })
+	if got := e.KeyUsage(k["id"].(string)).Count; got != 1 {
+		t.Errorf("%d uses, want 1", got)
+	}
 }
 
 func TestIntrospect_CatchesUp(t *testing.T) {

@@ -5,11 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"testing"
 
-	"sluice/authapi"
 	"sluice/authapi/credential"
-	"sluice/authapi/internal/testhook"
 	"sluice/raftfsm/state"
 )
 
@@ -136,14 +133,12 @@ func (e *API) WantKeys(what string, status int, keys ...Object) {
 	}
 }
 
-// FlushKeyUses writes the uses of keys that are due, as the server's timer does.
-func FlushKeyUses(t *testing.T, srv *authapi.Server) {
-	testhook.Inspect(srv).KeyUses.Flush(t.Context(), false)
-}
-
-// KeyUsage returns what the cluster has stored about the use of the key with this id.
+// KeyUsage sends what the server has counted, and returns what the cluster has stored about the use of the key with this id.
 func (e *API) KeyUsage(key string) state.KeyUsage {
 	e.T.Helper()
+	if err := e.Server.Usage().Flush(e.T.Context()); err != nil {
+		e.T.Fatal(err)
+	}
 	list, err := e.Cluster.KeyUsage(key)
 	if err != nil {
 		e.T.Fatal(err)

@@ -38,7 +38,7 @@ func (u *Metered) Used(owner, key, hour string) {
 	if err != nil {
 		u.T.Fatal(err)
 	}
-	u.Meter.Count(meter.Who{Organization: u.Ada.Org, Owner: owner, Subject: key}, state.UsageAdmitted, at)
+	u.Meter.Count(meter.Who{Organization: u.Ada.Org, Owner: owner, Subject: key}, state.UsageAdmitted, at, meter.Use{})
 }
 
 // Get asks for the usage of the user's organization.

@@ -4,8 +4,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"net/http"
-	"net/netip"
-	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
@@ -16,17 +14,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Uses is told of every admitted request with an API key.
-type Uses interface {
-	// Note runs on the request's goroutine. It must not block, and must not allocate for a key that it knows.
-	Note(key *credential.Entry, from netip.Addr, now time.Time)
-}
-
 // authenticator finds out who sends a request, and makes that caller pay for it.
 type authenticator struct {
 	credentials *credential.Store
 	cluster     *cluster.Client
-	uses        Uses
 	requests    *traffic.Counters
 	serveStale  bool
 }
@@ -76,9 +67,7 @@ func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error
 	if err := c.take(); err != nil {
 		return err
 	}
-	if cred.Principal.Method == credential.MethodAPIKey {
-		a.uses.Note(cred, c.Client.Addr, c.Now)
-	}
+	c.usedKey = cred.Principal.Method == credential.MethodAPIKey
 	return nil
 }
 

@@ -78,6 +78,7 @@ type attempt struct {
 	// left are the credential headers that the route leaves to its application.
 	left        route.CredentialHeaders
 	open        bool // target lets requests without a credential pass
+	usedKey     bool // the credential is a key, and its limits have admitted the request
 	byCookie    bool // the credential came in a cookie, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count
 	closeAfter  bool // the connection ends with this response

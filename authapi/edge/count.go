@@ -22,7 +22,7 @@ func (c *Call) count(status int) {
 	} else if t := p.Foreign; t != nil {
 		who = meter.Who{Organization: t.Issuer, Owner: t.Organization, Subject: t.Subject}
 	}
-	if who.Organization == "" || c.edge.cfg.Meter == nil || c.fromConsole && c.byCookie { // an open console would be among the busiest
+	if who.Organization == "" || c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return
 	}
 	outcome := state.UsageAdmitted
@@ -34,7 +34,11 @@ func (c *Call) count(status int) {
 	case status >= http.StatusBadRequest:
 		outcome = state.UsageFailed
 	}
-	c.edge.cfg.Meter.Count(who, outcome, now)
+	var use meter.Use
+	if c.usedKey && who.Subject == p.KeyID {
+		use = meter.Use{At: c.Now, From: c.Client.Addr}
+	}
+	c.edge.cfg.Meter.Count(who, outcome, now, use)
 }
 
 // countCheck is count for a check that has no answer of its own, and has ended with err.

@@ -70,8 +70,7 @@ type Config struct {
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	Uses    Uses
-	Meter   *meter.Meter    // nil: usage is not counted
+	Meter   *meter.Meter
 	Tracer  trace.Tracer    // nil: requests are not traced
 	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
 	Console ConsoleConfig
@@ -114,7 +113,7 @@ func New(cfg Config) (*Edge, error) {
 		requests: traffic.New(), refused: refusal.NewMemory(),
 	}
 	e.auth = authenticator{
-		credentials: cfg.Credentials, cluster: cfg.Cluster, uses: cfg.Uses, requests: e.requests, serveStale: cfg.Auth.ServeStale,
+		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,
 	}
 	var err error
 	if e.identity, err = identity.NewNames(cfg.HTTP.Identity); err != nil {

@@ -1,9 +1,11 @@
 package meter
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"math"
+	"net/netip"
 	"sync/atomic"
 	"unsafe"
 
@@ -20,14 +22,32 @@ import (
 //
 // Entries begin at multiples of 16, so checksum and counts lie in one sector. After a power cut, a page may hold sectors of an
 // earlier batch. The seed keeps their entries from counting again.
+//
+// The entry's [uses] follow at the next multiple of 16. Versions before level 5 do not write them, and skip them like a damaged
+// entry. So each version can send the journal of the other.
 type entry []byte
 
-const entryHeader = 19
+// uses are those requests of an entry that count as uses of a key. Numbers are in the machine's byte order.
+//
+//	 0  the entry's checksum, inverted
+//	 4  how many uses the cluster does not have yet
+//	 8  time of the last use, in milliseconds from the beginning of the entry's hour; signed
+//	12  checksum of the address, seeded by the first 4 bytes
+//	16  address of the last use; all zeros if it is unknown
+//
+// The address has its own checksum, because it takes more than one store and may lie in the next sector.
+type uses []byte
+
+const (
+	entryHeader = 19
+	usesSize    = 32
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func nameLength(who *Who) int { return 4 + len(who.Organization) + len(who.Owner) + len(who.Subject) }
 
+// entrySize returns the size of an entry without its uses.
 func entrySize(nameLength int) int { return (entryHeader + nameLength + 15) &^ 15 }
 
 // word returns the i-th 4 bytes. They are written in one store, because the process may be killed between any two.
@@ -41,6 +61,14 @@ func (e entry) name() state.UsageName {
 	return state.UsageName(e[entryHeader : entryHeader+e.length()])
 }
 
+func (e entry) subject() []byte {
+	name := e.name()
+	return name[bytes.LastIndexByte(name, 0)+1:]
+}
+
+// began returns the beginning of the entry's hour, in Unix seconds.
+func (e entry) began() int64 { return int64(e.name().Day())*86400 + int64(e.hour())*3600 }
+
 func (e entry) counts() state.UsageCounts {
 	return state.UsageCounts{uint64(e.word(1).Load()), uint64(e.word(2).Load()), uint64(e.word(3).Load())}
 }
@@ -49,14 +77,16 @@ func (e entry) checksum(id batchID) uint32 {
 	return crc32.Update(uint32(id.random+id.number), castagnoli, e[16:entryHeader+e.length()])
 }
 
-// write fills an entry of zeros, and counts its first request. The checksum comes last.
+// write fills an entry of zeros, and counts its first request. The checksum comes last. The entry has no use yet.
 func (e entry) write(id batchID, who *Who, day uint16, hour uint8, outcome int) {
 	binary.NativeEndian.PutUint32(e[4+4*outcome:], 1)
 	b := append(binary.LittleEndian.AppendUint16(e[:16], uint16(nameLength(who))), hour)
 	b = append(binary.BigEndian.AppendUint16(b, day), who.Organization...)
 	b = append(append(b, 0), who.Owner...)
 	copy(e[len(b)+1:], who.Subject)
-	e.word(0).Store(e.checksum(id))
+	checksum := e.checksum(id)
+	entry(e.uses()).word(0).Store(^checksum)
+	e.word(0).Store(checksum)
 }
 
 // add counts a request, and reports whether the count had room.
@@ -83,4 +113,43 @@ func (e entry) valid(id batchID) bool {
 	}
 	organization, _, _ := e.name().Parts()
 	return organization != nil && e.word(0).Load() == e.checksum(id)
+}
+
+// hasUses reports whether uses follow a valid entry.
+func (e entry) hasUses() bool {
+	return len(e) >= entrySize(e.length())+usesSize && entry(e.uses()).word(0).Load() == ^e.word(0).Load()
+}
+
+func (e entry) uses() uses { return uses(e[entrySize(e.length()):][:usesSize]) }
+
+func (u uses) count() *atomic.Uint32 { return entry(u).word(1) }
+
+func (u uses) last() *atomic.Uint32 { return entry(u).word(2) }
+
+func (u uses) checksum() uint32 { return crc32.Update(entry(u).word(0).Load(), castagnoli, u[16:]) }
+
+// use counts a use. now is the time of the count in Unix milliseconds. The use may be older, if its answer took long.
+func (e entry) use(use Use, now int64) {
+	u, began := e.uses(), e.began()*1000
+	at := min(max(use.At.UnixMilli()-began, math.MinInt32), math.MaxInt32)
+	if last := int64(int32(u.last().Load())); at >= last || began+last > now || u.count().Load() == 0 {
+		u.last().Store(uint32(at))
+		if address := use.From.As16(); address != [16]byte(u[16:]) {
+			copy(u[16:], address[:])
+			entry(u).word(3).Store(u.checksum())
+		}
+	}
+	if u.count().Load() < math.MaxUint32 {
+		u.count().Add(1)
+	}
+}
+
+// tally returns the entry's uses.
+func (e entry) tally() state.UseTally {
+	u := e.uses()
+	tally := state.UseTally{Count: uint64(u.count().Load()), LastAt: max(e.began()*1000+int64(int32(u.last().Load())), 0)}
+	if address := [16]byte(u[16:]); address != [16]byte{} && entry(u).word(3).Load() == u.checksum() {
+		tally.Address = netip.AddrFrom16(address).Unmap()
+	}
+	return tally
 }

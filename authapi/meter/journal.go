@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"iter"
 	"maps"
@@ -17,13 +18,13 @@ import (
 )
 
 // The journal is a file of pages. A page in use begins with its batch (three numbers of 8 bytes) and their checksum. Entries
-// follow. Any other page is free. A different layout needs a different file name.
+// follow. Any other page is free. A layout that older versions would misread needs a different file name.
 const (
 	journalFile = "journal-1"
 	pageSize    = 4 << 10
 	pageHeader  = 32
 	segmentSize = 1 << 20 // the file grows and is mapped in these steps
-	// MaxJournal bounds the journal, in bytes. That is room for more than two million entries with short owners.
+	// MaxJournal bounds the journal, in bytes. That is room for two million entries without owners.
 	MaxJournal = 256 << 20
 
 	segmentPages = segmentSize / pageSize
@@ -33,6 +34,8 @@ const (
 
 // batchID names a batch. started and random name the run of the process that counted it.
 type batchID struct{ started, random, number uint64 }
+
+func (id batchID) run() string { return fmt.Sprintf("%010x%016x", id.started, id.random) }
 
 // batch is a list of pages, linked through journal.previous.
 type batch struct {
@@ -230,7 +233,9 @@ func (j *journal) eachEntry(b batch, visit func(at uint32, e entry)) {
 			e, size := j.entry(at), 16 // entries may follow a damaged one
 			if e.valid(b.id) {
 				visit(at, e)
-				size = entrySize(e.length())
+				if size = entrySize(e.length()); e.hasUses() {
+					size += usesSize
+				}
 			}
 			at += uint32(size)
 		}
@@ -257,7 +262,7 @@ func (j *journal) batches() []batch {
 		return cmp.Or(cmp.Compare(a.id.started, b.id.started), cmp.Compare(a.id.number, b.id.number))
 	})
 	for i := range list {
-		j.eachEntry(list[i], func(_ uint32, e entry) { list[i].note(1, int64(e.name().Day())*86400+int64(e.hour())*3600) })
+		j.eachEntry(list[i], func(_ uint32, e entry) { list[i].note(1, e.began()) })
 	}
 	return list
 }

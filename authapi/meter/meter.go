@@ -1,6 +1,7 @@
 // Package meter counts each credential's requests on one node, and keeps the counts until the cluster has them.
 //
-// Start with [Meter.Count] and [Meter.Send]. [Meter.Recent] tells who is busy now.
+// Start with [Meter.Count] and [Meter.Send]. [Meter.Recent] tells who is busy now. A key's entry also holds its last use, and
+// [Meter.Unsent] tells readers of keys what the cluster does not have yet.
 //
 // # Nothing is lost, and nothing counts twice
 //
@@ -14,14 +15,15 @@
 //
 // # Bounds
 //
-// The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and are reported as lost. All other memory has
-// a fixed size, except for 16 bytes per entry while a batch is sent.
+// The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and are reported as lost. A batch has one
+// entry for each credential and hour, of 128 bytes without an owner. Its index takes 11 to 22 bytes per entry, and sending it 16.
 package meter
 
 import (
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,35 +38,42 @@ type Who struct {
 	Subject      string // the id of a key or a user
 }
 
-const (
-	shards = 16
-	// A shard finds its entries through indexSets sets of indexWays places. An entry that has lost its place is written again, and
-	// Send adds the two up. So the index never has to grow.
-	indexSets = 1 << 10
-	indexWays = 8
-)
+// Use says that a request counts as a use of its key. The zero value says that it does not.
+type Use struct {
+	At   time.Time
+	From netip.Addr
+}
+
+// shards is high enough that a shard's index grows in a fraction of a millisecond, with a million keys in use.
+const shards = 64
 
 // Meter counts requests. It is safe for concurrent use. Lock order: sending -> a shard -> the journal.
 type Meter struct {
-	journal *journal
-	seed    maphash.Seed
-	shards  [shards]shard
-	lost    atomic.Uint64
+	journal  *journal
+	usesOnly bool // see ForUses
+	seed     maphash.Seed
+	shards   [shards]shard
+	lost     atomic.Uint64
 
 	sending sync.Mutex // guards what follows
 	open    batchID
-	closed  []batch    // oldest first
-	unsent  []sortable // what is left of closed[0] after a failed Send, sorted; otherwise nil
+	closed  []batch  // oldest first
+	head    progress // of closed[0]
 }
 
 type shard struct {
-	mu      sync.Mutex // guards what follows
-	stopped bool
-	batch   batch // the shard's part of the open batch
-	used    int   // bytes of its last page
-	// index holds 32 bits of an entry's hash and its offset; 0 is a free place.
-	index  [indexSets][indexWays]uint64
+	mu    sync.Mutex // guards what follows
+	batch batch      // the shard's pages of the open batch
+	used  int        // bytes of its last page
+	// parts has an element for each batch in the journal. The open batch is the last. It is nil once the meter is closed.
+	parts  []part
 	recent [recentSets]recentSet
+}
+
+// part finds a shard's entries in one batch. It leaves out entries that an older version wrote.
+type part struct {
+	id    batchID
+	index index
 }
 
 // Open returns a meter whose journal lies in dir, with the counts that earlier processes have left there. If dir is "", the
@@ -74,58 +83,90 @@ func Open(dir string, now time.Time) (*Meter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the journal of usage: %w", err)
 	}
-	m := &Meter{journal: j, seed: maphash.MakeSeed(), closed: j.batches(), open: batchID{uint64(now.Unix()), rand.Uint64(), 1}}
-	for i := range m.shards {
-		m.shards[i].batch.id = m.open
-	}
-	return m, nil
+	return newMeter(j, now), nil
 }
 
-// Count counts one request. outcome is an index of state.UsageCounts. The meter may keep the strings of who. Count allocates
-// nothing and makes no system call, unless the journal fills faster than [Meter.Reserve] extends it.
-func (m *Meter) Count(who Who, outcome int, now time.Time) {
-	hash := maphash.String(m.seed, who.Subject)
-	s := &m.shards[hash%shards]
+// ForUses returns a meter in memory for a server that keeps no usage. It sends only the uses of keys, as a record for each key.
+// So readers need not ask it for what it has not sent.
+func ForUses(now time.Time) *Meter {
+	m := newMeter(new(journal), now)
+	m.usesOnly = true
+	return m
+}
+
+func newMeter(j *journal, now time.Time) *Meter {
+	m := &Meter{journal: j, seed: maphash.MakeSeed(), closed: j.batches(), open: batchID{uint64(now.Unix()), rand.Uint64(), 1}}
+	for i := range m.shards {
+		s := &m.shards[i]
+		for _, b := range m.closed {
+			s.parts = append(s.parts, part{id: b.id})
+		}
+		s.batch.id, s.parts = m.open, append(s.parts, part{id: m.open})
+	}
+	for n, b := range m.closed {
+		j.eachEntry(b, func(at uint32, e entry) {
+			if e.hasUses() {
+				s, hash := m.shardOf(maphash.Bytes(m.seed, e.subject()))
+				s.parts[n].index.add(hash, at)
+			}
+		})
+	}
+	return m
+}
+
+// shardOf returns the shard of the subject with this hash, and the subject's hash within that shard.
+func (m *Meter) shardOf(hash uint64) (*shard, uint32) {
+	return &m.shards[hash%shards], uint32(hash >> 32)
+}
+
+// Count counts one request. outcome is an index of state.UsageCounts. The meter may keep the strings of who.
+//
+// Count allocates only when a shard's index doubles. It makes no system call, unless the journal fills faster than [Meter.Reserve]
+// extends it.
+func (m *Meter) Count(who Who, outcome int, now time.Time, use Use) {
+	s, hash := m.shardOf(maphash.String(m.seed, who.Subject))
 	seconds := min(max(now.Unix(), 0), lastSecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.recent[hash/shards%recentSets].count(&who, uint32(hash>>32), outcome, uint32(seconds/60))
-	if s.stopped || !s.count(m.journal, &who, hash, outcome, seconds) {
+	s.recent[hash%recentSets].count(&who, hash, outcome, uint32(seconds/60))
+	if e := s.count(m.journal, &who, hash, outcome, seconds); e == nil {
 		m.lost.Add(1)
+	} else if !use.At.IsZero() {
+		e.use(use, now.UnixMilli())
 	}
 }
 
 // lastSecond is the end of the last day that a row can name.
 const lastSecond = 1<<16*86400 - 1
 
-// count counts a request in the journal, and reports whether there was room.
-func (s *shard) count(j *journal, who *Who, hash uint64, outcome int, seconds int64) bool {
-	day, hour := uint16(seconds/86400), uint8(seconds/3600%24)
-	set := &s.index[hash/shards%indexSets]
-	for _, place := range set {
-		if place>>32 == hash>>32 && place != 0 {
-			if e := j.entry(uint32(place)); e.is(who, day, hour) && e.add(outcome) {
-				return true
-			}
+// count counts a request in the journal. It returns the entry, or nil if there was no room.
+func (s *shard) count(j *journal, who *Who, hash uint32, outcome int, seconds int64) entry {
+	if s.parts == nil {
+		return nil
+	}
+	day, hour, index := uint16(seconds/86400), uint8(seconds/3600%24), &s.parts[len(s.parts)-1].index
+	for at := range index.find(hash) {
+		if e := j.entry(at); e.is(who, day, hour) && e.add(outcome) {
+			return e
 		}
 	}
 	length := nameLength(who)
 	if length > state.MaxUsageName {
-		return false
+		return nil
 	}
-	if s.batch.entries == 0 || s.used+entrySize(length) > pageSize {
+	size := entrySize(length) + usesSize
+	if s.batch.entries == 0 || s.used+size > pageSize {
 		if !j.extend(&s.batch) {
-			return false
+			return nil
 		}
 		s.used = pageHeader
 	}
 	at := s.batch.last*pageSize + uint32(s.used)
 	j.entry(at).write(s.batch.id, who, day, hour, outcome)
-	s.used += entrySize(length)
+	s.used += size
 	s.batch.note(1, seconds)
-	copy(set[1:], set[:])
-	set[0] = hash>>32<<32 | uint64(at)
-	return true
+	index.add(hash, at)
+	return j.entry(at)
 }
 
 // Reserve extends the journal if few pages are free, so that requests need not. Call it about once a second.
@@ -147,9 +188,9 @@ func (m *Meter) Close() error {
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		s.stopped, s.batch = true, batch{}
+		s.batch, s.parts = batch{}, nil
 		s.mu.Unlock()
 	}
-	m.closed, m.unsent = nil, nil
+	m.closed, m.head = nil, progress{}
 	return m.journal.close()
 }

@@ -8,7 +8,7 @@ import (
 
 // A shard remembers the credentials of this minute and the previous one in recentSets sets of recentWays places.
 const (
-	recentSets = 64
+	recentSets = 16
 	recentWays = 8
 )
 

@@ -2,8 +2,6 @@ package meter
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -40,14 +38,24 @@ func (m *Meter) Backlog() Backlog {
 // Propose applies a command to the cluster's state.
 type Propose func(state.Command) (state.Result, error)
 
-// Send adds all requests that were counted before the call to the cluster's state. After an error of propose, the counts stay for
-// the next call, whether the command was applied or not. That call goes on with the failed command, so a batch may take longer
-// than any one call has.
-func (m *Meter) Send(propose Propose) error {
+// Send adds all requests that were counted before the call to the state of a cluster with this level. After an error of propose,
+// the counts stay for the next call, whether the command was applied or not. That call goes on with the failed command, so a
+// batch may take longer than any one call has.
+//
+// If the level is too low for state.AddUsage, Send sends only the uses of keys. The counts then stay in the journal.
+func (m *Meter) Send(level uint64, propose Propose) error {
 	m.sending.Lock()
 	defer m.sending.Unlock()
+	if level < state.LevelOf(state.TypeAddUsage) && !m.usesOnly {
+		for _, b := range m.closed {
+			if err := m.recordUses(b.id, propose); err != nil {
+				return err
+			}
+		}
+		return m.recordUses(m.open, propose)
+	}
 	// While the cluster takes nothing, the open batch stays open. Each attempt would otherwise cost new entries.
-	if err := m.sendClosed(propose); err != nil {
+	if err := m.sendClosed(level, propose); err != nil {
 		return err
 	}
 	whole := batch{id: m.open}
@@ -55,56 +63,107 @@ func (m *Meter) Send(propose Propose) error {
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		if s.batch.pages > 0 {
+		if s.parts != nil {
 			m.journal.join(&whole, s.batch)
-			clear(s.index[:])
+			s.batch, s.parts = batch{id: m.open}, append(s.parts, part{id: m.open})
 		}
-		s.batch = batch{id: m.open}
 		s.mu.Unlock()
 	}
 	m.closed = append(m.closed, whole)
-	return m.sendClosed(propose)
+	return m.sendClosed(level, propose)
 }
 
-func (m *Meter) sendClosed(propose Propose) (err error) {
+// progress is how far a closed batch was sent. Its uses go first, and then its counts.
+type progress struct {
+	usesSent bool
+	unsent   []sortable // what is left of the uses or the counts after an error; otherwise nil
+}
+
+func (m *Meter) sendClosed(level uint64, propose Propose) error {
 	for len(m.closed) > 0 {
-		if m.unsent == nil {
-			m.unsent = m.journal.sorted(m.closed[0])
-		}
-		if m.unsent, err = m.journal.send(m.closed[0].id, m.unsent, propose); err != nil {
+		b := m.closed[0]
+		if err := m.sendUses(b, level, propose); err != nil {
 			return err
 		}
-		m.journal.release(m.closed[0])
-		m.closed = slices.Delete(m.closed, 0, 1)
+		if err := m.sendCounts(b, propose); err != nil {
+			return err
+		}
+		for i := range m.shards {
+			s := &m.shards[i]
+			s.mu.Lock()
+			s.parts = slices.DeleteFunc(s.parts, func(p part) bool { return p.id == b.id })
+			s.mu.Unlock()
+		}
+		m.journal.release(b)
+		m.closed, m.head = slices.Delete(m.closed, 0, 1), progress{}
 	}
 	return nil
 }
 
-// sorted returns the entries of a closed batch in the order of their rows.
-func (j *journal) sorted(b batch) []sortable {
-	list := make([]sortable, 0, b.entries)
-	j.eachEntry(b, func(at uint32, _ entry) { list = append(list, sortable{at: at}) })
-	j.sort(list, 0)
-	return list
+func (m *Meter) sendUses(b batch, level uint64, propose Propose) (err error) {
+	switch {
+	case m.head.usesSent:
+	case level < state.LevelOf(state.TypeAddKeyUses) || m.usesOnly:
+		err = m.recordUses(b.id, propose)
+	default:
+		if m.head.unsent == nil {
+			m.head.unsent = m.used(b.id)
+		}
+		m.head.unsent, err = m.journal.send(m.head.unsent, keyUseRows(m.journal, b.id), propose)
+	}
+	m.head.usesSent = err == nil
+	return err
+}
+
+func (m *Meter) sendCounts(b batch, propose Propose) (err error) {
+	if m.usesOnly {
+		return nil
+	}
+	if m.head.unsent == nil {
+		m.head.unsent = m.journal.sorted(b)
+	}
+	m.head.unsent, err = m.journal.send(m.head.unsent, usageRows(m.journal, b.id), propose)
+	return err
+}
+
+// rowFormat says how entries become the rows of commands.
+type rowFormat struct {
+	cells   func(cells state.UsageCells, entries []sortable) state.UsageCells // fills the empty cells of a row
+	command func(rows []byte) state.Command
+}
+
+// usageRows is how the counts of a batch reach the cluster's pages.
+func usageRows(j *journal, id batchID) rowFormat {
+	var cell, before state.UsageCells
+	return rowFormat{
+		cells: func(cells state.UsageCells, entries []sortable) state.UsageCells {
+			for _, item := range entries {
+				e := j.entry(item.at)
+				cell, before = cell[:0].Append(e.hour(), e.counts()), append(before[:0], cells...)
+				cells = cells[:0].AppendSum(before, cell)
+			}
+			return cells
+		},
+		command: func(rows []byte) state.Command { return state.AddUsage{Run: id.run(), Batch: id.number, Rows: rows} },
+	}
 }
 
 // send proposes sorted entries of a batch. After an error it returns those that the cluster may not have.
-func (j *journal) send(id batchID, list []sortable, propose Propose) ([]sortable, error) {
-	var cells, cell, sum state.UsageCells
+func (j *journal) send(list []sortable, format rowFormat, propose Propose) ([]sortable, error) {
+	var cells state.UsageCells
 	var ends []int // of the command's rows in list
 	for most := len(list); len(list) > 0; {
-		var rows state.UsageWriter
+		rows := state.UsageWriter{Rows: make([]byte, 0, min(64*most, state.MaxCommandSize))}
 		ends = ends[:0]
 		for i := 0; i < len(list) && len(ends) < most && len(rows.Rows) < commandRows; ends = append(ends, i) {
-			name := j.entry(list[i].at).name()
-			for cells = cells[:0]; i < len(list) && bytes.Equal(j.entry(list[i].at).name(), name); i++ {
-				e := j.entry(list[i].at)
-				cell = cell[:0].Append(e.hour(), e.counts())
-				cells, sum = sum[:0].AppendSum(cells, cell), cells
+			first, name := i, j.rowName(list[i])
+			for i++; i < len(list) && bytes.Equal(j.rowName(list[i]), name); {
+				i++
 			}
+			cells = format.cells(cells[:0], list[first:i])
 			rows.Add(name, cells)
 		}
-		result, err := propose(state.AddUsage{Run: fmt.Sprintf("%010x%016x", id.started, id.random), Batch: id.number, Rows: rows.Rows})
+		result, err := propose(format.command(rows.Rows))
 		if err != nil {
 			return list, err
 		}
@@ -115,45 +174,4 @@ func (j *journal) send(id batchID, list []sortable, propose Propose) ([]sortable
 		list, most = list[ends[result.Count-1]:], result.Count+result.Count/8+8
 	}
 	return nil, nil
-}
-
-// sortable is an entry with 8 bytes of its name.
-type sortable struct {
-	part uint64
-	at   uint32
-}
-
-// sort sorts entries by their names, whose first skip bytes are equal. It takes 8 bytes at a time, because comparing whole names
-// would miss the processor's cache at every step.
-func (j *journal) sort(list []sortable, skip int) {
-	if len(list) <= 16 {
-		slices.SortFunc(list, j.compare)
-		return
-	}
-	longest := 0
-	for i := range list {
-		var part [8]byte
-		name := j.entry(list[i].at).name()
-		copy(part[:], name[min(skip, len(name)):])
-		list[i].part, longest = binary.BigEndian.Uint64(part[:]), max(longest, len(name))
-	}
-	if longest <= skip {
-		slices.SortFunc(list, j.compare)
-		return
-	}
-	slices.SortFunc(list, func(a, b sortable) int { return cmp.Compare(a.part, b.part) })
-	for len(list) > 0 {
-		n := 1
-		for n < len(list) && list[n].part == list[0].part {
-			n++
-		}
-		if n > 1 {
-			j.sort(list[:n], skip+8)
-		}
-		list = list[n:]
-	}
-}
-
-func (j *journal) compare(a, b sortable) int {
-	return bytes.Compare(j.entry(a.at).name(), j.entry(b.at).name())
 }

@@ -35,16 +35,34 @@ func errNoSuchKey() *web.Problem {
 }
 
 func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
-	usage, err := s.state.KeyUsage(k.ID)
+	usage, err := s.cfg.KeyUsage(k.ID)
 	if err != nil {
 		return Key{}, err
 	}
+	return s.showKey(k, &usage[0])
+}
+
+// operatorKeys is operatorKey for a page. It asks the other nodes only once.
+func (s *Service) operatorKeys(keys Page[*state.APIKey]) (Page[Key], error) {
+	ids := make([]string, len(keys.Data))
+	for i, k := range keys.Data {
+		ids[i] = k.ID
+	}
+	usage, err := s.cfg.KeyUsage(ids...)
+	page := Page[Key]{Data: make([]Key, len(ids)), NextCursor: keys.NextCursor}
+	for i := 0; i < len(ids) && err == nil; i++ {
+		page.Data[i], err = s.showKey(keys.Data[i], &usage[i])
+	}
+	return page, err
+}
+
+func (s *Service) showKey(k *state.APIKey, usage *state.KeyUsage) (Key, error) {
 	org, err := s.state.Organization(k.OrganizationID)
 	if err != nil {
 		return Key{}, err
 	}
 	above, err := s.abovePlan(k)
-	body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), &usage[0], s.clock())
+	body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), usage, s.clock())
 	return Key{*body, web.TimeOrNull(k.RevokedAt), above}, err
 }
 
@@ -77,7 +95,7 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 		return []string{k.ID, k.Name, k.Prefix, k.Owner}
 	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
-	return listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
+	found, err := listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
 		organization, id, _ := strings.Cut(after, "\x00")
 		if above != "" {
 			return s.keysAbovePlan(of, organization, id, limit)
@@ -86,7 +104,11 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return filter.Candidates(s.state, of, id, limit)
 		}
 		return s.state.AllKeys(organization, id, limit)
-	}, key, texts, s.operatorKey)
+	}, key, texts, func(k *state.APIKey) (*state.APIKey, error) { return k, nil })
+	if err != nil {
+		return Page[Key]{}, err
+	}
+	return s.operatorKeys(found)
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.

@@ -31,6 +31,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -46,6 +47,7 @@ type Config struct {
 	Passwords   *password.Hasher
 	Accounts    *account.Service
 	Acceptor    *conn.Acceptor
+	KeyUsage    organization.KeyUsage
 	Clock       cluster.Clock
 
 	NodeID         string

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi/credential"
@@ -27,12 +28,12 @@ func (s *Service) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
 	for i := range keys {
 		ids[i] = keys[i].ID
 	}
-	return s.state.KeyUsage(ids...)
+	return s.cfg.KeyUsage(ids...)
 }
 
 // writeKey answers with a key as its managers see it.
 func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
-	usage, err := s.state.KeyUsage(key.ID)
+	usage, err := s.cfg.KeyUsage(key.ID)
 	if err != nil {
 		return err
 	}
@@ -182,13 +183,10 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 	if c.Principal.IsTest() {
 		visible.environment = credential.EnvTest
 	}
-	lastUsed, after := int64(0), ""
+	var ids []string
+	after := ""
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
 		keys, err := visible.Candidates(s.state, org, after, KeyPage)
-		if err != nil {
-			return err
-		}
-		usage, err := s.usageOf(keys)
 		if err != nil {
 			return err
 		}
@@ -197,16 +195,20 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], c.Now) {
 				continue // it ended with the key that made it, or the caller does not see it
 			}
-			b.count(&keys[i], &usage[i], c.Now)
-			lastUsed = max(lastUsed, usage[i].LastAt)
+			b.count(&keys[i], c.Now)
+			ids = append(ids, strings.Clone(keys[i].ID)) // the id may share its memory with the whole record
 		}
 		b.Complete = len(keys) < KeyPage
 	}
-	b.LastUsedAt = web.TimeOrNull(lastUsed)
+	usage, err := s.cfg.KeyUsage(ids...)
+	if err != nil {
+		return err
+	}
+	b.countUses(usage, c.Now)
 	return c.WriteJSON(http.StatusOK, b)
 }
 
-func (b *keyStatsBody) count(k *state.APIKey, usage *state.KeyUsage, now time.Time) {
+func (b *keyStatsBody) count(k *state.APIKey, now time.Time) {
 	b.Keys++
 	if k.Environment == credential.EnvTest {
 		b.Test++
@@ -216,11 +218,19 @@ func (b *keyStatsBody) count(k *state.APIKey, usage *state.KeyUsage, now time.Ti
 	if expiredAt(k, now) {
 		b.Expired++
 	}
-	switch {
-	case usage.LastAt == 0:
-		b.NeverUsed++
-	case now.UnixMilli()-usage.LastAt < (24 * time.Hour).Milliseconds():
-		b.UsedLastDay++
+}
+
+func (b *keyStatsBody) countUses(keys []state.KeyUsage, now time.Time) {
+	lastUsed := int64(0)
+	for _, usage := range keys {
+		switch {
+		case usage.LastAt == 0:
+			b.NeverUsed++
+		case now.UnixMilli()-usage.LastAt < (24 * time.Hour).Milliseconds():
+			b.UsedLastDay++
+		}
+		b.UsageCount += usage.Count
+		lastUsed = max(lastUsed, usage.LastAt)
 	}
-	b.UsageCount += usage.Count
+	b.LastUsedAt = web.TimeOrNull(lastUsed)
 }

@@ -26,9 +26,6 @@
 // enables them again. A key that a key with an owner made follows its maker's limit and metadata ([state.APIKey.Inherit]). keyeffect.go
 // refuses changes that all this would leave without effect.
 //
-// [KeyUses] counts the uses of keys in memory and writes them in batches. Without it, every request would be a write to the
-// replicated log.
-//
 // # Audit log
 //
 // An export holds one page in memory, whatever the size of the log. If its credential is revoked, the export breaks off with an
@@ -45,7 +42,12 @@ import (
 	"sluice/authapi/idempotency"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
+	"sluice/raftfsm/state"
 )
+
+// KeyUsage returns the uses of keys in the order of the ids, including those that nodes have not sent to the cluster yet. It asks
+// the other nodes, so call it once for all keys of an answer.
+type KeyUsage func(ids ...string) ([]state.KeyUsage, error)
 
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
@@ -55,6 +57,7 @@ type Config struct {
 	Settings    policy.InForce
 	Idempotency *idempotency.Store
 	Exports     *queue.Semaphore
+	KeyUsage    KeyUsage
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"sluice/raftfsm/state"
@@ -15,20 +16,28 @@ const (
 
 // Question is what a node asks the members. Keys are on the wire between versions: never reuse a number.
 type Question struct {
-	// Top asks for the busiest groups by these fields. If it is 0, the member is asked to send its counts.
+	// Top asks for the busiest groups by these fields. If it is 0 and Keys is empty, the member is asked to send its counts.
 	Top          Fields `cbor:"1,keyasint"`
 	Organization string `cbor:"2,keyasint"`           // "": all
 	Environment  string `cbor:"3,keyasint,omitempty"` // "": all; from state.EnvironmentLevel on
+	// Keys asks for the unsent uses of the keys with these ids, which are separated by spaces. From level 5 on.
+	Keys string `cbor:"4,keyasint,omitempty"`
 }
 
 // Answer is one member's answer to a Question.
 type Answer struct {
 	CompleteUntil int64   `cbor:"1,keyasint"` // Unix milliseconds; 0: unknown
 	Top           []Group `cbor:"2,keyasint"`
+	// Unsent answers Keys. Uses that have left the member's journal are in the log up to SentIndex.
+	Unsent    []state.AddKeyUses `cbor:"3,keyasint,omitempty"`
+	SentIndex uint64             `cbor:"4,keyasint,omitempty"`
 }
 
 // Answer answers a question for this node.
 func (s *Service) Answer(ctx context.Context, q Question) Answer {
+	if q.Keys != "" {
+		return s.unsentHere(strings.Fields(q.Keys))
+	}
 	if q.Top != 0 {
 		return Answer{Top: s.topHere(q)}
 	}
@@ -42,7 +51,7 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 
 // ask returns the answers of all members, nil for each that gave none.
 func (s *Service) ask(ctx context.Context, q Question) ([]*Answer, error) {
-	if s.cfg.Meter == nil {
+	if s.cfg.Table == nil {
 		return nil, state.ErrUnavailable
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

@@ -17,6 +17,8 @@ const (
 	sendPerEntry = 5 * time.Millisecond
 	sendLatest   = 5 * time.Minute
 	sendBytes    = 64 << 20 // a journal of this size is sent at once
+	// recordLatest takes the place of sendLatest while readers of keys see only the state.
+	recordLatest = 40 * time.Second
 
 	// For a report, a node sends up to askedEntries, and pauses between two such batches. So readers cannot flood the log.
 	askedEntries = 4096
@@ -31,14 +33,15 @@ const (
 
 // uploader moves this node's counts into the replicated state.
 type uploader struct {
-	cfg      *Config
-	complete atomic.Int64  // the cluster has all that this node counted before; Unix milliseconds, 0 if unknown
-	begun    atomic.Uint64 // attempts to send
+	cfg       *Config
+	complete  atomic.Int64  // the cluster has all that this node counted before; Unix milliseconds, 0 if unknown
+	begun     atomic.Uint64 // attempts to send
+	usesIndex atomic.Uint64 // in the log, of the last state.AddKeyUses that was answered
 
 	turn    chan struct{} // holds an element while a goroutine sends; guards what follows
 	done    uint64        // the last attempt that succeeded
 	sent    time.Time     // when the last attempt with entries ended
-	emptied time.Time     // when the backlog was last empty
+	emptied time.Time     // when the backlog last had nothing that the cluster takes
 }
 
 // send sends the backlog if due agrees. It does nothing if another goroutine has sent all that was counted before the call.
@@ -56,15 +59,19 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 	now := u.cfg.Clock()
 	if backlog := u.cfg.Meter.Backlog(); backlog.Entries > 0 {
 		u.complete.Store(backlog.Oldest.UnixMilli())
-		if u.cfg.State.Level() < state.LevelOf(state.TypeAddUsage) || !due(backlog.Entries) {
+		if !due(backlog.Entries) {
 			return nil
 		}
-		attempt := u.begun.Add(1)
+		attempt, level := u.begun.Add(1), u.cfg.State.Level()
 		now = u.cfg.Clock()
-		err := u.cfg.Meter.Send(func(cmd state.Command) (state.Result, error) { return u.cfg.Cluster.Propose(ctx, cmd) })
+		err := u.cfg.Meter.Send(level, func(cmd state.Command) (state.Result, error) { return u.propose(ctx, cmd) })
 		u.sent = time.Now()
 		if err != nil {
 			return err
+		}
+		if level < state.LevelOf(state.TypeAddUsage) { // only the uses of keys were sent
+			u.emptied = time.Now()
+			return nil
 		}
 		u.done = attempt
 	}
@@ -73,23 +80,39 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 	return nil
 }
 
+func (u *uploader) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+	result, err := u.cfg.Cluster.Propose(ctx, cmd)
+	if err == nil && cmd.CommandType() == state.TypeAddKeyUses {
+		u.usesIndex.Store(result.Index)
+	}
+	return result, err
+}
+
+// takesCounts reports whether the cluster's level allows counts of usage.
+func (u *uploader) takesCounts() bool {
+	return u.cfg.State.Level() >= state.LevelOf(state.TypeAddUsage)
+}
+
 // onSchedule is the due of a node that is not asked.
 func (u *uploader) onSchedule(entries int) bool {
 	wait := min(sendSoonest+time.Duration(entries)*sendPerEntry, sendLatest)
-	return u.cfg.Cluster.Fresh() && (time.Since(u.emptied) >= wait || u.cfg.Meter.Bytes() >= sendBytes)
+	if u.cfg.recordsUses() {
+		wait = min(wait, recordLatest)
+	}
+	return u.cfg.Cluster.Fresh() && (time.Since(u.emptied) >= wait || u.takesCounts() && u.cfg.Meter.Bytes() >= sendBytes)
 }
 
 // forReport is the due of a node that is asked for a report.
 func (u *uploader) forReport(entries int) bool {
-	if entries > askedEntries {
+	if entries > askedEntries || !u.takesCounts() {
 		return false
 	}
 	time.Sleep(askedPause - time.Since(u.sent))
 	return true
 }
 
-// Flush sends all that this node has counted. What it cannot send stays in the journal. It sends nothing while members of an
-// older version are in the cluster.
+// Flush sends all that this node has counted. What it cannot send stays in the journal. Below level 4 it sends only the
+// uses of keys.
 func (s *Service) Flush(ctx context.Context) error {
 	return s.uploader.send(ctx, func(int) bool { return true })
 }

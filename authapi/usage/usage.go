@@ -8,6 +8,11 @@
 // Before a report, every node is asked to send what it has counted. A node with many unsent counts declines, because a batch costs
 // less per key the larger it is. The report says up to when it is complete.
 //
+// # The last use of a key
+//
+// The same batches carry each key's last use and its number of uses. A reader of keys makes nobody send anything: [Service.OfKeys]
+// asks the nodes what they still hold for its keys, and adds that to the state.
+//
 // # Whose rows a caller sees
 //
 // A row's name begins with its day and organization, and a query of one organization reads only names with that beginning.
@@ -45,11 +50,13 @@ type Table interface {
 	UsageExtent() (state.UsageExtent, error)
 	NextUsageDay(after state.UsageName) (int, error)
 	EachUsageIn(prefix state.UsageName, known *state.Environments, visit func(state.UsageName, state.UsageCells, string)) error
+	KeyUsageWith(unsent []state.AddKeyUses, now int64, ids []string) (list []state.KeyUsage, index uint64, err error)
 }
 
-// Settings connect usage to a node. With the zero value nothing is counted, and reports are unavailable.
+// Settings connect usage to a node. Without a Table only the uses of keys are kept, and reports are unavailable.
 type Settings struct {
-	// Meter and Table are set together. The caller runs [Service.Run], and closes the meter.
+	// Meter and Table are set together. The caller runs [Service.Run], and closes the meter. A server without them uses
+	// [meter.ForUses] and [Service.FlushUses].
 	Meter *meter.Meter
 	Table Table
 	// AskOthers calls [Service.Answer] on all other members. It returns nil for a member that does not answer. nil: there are none.

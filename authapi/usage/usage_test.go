@@ -227,7 +227,7 @@ func TestUsage_ShowsNoOtherOrganization(t *testing.T) {
 	own, foreign := u.CreateKey(u.Ada.Token, u.Ada.Org, "*"), u.CreateKey(stranger.Token, stranger.Org, "*")["id"].(string)
 	u.Used("acme", own["id"].(string), "2026-03-04T05")
 	for _, org := range []string{stranger.Org, u.Ada.Org + "x", u.Ada.Org[:20]} {
-		u.Meter.Count(meter.Who{Organization: org, Owner: "acme", Subject: foreign}, state.UsageRefused, apitest.Epoch)
+		u.Meter.Count(meter.Who{Organization: org, Owner: "acme", Subject: foreign}, state.UsageRefused, apitest.Epoch, meter.Use{})
 	}
 	cursor := u.Send("GET", apitest.OrganizationsPath+stranger.Org+"/usage?limit=1", stranger.Token, nil).Object(t)["next_cursor"].(string)
 	u.Fields(u.Get("?cursor=" + cursor))

@@ -13,7 +13,6 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -29,7 +28,6 @@ type Parts struct {
 	Passwords   *password.Hasher
 	Incidents   *cluster.Incidents
 	Shadows     *policy.Shadows
-	KeyUses     *organization.KeyUses
 	Exports     *queue.Semaphore // of audit logs on their way to clients
 }
 

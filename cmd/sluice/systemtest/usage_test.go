@@ -144,6 +144,17 @@ func TestUsage_ExactAcrossKill_Long(t *testing.T) {
 	since := time.Now()
 	for _, url := range c.urls {
 		compare(url, public, since)
+		eventually(t, usagePatience, "the key has one use for each request that its limit has admitted", func() error {
+			res, err := send(url, request{path: "/api/v1/api-keys/" + calm.id, token: a.token, address: a.address})
+			var key struct {
+				Count int `json:"usage_count"`
+			}
+			want := calm.used.Admitted + calm.used.Failed
+			if err == nil && (json.Unmarshal(res.body, &key) != nil || key.Count < want || key.Count > want+calm.undecided+calm.unanswered) {
+				err = fmt.Errorf("got %v, want %d uses", res, want)
+			}
+			return err
+		})
 	}
 	eventually(t, usagePatience, "operators see who is refused", func() error {
 		calm.ask(c.urls[other-1], 0)

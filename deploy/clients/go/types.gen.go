@@ -46,7 +46,7 @@ type APIKey struct {
 	RotatedAt             time.Time  `json:"rotated_at"`
 	Scopes                []string   `json:"scopes"`
 
-	// UsageCount How often it was used. Rises about once a minute, sometimes later; after a crash some uses may be missing, or counted twice.
+	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
 }
 
@@ -342,7 +342,7 @@ type NewAPIKey struct {
 	RotatedAt             time.Time  `json:"rotated_at"`
 	Scopes                []string   `json:"scopes"`
 
-	// UsageCount How often it was used. Rises about once a minute, sometimes later; after a crash some uses may be missing, or counted twice.
+	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
 }
 

@@ -28,7 +28,7 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address then. */
             last_used_ip: string | null;
-            /** @description How often it was used. Rises about once a minute, sometimes later; after a crash some uses may be missing, or counted twice. */
+            /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
             /** Format: date-time */
             rotated_at: string | null;
@@ -273,7 +273,7 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address then. */
             last_used_ip: string | null;
-            /** @description How often it was used. Rises about once a minute, sometimes later; after a crash some uses may be missing, or counted twice. */
+            /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
             /** Format: date-time */
             rotated_at: string | null;

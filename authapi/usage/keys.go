@@ -1,0 +1,56 @@
+package usage
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// keysTimeout is how long a reader of keys waits for a member.
+const keysTimeout = 500 * time.Millisecond
+
+// OfKeys returns the uses of keys in the order of the ids: what the state has, and what the members have not sent yet. A member
+// that does not answer is left out. The only errors are those of the store.
+func (s *Service) OfKeys(ids []string) ([]state.KeyUsage, error) {
+	if len(ids) == 0 || s.cfg.recordsUses() {
+		return s.cfg.State.KeyUsage(ids...)
+	}
+	all := s.unsentHere(ids)
+	if s.cfg.AskOthers != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), keysTimeout)
+		defer cancel()
+		for _, a := range s.cfg.AskOthers(ctx, Question{Keys: strings.Join(ids, " ")}) {
+			if a != nil {
+				all.Unsent, all.SentIndex = append(all.Unsent, a.Unsent...), max(all.SentIndex, a.SentIndex)
+			}
+		}
+	}
+	// The state is read after the journals, so a use that moves meanwhile is in both. The state's marks count it once.
+	now := s.cfg.Clock().UnixMilli()
+	list, index, err := s.cfg.Table.KeyUsageWith(all.Unsent, now, ids)
+	if err == nil && index < all.SentIndex {
+		s.cfg.Cluster.CatchUpToRead()
+		list, _, err = s.cfg.Table.KeyUsageWith(all.Unsent, now, ids)
+	}
+	return list, err
+}
+
+func (s *Service) unsentHere(ids []string) Answer {
+	unsent := s.cfg.Meter.Unsent(ids) // first, so that the index covers whatever is missing here
+	return Answer{Unsent: unsent, SentIndex: s.uploader.usesIndex.Load()}
+}
+
+// recordsUses reports whether readers of keys see only the state. The uses must then reach it within a minute.
+func (c *Config) recordsUses() bool {
+	return c.Table == nil || c.State.Level() < state.LevelOf(state.TypeAddKeyUses)
+}
+
+// FlushUses takes the place of [Service.Run] and [Service.Flush] in a server that keeps no usage. Call it about once a second,
+// and with all at the end.
+func (s *Service) FlushUses(ctx context.Context, all bool) {
+	if err := s.uploader.send(ctx, func(entries int) bool { return all || s.uploader.onSchedule(entries) }); err != nil {
+		s.cfg.Logger.Debug("uses of keys not recorded yet", "error", err)
+	}
+}
