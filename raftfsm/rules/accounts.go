@@ -90,6 +90,9 @@ func createOrg(b *Batch, c state.CreateOrg) state.Result {
 		return refuse(state.CodeMembershipLimit)
 	}
 	addOrg(b, c.Organization, c.OwnerID)
+	if c.Organization.Plan != "" { // it may be the owner's most generous one
+		b.touch(state.OnAccount(c.OwnerID))
+	}
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}

@@ -239,6 +239,9 @@ func prune(b *Batch, c state.Prune) state.Result {
 			if s := load[state.Session](b, record.Session.Key(id)); s != nil {
 				b.delete(record.UserSession.Pair(s.UserID, id))
 				b.delete(record.Session.Key(id))
+				if s.EndedAt == 0 { // it may have expired only by the proposer's clock
+					b.touch(state.OnRecord(id))
+				}
 			}
 		})
 	}
