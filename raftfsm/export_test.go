@@ -88,6 +88,18 @@ func (h *HashIndex) LongestSearch() (longest int) {
 // Unindex makes the state look hashes up in their records, as before the index is complete.
 func (f *FSM) Unindex() { f.current.Load().keys.filled.Store(false) }
 
+// IndexSlots returns how many slots the index of hashes has.
+func (f *FSM) IndexSlots() (n int) {
+	x := f.current.Load().keys
+	for i := range x.shards {
+		s := &x.shards[i]
+		s.mu.RLock()
+		n += len(s.slots)
+		s.mu.RUnlock()
+	}
+	return n
+}
+
 // AwaitIndex waits for the index to be complete.
 func (f *FSM) AwaitIndex(t testing.TB) {
 	t.Helper()

@@ -179,6 +179,53 @@ func TestKeyByHash_IndexedOrNot(t *testing.T) {
 	want(f, "restored")
 }
 
+// All hashes here begin alike. So a reader asks the index many times for one key, and may lose it in between.
+func TestKeyByHash_FindsEveryKeyWhileTheIndexIsDropped(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Open(t, filepath.Join(t.TempDir(), "state"), func(c raftfsm.Config) raftfsm.Config {
+		c.IndexBytes = 2000 // about 50 keys
+		return c
+	})
+	f.FSM.AwaitIndex(t)
+	f.Register("ada")
+	id := func(i int64) string { return fmt.Sprintf("key_00000%03d%018d", i, 0) }
+	finds := func(i int64) bool {
+		key, err := f.View.KeyByHash(fsmtest.Hash32("secret " + id(i)))
+		if err != nil || key == nil || key.ID != id(i) {
+			t.Errorf("key %d: %+v, %v", i, key, err)
+			return false
+		}
+		return true
+	}
+	f.CreateKey(id(0), "ada", "*")
+	if f.FSM.IndexSlots() == 0 {
+		t.Fatal("the first key is not indexed")
+	}
+	const keys = 100
+	var newest atomic.Int64
+	var stop atomic.Bool
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer stop.Store(true)
+	for range 3 {
+		readers.Go(func() {
+			for ok := true; ok && !stop.Load(); {
+				ok = finds(newest.Load())
+			}
+		})
+	}
+	for i := int64(1); i < keys; i++ {
+		f.CreateKey(id(i), "ada", "*")
+		newest.Store(i)
+	}
+	if n := f.FSM.IndexSlots(); n != 0 {
+		t.Errorf("the index has outgrown its bound, but keeps %d slots", n)
+	}
+	for i := range int64(keys) {
+		finds(i)
+	}
+}
+
 // Readers beside a writer: what was acknowledged is seen by every read that begins afterwards, whichever transaction it gets.
 func TestView_SeesWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()

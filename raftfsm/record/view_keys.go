@@ -58,10 +58,18 @@ func (v *View) KeyByHash(hash [32]byte) (key *state.APIKey, err error) {
 // keyByHash is View.KeyByHash. The record decides, not the index: a secret that is neither the present nor the previous one
 // is dead, whatever still points to the key.
 func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err error) {
-	for n := 0; ; n++ {
-		id, ok, err := findHash(r, hash, n)
-		if err != nil || !ok {
-			return false, err
+	// The store may give up its index between two ids. So the record of the hash is the last place to look, whatever n is.
+	for n, indexed := 0, true; indexed; n++ {
+		var id string
+		if id, indexed = r.KeyOfHash(*hash, n); !indexed {
+			value, err := r.Get(KeyHash.Key(string(hash[:])))
+			if err != nil {
+				return false, err
+			}
+			id = string(value)
+		}
+		if id == "" {
+			break
 		}
 		found, err := r.Decode(APIKey.Key(id), key)
 		if err != nil {
@@ -71,18 +79,7 @@ func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err er
 			return true, nil
 		}
 	}
-}
-
-// findHash is the n-th of the ids of keys that a hash may belong to.
-func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) {
-	if id, indexed := r.KeyOfHash(*hash, n); indexed {
-		return id, id != "", nil
-	}
-	if n > 0 {
-		return "", false, nil
-	}
-	value, err := r.Get(KeyHash.Key(string(hash[:])))
-	return string(value), value != nil, err
+	return false, nil
 }
 
 // findKey loads a key with its last use.
