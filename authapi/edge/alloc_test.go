@@ -41,6 +41,8 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 	e := &apitest.API{Server: srv, Cluster: cluster}
 	key := e.PutKey(nil, "events:read", "triggers:read")
 	capped := e.PutKey(func(k *state.APIKey) { k.RateLimit, k.RateWindow, k.RateCapped = 1e12, 30, true })
+	limited := e.PutKey(func(k *state.APIKey) { k.RateLimit, k.RateWindow = 1e12, 30 })
+	scoped := e.PutKey(nil, strings.Fields("a:a b:b c:c d:d e:e f:f g:g h:h i:i events:read")...)
 	var maker string
 	e.PutKey(func(k *state.APIKey) {
 		maker, k.Owner, k.RateLimit, k.RateWindow, k.RateCapped = k.ID, "a", 1e12, 30, true
@@ -54,6 +56,8 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*apites
 		"anonymous":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n"),
 		"key":              apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
 		"capped key":       apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
+		"limited key":      apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+limited+"\r\n\r\n"),
+		"many scopes":      apitest.NewHot(tb, handler, "GET /api/v1/auth/verify?scope=events:read HTTP/1.1\r\nHost: a\r\nX-API-Key: "+scoped+"\r\n\r\n"),
 		"sharing key":      apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+sharing+"\r\n\r\n"),
 		"described":        apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
 		"described by one": apitest.NewHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+described+"\r\n"),
@@ -86,6 +90,10 @@ func TestRouteCookies_AllocateNothing(t *testing.T) {
 func TestVerify_AllocatesNothing(t *testing.T) {
 	for name, h := range hotRequests(t, nil) {
 		wantNoAllocations(t, name, h)
+	}
+	// The limits of a key are made for each request, and a token bucket has the longest texts.
+	for name, h := range hotRequests(t, func(c *authapi.Config) { c.Limit.APIKey = apitest.EveryAlgorithm(1e12, 86_400)["token_bucket"] }) {
+		wantNoAllocations(t, name+", token bucket", h)
 	}
 	for name, h := range hotRequests(t, severalPolicies) {
 		wantNoAllocations(t, name+", several policies", h)

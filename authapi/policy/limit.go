@@ -101,7 +101,7 @@ type Limit struct {
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
 type packedLimit struct {
-	room [64]byte
+	room [96]byte // enough for the longest name of a key's limits, with MaxLimit and a burst
 	Limit
 }
 
