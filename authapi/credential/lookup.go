@@ -85,6 +85,7 @@ const Never = int64(1<<63 - 1)
 // LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key
 // has ended; the state's.
 func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
+	epoch := s.state.Epoch()
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
 		return nil, err
@@ -92,7 +93,11 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 	if auth == nil {
 		return nil, ErrUnknown
 	}
-	return s.keyEntry(set, auth, hash, nowMillis)
+	cred, err := s.keyEntry(set, auth, hash, nowMillis)
+	if err == nil {
+		cred.Epoch = epoch
+	}
+	return cred, err
 }
 
 // keyEntry is LookupKey for a key that has been read.
