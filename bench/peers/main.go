@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/bench/internal/local"
 )
 
 // Exit codes are those of sluice.
@@ -70,6 +71,9 @@ type plan struct {
 	addresses int
 	flood     int
 	command   []string
+	// Of single rows of the table: the keys of the rows "many keys", and the path of Gubernator's program.
+	manyKeys          int
+	gubernatorProgram string
 }
 
 func parse(args []string, stderr io.Writer) (*plan, error) {
@@ -95,6 +99,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.BoolVar(&p.whole, "table", false, "measure every row of the table of promises and print its ratios")
 	flags.StringVar(&p.only, "only", "", "rows of -table whose names contain this")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
+	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
+	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return nil, err
@@ -112,8 +118,11 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: its rows say what -%s would", name)
 		}
 	}
-	if !p.whole && (set["only"] || set["addresses"]) {
-		return wrong("-only and -addresses are for -table")
+	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["gubernator-program"]) {
+		return wrong("-only, -addresses, -many-keys and -gubernator-program are for -table")
+	}
+	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
+		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)
 	}
 	if p.addresses < 1 || p.addresses > bench.MaxAddresses {
 		return wrong("-addresses: want 1 to %d, not %d", bench.MaxAddresses, p.addresses)
@@ -223,7 +232,7 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 		}
 		fmt.Fprintf(p.stderr, "peers: starting %s\n", peer.name)
 		s, err := peer.start(ctx, p, dir)
-		var missing *missingError
+		var missing *local.MissingError
 		if errors.As(err, &missing) && len(p.peers) == 0 {
 			fmt.Fprintf(p.stderr, "peers: left out: %s: %v\n", peer.name, err)
 			report.Notes = append(report.Notes, fmt.Sprintf("left out: %s: %v", peer.name, err))
@@ -268,7 +277,7 @@ func (p *plan) measure(ctx context.Context, s *server) (bench.PeerRound, bench.C
 		round, err := s.load(ctx)
 		return round, bench.Cluster{}, err
 	}
-	var first, last usage
+	var first, last local.Usage
 	var ownFirst, ownLast time.Duration
 	report, err := bench.Load{
 		Targets: s.targets, Scenario: p.scenario, Duration: p.duration, Warmup: cmpOr(p.warmup, -1), Concurrency: p.concurrency, Keys: p.keys,
@@ -291,7 +300,7 @@ func (p *plan) measure(ctx context.Context, s *server) (bench.PeerRound, bench.C
 	}
 	return bench.PeerRound{
 		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros, Admitted: f.Admitted, Refused: f.Refused, Failed: f.Failed,
-		ServerMicros: each(last.cpu - first.cpu), ClientMicros: each(ownLast - ownFirst),
+		ServerMicros: each(last.CPU - first.CPU), ClientMicros: each(ownLast - ownFirst),
 	}, report.Provenance.Cluster, nil
 }
 

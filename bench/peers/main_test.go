@@ -21,15 +21,27 @@ func TestMain(m *testing.M) {
 	if os.Getenv(frontVariable) != "" {
 		os.Exit(code(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr), os.Stderr))
 	}
-	os.Exit(m.Run())
+	dir, err := os.MkdirTemp("", "sluice-peers-test-")
+	if err == nil {
+		built, err = sluiceProgram(context.Background(), new(plan), dir)
+	}
+	status := code(err, os.Stderr)
+	if err == nil {
+		status = m.Run()
+	}
+	os.RemoveAll(dir)
+	os.Exit(status)
 }
+
+// built is the program sluice. All tests share it, because linking it takes longer than most of them.
+var built string
 
 // peers runs the program and decodes its report.
 func peers(t *testing.T, args ...string) bench.PeersReport {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	html := filepath.Join(t.TempDir(), "report.html")
-	args = append(args, "-json", "-rounds", "2", "-duration", "1s", "-warmup", "0s", "-concurrency", "4", "-html", html)
+	args = append(args, "-sluice", built, "-json", "-rounds", "2", "-duration", "1s", "-warmup", "0s", "-concurrency", "4", "-html", html)
 	if err := run(t.Context(), args, &stdout, &stderr); err != nil {
 		t.Fatalf("peers %v: %v\n%s", args, err, stderr.String())
 	}
@@ -160,15 +172,5 @@ func TestParse_Mistakes(t *testing.T) {
 		if !errors.As(err, &usage) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want %q", args, err, want)
 		}
-	}
-}
-
-// TestFind_SaysWhatToInstall looks for what is nowhere.
-func TestFind_SaysWhatToInstall(t *testing.T) {
-	t.Parallel()
-	_, err := find("no-such-server", "no-such-package")
-	var missing *missingError
-	if !errors.As(err, &missing) || !strings.Contains(err.Error(), "apt-get install no-such-package") {
-		t.Errorf("got %v", err)
 	}
 }

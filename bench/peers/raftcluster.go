@@ -31,6 +31,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/bench"
+	"sluice/bench/internal/local"
 	"sluice/raftfsm/logstore"
 )
 
@@ -57,7 +58,7 @@ func startRaft(ctx context.Context, p *plan, dir string) (*server, error) {
 	if err := writeCertificate(filepath.Join(home, "tls.pem")); err != nil {
 		return nil, err
 	}
-	port, err := freePort(p.nodes)
+	port, err := local.FreePort(p.nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +78,7 @@ func startRaft(ctx context.Context, p *plan, dir string) (*server, error) {
 		s.processes = append(s.processes, node)
 	}
 	for _, node := range s.processes {
-		at, err := node.awaitLine(ctx)
+		at, err := node.AwaitLine(ctx)
 		if err != nil {
 			s.stop()
 			return nil, err

@@ -26,6 +26,7 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 	address := flags.String("redis", "", "")
 	limit := flags.Int("limit", 1, "")
 	window := flags.Int("window", 1, "seconds")
+	keys := flags.Int("keys", 0, "store so many keys, and admit only those")
 	if err := flags.Parse(args); err != nil {
 		return &usageError{err.Error()}
 	}
@@ -52,6 +53,12 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 		if result.Allowed == 0 {
 			c.SetStatusCode(fasthttp.StatusTooManyRequests)
 		}
+	}
+	if *keys > 0 {
+		if err := storeKeys(ctx, client, *keys, *limit, *window); err != nil {
+			return err
+		}
+		server.Handler = func(c *fasthttp.RequestCtx) { checkStoredKey(ctx, client, c) }
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -1,13 +1,8 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,11 +11,12 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"sluice/bench"
+	"sluice/bench/floor"
+	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/local"
 )
 
 // Names of the peers.
@@ -72,11 +68,6 @@ func peerNames() []string {
 	return names
 }
 
-// missingError is a peer that cannot be measured here.
-type missingError struct{ message string }
-
-func (e *missingError) Error() string { return e.message }
-
 // server is a peer that runs.
 type server struct {
 	targets   []string
@@ -84,160 +75,37 @@ type server struct {
 	keys      []string // API keys to send; none: keys are made by its API
 	token     string   // access token to send; "": those of new accounts
 	check     *bench.CheckRequest
-	processes []*process
-	behind    *server // what it asks; nil for none
-	// load, where not nil, sends one round in place of the client over HTTP.
+	processes []*local.Process
+	behind    *server        // what it asks; nil for none
+	cluster   *local.Cluster // nil unless it is Sluice
+	// load, where not nil, sends one round in place of the client of `sluice bench run`.
 	load func(ctx context.Context) (bench.PeerRound, error)
 }
 
 // stop ends its processes, the last one first.
 func (s *server) stop() {
 	for i := len(s.processes) - 1; i >= 0; i-- {
-		s.processes[i].stop()
+		s.processes[i].Stop()
 	}
 }
 
-// process is a program that was started here.
-type process struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-	ready  chan string // the line that begins with "ready "
-	mu     sync.Mutex
-	output bytes.Buffer // guarded by mu
-}
-
-// Bounds of waiting.
-const (
-	readyWithin = 60 * time.Second
-	stopWithin  = 20 * time.Second
-)
-
-func startProcess(program string, variables []string, args ...string) (*process, error) {
-	p := &process{cmd: exec.Command(program, args...), exited: make(chan struct{}), ready: make(chan string, 1)}
-	p.cmd.Env = append(os.Environ(), variables...)
-	reader, writer, err := os.Pipe()
-	if err != nil {
-		return nil, fmt.Errorf("pipe: %w", err)
-	}
-	p.cmd.Stdout, p.cmd.Stderr = writer, writer
-	err = p.cmd.Start()
-	writer.Close()
-	if err != nil {
-		reader.Close()
-		return nil, fmt.Errorf("start %s: %w", program, err)
-	}
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		defer reader.Close()
-		for lines := bufio.NewScanner(reader); lines.Scan(); {
-			p.mu.Lock()
-			if p.output.Len() < 1<<20 {
-				p.output.WriteString(lines.Text() + "\n")
-			}
-			p.mu.Unlock()
-			if rest, found := strings.CutPrefix(lines.Text(), "ready "); found {
-				select {
-				case p.ready <- rest:
-				default:
-				}
-			}
-		}
-	}()
-	go func() {
-		_ = p.cmd.Wait() // its output tells more
-		<-read
-		close(p.exited)
-	}()
-	return p, nil
-}
-
-func (p *process) stop() {
-	p.cmd.Process.Signal(syscall.SIGTERM)
-	select {
-	case <-p.exited:
-	case <-time.After(stopWithin):
-		p.cmd.Process.Kill()
-		<-p.exited
-	}
-}
-
-func (p *process) said() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return strings.TrimSpace(p.output.String())
-}
-
-// awaitLine waits for the line that says where it serves.
-func (p *process) awaitLine(ctx context.Context) ([]string, error) {
-	select {
-	case line := <-p.ready:
-		return strings.Fields(line), nil
-	case <-p.exited:
-		return nil, fmt.Errorf("it ended: %s", p.said())
-	case <-time.After(readyWithin):
-		return nil, fmt.Errorf("it was not ready within %v: %s", readyWithin, p.said())
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-}
-
-// awaitPort waits until something answers there.
-func (p *process) awaitPort(ctx context.Context, address string) error {
-	deadline := time.Now().Add(readyWithin)
-	for {
-		conn, err := net.DialTimeout("tcp", address, time.Second)
-		if err == nil {
-			conn.Close()
-			return nil
-		}
-		select {
-		case <-p.exited:
-			return fmt.Errorf("it ended: %s", p.said())
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(20 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("%s does not answer within %v: %w", address, readyWithin, err)
+// usage returns what the server's processes and their descendants have used, including the servers behind it.
+func (s *server) usage() local.Usage {
+	var pids []int
+	for ; s != nil; s = s.behind {
+		for _, p := range s.processes {
+			pids = append(pids, p.Pid())
 		}
 	}
+	return local.UsageOf(local.WithDescendants(pids...)...)
 }
 
-// freePort is free at the moment, and below the range of outgoing connections.
-func freePort(count int) (int, error) {
-	for range 200 {
-		port := 11000 + rand.IntN(20000)
-		free := true
-		for i := range count {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)))
-			if err != nil {
-				free = false
-				break
-			}
-			l.Close()
-			packets, err := net.ListenPacket("udp", l.Addr().String())
-			if err != nil {
-				free = false
-				break
-			}
-			packets.Close()
-		}
-		if free {
-			return port, nil
-		}
-	}
-	return 0, errors.New("found no free port")
-}
+// ownCPU is what this program has used.
+func ownCPU() time.Duration { return local.UsageOf(os.Getpid()).CPU }
 
-// find looks for a program, also where Debian keeps those of administrators.
-func find(name, packageName string) (string, error) {
-	for _, candidate := range []string{name, "/usr/sbin/" + name, "/usr/local/sbin/" + name} {
-		if path, err := exec.LookPath(candidate); err == nil {
-			return path, nil
-		}
-	}
-	return "", &missingError{fmt.Sprintf("%s is not installed: apt-get install %s", name, packageName)}
+// startProcess starts a program with further variables in its environment.
+func startProcess(program string, variables []string, args ...string) (*local.Process, error) {
+	return local.Start(program, append(os.Environ(), variables...), args...)
 }
 
 // moduleVersion is that of a module which this program is made of, "" if it does not know.
@@ -252,16 +120,6 @@ func moduleVersion(path string) string {
 		}
 	}
 	return ""
-}
-
-// versionOf is the first line that a program says of itself.
-func versionOf(ctx context.Context, program, argument string) string {
-	out, err := exec.CommandContext(ctx, program, argument).CombinedOutput()
-	if err != nil {
-		return ""
-	}
-	line, _, _ := strings.Cut(string(out), "\n")
-	return strings.TrimSpace(line)
 }
 
 // madeUp are keys for servers that know none: of the form and length of Sluice's.
@@ -325,7 +183,7 @@ func startReady(ctx context.Context, s *server, program string, variables []stri
 		return nil, err
 	}
 	s.processes = append(s.processes, started)
-	if s.targets, err = started.awaitLine(ctx); err != nil {
+	if s.targets, err = started.AwaitLine(ctx); err != nil {
 		s.stop()
 		return nil, err
 	}
@@ -343,21 +201,26 @@ func startCluster(ctx context.Context, p *plan, dir string, nodes int, variables
 	if err != nil {
 		return nil, err
 	}
-	port, err := freePort(41) // `sluice dev` uses ports up to 40 above the first
+	c, err := local.StartCluster(ctx, local.ClusterConfig{
+		Program: program, Dir: filepath.Join(dir, "dev"), Nodes: nodes, Keys: p.keys, Variables: append(os.Environ(), variables...),
+	})
 	if err != nil {
 		return nil, err
 	}
-	return startReady(ctx, &server{version: versionOf(ctx, program, "version")}, program,
-		append([]string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000", "SLUICE_LIMITS__USER__LIMIT=1000000000"}, variables...),
-		"dev", "--nodes", strconv.Itoa(nodes), "--port", strconv.Itoa(port), "--dir", filepath.Join(dir, "dev"))
+	return &server{version: local.VersionOf(ctx, program, "version"), targets: c.URLs, processes: []*local.Process{c.Process}, cluster: c}, nil
 }
 
 func startRedis(ctx context.Context, p *plan, dir string) (*server, error) {
-	program, err := find("redis-server", "redis-server")
+	return startRedisWith(ctx, p, dir)
+}
+
+// startRedisWith starts Redis and its front, which gets these further flags.
+func startRedisWith(ctx context.Context, p *plan, dir string, flags ...string) (*server, error) {
+	program, err := local.Find("redis-server", "redis-server")
 	if err != nil {
 		return nil, err
 	}
-	port, err := freePort(1)
+	port, err := local.FreePort(1)
 	if err != nil {
 		return nil, err
 	}
@@ -366,9 +229,9 @@ func startRedis(ctx context.Context, p *plan, dir string) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &server{version: versionOf(ctx, program, "--version"), keys: madeUp(p.keys), processes: []*process{redis}}
-	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	if err := redis.awaitPort(ctx, address); err != nil {
+	s := &server{version: local.VersionOf(ctx, program, "--version"), keys: madeUp(p.keys), processes: []*local.Process{redis}}
+	address := local.Address(port)
+	if err := redis.AwaitPort(ctx, address); err != nil {
 		s.stop()
 		return nil, err
 	}
@@ -377,92 +240,46 @@ func startRedis(ctx context.Context, p *plan, dir string) (*server, error) {
 		s.stop()
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	return startReady(ctx, s, self, []string{frontVariable + "=1"}, redisFrontCommand, "-redis", address,
-		"-limit", strconv.FormatInt(p.limit, 10), "-window", strconv.FormatInt(p.window, 10))
+	return startReady(ctx, s, self, []string{frontVariable + "=1"}, append([]string{
+		redisFrontCommand, "-redis", address, "-limit", strconv.FormatInt(p.limit, 10), "-window", strconv.FormatInt(p.window, 10),
+	}, flags...)...)
 }
 
 // frontVariable lets a test binary know that it is to be the front.
 const frontVariable = "SLUICE_PEERS_FRONT"
 
-// startConfigured starts a program with a configuration file that serves at {port}.
-func startConfigured(ctx context.Context, p *plan, dir, name, text string, args ...string) (*server, error) {
-	program, err := find(name, name)
-	if err != nil {
-		return nil, err
-	}
-	port, err := freePort(1)
-	if err != nil {
-		return nil, err
-	}
-	home := filepath.Join(dir, name)
-	for _, path := range []string{"www/api/v1/auth/verify", "www/api/v1/limits/check"} {
-		path = filepath.Join(home, path)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644)); err != nil {
-			return nil, fmt.Errorf("make its files: %w", err)
-		}
-	}
-	user := "" // who may be nobody in a directory that is the starter's alone
-	if os.Getuid() == 0 {
-		user = "user root;"
-	}
-	text = strings.NewReplacer("{user}", user, "{port}", strconv.Itoa(port), "{home}", home, "{cores}", strconv.Itoa(runtime.NumCPU()),
-		"{limit}", strconv.FormatInt(p.limit, 10), "{window}", strconv.FormatInt(p.window, 10), "{unit}", map[int64]string{1: "s", 60: "m"}[p.window]).Replace(text)
-	file := filepath.Join(home, "peer.conf")
-	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-		return nil, fmt.Errorf("write its configuration: %w", err)
-	}
-	for i := range args {
-		args[i] = strings.NewReplacer("{file}", file, "{home}", home).Replace(args[i])
-	}
-	started, err := startProcess(program, nil, args...)
-	if err != nil {
-		return nil, err
-	}
-	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	s := &server{version: versionOf(ctx, program, "-v"), keys: madeUp(p.keys), processes: []*process{started}, targets: []string{"http://" + address}}
-	if err := started.awaitPort(ctx, address); err != nil {
-		s.stop()
-		return nil, err
-	}
-	return s, nil
+// fill puts the plan's limit into a configuration.
+func (p *plan) fill(text string) string {
+	return strings.NewReplacer("{limit}", strconv.FormatInt(p.limit, 10), "{window}", strconv.FormatInt(p.window, 10),
+		"{unit}", map[int64]string{1: "s", 60: "m"}[p.window]).Replace(text)
 }
 
-// nginxConf serves an empty file, because "return" would come before the limit. A POST to a file is a 405, which becomes an
+// startNginxWith starts nginx with these directives in its blocks http and server. It serves the measured paths as empty files.
+func startNginxWith(ctx context.Context, p *plan, dir, inHTTP, inServer string) (*server, error) {
+	n, err := local.StartNginx(ctx, filepath.Join(dir, nginxName), p.fill(inHTTP), p.fill(inServer), apiclient.VerifyPath, floor.CheckPath)
+	if err != nil {
+		return nil, err
+	}
+	return &server{version: n.Version, keys: madeUp(p.keys), processes: []*local.Process{n.Process}, targets: []string{n.URL}}, nil
+}
+
+// nginx serves an empty file, because "return" would come before the limit. A POST to a file is a 405, which becomes an
 // answer behind the limit.
-const nginxConf = `daemon off;
-{user}
-worker_processes {cores};
-pid {home}/nginx.pid;
-error_log stderr crit;
-events { worker_connections 4096; }
-http {
-  access_log off;
-  client_body_temp_path {home}/body;
-  proxy_temp_path {home}/proxy;
-  fastcgi_temp_path {home}/fastcgi;
-  uwsgi_temp_path {home}/uwsgi;
-  scgi_temp_path {home}/scgi;
-  keepalive_requests 10000000;
-  open_file_cache max=10;
-  limit_req_zone $http_x_api_key zone=keys:64m rate={limit}r/{unit};
-  limit_req_status 429;
-  server {
-    listen 127.0.0.1:{port} reuseport;
-    root {home}/www;
-    location / {
+const (
+	nginxZone = `limit_req_zone $http_x_api_key zone=keys:64m rate={limit}r/{unit};
+  limit_req_status 429;`
+	nginxLimit = `location / {
       limit_req zone=keys burst={limit} nodelay;
       error_page 405 =200 @check;
     }
     location @check {
       default_type application/json;
       return 200 '{"allowed":true}';
-    }
-  }
-}
-`
+    }`
+)
 
 func startNginx(ctx context.Context, p *plan, dir string) (*server, error) {
-	return startConfigured(ctx, p, dir, nginxName, nginxConf, "-c", "{file}", "-p", "{home}", "-e", "stderr")
+	return startNginxWith(ctx, p, dir, nginxZone, nginxLimit)
 }
 
 const haproxyConf = `global
@@ -474,7 +291,7 @@ defaults
   timeout server 30s
   timeout connect 5s
 frontend keys
-  bind 127.0.0.1:{port}
+  bind {address}
   stick-table type string len 64 size 1m expire 120s store http_req_rate({window}s)
   http-request track-sc0 req.hdr(x-api-key)
   http-request return status 429 if { sc_http_req_rate(0) gt {limit} }
@@ -482,15 +299,36 @@ frontend keys
 `
 
 func startHAProxy(ctx context.Context, p *plan, dir string) (*server, error) {
-	return startConfigured(ctx, p, dir, haproxyName, haproxyConf, "-f", "{file}", "-db", "-q")
+	program, err := local.Find(haproxyName, haproxyName)
+	if err != nil {
+		return nil, err
+	}
+	port, err := local.FreePort(1)
+	if err != nil {
+		return nil, err
+	}
+	address, file := local.Address(port), filepath.Join(dir, "haproxy.conf")
+	text := strings.NewReplacer("{address}", address, "{cores}", strconv.Itoa(runtime.NumCPU())).Replace(p.fill(haproxyConf))
+	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+		return nil, fmt.Errorf("write its configuration: %w", err)
+	}
+	started, err := startProcess(program, nil, "-f", file, "-db", "-q")
+	if err != nil {
+		return nil, err
+	}
+	if err := started.AwaitPort(ctx, address); err != nil {
+		started.Stop()
+		return nil, err
+	}
+	return &server{version: local.VersionOf(ctx, program, "-v"), keys: madeUp(p.keys), processes: []*local.Process{started}, targets: []string{"http://" + address}}, nil
 }
 
 func startGubernator(ctx context.Context, p *plan, _ string) (*server, error) {
 	if p.gubernator == "" {
-		return nil, &missingError{"no -gubernator URL was given"}
+		return nil, &local.MissingError{Reason: "no -gubernator URL was given"}
 	}
 	if p.scenario != "limits-check" {
-		return nil, &missingError{"it answers limits-check alone"}
+		return nil, &local.MissingError{Reason: "it answers limits-check alone"}
 	}
 	base := strings.TrimRight(p.gubernator, "/")
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/v1/HealthCheck", nil)

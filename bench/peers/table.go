@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/bench/internal/local"
 )
 
 // row is one promise: a kind of load, what is measured, and what it is compared with, in turn.
@@ -34,9 +35,9 @@ type row struct {
 	AddressBytes float64 `json:"address_bytes,omitempty"`
 	LeftOut      string  `json:"left_out,omitempty"`
 
-	scenario           string
+	scenario           string // "" if the servers bring their own load
 	limit, window      int64
-	addresses          int
+	addresses, keys    int
 	reference, subject func(ctx context.Context, p *plan, dir string) (*server, error)
 }
 
@@ -66,6 +67,10 @@ func (p *plan) rows() []row {
 		{Name: "refusals", Least: 0.75, scenario: "verify-key", limit: 1, window: 3600, reference: startFloor, subject: one},
 		{Name: "anonymous flood", Least: 0.6, scenario: "verify-anonymous", addresses: p.addresses, reference: startFloor, subject: one},
 		{Name: "nginx auth_request", Least: 0.85, scenario: "verify-key", reference: behindNginx(startFloor), subject: behindNginx(one)},
+		{Name: "many keys, 1 node to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(1)},
+		{Name: "many keys, 3 nodes to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(3)},
+		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
+		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
 }
 
@@ -86,7 +91,7 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 			continue
 		}
 		home := filepath.Join(dir, strconv.Itoa(i))
-		var missing *missingError
+		var missing *local.MissingError
 		if err = p.measureRow(ctx, &r, home); errors.As(err, &missing) {
 			r.LeftOut, err = missing.Error(), nil
 		}
@@ -118,6 +123,9 @@ func (p *plan) measureRow(ctx context.Context, r *row, home string) error {
 	if r.limit > 0 {
 		q.limit, q.window = r.limit, r.window
 	}
+	if r.keys > 0 {
+		q.keys = r.keys
+	}
 	var servers [2]*server
 	peers := [2]*bench.Peer{&r.Reference, &r.Subject}
 	peers[0].Name, peers[1].Name = "reference", "subject"
@@ -135,7 +143,7 @@ func (p *plan) measureRow(ctx context.Context, r *row, home string) error {
 		if len(s.keys) > 0 && r.scenario == "verify-jwt" {
 			s.token = strings.Repeat("e30", 140) // as long as a real one
 		}
-		if len(s.keys) == 0 && r.scenario != "verify-jwt" && r.addresses == 0 {
+		if s.load == nil && len(s.keys) == 0 && r.scenario != "verify-jwt" && r.addresses == 0 {
 			if s.keys, err = makeKeys(ctx, s.api(), &q); err != nil {
 				return fmt.Errorf("prepare the %s: %w", peers[i].Name, err)
 			}
@@ -149,7 +157,7 @@ func (p *plan) measureRow(ctx context.Context, r *row, home string) error {
 		}
 	}
 	q.flood = r.addresses
-	before, asked := servers[1].usage().resident, int64(0)
+	before, asked := servers[1].usage().Resident, int64(0)
 	for round := range p.rounds {
 		for i := range servers {
 			at := (i + round) % len(servers)
@@ -171,7 +179,7 @@ func (p *plan) measureRow(ctx context.Context, r *row, home string) error {
 		// Drawn evenly, so many requests hit so many different ones. Each round has addresses of its own.
 		all, each := float64(r.addresses), float64(asked)/float64(p.rounds)
 		if seen := all * (1 - math.Exp(-each/all)) * float64(p.rounds); seen > 0 {
-			r.AddressBytes = float64(servers[1].usage().resident-before) / seen
+			r.AddressBytes = float64(servers[1].usage().Resident-before) / seen
 		}
 	}
 	return nil
@@ -244,31 +252,10 @@ func makeKeys(ctx context.Context, base string, p *plan) ([]string, error) {
 	return keys, nil
 }
 
-// nginxAuthConf lets every request ask another server first, over connections that are kept.
-const nginxAuthConf = `daemon off;
-{user}
-worker_processes {cores};
-pid {home}/nginx.pid;
-error_log stderr crit;
-events { worker_connections 4096; }
-http {
-  access_log off;
-  client_body_temp_path {home}/body;
-  proxy_temp_path {home}/proxy;
-  fastcgi_temp_path {home}/fastcgi;
-  uwsgi_temp_path {home}/uwsgi;
-  scgi_temp_path {home}/scgi;
-  keepalive_requests 10000000;
-  open_file_cache max=10;
-  upstream check {
-    server {backend};
-    keepalive 64;
-    keepalive_requests 10000;
-  }
-  server {
-    listen 127.0.0.1:{port} reuseport;
-    root {home}/www;
-    location / { auth_request /check; }
+// nginx asks another server about every request first, over connections that are kept.
+const (
+	nginxChecker = `upstream check { server %s; keepalive 64; keepalive_requests 10000; }`
+	nginxAuth    = `location / { auth_request /check; }
     location = /check {
       internal;
       proxy_pass http://check/api/v1/auth/verify;
@@ -276,23 +263,20 @@ http {
       proxy_set_header Connection "";
       proxy_set_header Content-Length "";
       proxy_pass_request_body off;
-    }
-  }
-}
-`
+    }`
+)
 
 // behindNginx is nginx that asks what start starts about every request.
 func behindNginx(start func(context.Context, *plan, string) (*server, error)) func(context.Context, *plan, string) (*server, error) {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
-		if _, err := find("nginx", "nginx"); err != nil {
+		if _, err := local.Find("nginx", "nginx"); err != nil {
 			return nil, err
 		}
 		behind, err := start(ctx, p, dir)
 		if err != nil {
 			return nil, err
 		}
-		conf := strings.ReplaceAll(nginxAuthConf, "{backend}", strings.TrimPrefix(behind.targets[0], "http://"))
-		s, err := startConfigured(ctx, p, dir, nginxName, conf, "-c", "{file}", "-p", "{home}", "-e", "stderr")
+		s, err := startNginxWith(ctx, p, dir, fmt.Sprintf(nginxChecker, strings.TrimPrefix(behind.targets[0], "http://")), nginxAuth)
 		if err != nil {
 			behind.stopAll()
 			return nil, err

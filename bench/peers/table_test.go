@@ -16,7 +16,7 @@ import (
 func TestTable_RefusesAtItsLimit(t *testing.T) {
 	var stdout, stderr bytes.Buffer
 	file := filepath.Join(t.TempDir(), "table.json")
-	args := []string{"-table", "-only", "refusals", "-rounds", "1", "-duration", "1s", "-warmup", "0s", "-concurrency", "4", "-keys", "3", "-output", file}
+	args := []string{"-table", "-sluice", built, "-only", "refusals", "-rounds", "1", "-duration", "1s", "-warmup", "0s", "-concurrency", "4", "-keys", "3", "-output", file}
 	if err := run(t.Context(), args, &stdout, &stderr); err != nil {
 		t.Fatalf("%v\n%s", err, stderr.String())
 	}

@@ -13,7 +13,7 @@ import (
 //go:embed growth.json
 var growthText []byte
 
-// growthTable is what bench/scale.sh growth has measured: the processor time of one request, of all nodes together.
+// growthTable is the processor time of one request, of all nodes together. bench/README.md says how to measure it again.
 type growthTable struct {
 	Measured  string `json:"measured"` // when and on what
 	Scenarios map[string][]struct {

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/valyala/fasthttp"
+
+	"sluice/bench"
+	"sluice/bench/floor"
+	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/local"
+)
+
+// manyLimit is the limit of each stored key. It is what local.Settings gives Sluice's keys.
+const manyLimit = 1_000_000_000
+
+// checkScript looks a key up and counts the request, in one round trip. KEYS are the key's record and its counter. It counts
+// in a fixed window, which is the cheapest limit that Redis can keep.
+var checkScript = redis.NewScript(`
+local key = redis.call('HMGET', KEYS[1], 'id', 'organization', 'scopes', 'limit', 'window')
+if not key[1] then return false end
+local used = redis.call('INCR', KEYS[2])
+if used == 1 then redis.call('EXPIRE', KEYS[2], key[5]) end
+return {key[1], key[2], key[3], tonumber(key[4]) - used}`)
+
+// redisNames returns the names of a key's record and of its counter. Like Sluice, Redis gets only the hash of the secret.
+func redisNames(secret []byte) []string {
+	hash := sha256.Sum256(secret)
+	return []string{"key:" + string(hash[:]), "used:" + string(hash[:])}
+}
+
+// storeKeys stores the records of the first n keys of local.AppendKey.
+func storeKeys(ctx context.Context, client *redis.Client, n, limit, window int) error {
+	pipe := client.Pipeline()
+	for i := range n {
+		pipe.HSet(ctx, redisNames(local.AppendKey(nil, i))[0], "id", fmt.Sprintf("key_%026d", i), "organization", fmt.Sprintf("org_%026d", 0),
+			"scopes", "events:read limits:check", "limit", limit, "window", window)
+		if pipe.Len() == 1000 || i == n-1 {
+			if _, err := pipe.Exec(ctx); err != nil {
+				return fmt.Errorf("store keys: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// checkStoredKey answers a forward-auth check from Redis: 401 for an unknown key, 429 above its limit, otherwise 200.
+func checkStoredKey(ctx context.Context, client *redis.Client, c *fasthttp.RequestCtx) {
+	found, err := checkScript.Run(ctx, client, redisNames(c.Request.Header.Peek("X-API-Key"))).Slice()
+	if errors.Is(err, redis.Nil) {
+		c.SetStatusCode(fasthttp.StatusUnauthorized)
+		return
+	}
+	if err != nil {
+		c.SetStatusCode(fasthttp.StatusServiceUnavailable)
+		return
+	}
+	floor.Handle(c)
+	for i, name := range [...]string{"X-Auth-Key", "X-Auth-Organization", "X-Auth-Scopes"} {
+		value, _ := found[i].(string)
+		c.Response.Header.Set(name, value)
+	}
+	remaining, _ := found[3].(int64)
+	c.Response.Header.Set("X-RateLimit-Remaining", strconv.FormatInt(max(remaining, 0), 10))
+	if remaining < 0 {
+		c.SetStatusCode(fasthttp.StatusTooManyRequests)
+	}
+}
+
+// redisWithKeys starts Redis with the plan's number of keys, behind a front that looks them up.
+func redisWithKeys(ctx context.Context, p *plan, dir string) (*server, error) {
+	s, err := startRedisWith(ctx, p, dir, "-keys", strconv.Itoa(p.keys))
+	if err != nil {
+		return nil, err
+	}
+	return s.withLoop(ctx, p, verifyLoop(s), p.keys)
+}
+
+// clusterWithKeys starts Sluice with the plan's number of keys.
+func clusterWithKeys(nodes int) func(context.Context, *plan, string) (*server, error) {
+	return func(ctx context.Context, p *plan, dir string) (*server, error) {
+		s, err := startCluster(ctx, p, dir, nodes)
+		if err != nil {
+			return nil, err
+		}
+		if err := errors.Join(s.cluster.ImportKeys(ctx, p.keys), s.cluster.AwaitIdle(ctx)); err != nil {
+			s.stop()
+			return nil, err
+		}
+		return s.withLoop(ctx, p, verifyLoop(s), p.keys)
+	}
+}
+
+func verifyLoop(s *server) local.Loop {
+	return local.Loop{Targets: s.targets, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
+}
+
+// withLoop makes a loop over n different requests the server's load. It first sends each request once to each target, so
+// that no round pays for a first use. After an error the server is stopped.
+func (s *server) withLoop(ctx context.Context, p *plan, loop local.Loop, n int) (*server, error) {
+	loop.Connections = p.concurrency
+	if _, err := loop.Each(ctx, 0, n); err != nil {
+		s.stop()
+		return nil, err
+	}
+	zipf := p.distribution == bench.Zipf
+	s.load = func(ctx context.Context) (bench.PeerRound, error) {
+		if _, err := loop.Random(ctx, n, zipf, p.warmup); err != nil {
+			return bench.PeerRound{}, err
+		}
+		before, own := s.usage().CPU, ownCPU()
+		r, err := loop.Random(ctx, n, zipf, p.duration)
+		if err == nil && r.Failed > 0 {
+			err = fmt.Errorf("%d requests failed, for example with %s", r.Failed, r.Failure)
+		}
+		return bench.PeerRound{
+			Throughput: r.Rate(), P50Micros: float64(r.P50.Microseconds()), P99Micros: float64(r.P99.Microseconds()), Admitted: r.Good,
+			ServerMicros: r.MicrosEach(s.usage().CPU - before), ClientMicros: r.MicrosEach(ownCPU() - own),
+		}, err
+	}
+	return s, nil
+}
