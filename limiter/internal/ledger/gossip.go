@@ -13,6 +13,7 @@ import (
 
 // An update tells the peers a bucket's counters, but never gives them a right to spend. Even the smallest change in a current
 // window is sent. The client's next request may reach any node, and that node must tell the client how many units remain.
+// The exception is a tiny part of a large limit, while the node has very many buckets in use (see table.Shard.Crowded).
 // Overflow buckets are not sent, because they count different clients on each node.
 //
 // rule.DefaultGossipBytes keeps a node's traffic below 1 MiB a second, including transfers and overhead (see

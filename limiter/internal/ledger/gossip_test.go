@@ -274,3 +274,75 @@ func TestGossip_BusyNodeGathers(t *testing.T) {
 		}
 	}
 }
+
+// A node with very many buckets in use does not gossip usage below a thousandth of a limit. It gossips everything else.
+func TestGossip_MinorUsage(t *testing.T) {
+	t.Parallel()
+	const full = table.UnpackedPerShard
+	for _, tc := range []struct {
+		name          string
+		others        int // the number of other buckets in the shard
+		limit, window int64
+		requests      int64
+		refund        bool
+		known         int64 // how many units the peer knows to be spent
+	}{
+		{name: "few buckets", limit: 10_000, window: 60, requests: 1, known: 1},
+		{name: "small limit", others: full, limit: 1000, window: 60, requests: 1, known: 1},
+		{name: "minor", others: full, limit: 10_000, window: 60, requests: 9, known: 0},
+		{name: "minor, from the headroom", others: full - 1, limit: 10_000, window: 60, requests: 9, known: 0},
+		{name: "a thousandth, after the headroom", others: full - 1, limit: 10_000, window: 60, requests: 10, known: 10},
+		{name: "a thousandth", others: full, limit: 10_000, window: 60, requests: 10, known: 10},
+		{name: "refund", others: full, limit: 10_000, window: 60, requests: 3, refund: true, known: 2},
+		{name: "long window", others: full, limit: 10_000, window: 86_400, requests: 1, known: 1},
+	} {
+		c, rl := newTellers("a", "b"), rule.Rule{Limit: tc.limit, Window: tc.window, Algorithm: rule.SlidingWindow}
+		take := func(subject int) []rule.Charge { // All these buckets are in one shard.
+			charges := []rule.Charge{{Bucket: rule.BucketID{1: byte(subject)}, Rule: rl, Cost: 1}}
+			if o, _ := c.ledgers[0].Take(c.now, charges, make([]rule.Verdict, 1), nil, &wire.Outbox{}); o != rule.Admitted {
+				t.Fatalf("%s: %v", tc.name, o)
+			}
+			return charges
+		}
+		for i := range tc.others {
+			take(1 + i)
+		}
+		var charges []rule.Charge
+		for range tc.requests {
+			charges = take(0)
+		}
+		if tc.refund {
+			c.ledgers[0].Refund(charges)
+		}
+		c.gossip(0, 1<<20)
+		if known := tc.limit - c.ledgers[1].Peek(c.now, charges[0]).Remaining; known != tc.known {
+			t.Errorf("%s: the peer knows of %d units, want %d", tc.name, known, tc.known)
+		}
+	}
+}
+
+// In a full shard, a bucket that is used once is packed at once. A bucket that is used often soon stays unpacked.
+func TestTake_FullShardKeepsFrequentBuckets(t *testing.T) {
+	t.Parallel()
+	c, rl := newTellers("a"), rule.Rule{Limit: 1000, Window: 60, Algorithm: rule.SlidingWindow}
+	unpackedAfterTake := func(subject int) bool {
+		charges := []rule.Charge{{Bucket: rule.BucketID{1: byte(subject), 2: byte(subject >> 8)}, Rule: rl, Cost: 1}}
+		if o, _ := c.ledgers[0].Take(c.now, charges, make([]rule.Verdict, 1), nil, &wire.Outbox{}); o != rule.Admitted {
+			t.Fatal(o)
+		}
+		return *c.ledgers[0].Shards[0].Lookup(&charges[0].Bucket)&table.EntryUnpacked != 0
+	}
+	for i := range table.UnpackedPerShard {
+		unpackedAfterTake(i)
+	}
+	rare, frequent := 0, 0
+	for i := range 200 {
+		rare += sim.Btoi(unpackedAfterTake(1000 + i))
+	}
+	for range 200 {
+		frequent += sim.Btoi(unpackedAfterTake(2000))
+	}
+	if rare > 10 || frequent < 160 {
+		t.Errorf("of 200 requests each, %d left a rare bucket unpacked and %d a frequent one; want at most 10, at least 160", rare, frequent)
+	}
+}

@@ -105,7 +105,11 @@ func (l *Ledger) takeLocked(
 		outcome, pending = l.decide(v, history, charges, verdicts, t, w, out)
 	}
 	for m := mask; m != 0; m &= m - 1 {
-		l.Trim(&l.Shards[bits.TrailingZeros64(m)], t.Mono)
+		sh := &l.Shards[bits.TrailingZeros64(m)]
+		if outcome == rule.Admitted {
+			l.PackNewest(sh, t.Mono)
+		}
+		l.Trim(sh, t.Mono)
 	}
 	l.Unlock(mask)
 	return outcome, pending

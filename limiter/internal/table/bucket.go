@@ -219,6 +219,8 @@ type Headroom struct {
 	ResetAt int64
 	// DirtyKind is the gossip queue, such as DirtyUrgent, into which each admission puts the bucket.
 	DirtyKind uint8
+	// Minor is true if the bucket's usage stays minor (see Bucket.MinorMargin) with every admission from this cache.
+	Minor bool
 	// Stale is true if other code may have changed the bucket since this cache was filled. The cache is then invalid.
 	Stale bool
 }

@@ -16,6 +16,13 @@ const (
 	dirtyKinds  = 3
 )
 
+const (
+	// minorShare says which usage is minor: less than 1/minorShare of the limit. So a limit of up to 1,000 has no minor usage.
+	minorShare = 1000
+	// maxMinorMillis is the longest window that can have minor usage. Clients of longer windows plan with the remaining units.
+	maxMinorMillis = 3_600_000
+)
+
 // MarkDirty queues b for gossip after a change in its subwindow win. If b is near its limit, it goes into the urgent queue,
 // because the peers then need its counters most. limit is in units. Overflow buckets are never queued.
 func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
@@ -55,6 +62,20 @@ func (b *Bucket) Load(n int64) (sum int64) {
 	}
 	return sum
 }
+
+// MinorMargin returns how many more milliunits this node can spend in subwindow win of b while its usage stays minor. The result
+// is negative if the usage is not minor. Usage is minor if it is below 1/minorShare of the limit, in a window of up to an hour.
+func (b *Bucket) MinorMargin(win *Subwindow) int64 {
+	if len(win.Transfers) > 0 || b.Span.Length() > maxMinorMillis {
+		return -1
+	}
+	return b.Limit*rule.Unit/minorShare - 1 - b.Load(win.N)
+}
+
+// Crowded reports whether the shard has about as many buckets in recent use as it keeps unpacked, or more. Gossip is then the
+// larger part of the limiter's work, so admissions with minor usage (see Bucket.MinorMargin) are not gossiped. This changes no
+// decision: a peer that overestimates this node's spare units learns the truth from the answer to its request for a loan.
+func (sh *Shard) Crowded() bool { return len(sh.Slab)-len(sh.Free) > UnpackedPerShard*7/8 }
 
 // UpdatePacket is a gossip packet under construction. It has one entry for each bucket that it reports.
 type UpdatePacket struct {

@@ -13,6 +13,8 @@ const (
 	trimTries = 8
 	// warmSpares limits how many unused Bucket structs a shard keeps for reuse. It keeps the most recently freed structs.
 	warmSpares = 64
+	// keepEvery says how often PackNewest lets a bucket stay unpacked: once in this many calls.
+	keepEvery = 32
 )
 
 // named reports whether the index entry e belongs to the bucket with the given ID.
@@ -138,7 +140,7 @@ func (sh *Shard) Alloc() *Bucket {
 		b.Subwindows = b.First[:0]
 		sh.Slab[i] = b
 	}
-	b.Live, b.recent = true, true
+	b.Live, b.recent, sh.newest = true, true, b
 	return b
 }
 
@@ -200,8 +202,25 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	return true
 }
 
+// PackNewest packs the bucket that the caller has just unpacked or created, if the shard holds more than tb.UnpackedPerShard as
+// structs. Call it before Trim, and only after an operation that has left no request waiting or refused.
+//
+// If very many buckets are in use, the bucket is probably not needed again soon. It is still in the processor's cache, so packing
+// it now is far cheaper than packing an older bucket. One bucket in keepEvery stays unpacked, so a frequently used bucket soon
+// replaces an idle one (bimodal insertion, Qureshi et al. 2007).
+func (tb *Table) PackNewest(sh *Shard, mono int64) {
+	b := sh.newest
+	if b == nil || !b.Live || sh.Closed || len(sh.Slab)-len(sh.Free) <= tb.UnpackedPerShard {
+		return
+	}
+	if sh.newcomers++; sh.newcomers%keepEvery != 0 {
+		tb.Pack(sh, b, mono)
+	}
+}
+
 // Trim saves memory by packing (serializing) a few idle buckets, if the shard holds more than tb.UnpackedPerShard as structs.
 func (tb *Table) Trim(sh *Shard, mono int64) {
+	sh.newest = nil
 	for tries := trimTries; tries > 0 && len(sh.Slab)-len(sh.Free) > tb.UnpackedPerShard && !sh.Closed; tries-- {
 		tb.packNext(sh, mono)
 	}

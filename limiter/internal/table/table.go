@@ -166,6 +166,10 @@ type Shard struct {
 	SweepAt int
 	// trimAt is the index in Slab at which the search for idle buckets to pack last stopped.
 	trimAt int
+	// newest is the bucket that was last unpacked or created, or nil if Trim has run since.
+	newest *Bucket
+	// newcomers counts the buckets that were unpacked or created while Slab was full. See PackNewest.
+	newcomers uint
 	// crowded counts the calls of evictIdle since it last freed a bucket. A high count means that the shard stays full.
 	crowded uint
 	// SweepBlock is where Table.Sweep continues its search among the packed (serialized) buckets. It is an address in Arena.

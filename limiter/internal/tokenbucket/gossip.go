@@ -74,6 +74,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 		return
 	}
 	defer bs.Trim(sh, t.Mono)
+	defer bs.PackNewest(sh, t.Mono)
 	b := bs.Obtain(sh, &e.ID, e.Rule, true)
 	if b == nil || !b.Is(&e.Rule) {
 		return

@@ -1,6 +1,8 @@
 package window
 
 import (
+	"math/bits"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -68,7 +70,8 @@ func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 	}
 	for i := range b.Peers {
 		k := &b.Peers[i]
-		for age := max(k.N-n, 0); age < min(k.N-n+g.Subwindows, wire.SentSubwindows); age++ {
+		reported := int64(max(k.Ages, bits.Len32(k.Inexact)))
+		for age := max(k.N-n, 0); age < min(k.N-n+g.Subwindows, reported, wire.SentSubwindows); age++ {
 			a.add(k.Subwindows[age].Used, k.Limit, k.Inexact>>age&1 != 0)
 		}
 		a.late = a.late || k.N > n+g.Subwindows

@@ -28,6 +28,7 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 			ws.mergeUpdate(b, headroom, from, h, c, t)
 		}
 		sh.Stats.Merged++
+		ws.PackNewest(sh, t.Mono)
 	}
 }
 

@@ -36,9 +36,14 @@ func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.
 	if kind == table.DirtyNormal {
 		available = min(available, untilUrgent)
 	}
+	minor := b.MinorMargin(win)
+	if minor >= 0 {
+		available = min(available, minor)
+	}
 	b.Headroom = table.Headroom{
 		View: v, History: history, From: t.Millis, To: min(g.End(n), history.HighWater+1), Subwindow: n,
 		Available: available / rule.Unit, Remaining: verdict.Remaining, ResetAt: verdict.ResetAtMillis, DirtyKind: uint8(kind),
+		Minor: minor >= 0,
 	}
 }
 
@@ -66,7 +71,9 @@ func (ws *Windows) TakeHeadroom(
 		win := b.Find(headroom.Subwindow)
 		win.Used += c.Cost * rule.Unit
 		ws.Persist(b, win)
-		sh.MarkDirtyAs(b, int(headroom.DirtyKind))
+		if !headroom.Minor || !sh.Crowded() {
+			sh.MarkDirtyAs(b, int(headroom.DirtyKind))
+		}
 		sh.Stats.Admitted++
 		rule.TicketOf(c).Charged, headroom.Remaining = headroom.Subwindow+1, max(headroom.Remaining-c.Cost, 0)
 		verdicts[i] = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: headroom.Remaining}

@@ -77,7 +77,9 @@ func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
-	sh.MarkDirty(b, c.Rule.Limit, win)
+	if !sh.Crowded() || b.MinorMargin(win) < 0 {
+		sh.MarkDirty(b, c.Rule.Limit, win)
+	}
 	ws.askAhead(sh, v, b, c, t, out)
 }
 
