@@ -168,6 +168,9 @@ func (l *Limiter) sweep(intervals int) (unsent bool) {
 		sh.Mu.Unlock()
 	}
 	l.ledger.ExpireHandoffs()
+	if l.ledger.Records != nil && l.ledger.Records.NeedsGrow() {
+		l.wakeHighWater()
+	}
 	l.recent.turn(now.Mono, l.audited)
 	if over != l.overadmitted && now.Mono-l.overLogged >= int64(time.Second) {
 		l.log.Error("more was admitted than a limit allows", "units", (over-l.overadmitted+rule.Unit-1)/rule.Unit)

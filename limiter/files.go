@@ -120,11 +120,13 @@ func (l *Limiter) raiseHighWater() error {
 }
 
 // highWaterLoop is the goroutine that raises the high-water mark periodically. The same write updates the node's history of jumps
-// of the wall clock, and drops the entries that no longer matter. The goroutine runs until Close.
+// of the wall clock, and drops the entries that no longer matter. The goroutine also reserves disk space for the
+// records file. It runs until Close.
 func (l *Limiter) highWaterLoop() {
 	defer l.done.Done()
-	failing := false
-	// A signal on l.kick means that the clock has passed the high-water mark or has jumped, or that the horizon has advanced.
+	failing, full := false, false
+	// A signal on l.kick means that the clock has passed the high-water mark or has jumped, that the horizon has advanced, or
+	// that the records file must grow.
 	repeat(highWaterEvery, l.kick, l.stop, func() {
 		err := l.raiseHighWater()
 		if (err != nil) != failing {
@@ -136,7 +138,19 @@ func (l *Limiter) highWaterLoop() {
 				l.log.Info("mark is raised again")
 			}
 		}
+		if err = l.growRecords(); err != nil && !full {
+			l.log.Warn("no disk space for more records; buckets without a record lose their share at a restart", "error", err)
+		}
+		full = err != nil
 	})
+}
+
+// growRecords reserves more disk space for the records file, if the file needs it.
+func (l *Limiter) growRecords() error {
+	if l.ledger.Records == nil {
+		return nil
+	}
+	return l.ledger.Records.Grow()
 }
 
 // wakeHighWater makes highWaterLoop raise the high-water mark at once. It never blocks.

@@ -2,8 +2,8 @@
 // ([TokenFile]).
 //
 // The guarantee: a store to mapped memory survives the death of the process, without a system call. It survives a reboot only
-// after [Sync]. All disk blocks of a file are allocated before it is mapped, so a full disk makes Map fail, and never crashes the
-// process later.
+// after [Sync]. Disk blocks are allocated before anything is stored in them, so a full disk makes Map or [Reserve] fail, and
+// never crashes the process later.
 package mapped
 
 const (

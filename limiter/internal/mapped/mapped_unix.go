@@ -13,9 +13,9 @@ import (
 // existing file at its current size. Otherwise it creates a new file of size bytes. If an existing file has a size that the
 // limiter never writes, Map returns an empty slice and no error.
 //
-// Map allocates all disk blocks of the file. Otherwise the first store to a hole in the file would kill the process on a full
-// disk.
-func Map(path string, size int64) (words []uint64, unmap func() error, err error) {
+// Map allocates the disk blocks for the first backed bytes of the file. The caller must call [Reserve] before it stores anything
+// beyond them, because a store to a hole in the file would kill the process on a full disk.
+func Map(path string, size, backed int64) (words []uint64, unmap func() error, err error) {
 	flags := os.O_RDWR
 	if size >= 0 {
 		flags |= os.O_CREATE | os.O_EXCL
@@ -30,8 +30,11 @@ func Map(path string, size int64) (words []uint64, unmap func() error, err error
 		}
 	}()
 	if size >= 0 {
-		if err := reserve(f, size); err != nil {
-			return nil, nil, fmt.Errorf("reserve %d bytes: %w", size, err)
+		if err := reserve(f, 0, min(size, backed)); err != nil {
+			return nil, nil, fmt.Errorf("reserve %d bytes: %w", min(size, backed), err)
+		}
+		if err := f.Truncate(size); err != nil {
+			return nil, nil, err
 		}
 	} else {
 		st, err := f.Stat()
@@ -43,8 +46,8 @@ func Map(path string, size int64) (words []uint64, unmap func() error, err error
 			return nil, func() error { return nil }, nil
 		}
 		// An existing file can have holes too, for example after an operator has truncated it.
-		if err := reserve(f, size); err != nil {
-			return nil, nil, fmt.Errorf("reserve %d bytes: %w", size, err)
+		if err := reserve(f, size, min(size, backed)); err != nil {
+			return nil, nil, fmt.Errorf("reserve %d bytes: %w", min(size, backed), err)
 		}
 	}
 	data, err := syscall.Mmap(int(f.Fd()), 0, int(size), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)

@@ -5,15 +5,15 @@ import (
 	"syscall"
 )
 
-// reserve extends f to size bytes and allocates its disk blocks.
-func reserve(f *os.File, size int64) error {
+// reserve is like Reserve for an open file. It extends f if f is shorter than size.
+func reserve(f *os.File, unused, size int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, size)
 		switch err {
 		case syscall.EINTR:
 			continue
 		case syscall.EOPNOTSUPP, syscall.ENOSYS:
-			return fill(f, size)
+			return fill(f, unused, size)
 		}
 		return err
 	}

@@ -4,5 +4,5 @@ package mapped
 
 import "os"
 
-// reserve extends f to size bytes and allocates the new disk blocks.
-func reserve(f *os.File, size int64) error { return fill(f, size) }
+// reserve is like Reserve for an open file. It extends f if f is shorter than size.
+func reserve(f *os.File, unused, size int64) error { return fill(f, unused, size) }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"math/bits"
 	"os"
 	"path/filepath"
@@ -26,6 +27,8 @@ const (
 	tokensMagic = 0x314b4f54_4c554c53
 	// TokenWays is the number of records in one row of the token file's hash table, not counting the shared overflow record.
 	TokenWays = 16
+	// plentyOfTokenRecords is the number of records beyond which the token file grows more slowly. They take 30 MiB.
+	plentyOfTokenRecords = 1 << 19
 	// RecordMargin is the extra time, in nanoseconds, for which a record is kept beyond the time that its bucket needs to refill.
 	// Leases can end in that time. And after a roster change, the nodes can tell each other when they last spent from each
 	// bucket.
@@ -105,8 +108,12 @@ const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
 // TokenWords returns the size of a new token file in 64-bit words. The file gets space for about maxBuckets/2 records. That is
 // enough for two policies, because one policy may have at most maxBuckets/4 buckets.
+//
+// The whole file takes disk space, even if no policy uses token buckets. So a large table gets fewer records for each bucket:
+// plentyOfTokenRecords or maxBuckets/8, whichever is more.
 func TokenWords(maxBuckets int) int {
-	sets := min(max(2*maxBuckets/rule.ClassShare/TokenWays, rule.ShardCount), MaxSummarySlots)
+	records := min(2*maxBuckets/rule.ClassShare, max(plentyOfTokenRecords, maxBuckets/8))
+	sets := min(max(records/TokenWays, rule.ShardCount), MaxSummarySlots)
 	return HeaderWords + tokenSetWords<<bits.Len(uint(sets-1))
 }
 
@@ -248,7 +255,7 @@ func Put(word *atomic.Int64, v int64) {
 // size, even if maxBuckets has changed.
 func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	path := filepath.Join(dir, tokensName)
-	words, unmap, err := Map(path, -1)
+	words, unmap, err := Map(path, -1, math.MaxInt64)
 	if err == nil {
 		if f := OpenTokens(words, s); f != nil {
 			f.Unmap = unmap
@@ -259,7 +266,7 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("open token file: %w", err)
 	}
-	if words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets))); err != nil {
+	if words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets)), math.MaxInt64); err != nil {
 		return nil, fmt.Errorf("make token file: %w", err)
 	}
 	f := NewTokens(words, s)

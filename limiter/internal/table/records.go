@@ -54,6 +54,8 @@ const (
 
 	recordVersion = 2
 	minSlots      = 1 << 10
+	// spareSlots is the number of unused slots for which disk space is reserved in advance. They take 18 MiB.
+	spareSlots = 3 << 17
 
 	wordLost = 6 // the index of the header word with the time up to which records may be missing
 	wordUsed = 7 // the index of the header word that counts the slots ever used
@@ -77,11 +79,12 @@ const (
 type recordFile struct {
 	Words []uint64
 	slots int
+	path  string // "" if the file is only in memory, as in tests
 	Unmap func() error
 	// Stored, if not nil, is called after every store to the file. Tests use it to simulate a crash at that point.
 	Stored func()
 
-	// mu guards free, inUse, and the header words wordLost and wordUsed.
+	// mu guards free, inUse, backed, and the header words wordLost and wordUsed.
 	mu sync.Mutex
 	// free is the head of a linked list of the freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of
 	// each freed slot holds the next slot's number plus 1. So the list needs no extra memory, and slots that were never used are
@@ -89,6 +92,8 @@ type recordFile struct {
 	free uint64
 	// inUse is the number of slots that hold records.
 	inUse int
+	// backed is the number of slots that have disk blocks. The rest of the file is a hole, and is not used until Grow has run.
+	backed int
 }
 
 // slotCount returns the number of slots in a records file for maxBuckets buckets: 1.5 for each bucket. One slot holds two fixed
@@ -106,7 +111,7 @@ func BootWords(boot string) (uint64, uint64) {
 // NewRecords initializes an empty records file with the given number of slots. The slice words must be all zero. The parameter
 // lostThrough is the time up to which records may be missing, in Unix milliseconds.
 func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *recordFile {
-	r := &recordFile{Words: words, slots: slots}
+	r := &recordFile{Words: words, slots: slots, backed: slots}
 	b0, b1 := BootWords(boot)
 	h := [5]uint64{clock.RecordMagic, recordVersion, uint64(slots), b0, b1}
 	r.set(wordLost, uint64(lostThrough))
@@ -130,7 +135,7 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 	if b0, b1 := BootWords(boot); words[3] != b0 || words[4] != b1 {
 		return nil, nil, 0, false
 	}
-	r = &recordFile{Words: words, slots: int(words[2])}
+	r = &recordFile{Words: words, slots: int(words[2]), backed: int(words[2])}
 	for i := int32(words[wordUsed]) - 1; i >= 0; i-- {
 		s := r.slot(i)
 		if s[0] == 0 {
@@ -267,7 +272,7 @@ func (r *recordFile) popFree(begin int64) int32 {
 		return slot
 	}
 	used := r.Words[wordUsed]
-	if used == uint64(r.slots) {
+	if used >= uint64(r.backed) {
 		r.NoteLost(begin)
 		return NoSlot
 	}
@@ -292,6 +297,29 @@ func (r *recordFile) Usage() (used, total int) {
 	return r.inUse, r.slots
 }
 
+// NeedsGrow reports whether the slots with disk space are running out, although the file has more slots.
+func (r *recordFile) NeedsGrow() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.backed < r.slots && r.backed-int(r.Words[wordUsed]) < spareSlots/2
+}
+
+// Grow reserves disk space for spareSlots more slots if NeedsGrow is true. So the file takes disk space in proportion to the
+// buckets that the node has had. If Grow fails or comes too late, the file counts as full. Calls of Grow must not overlap.
+func (r *recordFile) Grow() error {
+	if !r.NeedsGrow() {
+		return nil
+	}
+	backed := min(r.backed+spareSlots, r.slots) // Only Grow changes r.backed, so it can read the field without the lock.
+	if err := mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed)); err != nil {
+		return fmt.Errorf("grow records: %w", err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.backed = backed
+	return nil
+}
+
 // LoadRecords opens the records file in dir and returns the records in it. If the file's size does not fit maxBuckets,
 // LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file.
 //
@@ -303,11 +331,11 @@ func LoadRecords(
 	path := filepath.Join(dir, RecordsName)
 	slots := slotCount(maxBuckets)
 	lostThrough = unproven
-	if words, unmap, err := mapped.Map(path, -1); err == nil {
+	if words, unmap, err := mapped.Map(path, -1, mapped.RecordBytes(spareSlots)); err == nil {
 		old, windows, lost, ok := OpenRecords(words, boot)
 		switch {
 		case ok && len(words) == mapped.HeaderWords+slots*mapped.SlotWords:
-			old.Unmap = unmap
+			old.Unmap, old.path, old.backed = unmap, path, min(max(int(words[wordUsed]), spareSlots), slots)
 			return old, windows, lost, nil
 		case ok:
 			restored, lostThrough = windows, lost
@@ -323,12 +351,13 @@ func LoadRecords(
 	if err := os.Remove(next); err != nil && !os.IsNotExist(err) {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
-	words, unmap, err := mapped.Map(next, mapped.RecordBytes(slots))
+	backed := min(len(restored)+spareSlots, slots)
+	words, unmap, err := mapped.Map(next, mapped.RecordBytes(slots), mapped.RecordBytes(backed))
 	if err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
 	r = NewRecords(words, slots, boot, lostThrough)
-	r.Unmap = unmap
+	r.Unmap, r.path, r.backed = unmap, path, backed
 	r.CopyFrom(restored)
 	// Flush the new file to disk before the rename. Otherwise a power cut could leave it incomplete, and the node might still
 	// trust it: the note from the last clean shutdown (clock.CleanShutdown) may still say that the records are safely on disk.

@@ -159,3 +159,44 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 	}
 	return stores
 }
+
+// The records file uses only slots that have disk space. It gets more when they run out, and after a restart.
+func TestRecords_Grow(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	load := func() *recordFile {
+		r, _, _, err := LoadRecords(dir, 1<<20, "boot", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	fill := func(r *recordFile) (claimed int) {
+		b := &Bucket{Span: rule.SpanOf(60), Alg: rule.FixedWindow}
+		for r.Claim(b, &Subwindow{N: 100, Used: rule.Unit}) != NoSlot {
+			claimed++
+		}
+		return claimed
+	}
+	r := load()
+	if r.NeedsGrow() {
+		t.Error("a new file needs to grow")
+	}
+	if got := fill(r); got != spareSlots || !r.NeedsGrow() || r.Words[wordLost] != 100*60_000 {
+		t.Errorf("%d slots were claimed and records are lost through %d, want %d and the window's start", got, r.Words[wordLost], spareSlots)
+	}
+	if err := r.Unmap(); err != nil {
+		t.Fatal(err)
+	}
+	r = load()
+	defer r.Unmap()
+	if err := r.Grow(); err != nil {
+		t.Fatal(err)
+	}
+	if got := fill(r); got != spareSlots {
+		t.Errorf("%d more slots were claimed after Grow, want %d", got, spareSlots)
+	}
+	if used, _ := r.Usage(); used != 2*spareSlots {
+		t.Errorf("%d slots are in use, want %d", used, 2*spareSlots)
+	}
+}
