@@ -58,7 +58,7 @@ func defaultLimits() LimitsConfig {
 		MaxClockSkew: tomlfile.Duration(limiter.DefaultMaxClockSkew),
 		Lease:        tomlfile.Duration(10 * time.Second),
 		DeadAfter:    tomlfile.Duration(15 * time.Second),
-		MaxBuckets:   1 << 18,
+		MaxBuckets:   1 << 22,
 	}
 }
 
