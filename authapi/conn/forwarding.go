@@ -9,7 +9,7 @@ import (
 // SetForwarded sets X-Forwarded-For, -Proto and -Host for an upstream. Incoming values are kept only from a trusted proxy.
 func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
 	in := &ctx.Request.Header
-	var list []byte
+	list := make([]byte, 0, 64) // enough for most lists
 	proto := ac.ForwardedScheme(ctx, cl)
 	if proto == nil {
 		proto = schemeHTTP

@@ -39,7 +39,7 @@ func TestGateway_Allocations(t *testing.T) {
 				t.Fatalf("%q, %v", answer[:n], err)
 			}
 		})
-		const most = 20 // most of them are net/http's, for the answer's header
+		const most = 3 // the exchange, X-Forwarded-For, and fasthttp's for a body
 		if got > most {
 			t.Errorf("%.4s: %v allocations a request, want at most %d", request, got, most)
 		}

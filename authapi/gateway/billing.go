@@ -18,9 +18,9 @@ const maxDrain = 10 * time.Minute
 // billing charges what one answer says that it has cost. A stream states its cost at its end. So the exchange goes on when the
 // client hangs up; otherwise a client that leaves before the last event would never pay.
 type billing struct {
-	x    *exchange
-	resp *http.Response
-	src  io.ReadCloser // the upstream's body
+	x      *exchange
+	status int           // of the answer
+	src    *streamedBody // nil if the answer has no body
 
 	mu    sync.Mutex
 	open  []policy.Bill
@@ -43,26 +43,28 @@ func (x *exchange) clientGone() (awaited bool) {
 	return awaited
 }
 
-// answered settles the bills whose cost is in the header, and puts b between resp and its body for the others.
-func (b *billing) answered(c *edge.Call, resp *http.Response) {
+// answered settles the bills whose cost is in the header, and puts b between the answer and its body for the others.
+func (b *billing) answered(c *edge.Call, a *answer) {
 	defer edge.DecisionOf(c).ShowBills()
+	header := a.header.clone()
+	src, _ := a.body.(*streamedBody)
 	var open []policy.Bill
 	var finders []*price.Finder
 	for _, bill := range b.open {
-		if cost, ok := bill.Finder.Stated(resp.Header); ok {
+		if cost, ok := bill.Finder.Stated(header); ok {
 			bill.Settle(cost)
 		} else {
 			open, finders = append(open, bill), append(finders, bill.Finder)
 		}
 	}
 	b.mu.Lock()
-	b.resp, b.src, b.open, b.body = resp, resp.Body, open, price.NewBody(resp.Header, finders)
+	b.status, b.src, b.open, b.body = a.status, src, open, price.NewBody(header, finders)
 	b.mu.Unlock()
-	if len(open) == 0 || resp.Body == http.NoBody || resp.StatusCode == http.StatusSwitchingProtocols {
+	if len(open) == 0 || src == nil {
 		b.settle(true)
 		return
 	}
-	resp.Body = b
+	a.body = b
 	b.x.gateway.billings.Store(b, nil)
 }
 
@@ -101,13 +103,13 @@ func (b *billing) settle(complete bool) {
 	for _, bill := range open {
 		cost, stated := bill.Finder.Cost(body)
 		stated = stated && body.Structured()
-		if complete {
-			if n, ok := bill.Finder.Stated(b.resp.Trailer); ok {
+		if complete && b.src != nil {
+			if n, ok := bill.Finder.Stated(b.src.trailer.clone()); ok {
 				cost, stated = n, true
 			}
 		}
 		if !stated || !complete {
-			if cost = max(cost, bill.Paid()); b.resp.StatusCode < http.StatusMultipleChoices {
+			if cost = max(cost, bill.Paid()); b.status < http.StatusMultipleChoices {
 				cost = max(cost, bill.Finder.Default())
 				g.unpriced.Add(1)
 			}

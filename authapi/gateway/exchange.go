@@ -59,7 +59,6 @@ func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	if bills := edge.DecisionOf(c).Bills(); bills != nil {
 		x.billing = &billing{x: x, open: bills}
 	}
-	x.watch()
 	return x
 }
 
@@ -116,47 +115,48 @@ func (x *exchange) context() context.Context {
 	return x.ctx
 }
 
-// send sends the request, with retries, and returns the answer or the last attempt's error. If no attempt was made, the error
-// is a *web.Problem or state.ErrOverloaded.
-func (x *exchange) send(out *outgoing) (*http.Response, error) {
+// send sends the request, with retries, and leaves the answer in out. It returns the last attempt's error. If no attempt was
+// made, the error is a *web.Problem or state.ErrOverloaded.
+func (x *exchange) send(out *outgoing) error {
 	p := x.route.pool
 	var tried uint64
 	var last error
 	for attempt := 0; ; attempt++ {
-		u, index, busy := p.pick(x.gateway.clock(), tried)
+		began := x.gateway.clock()
+		u, index, busy := p.pick(began, tried)
 		if u == nil {
 			switch {
 			case last != nil:
-				return nil, last
+				return last
 			case busy:
 				x.gateway.upstreamsBusy.Add(1)
-				return nil, state.ErrOverloaded
+				return state.ErrOverloaded
 			}
-			return nil, errBadGateway()
+			return errBadGateway()
 		}
 		if attempt > 0 {
 			p.retried.Add(1)
 		}
 		x.up = u
-		began := x.gateway.clock()
-		resp, err := x.try(out, u)
+		err := x.try(out, u)
+		now := x.gateway.clock()
 		what := x.outcomeOf(err)
 		stale := err != nil && x.reused && what == outcomeFailed
-		if p.note(u, what, stale, x.gateway.clock()) {
+		if p.note(u, what, stale, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
 			if x.body != nil {
 				x.body.answered()
 			}
-			x.gateway.timed(u.took, began)
-			return resp, nil
+			u.took.Observe(0, now.Sub(began))
+			return nil
 		}
 		x.up = nil
 		p.leave(u)
 		last = err
 		if attempt >= p.retries || !x.repeatable(out, what) {
-			return nil, err
+			return err
 		}
 		if !stale {
 			tried |= 1 << index
@@ -165,21 +165,21 @@ func (x *exchange) send(out *outgoing) (*http.Response, error) {
 }
 
 // try is one attempt.
-func (x *exchange) try(out *outgoing, u *upstream) (*http.Response, error) {
+func (x *exchange) try(out *outgoing, u *upstream) error {
 	x.sent = false
 	endSpan := x.traceAttempt(out, u)
 	out.encode(u)
-	a := x.roundTrip(out, u)
-	for stale := 0; stale < maxStale && a.silent && x.reused && x.mayResend(out, a.err); stale++ {
-		a = x.roundTrip(out, u)
+	r := x.roundTrip(out, u)
+	for stale := 0; stale < maxStale && r.silent && x.reused && x.mayResend(out, r.err); stale++ {
+		r = x.roundTrip(out, u)
 	}
-	if a.err != nil {
+	if r.err != nil {
 		if cause := x.cancelled(); cause != nil {
-			a.err = cause // it says more than that a connection was closed
+			r.err = cause // it says more than that a connection was closed
 		}
 	}
-	endSpan(a.resp, a.err)
-	return a.resp, a.err
+	endSpan(out.answer.status, r.err)
+	return r.err
 }
 
 // mayResend reports whether a request may go to another connection within the same attempt, after a reused one ended with err.
@@ -189,10 +189,10 @@ func (x *exchange) mayResend(out *outgoing, err error) bool {
 }
 
 // roundTrip sends out.message and the body on one connection, and waits for the answer's header.
-func (x *exchange) roundTrip(out *outgoing, u *upstream) answer {
+func (x *exchange) roundTrip(out *outgoing, u *upstream) result {
 	c, err := x.connect(out, u)
 	if err != nil {
-		return answer{err: err}
+		return result{err: err}
 	}
 	x.mu.Lock()
 	x.peer = c
@@ -227,6 +227,7 @@ func (x *exchange) connect(out *outgoing, u *upstream) (*upstreamConn, error) {
 			return c, nil
 		}
 	}
+	x.watch()
 	c, err := u.conns.dial(x.context())
 	if err != nil {
 		return nil, err
@@ -246,10 +247,11 @@ func (x *exchange) answerDue() time.Time {
 
 // outcomeOf classifies an attempt that ended with err.
 func (x *exchange) outcomeOf(err error) outcome {
+	if err == nil {
+		return outcomeAnswered
+	}
 	var netErr net.Error
 	switch {
-	case err == nil:
-		return outcomeAnswered
 	case errors.Is(err, errClientGone), x.body != nil && x.body.failure() != nil:
 		return outcomeAbandoned
 	case errors.Is(err, errStalled), errors.As(err, &netErr) && netErr.Timeout():
@@ -273,9 +275,9 @@ func (x *exchange) repeatable(out *outgoing, what outcome) bool {
 }
 
 // traceAttempt starts the span of an attempt and adds it to the request's headers. The returned function ends the span.
-func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response, error) {
+func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(status int, err error) {
 	if x.traced == nil {
-		return func(*http.Response, error) {}
+		return func(int, error) {}
 	}
 	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.Name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
 		attribute.String("http.request.method", edge.MethodName(out.method)), attribute.String("sluice.route", x.route.Name),
@@ -283,12 +285,12 @@ func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response,
 	))
 	out.changing.Del("Tracestate") // of a trace that may be another one
 	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(out.changing))
-	return func(resp *http.Response, err error) {
+	return func(status int, err error) {
 		if err != nil {
 			span.SetStatus(codes.Error, "no answer") // the error may hold addresses
 		} else {
-			span.SetAttributes(attribute.Int("http.response.status_code", resp.StatusCode))
-			if resp.StatusCode >= http.StatusInternalServerError {
+			span.SetAttributes(attribute.Int("http.response.status_code", status))
+			if status >= http.StatusInternalServerError {
 				span.SetStatus(codes.Error, "")
 			}
 		}

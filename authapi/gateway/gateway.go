@@ -13,11 +13,13 @@
 // # Connections
 //
 // The gateway keeps its own connections to upstreams. The handler writes the request, and one goroutine for each connection
-// reads the answer with net/http's strict parser. A short request takes one write, and so does a short answer. A long body is
-// sent by another goroutine, so an upstream that refuses an upload does not look broken.
+// reads the answer. A short request takes one write, and so does a short answer. Neither starts a goroutine or a timer. A long
+// body is sent by another goroutine, so an upstream that refuses an upload does not look broken.
 //
 // net/http's Transport needs more hand-overs between goroutines and about 100 allocations for each request. fasthttp's client
-// cannot read an answer while it sends the body, and does not notice that an idle connection was closed.
+// cannot read an answer while it sends the body, and does not notice that an idle connection was closed. The gateway also
+// reads an answer's header itself: net/http's parser allocates for each line, and fasthttp's refuses answers that net/http
+// accepts, such as those whose lines end with a bare LF.
 //
 // # Health
 //

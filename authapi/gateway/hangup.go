@@ -10,15 +10,15 @@ import (
 const hangupEvery = 250 * time.Millisecond
 
 // watch makes the exchange notice a client that closes its connection while nothing is read from it or written to it: while an
-// upstream is asked, and between the pieces of its answer. fasthttp does not notice that. An exchange that ends within
-// hangupEvery never looks at the connection.
+// upstream is asked, and between the pieces of its answer. fasthttp does not notice that. Only an exchange that may take long
+// calls watch, so a quick one needs no timer and no system call. Later calls do nothing.
 //
 // A client that closes only its sending side counts as gone, as it does for most servers, because the two look the same.
 func (x *exchange) watch() {
-	if hangupNoticed && conn.TCPOf(x.conn) != nil {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		x.watching = time.AfterFunc(hangupEvery, x.checkClient)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.watching == nil && hangupNoticed && conn.TCPOf(x.conn) != nil {
+		x.watching = time.AfterFunc(hangupEvery-connTick, x.checkClient) // up to one tick has passed already
 	}
 }
 

@@ -2,8 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"net/http"
-	"strings"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
@@ -11,28 +9,25 @@ import (
 
 const eventStream = "text/event-stream"
 
-func isEventStream(h http.Header) bool {
-	kind := h.Get("Content-Type")
-	return len(kind) >= len(eventStream) && strings.EqualFold(kind[:len(eventStream)], eventStream)
+func isEventStream(h *fields) bool {
+	kind := h.get("Content-Type")
+	return len(kind) >= len(eventStream) && web.EqualFold(kind[:len(eventStream)], eventStream)
 }
 
 // copyAnswerHeader copies the answer's headers, except hop-by-hop headers and those that this node sets. It rewrites upstream
 // URLs for the client.
-func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
+func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	h := &c.HTTP.Response.Header
-	named := []byte(strings.Join(resp.Header["Connection"], ","))
-	for key, values := range resp.Header {
-		name := []byte(key)
+	named := a.header.get("Connection")
+	for name, value := range a.header.all() {
 		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.HasNamePrefix(name, "access-control-") {
 			continue
 		}
-		for _, value := range values {
-			if key != web.HeaderAccelRedirect || value != web.RetryLocation {
-				h.Add(key, x.readdress(key, value))
-			}
+		if string(name) != web.HeaderAccelRedirect || string(value) != web.RetryLocation {
+			h.AddBytesKV(name, x.readdress(name, value))
 		}
 	}
-	if resp.ProtoAtLeast(1, 1) {
+	if a.http11 {
 		h.Add("Via", viaHTTP11)
 	} else {
 		h.Add("Via", viaHTTP10)
@@ -44,22 +39,6 @@ const (
 	viaHTTP11 = "1.1 sluice"
 	viaHTTP10 = "1.0 sluice"
 )
-
-// plainHeader reports whether all names are valid tokens and no value has a control character, which a client might take for
-// the end of a line.
-func plainHeader(h http.Header) bool {
-	for name, values := range h {
-		if !plainName([]byte(name)) {
-			return false
-		}
-		for _, value := range values {
-			if !plainValue([]byte(value)) {
-				return false
-			}
-		}
-	}
-	return true
-}
 
 // plainName reports whether b is a token, as methods and the names of headers must be.
 func plainName(b []byte) bool {
@@ -99,11 +78,11 @@ func connectionList(lines [][]byte) []byte {
 	return bytes.Join(lines, []byte{','})
 }
 
-// listed reports whether a list with commas has the entry name, in any case.
+// listed reports whether a list with commas has the entry name, in any case of ASCII letters.
 func listed(list, name []byte) bool {
 	for len(list) > 0 {
 		var entry []byte
-		if entry, list = web.NextEntry(list); bytes.EqualFold(entry, name) {
+		if entry, list = web.NextEntry(list); len(entry) == len(name) && bytes.EqualFold(entry, name) {
 			return true
 		}
 	}

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,8 +20,8 @@ type outgoing struct {
 	host   []byte // empty: the upstream's own
 	path   []byte // as sent, without the upstream's own
 	query  []byte
-	own    []field // the headers that this node sets
-	lines  []byte  // all header lines, except Host, the framing and those in changing
+	own    fields // the headers that this node sets
+	lines  []byte // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
 	changing http.Header
 	length   int64  // of the body: -1 if it comes in chunks
@@ -33,48 +32,24 @@ type outgoing struct {
 	message []byte // what the current attempt writes
 
 	// The connection's goroutine sends one value to answered for each request that begins on it. It uses outgoing until then.
-	answered   chan answer
-	answerBody []byte // the body of an answer that has arrived at once
+	answered chan result
+	answer   answer
 }
 
-// field is one header.
-type field struct{ name, value []byte }
-
-var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan answer, 1)} }}
+var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan result, 1)} }}
 
 // release keeps the buffers for another request.
 func (out *outgoing) release() {
 	*out = outgoing{
-		own: out.own[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
-		answered: out.answered, answerBody: out.answerBody[:0],
+		own: out.own.emptied(), lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
+		answered: out.answered, answer: answer{header: out.answer.header.emptied(), arrived: out.answer.arrived[:0]},
 	}
 	outgoings.Put(out)
 }
 
-// SetCanonical implements web.HeaderSetter.
-func (out *outgoing) SetCanonical(name, value []byte) {
-	i := out.ownIndex(name)
-	if i < 0 {
-		i = len(out.own)
-		out.own = slices.Grow(out.own, 1)[:i+1]
-		out.own[i].name = append(out.own[i].name[:0], name...)
-	}
-	out.own[i].value = append(out.own[i].value[:0], value...)
-}
-
-// ownIndex returns the position of a header in out.own, or -1.
-func (out *outgoing) ownIndex(name []byte) int {
-	for i := range out.own {
-		if bytes.Equal(out.own[i].name, name) {
-			return i
-		}
-	}
-	return -1
-}
-
 // scheme returns the scheme that upstreams are told the client uses.
 func (out *outgoing) scheme() string {
-	if i := out.ownIndex([]byte("X-Forwarded-Proto")); i >= 0 && string(out.own[i].value) == "https" {
+	if string(out.own.get("X-Forwarded-Proto")) == "https" {
 		return "https"
 	}
 	return "http"
@@ -94,10 +69,10 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if out.billed = edge.DecisionOf(c).Bills() != nil; out.billed || c.Traced() != nil {
 		out.changing = http.Header{}
 	}
-	g.edge.Introduce(c, out)
+	g.edge.Introduce(c, &out.own)
 	named := connectionList(in.Header.PeekAll("Connection"))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) || out.ownIndex(key) >= 0 {
+		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) || out.own.index(key) >= 0 {
 			continue
 		}
 		if !plainName(key) || !plainValue(value) {
@@ -120,13 +95,13 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 		}
 		out.lines = appendLine(out.lines, key, value)
 	}
-	for _, f := range out.own {
-		if !plainValue(f.value) {
-			g.log.Warn("request not sent", "route", r.Name, "error", "the header "+string(f.name)+" has a control character", c.LogIDs())
+	for name, value := range out.own.all() {
+		if !plainValue(value) {
+			g.log.Warn("request not sent", "route", r.Name, "error", "the header "+string(name)+" has a control character", c.LogIDs())
 			return errBadGateway()
 		}
-		if !hopHeader(f.name, nil) {
-			out.lines = appendLine(out.lines, f.name, f.value)
+		if !hopHeader(name, nil) {
+			out.lines = appendLine(out.lines, name, value)
 		}
 	}
 	via := viaHTTP11

@@ -72,15 +72,15 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 			bill.Finder.Prepare(out.changing)
 		}
 	}
-	resp, err := x.send(out)
-	if err != nil {
+	if err := x.send(out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
+	a := &out.answer
 	if x.billing != nil {
-		x.billing.answered(c, resp)
+		x.billing.answered(c, a)
 	}
-	if resp.StatusCode == http.StatusSwitchingProtocols {
-		if err := g.switchProtocols(c, x, t, resp); err != nil {
+	if a.status == http.StatusSwitchingProtocols {
+		if err := g.switchProtocols(c, x, t, a); err != nil {
 			return err
 		}
 		kept = true
@@ -89,7 +89,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if t != nil {
 		t.unneeded()
 	}
-	kept, err = g.copyResponse(c, x, resp, out.answerBody)
+	kept, err = g.copyResponse(c, x, a)
 	return err
 }
 
@@ -127,20 +127,14 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 // if it is too long. With a higher limit, the answer is streamed and cut off.
 const holdBack = 64 << 10
 
-// copyResponse passes the upstream's answer to the client. arrived is the body if resp.Body is http.NoBody. kept reports whether
-// the exchange stays open for the body.
-func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response, arrived []byte) (kept bool, err error) {
+// copyResponse passes the upstream's answer to the client. kept reports whether the exchange stays open for the body. If not,
+// the end of the exchange closes a connection whose answer is unread.
+func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool, err error) {
 	out := &c.HTTP.Response
-	length := resp.ContentLength
+	length := a.length
 	most := x.route.Settings.MaxAnswerBytes
 	head := c.HTTP.IsHead()
-	switch {
-	case !plainHeader(resp.Header):
-		resp.Body.Close()
-		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.LogIDs())
-		return false, errBadGateway()
-	case most > 0 && length > most && !head:
-		resp.Body.Close()
+	if most > 0 && length > most && !head {
 		x.broke(errAnswerTooLarge)
 		return false, errLargeAnswer()
 	}
@@ -148,12 +142,11 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response, a
 		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
 	}
 	var held []byte
-	hold := !head && length < 0 && most > 0 && most <= holdBack && !isEventStream(resp.Header)
+	hold := !head && length < 0 && most > 0 && most <= holdBack && !isEventStream(&a.header)
 	if hold {
-		d := x.newDownload(nil, resp.Body)
+		d := x.newDownload(nil, a.body)
 		held, err = io.ReadAll(d)
 		d.stall.Stop()
-		resp.Body.Close()
 		switch {
 		case errors.Is(err, errAnswerTooLarge):
 			return false, errLargeAnswer()
@@ -162,8 +155,8 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response, a
 		}
 	}
 	c.SetProxied()
-	out.SetStatusCode(resp.StatusCode)
-	copyAnswerHeader(c, x, resp)
+	out.SetStatusCode(a.status)
+	copyAnswerHeader(c, x, a)
 	switch {
 	case hold:
 		out.SetBodyRaw(held)
@@ -171,19 +164,18 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response, a
 		// A HEAD's answer says how long GET's body would be.
 		out.SkipBody = true
 		out.Header.SetContentLength(int(max(length, -1)))
-	case length == 0 || resp.Body == http.NoBody:
-		out.SetBody(arrived)
+	case a.body == nil:
+		out.SetBody(a.arrived)
 	case length < 0 && !c.HTTP.Request.Header.IsHTTP11():
 		// HTTP/1.0 has no chunks, which fasthttp would send. So the end of the connection marks the end of the body.
 		out.Header.SetContentLength(-2)
-		untilClose(c, x, resp.Body)
+		untilClose(c, x, a.body)
 		return true, nil
 	default:
 		out.ImmediateHeaderFlush = length < 0 // what comes in pieces may begin long after its header
-		out.SetBodyStream(x.newDownload(c.HTTP, resp.Body), int(max(length, -1)))
+		out.SetBodyStream(x.newDownload(c.HTTP, a.body), int(max(length, -1)))
 		return true, nil
 	}
-	resp.Body.Close()
 	return false, nil
 }
 

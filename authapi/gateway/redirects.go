@@ -6,9 +6,6 @@ import "strings"
 // clients have to request. A URL that is only a path stays unchanged, because applications that know their public path write it
 // correctly.
 
-// clientAddress returns the client's path for a URL that leads to one of the route's upstreams. It returns other URLs
-// unchanged.
-
 // clientAddress returns an address of an answer's header as the client has to write it: a path if it leads to an upstream of
 // the route. Other addresses are returned as they are.
 func (x *exchange) clientAddress(address string) string {
@@ -107,12 +104,12 @@ func (x *exchange) clientRefresh(text string) string {
 }
 
 // readdress returns the value of an answer's header with its URL rewritten for the client.
-func (x *exchange) readdress(key, value string) string {
-	switch key {
+func (x *exchange) readdress(name, value []byte) []byte {
+	switch string(name) {
 	case "Location", "Content-Location":
-		return x.clientAddress(value)
+		return []byte(x.clientAddress(string(value)))
 	case "Refresh":
-		return x.clientRefresh(value)
+		return []byte(x.clientRefresh(string(value)))
 	}
 	return value
 }

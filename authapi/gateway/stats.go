@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"slices"
-	"time"
 
 	"sluice/authapi/histogram"
 	"sluice/authapi/queue"
@@ -99,9 +98,6 @@ func (g *Gateway) UpstreamDurations() []UpstreamDurations {
 	}
 	return out
 }
-
-// timed records the time since began in h.
-func (g *Gateway) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, g.clock().Sub(began)) }
 
 // Queues returns how many requests are at upstreams and how many WebSockets are open, over all routes.
 func (g *Gateway) Queues() (requests, webSockets queue.Count) {

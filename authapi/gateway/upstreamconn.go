@@ -7,20 +7,20 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"net/http/httputil"
 	"os"
 	"sync"
 	"time"
-
-	"golang.org/x/net/http/httpguts"
 )
 
 const (
-	// maxAnswerHeader bounds the header of an upstream's answer, together with the 1xx answers before it, in bytes.
+	// maxAnswerHeader bounds the header of an upstream's answer, together with the 1xx answers before it, in bytes. It is
+	// also the size of a connection's read buffer.
 	maxAnswerHeader = 16 << 10
-	// answerBuffer is the size of a connection's read buffer, in bytes.
-	answerBuffer = 8 << 10
 	// upstreamIdle is shorter than the idle time of common servers (5 s in Node.js), so that they rarely close first.
 	upstreamIdle = 4 * time.Second
+	// connTick is how often a connection that waits for an answer or a request wakes up.
+	connTick = hangupEvery / 2
 )
 
 var errAnswerHeader = errors.New("the answer's header is longer than 16 KiB")
@@ -29,6 +29,8 @@ var errAnswerHeader = errors.New("the answer's header is longer than 16 KiB")
 //
 // The request's handler writes. The connection's goroutine, readAnswers, reads, even while the connection is idle. So a
 // connection that the upstream closes leaves the pool at once, and bytes that nobody asked for never become the next answer.
+//
+// A quick request sets no timer. It only notes its deadline, and the connection looks at that on each tick.
 type upstreamConn struct {
 	pool *connPool
 	tcp  net.Conn
@@ -36,24 +38,24 @@ type upstreamConn struct {
 	in   *bufio.Reader
 	left int64 // how many more bytes in may read from conn
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu
 	user    *exchange  // nil while the connection is idle
 	waiting *outgoing  // the request whose answer has not begun, or nil
 	busy    int        // how many of the request and the answer are not complete
-	due     time.Time  // the read deadline; zero for none
+	due     time.Time  // when reads fail; zero for never
+	armed   time.Time  // the read deadline of conn: the next tick, or due if that is earlier; zero while a body is read
 	closed  bool
 }
 
-// answer is what readAnswers passes to the handler.
-type answer struct {
-	resp   *http.Response
+// result tells the handler whether its answer has come.
+type result struct {
 	err    error
 	silent bool // err came before the first byte
 }
 
 func newUpstreamConn(pool *connPool, tcp, conn net.Conn) *upstreamConn {
 	c := &upstreamConn{pool: pool, tcp: tcp, conn: conn}
-	c.in = bufio.NewReaderSize(c, answerBuffer)
+	c.in = bufio.NewReaderSize(c, maxAnswerHeader)
 	return c
 }
 
@@ -62,9 +64,38 @@ func (c *upstreamConn) Read(p []byte) (int, error) {
 	if c.left <= 0 {
 		return 0, errAnswerHeader
 	}
-	n, err := c.conn.Read(p[:min(int64(len(p)), c.left)])
-	c.left -= int64(n)
-	return n, err
+	for {
+		n, err := c.conn.Read(p[:min(int64(len(p)), c.left)])
+		c.left -= int64(n)
+		if !errors.Is(err, os.ErrDeadlineExceeded) || !c.tick() {
+			return n, err
+		}
+		if n > 0 {
+			return n, nil
+		}
+	}
+}
+
+// tick handles a read deadline that has passed, and reports whether reading goes on.
+func (c *upstreamConn) tick() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.due.IsZero() && !time.Now().Before(c.due) {
+		c.closeLocked() // now, so that no request takes an idle connection and gets its timeout
+		return false
+	}
+	if c.waiting != nil {
+		c.user.watch()
+	}
+	c.armLocked()
+	return true
+}
+
+func (c *upstreamConn) armLocked() {
+	if c.armed = time.Now().Add(connTick); !c.due.IsZero() && c.due.Before(c.armed) {
+		c.armed = c.due
+	}
+	c.conn.SetReadDeadline(c.armed)
 }
 
 // begin reserves the connection for a request. It returns false if the connection is closed. Otherwise out.answered gets exactly
@@ -81,8 +112,9 @@ func (c *upstreamConn) begin(x *exchange, out *outgoing, due time.Time) bool {
 }
 
 func (c *upstreamConn) setDeadlineLocked(due time.Time) {
-	c.due = due
-	c.conn.SetDeadline(due)
+	if c.due = due; c.armed.IsZero() || !due.IsZero() && due.Before(c.armed) {
+		c.armLocked()
+	}
 }
 
 // expectAnswer sets the deadline for the answer's header, unless the header has come already.
@@ -137,97 +169,86 @@ func (c *upstreamConn) closeLocked() {
 // readAnswers reads answers and passes each to the handler that waits for it. It returns when the connection is closed, or when
 // the handler has to read a body itself. The end of that body starts readAnswers again.
 func (c *upstreamConn) readAnswers() {
-	for more := true; more; {
-		out, err := c.awaitAnswer()
+	for {
+		c.left = maxAnswerHeader
+		_, err := c.in.Peek(1)
+		out := c.request()
 		if out == nil {
 			return
 		}
-		a := answer{err: err, silent: err != nil}
+		silent := err != nil
 		if err == nil {
-			a.resp, a.err = c.readHeader(out)
+			err = c.readHeader(out)
 		}
-		if more = false; a.err == nil {
-			more = c.takeBody(out, a.resp)
-		} else {
+		if err != nil {
 			c.close()
+			out.answered <- result{err, silent}
+			return
 		}
-		out.answered <- a
+		more := c.takeBody(out)
+		out.answered <- result{}
+		if !more {
+			return
+		}
 	}
 }
 
-// awaitAnswer waits for a byte or an error, and returns the request that waits for it. If no request waits, it closes the
-// connection and returns nil.
-func (c *upstreamConn) awaitAnswer() (*outgoing, error) {
-	c.left = maxAnswerHeader
-	for {
-		_, err := c.in.Peek(1)
-		c.mu.Lock()
-		// A request may have taken the connection just as its idle time ended.
-		if errors.Is(err, os.ErrDeadlineExceeded) && (c.due.IsZero() || time.Now().Before(c.due)) {
-			c.mu.Unlock()
-			continue
-		}
-		out := c.waiting
-		if out == nil {
-			c.closeLocked()
-		}
-		c.mu.Unlock()
-		return out, err
+// request returns the request that waits for an answer. If none waits, it closes the connection and returns nil.
+func (c *upstreamConn) request() *outgoing {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.waiting == nil {
+		c.closeLocked()
 	}
+	return c.waiting
 }
-
-// headRequest tells http.ReadResponse that the answer has no body.
-var headRequest = &http.Request{Method: http.MethodHead}
 
 // readHeader reads the header of the final answer. It drops 1xx answers other than 101.
-func (c *upstreamConn) readHeader(out *outgoing) (*http.Response, error) {
-	var req *http.Request
-	if string(out.method) == http.MethodHead {
-		req = headRequest
-	}
-	for {
-		resp, err := http.ReadResponse(c.in, req)
-		if err != nil || resp.StatusCode/100 != 1 || resp.StatusCode == http.StatusSwitchingProtocols {
-			return resp, err
+func (c *upstreamConn) readHeader(out *outgoing) error {
+	for a := &out.answer; ; {
+		err := a.readHeader(c.in, string(out.method) == http.MethodHead)
+		if err != nil || a.status >= http.StatusOK || a.status == http.StatusSwitchingProtocols {
+			return err
 		}
 	}
 }
 
-// takeBody moves a body that has arrived with its header to out.answerBody, and leaves http.NoBody in resp. For any other body,
-// it makes resp.Body read from the connection. It reports whether readAnswers goes on.
-func (c *upstreamConn) takeBody(out *outgoing, resp *http.Response) (more bool) {
-	switched := resp.StatusCode == http.StatusSwitchingProtocols && resp.Header.Get("Upgrade") != "" &&
-		httpguts.HeaderValuesContainsToken(resp.Header["Connection"], "upgrade")
-	if n := resp.ContentLength; resp.Body != http.NoBody && 0 < n && n <= int64(c.in.Buffered()) && !out.billed {
-		body, _ := c.in.Peek(int(n)) // the bytes are buffered, so neither call fails
-		out.answerBody = append(out.answerBody[:0], body...)
-		_, _ = c.in.Discard(int(n))
-		resp.Body = http.NoBody
-	}
-	whole := resp.Body == http.NoBody && !switched
+// takeBody copies a body that has arrived with its header. For any other body, it gives the answer a reader. It reports whether
+// readAnswers goes on.
+func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
+	a := &out.answer
+	switched := a.status == http.StatusSwitchingProtocols
+	whole := !switched && (!a.hasBody || 0 < a.length && a.length <= int64(c.in.Buffered()) && !out.billed)
 	c.mu.Lock()
 	c.waiting = nil
 	if !whole {
-		c.due = time.Time{} // bodies and tunnels have their own timers
-		c.conn.SetReadDeadline(c.due)
+		c.user.watch()
+		c.due, c.armed = time.Time{}, time.Time{} // bodies and tunnels have their own timers
+		c.conn.SetReadDeadline(c.armed)
 	}
 	c.mu.Unlock()
 	c.left = math.MaxInt64
 	switch {
 	case whole:
-		return c.answerEnded(resp)
+		if a.hasBody {
+			body, _ := c.in.Peek(int(a.length)) // the bytes are buffered, so neither call fails
+			a.arrived = append(a.arrived, body...)
+			_, _ = c.in.Discard(len(body))
+		}
+		return c.answerEnded(a.last)
 	case switched:
-		c.conn.SetWriteDeadline(time.Time{})
-		resp.Body = switchedConn{c}
+		a.body = switchedConn{c}
+	case a.chunked:
+		a.body = &streamedBody{c: c, last: a.last, left: -1, chunks: httputil.NewChunkedReader(c.in)}
 	default:
-		resp.Body = &streamedBody{c: c, resp: resp, src: resp.Body}
+		a.body = &streamedBody{c: c, last: a.last, left: a.length}
 	}
 	return false
 }
 
-// answerEnded reports whether another answer may follow resp. If not, it closes the connection.
-func (c *upstreamConn) answerEnded(resp *http.Response) bool {
-	if resp.Close || resp.StatusCode < http.StatusOK || c.in.Buffered() > 0 {
+// answerEnded reports whether another answer may follow. If not, it closes the connection.
+func (c *upstreamConn) answerEnded(last bool) bool {
+	if last || c.in.Buffered() > 0 {
 		c.close()
 		return false
 	}
@@ -237,9 +258,11 @@ func (c *upstreamConn) answerEnded(resp *http.Response) bool {
 
 // streamedBody is the body of an answer, read from the connection.
 type streamedBody struct {
-	c    *upstreamConn // nil after the end
-	resp *http.Response
-	src  io.Reader // never closed, because its Close would read the rest
+	c       *upstreamConn // nil after the end
+	last    bool          // as answer.last
+	left    int64         // bytes still to read; -1 if that is unknown
+	chunks  io.Reader     // nil unless the body is chunked
+	trailer fields        // complete after the end
 }
 
 // Read implements io.Reader. At the end of the body, the connection becomes free for another request.
@@ -247,12 +270,36 @@ func (b *streamedBody) Read(p []byte) (int, error) {
 	if b.c == nil {
 		return 0, io.EOF
 	}
-	n, err := b.src.Read(p)
+	n, err := b.read(p)
 	if err == io.EOF {
-		if b.c.answerEnded(b.resp) {
+		if b.c.answerEnded(b.last) {
 			go b.c.readAnswers()
 		}
 		b.c = nil
+	}
+	return n, err
+}
+
+// read returns io.EOF only at the proper end of the body.
+func (b *streamedBody) read(p []byte) (n int, err error) {
+	switch {
+	case b.chunks != nil:
+		if n, err = b.chunks.Read(p); err == io.EOF {
+			b.c.left = maxAnswerHeader
+			if err := b.trailer.read(b.c.in); err != nil {
+				return n, err
+			}
+		}
+		return n, err
+	case b.left < 0:
+		return b.c.in.Read(p)
+	}
+	n, err = b.c.in.Read(p[:min(int64(len(p)), b.left)])
+	switch b.left -= int64(n); {
+	case b.left == 0:
+		err = io.EOF
+	case err == io.EOF:
+		err = io.ErrUnexpectedEOF
 	}
 	return n, err
 }

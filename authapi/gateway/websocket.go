@@ -150,24 +150,21 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 }
 
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, resp *http.Response) error {
-	peer, ok := resp.Body.(io.ReadWriteCloser)
-	upgrade := resp.Header["Upgrade"]
+func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answer) error {
+	peer, ok := a.body.(io.ReadWriteCloser)
 	key := string(c.HTTP.Request.Header.Peek("Sec-Websocket-Key"))
-	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
-		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(key) || !plainHeader(resp.Header) {
-		resp.Body.Close()
+	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !listed(a.header.get("Connection"), []byte("upgrade")) ||
+		string(a.header.get("Sec-Websocket-Accept")) != webSocketAccept(key) {
 		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
 	if !t.attach(peer, x.up) {
-		resp.Body.Close()
 		return state.ErrOverloaded // the server shuts down, or the credential ended meanwhile
 	}
 	c.SetProxied()
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusSwitchingProtocols)
-	copyAnswerHeader(c, x, resp)
+	copyAnswerHeader(c, x, a)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
 	if chosen := edge.WithoutCredential(string(h.Peek(edge.HeaderProtocol))); chosen != "" {

@@ -1,0 +1,87 @@
+package gateway
+
+import (
+	"bufio"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// answerHeaders says for each header of an answer whether the gateway accepts it.
+var answerHeaders = map[string]bool{
+	"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nSet-Cookie: a=1\r\nSET-COOKIE:b=2 \r\nX-Empty:\r\n\r\nok": true,
+	"HTTP/1.1 200\nContent-Length: 2\n\nok":                                                 true,
+	"HTTP/1.1  999 Why not\r\nX-A: b\r\n\t c\r\nX-B: \xe4\r\n\r\n":                          true,
+	"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 2\r\n\r\n":                     true,
+	"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nTransfer-Encoding: Chunked\r\n\r\n":            true,
+	"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: a\r\nConnection: b, Close\r\n\r\n": true,
+	"HTTP/1.0 200 OK\r\nContent-Length: 2\r\nConnection: Keep-Alive\r\n\r\n":                true,
+	"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\n":                                          true,
+	"HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n":                                 true,
+	"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n":                                true,
+	"HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n":                         true,
+	"HTTP/1.1 200 OK\r\nContent-Length:\r\n 2\r\n\r\n":                                      true,
+	"HTTP/1.1 103 Early Hints\r\n\r\n":                                                      true,
+
+	"\r\nHTTP/1.1 200 OK\r\n\r\n":                                                         false,
+	"HTTP/1.1 099 OK\r\n\r\n":                                                             false,
+	"HTTP/1.1 +20 OK\r\n\r\n":                                                             false,
+	"HTTP/1.1 200 OK\r\n X-A: b\r\n\r\n":                                                  false,
+	"HTTP/1.1 200 OK\r\nX-A\r\n\r\n":                                                      false,
+	"HTTP/1.1 200 OK\r\n: b\r\n\r\n":                                                      false,
+	"HTTP/1.1 200 OK\r\nX-A: b\r\r\n\r\n":                                                 false,
+	"HTTP/1.1 200 OK\r\nX-A: b\r\n":                                                       false,
+	"HTTP/1.1 200 OK\r\nContent-Length : 2\r\n\r\n":                                       false,
+	"HTTP/1.1 200 OK\r\nContent-Length:\r\n\r\n":                                          false,
+	"HTTP/1.1 200 OK\r\nContent-Length: +2\r\n\r\n":                                       false,
+	"HTTP/1.1 200 OK\r\nContent-Length: 2, 2\r\n\r\n":                                     false,
+	"HTTP/1.1 200 OK\r\nContent-Length: 9223372036854775808\r\n\r\n":                      false,
+	"HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n":                         false,
+	"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n\r\n": false,
+	"HTTP/1.1 200 OK\r\nX-A: \x7f\r\n\r\n":                                                false,
+}
+
+func TestAnswer_ReadHeader(t *testing.T) {
+	t.Parallel()
+	for text, valid := range answerHeaders {
+		var a answer
+		if err := a.readHeader(bufio.NewReader(strings.NewReader(text)), false); (err == nil) != valid {
+			t.Errorf("%q: error %v, want valid %v", text, err, valid)
+		}
+	}
+}
+
+// FuzzAnswer checks that net/http reads each header that the gateway accepts in the same way.
+func FuzzAnswer(f *testing.F) {
+	for text := range answerHeaders {
+		f.Add(text, false)
+		f.Add(text, true)
+	}
+	f.Fuzz(func(t *testing.T, text string, head bool) {
+		ours, theirs := bufio.NewReaderSize(strings.NewReader(text), len(text)), bufio.NewReaderSize(strings.NewReader(text), len(text))
+		var a answer
+		if a.readHeader(ours, head) != nil || a.header.get("Trailer") != nil { // the gateway drops Trailer unread
+			return
+		}
+		req := &http.Request{Method: http.MethodGet}
+		if head {
+			req.Method = http.MethodHead
+		}
+		want, err := http.ReadResponse(theirs, req)
+		if err != nil {
+			t.Fatalf("net/http refuses %q: %v", text, err)
+		}
+		// The gateway may close a connection that net/http would keep, but not the reverse.
+		if a.status != want.StatusCode || a.http11 != want.ProtoAtLeast(1, 1) || a.length != want.ContentLength ||
+			a.hasBody != (want.Body != http.NoBody) || a.chunked != (want.TransferEncoding != nil) ||
+			want.Close && !a.last || ours.Buffered() != theirs.Buffered() {
+			t.Fatalf("%q: got %+v, want %+v", text, a, want)
+		}
+		words := func(values []string) string { return strings.Join(strings.Fields(strings.Join(values, " , ")), " ") }
+		for name, values := range a.header.clone() {
+			if !hopHeader([]byte(name), nil) && words(values) != words(want.Header[name]) {
+				t.Errorf("%q: %s is %q, want %q", text, name, values, want.Header[name])
+			}
+		}
+	})
+}
