@@ -30,8 +30,12 @@ type ClusterConfig struct {
 	Organizations int
 }
 
-// defaultBuckets is the default of limits.max_buckets.
-const defaultBuckets = 1 << 18
+const (
+	// defaultBuckets is the default of limits.max_buckets. One policy may fill a quarter of them.
+	defaultBuckets = 1 << 22
+	// fewKeys is a number of keys that fits the smaller default of earlier releases too.
+	fewKeys = 50_000
+)
 
 // Settings returns the variables that a measured cluster needs. They put the limits out of reach. They also give each of so
 // many keys its own bucket: a node with too few buckets would count the other keys together, which is less work.
@@ -40,7 +44,8 @@ func Settings(keys int) []string {
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000", "SLUICE_LIMITS__API_KEY__LIMIT=1000000000", "SLUICE_LIMITS__USER__LIMIT=1000000000",
 		"SLUICE_AUTH__IMPORTED_KEY_PREFIXES=" + keyPrefix, // early releases accept no other imported keys
 	}
-	if buckets := keys + keys/4; buckets > defaultBuckets {
+	if keys > fewKeys {
+		buckets := max(4*keys+keys/6, defaultBuckets)
 		settings = append(settings, "SLUICE_LIMITS__MAX_BUCKETS="+strconv.Itoa(buckets))
 	}
 	return settings
