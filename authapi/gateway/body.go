@@ -83,7 +83,7 @@ func copyBody(to io.Writer, body io.Reader, length int64) (readErr, writeErr err
 	piece := make([]byte, uploadBuffer)
 	for sent := int64(0); ; {
 		n, err := body.Read(piece)
-		ended := err == io.EOF
+		ended := errors.Is(err, io.EOF)
 		sent += int64(n)
 		switch {
 		case err != nil && !ended:

@@ -9,7 +9,7 @@ import (
 const hangupNoticed = true
 
 // hungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
-// request do not hide the close.
+// request do not hide the close. Package net has no way to ask for that.
 func hungUp(tcp *net.TCPConn) bool {
 	raw, err := tcp.SyscallConn()
 	if err != nil {

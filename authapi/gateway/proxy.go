@@ -40,6 +40,7 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 	return err
 }
 
+// pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if err := g.prepare(out, c, r); err != nil {
 		return err

@@ -271,7 +271,7 @@ func (b *streamedBody) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n, err := b.read(p)
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		if b.c.answerEnded(b.last) {
 			go b.c.readAnswers()
 		}
@@ -284,7 +284,7 @@ func (b *streamedBody) Read(p []byte) (int, error) {
 func (b *streamedBody) read(p []byte) (n int, err error) {
 	switch {
 	case b.chunks != nil:
-		if n, err = b.chunks.Read(p); err == io.EOF {
+		if n, err = b.chunks.Read(p); errors.Is(err, io.EOF) {
 			b.c.left = maxAnswerHeader
 			if err := b.trailer.read(b.c.in); err != nil {
 				return n, err
@@ -298,7 +298,7 @@ func (b *streamedBody) read(p []byte) (n int, err error) {
 	switch b.left -= int64(n); {
 	case b.left == 0:
 		err = io.EOF
-	case err == io.EOF:
+	case errors.Is(err, io.EOF):
 		err = io.ErrUnexpectedEOF
 	}
 	return n, err
