@@ -144,8 +144,8 @@ func (s *shard) count(j *journal, who *Who, hash uint32, outcome int, seconds in
 	if s.parts == nil {
 		return nil
 	}
-	day, hour, index := uint16(seconds/86400), uint8(seconds/3600%24), &s.parts[len(s.parts)-1].index
-	for at := range index.find(hash) {
+	day, hour, open := uint16(seconds/86400), uint8(seconds/3600%24), &s.parts[len(s.parts)-1].index
+	for at := range open.find(hash) {
 		if e := j.entry(at); e.is(who, day, hour) && e.add(outcome) {
 			return e
 		}
@@ -165,7 +165,7 @@ func (s *shard) count(j *journal, who *Who, hash uint32, outcome int, seconds in
 	j.entry(at).write(s.batch.id, who, day, hour, outcome)
 	s.used += size
 	s.batch.note(1, seconds)
-	index.add(hash, at)
+	open.add(hash, at)
 	return j.entry(at)
 }
 

@@ -47,11 +47,20 @@ func (in *arrivingRows) take() {
 // add takes as many rows as one entry may, and returns by how many bytes the table has grown.
 func (t table) add(b *Batch, in *arrivingRows) (grown int64) {
 	var merged state.UsageWriter
-	for pages := 0; in.more && pages < t.pages; pages++ {
-		group := t.kind.Key(string(in.Name[:t.group]))
-		page := pair{key: append(bytes.Clone(group), 0xff)}
-		if found := b.scan(group, t.kind.Key(string(in.Name)), 1); len(found) > 0 {
-			page = found[0]
+	// A scan costs several times as much as one more page in it. So scans get longer while the rows touch every page.
+	var ahead []pair
+	for pages, length := 0, 1; in.more && pages < t.pages; pages++ {
+		group, key := t.kind.Key(string(in.Name[:t.group])), t.kind.Key(string(in.Name))
+		for len(ahead) > 0 && bytes.Compare(ahead[0].key, key) < 0 {
+			ahead, length = ahead[1:], 1
+		}
+		if len(ahead) == 0 {
+			ahead = b.scan(group, key, min(length, t.pages-pages))
+			length = min(4*length, 16)
+		}
+		page := pair{key: append(group, 0xff)}
+		if len(ahead) > 0 {
+			page, ahead = ahead[0], ahead[1:]
 		}
 		merged.Rows, merged.Last = merged.Rows[:0], merged.Last[:0]
 		in.merge(&merged, page)
