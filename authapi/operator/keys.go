@@ -35,35 +35,37 @@ func errNoSuchKey() *web.Problem {
 }
 
 func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
-	usage, err := s.cfg.KeyUsage(k.ID)
+	shown, err := s.operatorKeys([]*state.APIKey{k})
 	if err != nil {
 		return Key{}, err
 	}
-	return s.showKey(k, &usage[0])
+	return shown[0], nil
 }
 
-// operatorKeys is operatorKey for a page. It asks the other nodes only once.
-func (s *Service) operatorKeys(keys Page[*state.APIKey]) (Page[Key], error) {
-	ids := make([]string, len(keys.Data))
-	for i, k := range keys.Data {
+// operatorKeys returns keys as operators see them. It asks the other nodes only once for their uses.
+func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
+	ids := make([]string, len(keys))
+	for i, k := range keys {
 		ids[i] = k.ID
 	}
 	usage, err := s.cfg.KeyUsage(ids...)
-	page := Page[Key]{Data: make([]Key, len(ids)), NextCursor: keys.NextCursor}
-	for i := 0; i < len(ids) && err == nil; i++ {
-		page.Data[i], err = s.showKey(keys.Data[i], &usage[i])
-	}
-	return page, err
-}
-
-func (s *Service) showKey(k *state.APIKey, usage *state.KeyUsage) (Key, error) {
-	org, err := s.state.Organization(k.OrganizationID)
 	if err != nil {
-		return Key{}, err
+		return nil, err
 	}
-	above, err := s.abovePlan(k)
-	body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), usage, s.clock())
-	return Key{*body, web.TimeOrNull(k.RevokedAt), above}, err
+	shown := make([]Key, len(keys))
+	for i, k := range keys {
+		org, err := s.state.Organization(k.OrganizationID)
+		if err != nil {
+			return nil, err
+		}
+		above, err := s.abovePlan(k)
+		if err != nil {
+			return nil, err
+		}
+		body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), &usage[i], s.clock())
+		shown[i] = Key{*body, web.TimeOrNull(k.RevokedAt), above}
+	}
+	return shown, nil
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, the
@@ -108,7 +110,8 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	if err != nil {
 		return Page[Key]{}, err
 	}
-	return s.operatorKeys(found)
+	shown, err := s.operatorKeys(found.Data)
+	return Page[Key]{Data: shown, NextCursor: found.NextCursor}, err
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
