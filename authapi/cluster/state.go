@@ -61,7 +61,8 @@ type State interface {
 	// AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization
 	// afterOrganization.
 	AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error)
-	// KeyUsage returns the recorded uses of keys, in the order of the ids; zero for a key that was never used.
+	// KeyUsage returns the recorded uses of keys, in the order of the ids; zero for a key that was never used. It lacks
+	// the uses that nodes have not sent yet.
 	KeyUsage(ids ...string) ([]state.KeyUsage, error)
 	Session(id string) (*state.Session, error)
 	// Identity returns the identity that has this subject at the provider.
