@@ -51,7 +51,7 @@ func (r *KeysRow) revoked() string {
 	if r.Revoke == none {
 		return none
 	}
-	return fmt.Sprintf("%d %s/s", r.Revocations, r.Revoke)
+	return fmt.Sprintf("%s at %d/s", r.Revoke, r.Revocations)
 }
 
 // name describes the row without its size.

@@ -85,7 +85,7 @@ func TestKeysReport_ShowsEveryRow(t *testing.T) {
 	if err := errors.Join(r.WriteText(&text), r.WriteHTML(&page)); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"300,000", "20 sessions/s", "41.5", "7.25", "321", "1.75 (1.50–2.00)"} {
+	for _, want := range []string{"300,000", "sessions at 20/s", "41.5", "7.25", "321", "1.75 (1.50–2.00)"} {
 		if !strings.Contains(text.String(), want) || !strings.Contains(page.String(), want) {
 			t.Errorf("the text or the page lacks %q; the text:\n%s", want, text.String())
 		}
