@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -81,5 +82,30 @@ func TestRepeat_CatchesUpAfterSlowWork(t *testing.T) {
 		if want := []int64{2000, 4000, 8100, 10_000, 12_100, 14_000}; !slices.Equal(began, want) {
 			t.Errorf("work began after %v ms, want %v", began, want)
 		}
+	})
+}
+
+// The limiter reserves more disk space for the records file before the file runs out of it.
+func TestLimiter_GrowsRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open(Config{NodeID: "a", Dir: t.TempDir(), MaxBuckets: 1 << 20})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		l.SetState(State{HorizonMillis: 1 << 50, Rosters: []Roster{{Index: 1, Nodes: []string{"a"}}}})
+		const cost = 0x01_01_01_01 // Each byte of a count takes a slot, so few buckets fill the file.
+		for i := 0; !l.ledger.Records.NeedsGrow(); i++ {
+			o, v := take(l, Rule{Limit: cost, Window: 60, Algorithm: SlidingWindow}, strconv.Itoa(i), cost)
+			if o != Admitted {
+				t.Fatalf("bucket %d: %+v", i, v)
+			}
+		}
+		waitFor(t, "the records file grows", func() error {
+			if l.ledger.Records.NeedsGrow() {
+				return errors.New("it still needs to grow")
+			}
+			return nil
+		})
 	})
 }

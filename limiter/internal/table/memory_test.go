@@ -70,6 +70,9 @@ func (f *filling) spend(tb testing.TB, buckets int) {
 		if o, _ := f.l.Take(f.now, charges[:], verdicts[:], nil, &out); o != rule.Admitted {
 			tb.Fatalf("bucket %d: %+v", i, verdicts[0])
 		}
+		if err := f.l.Records.Grow(); err != nil { // as the limiter does in the background
+			tb.Fatal(err)
+		}
 	}
 }
 
