@@ -30,8 +30,8 @@ func Map(path string, size, backed int64) (words []uint64, unmap func() error, e
 		}
 	}()
 	if size >= 0 {
-		if err := reserve(f, 0, min(size, backed)); err != nil {
-			return nil, nil, fmt.Errorf("reserve %d bytes: %w", min(size, backed), err)
+		if err := reserve(f, 0, wholePages(backed, size)); err != nil {
+			return nil, nil, fmt.Errorf("reserve %d bytes: %w", wholePages(backed, size), err)
 		}
 		if err := f.Truncate(size); err != nil {
 			return nil, nil, err
@@ -46,8 +46,8 @@ func Map(path string, size, backed int64) (words []uint64, unmap func() error, e
 			return nil, func() error { return nil }, nil
 		}
 		// An existing file can have holes too, for example after an operator has truncated it.
-		if err := reserve(f, size, min(size, backed)); err != nil {
-			return nil, nil, fmt.Errorf("reserve %d bytes: %w", min(size, backed), err)
+		if err := reserve(f, size, wholePages(backed, size)); err != nil {
+			return nil, nil, fmt.Errorf("reserve %d bytes: %w", wholePages(backed, size), err)
 		}
 	}
 	data, err := syscall.Mmap(int(f.Fd()), 0, int(size), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)

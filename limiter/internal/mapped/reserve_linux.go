@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// reserve is like Reserve for an open file. It extends f if f is shorter than size.
+// reserve is like Reserve for an open file, but does not round size up. It extends f if f is shorter than size.
 func reserve(f *os.File, unused, size int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, size)

@@ -20,7 +20,7 @@ import (
 const (
 	// diskSize is what each node has; lowMark and criticalMark are small enough for it. The database may write more at a time than that, but
 	// hardly does on a cluster this young.
-	diskSize     = 150 << 20
+	diskSize     = 152 << 20
 	storageTable = `
 [storage]
 low_free_bytes = 25165824
