@@ -265,7 +265,7 @@ groups:
         annotations:
           summary: "The records file of {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} of its slots are in use."
-          action: "Raise limits.max_buckets, and restart the nodes one at a time."
+          action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
 
       # There is no room for a counter of each client: newcomers of a policy share cells, and their limits come sooner. Somebody

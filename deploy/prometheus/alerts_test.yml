@@ -260,7 +260,7 @@ tests:
             exp_annotations:
               summary: "The records file of a is nearly full"
               description: "97.66% of its slots are in use."
-              action: "Raise limits.max_buckets, and restart the nodes one at a time."
+              action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
         alertname: SluiceBucketsFull

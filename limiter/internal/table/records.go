@@ -84,7 +84,7 @@ type recordFile struct {
 	// Stored, if not nil, is called after every store to the file. Tests use it to simulate a crash at that point.
 	Stored func()
 
-	// mu guards free, inUse, backed, and the header words wordLost and wordUsed.
+	// mu guards free, inUse, backed, stuck, and the header words wordLost and wordUsed.
 	mu sync.Mutex
 	// free is the head of a linked list of the freed slots: the first slot's number plus 1, or 0 if the list is empty. Word 1 of
 	// each freed slot holds the next slot's number plus 1. So the list needs no extra memory, and slots that were never used are
@@ -94,6 +94,8 @@ type recordFile struct {
 	inUse int
 	// backed is the number of slots that have disk blocks. The rest of the file is a hole, and is not used until Grow has run.
 	backed int
+	// stuck is true if the last attempt to reserve more disk space has failed.
+	stuck bool
 }
 
 // slotCount returns the number of slots in a records file for maxBuckets buckets: 1.5 for each bucket. One slot holds two fixed
@@ -290,32 +292,39 @@ func (r *recordFile) NoteLost(begin int64) {
 	}
 }
 
-// Usage returns the number of slots that hold records, and the total number of slots.
+// Usage returns the number of slots that hold records, and the total number of slots. While the file cannot grow, the total
+// includes only the slots that have disk space.
 func (r *recordFile) Usage() (used, total int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.stuck {
+		return r.inUse, r.backed
+	}
 	return r.inUse, r.slots
 }
 
-// NeedsGrow reports whether the slots with disk space are running out, although the file has more slots.
+// NeedsGrow reports whether Grow should run at once: the slots with disk space are running out, although the file has more
+// slots. It returns false after Grow has failed, because an immediate second attempt would fail too.
 func (r *recordFile) NeedsGrow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.backed < r.slots && r.backed-int(r.Words[wordUsed]) < spareSlots/2
+	return !r.stuck && r.backed < r.slots && r.backed-int(r.Words[wordUsed]) < spareSlots/2
 }
 
-// Grow reserves disk space for spareSlots more slots if NeedsGrow is true. So the file takes disk space in proportion to the
+// Grow reserves disk space for spareSlots more slots if they are running out. So the file takes disk space in proportion to the
 // buckets that the node has had. If Grow fails or comes too late, the file counts as full. Calls of Grow must not overlap.
 func (r *recordFile) Grow() error {
-	if !r.NeedsGrow() {
+	// Only Grow changes r.stuck and r.backed, so it can read them without the lock.
+	if !r.stuck && !r.NeedsGrow() {
 		return nil
 	}
-	backed := min(r.backed+spareSlots, r.slots) // Only Grow changes r.backed, so it can read the field without the lock.
-	if err := mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed)); err != nil {
-		return fmt.Errorf("grow records: %w", err)
-	}
+	backed := min(r.backed+spareSlots, r.slots)
+	err := mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed))
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.stuck = err != nil; r.stuck {
+		return fmt.Errorf("grow records: %w", err)
+	}
 	r.backed = backed
 	return nil
 }

@@ -200,3 +200,25 @@ func TestRecords_Grow(t *testing.T) {
 		t.Errorf("%d slots are in use, want %d", used, 2*spareSlots)
 	}
 }
+
+// While the records file cannot grow, it reports only the slots that have disk space. So the node's health shows that it is full.
+func TestRecords_GrowFails(t *testing.T) {
+	t.Parallel()
+	r, _, _, err := LoadRecords(t.TempDir(), 1<<20, "boot", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Unmap()
+	r.Words[wordUsed] = spareSlots
+	path := r.path
+	r.path += ".missing"
+	err = r.Grow()
+	if _, total := r.Usage(); err == nil || total != spareSlots || r.NeedsGrow() {
+		t.Errorf("Grow returned %v, leaving %d slots and NeedsGrow %t; want an error, %d and false", err, total, r.NeedsGrow(), spareSlots)
+	}
+	r.path = path
+	err = r.Grow()
+	if _, total := r.Usage(); err != nil || total != r.slots || r.backed != 2*spareSlots {
+		t.Errorf("the second Grow returned %v, leaving %d slots of which %d have disk space", err, total, r.backed)
+	}
+}
