@@ -124,9 +124,6 @@ func Open(cfg Config) (*Limiter, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
-	if l.growRecords() != nil {
-		l.wakeHighWater() // The goroutine tries again, and logs the failure.
-	}
 	l.done.Add(2)
 	go l.highWaterLoop()
 	go l.gossipLoop()

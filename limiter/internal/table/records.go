@@ -345,6 +345,9 @@ func LoadRecords(
 		switch {
 		case ok && len(words) == mapped.HeaderWords+slots*mapped.SlotWords:
 			old.Unmap, old.path, old.backed = unmap, path, min(max(int(words[wordUsed]), spareSlots), slots)
+			// Restoring a record in an old format needs a new slot, so the file must have spare slots already. If the disk is
+			// full, the limiter's next call of Grow reports it.
+			_ = old.Grow()
 			return old, windows, lost, nil
 		case ok:
 			restored, lostThrough = windows, lost

@@ -160,7 +160,7 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 	return stores
 }
 
-// The records file uses only slots that have disk space. It gets more when they run out, and after a restart.
+// The records file uses only slots that have disk space. If they have run out, it has more as soon as it is opened again.
 func TestRecords_Grow(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -190,11 +190,8 @@ func TestRecords_Grow(t *testing.T) {
 	}
 	r = load()
 	defer r.Unmap()
-	if err := r.Grow(); err != nil {
-		t.Fatal(err)
-	}
 	if got := fill(r); got != spareSlots {
-		t.Errorf("%d more slots were claimed after Grow, want %d", got, spareSlots)
+		t.Errorf("%d more slots were claimed after a restart, want %d", got, spareSlots)
 	}
 	if used, _ := r.Usage(); used != 2*spareSlots {
 		t.Errorf("%d slots are in use, want %d", used, 2*spareSlots)
