@@ -128,11 +128,15 @@ func (u uses) last() *atomic.Uint32 { return entry(u).word(2) }
 
 func (u uses) checksum() uint32 { return crc32.Update(entry(u).word(0).Load(), castagnoli, u[16:]) }
 
+// clockSetBack is how far the last use must be ahead before a count takes it for the time of a wrong clock, in milliseconds. Most
+// requests are counted with the time at which they began, so counts arrive out of order even if the clock is right.
+const clockSetBack = 60_000
+
 // use counts a use. now is the time of the count in Unix milliseconds. The use may be older, if its answer took long.
 func (e entry) use(use Use, now int64) {
 	u, began := e.uses(), e.began()*1000
 	at := min(max(use.At.UnixMilli()-began, math.MinInt32), math.MaxInt32)
-	if last := int64(int32(u.last().Load())); at >= last || began+last > now || u.count().Load() == 0 {
+	if last := int64(int32(u.last().Load())); at >= last || began+last > now+clockSetBack || u.count().Load() == 0 {
 		u.last().Store(uint32(at))
 		if address := use.From.As16(); address != [16]byte(u[16:]) {
 			copy(u[16:], address[:])

@@ -266,10 +266,11 @@ func TestMeter_KeepsTheLatestUse(t *testing.T) {
 		want state.UseTally
 	}{
 		{"it began in the previous hour", 0, Use{noon.Add(-time.Second), client}, state.UseTally{Count: 1, LastAt: -1000, Address: client}},
-		{"a later use", time.Minute, Use{noon.Add(time.Minute), other}, state.UseTally{Count: 2, LastAt: 60_000, Address: other}},
-		{"a slow request", 2 * time.Minute, Use{noon, client}, state.UseTally{Count: 3, LastAt: 60_000, Address: other}},
-		{"not a use", 3 * time.Minute, Use{}, state.UseTally{Count: 3, LastAt: 60_000, Address: other}},
-		{"the clock is set back", time.Second, Use{At: noon.Add(time.Second)}, state.UseTally{Count: 4, LastAt: 1000}},
+		{"a later use", 2 * time.Minute, Use{noon.Add(2 * time.Minute), other}, state.UseTally{Count: 2, LastAt: 120_000, Address: other}},
+		{"a slow request", 3 * time.Minute, Use{noon, client}, state.UseTally{Count: 3, LastAt: 120_000, Address: other}},
+		{"one that counts at its beginning", 110 * time.Second, Use{noon.Add(110 * time.Second), client}, state.UseTally{Count: 4, LastAt: 120_000, Address: other}},
+		{"not a use", 3 * time.Minute, Use{}, state.UseTally{Count: 4, LastAt: 120_000, Address: other}},
+		{"the clock is set back", time.Second, Use{At: noon.Add(time.Second)}, state.UseTally{Count: 5, LastAt: 1000}},
 	} {
 		m.Count(who, state.UsageAdmitted, noon.Add(step.now), step.use)
 		rows := state.UsageReader{Rest: reopen(t, onDisk(t, m)).Unsent([]string{who.Subject})[0].Rows}
