@@ -207,7 +207,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.State = n.fsm.View()
+	c.State = n.fsm.View().WithoutLastUse()
 	c.Cluster = n.cluster
 	c.Limits = n.limits
 	c.Sealer = n.sealer

@@ -53,7 +53,7 @@ type State interface {
 	// last use and its metadata.
 	KeyByHash(hash [32]byte) (*state.APIKey, error)
 	// Key returns a key by its id. Like all methods that return keys, it applies the revocation, expiry and scopes of the keys
-	// that created it (state.Lineage).
+	// that created it (state.Lineage). LastUsedAt may be left out, because handlers take it from KeyUsage.
 	Key(id string) (*state.APIKey, error)
 	// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page).
 	// One that ended with the key that made it has a RevokedAt.

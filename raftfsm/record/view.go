@@ -12,8 +12,9 @@ import (
 // Ended, revoked and deleted entities are returned too. API keys come with the restrictions of their makers applied
 // (state.Lineage).
 type View struct {
-	store Store
-	facts *facts
+	store     Store
+	facts     *facts
+	noLastUse bool // see WithoutLastUse
 
 	denials atomic.Pointer[knownDenials]
 }
@@ -44,6 +45,10 @@ type Reading interface {
 
 // NewView returns a View of store, with an empty cache.
 func NewView(store Store) *View { return &View{store: store, facts: newFacts()} }
+
+// WithoutLastUse returns a View of the same state and cache whose keys have no LastUsedAt. Finding that time costs more than
+// finding the key.
+func (v *View) WithoutLastUse() *View { return &View{store: v.store, facts: v.facts, noLastUse: true} }
 
 // Epoch returns a number that rises with every change that may end or narrow what a credential can do.
 func (v *View) Epoch() uint64 { return v.store.Epochs().Now() }

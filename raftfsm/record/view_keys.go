@@ -82,11 +82,11 @@ func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err er
 	return false, nil
 }
 
-// findKey loads a key with its last use.
-func findKey(uses *useFinder, id string) (*state.APIKey, error) {
+// findKey loads a key, with its last use unless the View leaves that out.
+func (v *View) findKey(uses *useFinder, id string) (*state.APIKey, error) {
 	key, err := find[state.APIKey](uses.r, APIKey.Key(id))
-	if err != nil || key == nil {
-		return nil, err
+	if err != nil || key == nil || v.noLastUse {
+		return key, err
 	}
 	usage, err := uses.find(id)
 	if err != nil {
@@ -115,7 +115,7 @@ func ReadMetadata(r Reader, id string) (state.Metadata, error) {
 func (v *View) Key(id string) (key *state.APIKey, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
-		if key, err = findKey(&useFinder{r: r, now: math.MaxInt64}, id); err != nil || key == nil {
+		if key, err = v.findKey(&useFinder{r: r, now: math.MaxInt64}, id); err != nil || key == nil {
 			return err
 		}
 		return v.complete(r, epoch, key)
@@ -149,7 +149,7 @@ func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err
 		uses := &useFinder{r: r, now: math.MaxInt64}
 		return each(r, prefix, after, func(rest string) (bool, error) {
 			id := rest[strings.IndexByte(rest, 0)+1:]
-			key, err := findKey(uses, id)
+			key, err := v.findKey(uses, id)
 			if err != nil {
 				return false, err
 			}

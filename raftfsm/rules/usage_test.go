@@ -73,6 +73,11 @@ func TestAddKeyUses_OnceAndBounded(t *testing.T) {
 	if key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_00000")); key.LastUsedAt != 200 {
 		t.Errorf("the key was last used at %d, want 200", key.LastUsedAt)
 	}
+	lean := f.View.WithoutLastUse()
+	key, listed := fsmtest.Get[*state.APIKey](t)(lean.Key("key_00000")), fsmtest.Get[[]state.APIKey](t)(lean.Keys("org_ada", "", 1))
+	if usage := fsmtest.Get[[]state.KeyUsage](t)(lean.KeyUsage(key.ID))[0]; key.LastUsedAt != 0 || listed[0].LastUsedAt != 0 || usage.LastAt != 200 {
+		t.Errorf("without the last use: %d, %d, %+v; want it only in the usage", key.LastUsedAt, listed[0].LastUsedAt, usage)
+	}
 
 	scattered := state.AddKeyUses{Run: "b", Batch: 1, Rows: keyUses(300, "2001:db8::3", 0, 20_000, 250)}
 	for _, done := range []int{64, 80, 80} {
