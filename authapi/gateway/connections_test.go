@@ -3,9 +3,12 @@ package gateway_test
 import (
 	"bufio"
 	"bytes"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"strconv"
 	"strings"
@@ -126,5 +129,53 @@ func TestConnections_AreReused(t *testing.T) {
 	}
 	if n := s.conns.Load(); n != 1 {
 		t.Errorf("%d connections, want 1", n)
+	}
+}
+
+// endNoting notes whether a read has failed, as it does at the end of the connection.
+type endNoting struct {
+	net.Conn
+	ended bool
+}
+
+func (c *endNoting) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.ended = c.ended || err != nil
+	return n, err
+}
+
+// TestConnections_IdleTLSEndsWithAnAlert waits until an idle connection is closed. crypto/tls returns io.EOF with or without
+// close_notify, but without it only after the TCP connection has ended.
+func TestConnections_IdleTLSEndsWithAnAlert(t *testing.T) {
+	t.Parallel()
+	certified := httptest.NewTLSServer(nil) // only its certificate is used
+	certified.Close()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	notified := make(chan bool, 1)
+	go func() {
+		tcp, err := ln.Accept()
+		if err != nil {
+			return
+		}
+		raw := &endNoting{Conn: tcp}
+		conn := tls.Server(raw, certified.TLS)
+		defer conn.Close()
+		r := bufio.NewReader(conn)
+		if _, err = http.ReadRequest(r); err == nil {
+			io.WriteString(conn, answerOK)
+			_, err = r.ReadByte()
+		}
+		notified <- err == io.EOF && !raw.ended
+	}()
+	pool := x509.NewCertPool()
+	pool.AddCert(certified.Certificate())
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, "https://"+ln.Addr().String())
+	e.Want(e.Do("GET", "/x", ""), 200, "")
+	if !within(t, "end of the connection", notified) {
+		t.Error("the connection ended without close_notify")
 	}
 }

@@ -160,10 +160,12 @@ func (c *upstreamConn) closeLocked() {
 		return
 	}
 	c.closed = true
-	c.tcp.Close() // not c.conn, because closing TLS writes and may block
-	if c.user == nil {
-		c.pool.remove(c)
+	if c.user != nil {
+		c.tcp.Close() // not c.conn, because closing TLS writes and may block
+		return
 	}
+	c.pool.remove(c)
+	go c.conn.Close() // TLS sends close_notify, for 5 s at most; some servers log an error without it
 }
 
 // readAnswers reads answers and passes each to the handler that waits for it. It returns when the connection is closed, or when
