@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/apitest"
 )
 
 // TestConnections_IdleOnesAreWatched has an upstream that spoils an idle connection. The gateway closes that connection, so
@@ -177,5 +179,34 @@ func TestConnections_IdleTLSEndsWithAnAlert(t *testing.T) {
 	e.Want(e.Do("GET", "/x", ""), 200, "")
 	if !within(t, "end of the connection", notified) {
 		t.Error("the connection ended without close_notify")
+	}
+}
+
+// TestConnections_EndedHandshakeIsNotAFailure ends a WebSocket whose upstream has not answered yet. That must not count towards
+// the upstream's ejection.
+func TestConnections_EndedHandshakeIsNotAFailure(t *testing.T) {
+	t.Parallel()
+	entered := make(chan bool, 1)
+	s := newScript(t, func(_ int64, _ net.Conn, r *bufio.Reader, _ *http.Request) bool {
+		entered <- true
+		io.Copy(io.Discard, r)
+		return false
+	})
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.WebSocket = true }, s.url)
+	conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: a2V5\r\n\r\n")
+	within(t, "handshake", entered)
+	ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
+	defer cancel()
+	stopped := make(chan error, 1)
+	go func() { stopped <- e.Server.Shutdown(ctx) }()
+	if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != 502 {
+		t.Errorf("got %v, %v, want a 502", resp, err)
+	}
+	conn.Close()
+	if err := within(t, "shutdown", stopped); err != nil {
+		t.Errorf("Shutdown: %v", err)
+	}
+	if got := upstream(e, 0); got.Failed != 0 || got.Abandoned != 1 {
+		t.Errorf("counts %+v, want one abandoned attempt", got)
 	}
 }

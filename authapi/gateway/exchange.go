@@ -252,7 +252,7 @@ func (x *exchange) outcomeOf(err error) outcome {
 	}
 	var netErr net.Error
 	switch {
-	case errors.Is(err, errClientGone), x.body != nil && x.body.failure() != nil:
+	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.body != nil && x.body.failure() != nil:
 		return outcomeAbandoned
 	case errors.Is(err, errStalled), errors.As(err, &netErr) && netErr.Timeout():
 		return outcomeTimeout

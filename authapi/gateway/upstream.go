@@ -24,7 +24,7 @@ const (
 	outcomeFailed outcome = 1
 	// outcomeTimeout: it did not answer in time.
 	outcomeTimeout outcome = 2
-	// outcomeAbandoned: the client went away or broke off.
+	// outcomeAbandoned: the client went away or broke off, or this node ended its WebSocket during the handshake.
 	outcomeAbandoned outcome = 3
 	// outcomeBroken: it had answered, and the body broke off, stood still or was too long.
 	outcomeBroken outcome = 4
