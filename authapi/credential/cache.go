@@ -11,10 +11,14 @@ const (
 	itemOverhead = 80
 	// sweepSteps is how many items put checks for expiry. With more than one, expired items cannot pile up.
 	sweepSteps = 3
+	// wasteShare bounds the blocks' memory for removed items: it is at most this fraction of what the others take.
+	wasteShare = 16
 )
 
 // cached is what a cache holds.
-type cached interface {
+type cached[T any] interface {
+	// copyTo returns the value with its text in b. A value that has no such text returns itself.
+	copyTo(b *textBlocks) T
 	// hashStart returns the result of [hashStart] for the credential's hash.
 	hashStart() uint64
 	// validTo returns when the credential expires, in Unix milliseconds.
@@ -26,20 +30,22 @@ type cached interface {
 // It grows with the credentials that are used. When it is full, it evicts by the clock algorithm: a hand goes round the items, and
 // takes those that were not used again since it last passed. So a flood of credentials that are used once does not push out those that
 // are used all the time.
-type cache[T cached] struct {
+type cache[T cached[T]] struct {
 	shardBytes int64 // the bound of each shard
 	shards     [cacheShards]cacheShard[T]
 }
 
-type cacheShard[T cached] struct {
+type cacheShard[T cached[T]] struct {
 	mu          sync.Mutex // guards what follows
 	places      map[uint64]int32
 	items       []cacheItem[T]
+	blocks      textBlocks
 	bytes       int64
-	hand, sweep int // the next items to look at for eviction, and for expiry
+	removed     int64 // bytes of the items that were removed since compact
+	hand, sweep int   // the next items to look at for eviction, and for expiry
 }
 
-type cacheItem[T cached] struct {
+type cacheItem[T cached[T]] struct {
 	value T
 	epoch uint64 // the last one in which value is known to hold
 	bytes int32
@@ -49,7 +55,7 @@ type cacheItem[T cached] struct {
 // hashStart returns the part of a credential's hash by which a cache finds it. The cache's user compares the rest.
 func hashStart(hash []byte) uint64 { return binary.LittleEndian.Uint64(hash) }
 
-func newCache[T cached](bytes int64) *cache[T] { return &cache[T]{shardBytes: bytes / cacheShards} }
+func newCache[T cached[T]](bytes int64) *cache[T] { return &cache[T]{shardBytes: bytes / cacheShards} }
 
 // get returns a value that holds in the present epoch, which the caller has read before. If the value is known only from an earlier
 // epoch, changed decides whether it still holds.
@@ -90,11 +96,14 @@ func (c *cache[T]) put(value T, bytes int, epoch uint64, nowMillis int64) {
 	for s.bytes+int64(bytes) > c.shardBytes {
 		s.evict()
 	}
+	if s.removed > s.bytes/wasteShare {
+		s.compact()
+	}
 	if s.places == nil {
 		s.places = map[uint64]int32{}
 	}
 	s.places[start] = int32(len(s.items))
-	s.items = append(s.items, cacheItem[T]{value: value, epoch: epoch, bytes: int32(bytes)})
+	s.items = append(s.items, cacheItem[T]{value: value.copyTo(&s.blocks), epoch: epoch, bytes: int32(bytes)})
 	s.bytes += int64(bytes)
 }
 
@@ -122,6 +131,7 @@ func (s *cacheShard[T]) evict() {
 func (s *cacheShard[T]) remove(at int) {
 	last := len(s.items) - 1
 	s.bytes -= int64(s.items[at].bytes)
+	s.removed += int64(s.items[at].bytes)
 	delete(s.places, s.items[at].value.hashStart())
 	if at != last {
 		s.items[at] = s.items[last]
@@ -129,6 +139,14 @@ func (s *cacheShard[T]) remove(at int) {
 	}
 	s.items[last] = cacheItem[T]{}
 	s.items = s.items[:last]
+}
+
+// compact moves the items' texts to new blocks, so that the old ones, with the texts of removed items, become garbage.
+func (s *cacheShard[T]) compact() {
+	s.blocks, s.removed = textBlocks{}, 0
+	for i := range s.items {
+		s.items[i].value = s.items[i].value.copyTo(&s.blocks)
+	}
 }
 
 // addTo adds the cache's figures to size. usual is the size of a typical value.

@@ -1,12 +1,19 @@
 package credential
 
-import "testing"
+import (
+	"crypto/sha256"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+)
 
 // item is a value for the cache. All items lie in one shard.
 type item struct{ n, end int64 }
 
-func (i item) hashStart() uint64 { return uint64(i.n) * cacheShards }
-func (i item) validTo() int64    { return i.end }
+func (i item) copyTo(*textBlocks) item { return i }
+func (i item) hashStart() uint64       { return uint64(i.n) * cacheShards }
+func (i item) validTo() int64          { return i.end }
 
 // cacheFor returns a cache in which n items without further memory fit.
 func cacheFor(n int64) *cache[item] { return newCache[item](n * itemOverhead * cacheShards) }
@@ -84,6 +91,39 @@ func TestCache_AsksAboutEachEpochOnce(t *testing.T) {
 		})
 		if ok != step.want || asked != step.since {
 			t.Fatalf("%+v: found %v, and asked about epoch %d", step, ok, asked)
+		}
+	}
+}
+
+// Keys that stay are scattered among many that come and go. They must not keep the others' blocks alive.
+func TestCache_CountsTheMemoryThatItTakes(t *testing.T) {
+	const bound, staying = 16 << 20, 20_000
+	key := func(n int) packedKey {
+		hash := sha256.Sum256([]byte(strconv.Itoa(n)))
+		return packedKey{text: packed(string(hash[:]) + "\x00" + strings.Repeat("x", 100) + strconv.Itoa(n))}
+	}
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before, c := heap(), newCache[packedKey](bound)
+	for n := range 10 * staying {
+		k := key(n)
+		c.put(k, k.bytes(), 0, 0)
+		if n%10 != 0 {
+			c.get(k.hashStart(), 1, func(packedKey, uint64) bool { return true }) // it has changed
+		}
+	}
+	var size CacheSize
+	c.addTo(&size, 0)
+	if got, most := heap()-before, size.Bytes+cacheShards*2*blockBytes; got > most {
+		t.Errorf("the cache takes %d bytes, but counts %d", got, size.Bytes)
+	}
+	for n := 0; n < 10*staying; n += 10 {
+		if got, _ := c.get(key(n).hashStart(), 0, nil); got != key(n) {
+			t.Fatalf("key %d has become %q", n, got.text)
 		}
 	}
 }

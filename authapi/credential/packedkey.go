@@ -108,6 +108,11 @@ func (k packedKey) is(hash *[32]byte) bool {
 
 func sameHash(a []byte, b *[32]byte) bool { return subtle.ConstantTimeCompare(a, b[:]) == 1 }
 
+func (k packedKey) copyTo(b *textBlocks) packedKey {
+	k.text = packed(b.add(string(k.text)))
+	return k
+}
+
 func (k packedKey) hashStart() uint64 { return k.text.word() }
 
 func (k packedKey) validTo() int64 {
@@ -122,8 +127,8 @@ func (k packedKey) dependencies() (id, organization string, makers packed) {
 	return rest.text(), rest.text(), packed(rest.text())
 }
 
-// bytes returns the memory that the key refers to. The allocator rounds a small size up to a multiple of 16.
-func (k packedKey) bytes() int { return (len(k.text)+15)&^15 + k.fields.bytes() }
+// bytes estimates the memory that the key refers to, with its share of what blocks waste.
+func (k packedKey) bytes() int { return len(k.text) + len(k.text)/8 + k.fields.bytes() }
 
 // packed is a part of packedKey.text. Its methods take a value off the beginning.
 type packed string

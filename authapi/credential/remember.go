@@ -9,7 +9,7 @@ import (
 
 // Sizes for the cache's accounts, in bytes.
 const (
-	usualKeyBytes = 128
+	usualKeyBytes = 144
 	// tokenBytes is a token's Entry and Principal with their ids.
 	tokenBytes = 768
 	// foreignBytes is the issuer.Token that an Entry keeps alive, without its scopes.
@@ -87,6 +87,8 @@ func (s *Store) tokenChanged(e *Entry, since uint64) bool {
 			changed(state.OnAccount(p.UserID))
 	}
 }
+
+func (e *Entry) copyTo(*textBlocks) *Entry { return e }
 
 func (e *Entry) hashStart() uint64 { return hashStart(e.Hash[:]) }
 
