@@ -16,7 +16,7 @@ const (
 	sendSoonest  = 10 * time.Second
 	sendPerEntry = 5 * time.Millisecond
 	sendLatest   = 5 * time.Minute
-	sendBytes    = 64 << 20 // a journal of this size is sent at once
+	sendBytes    = 128 << 20 // a journal of this size, about a million entries, is sent at once
 	// recordLatest takes the place of sendLatest while readers of keys see only the state.
 	recordLatest = 40 * time.Second
 

@@ -699,7 +699,7 @@ groups:
           action: "Free space in data_dir. If sluice_usage_journal_bytes is at 256 MiB, the node cannot write to the cluster: see sluice cluster status. Lost counts do not return."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
-      # A node sends at 64 MiB at the latest, and loses counts at 256 MiB.
+      # A node sends at 128 MiB at the latest, and loses counts at 256 MiB.
       - alert: SluiceUsageUnsent
         expr: sluice_usage_journal_bytes > 128 * 1024 * 1024
         for: 10m
