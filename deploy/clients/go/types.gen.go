@@ -27,7 +27,7 @@ type APIKey struct {
 	ExpiresAt   time.Time `json:"expires_at"`
 	ID          string    `json:"id"`
 
-	// LastUsedAt Right within a minute.
+	// LastUsedAt Right within a minute, while all nodes answer.
 	LastUsedAt time.Time `json:"last_used_at"`
 
 	// LastUsedIP The client's address then.
@@ -323,7 +323,7 @@ type NewAPIKey struct {
 	// Key The secret.
 	Key string `json:"key"`
 
-	// LastUsedAt Right within a minute.
+	// LastUsedAt Right within a minute, while all nodes answer.
 	LastUsedAt time.Time `json:"last_used_at"`
 
 	// LastUsedIP The client's address then.

@@ -23,7 +23,7 @@ export interface components {
             expires_at: string | null;
             /**
              * Format: date-time
-             * @description Right within a minute.
+             * @description Right within a minute, while all nodes answer.
              */
             last_used_at: string | null;
             /** @description The client's address then. */
@@ -268,7 +268,7 @@ export interface components {
             expires_at: string | null;
             /**
              * Format: date-time
-             * @description Right within a minute.
+             * @description Right within a minute, while all nodes answer.
              */
             last_used_at: string | null;
             /** @description The client's address then. */
