@@ -179,7 +179,7 @@ func TestKeyByHash_IndexedOrNot(t *testing.T) {
 	want(f, "restored")
 }
 
-// All hashes here begin alike. So a reader asks the index many times for one key, and may lose it in between.
+// All hashes here begin alike. So the index names wrong keys, and changes their order as it grows.
 func TestKeyByHash_FindsEveryKeyWhileTheIndexIsDropped(t *testing.T) {
 	t.Parallel()
 	f := fsmtest.Open(t, filepath.Join(t.TempDir(), "state"), func(c raftfsm.Config) raftfsm.Config {

@@ -90,11 +90,11 @@ func (t *reader) End() {
 	t.handle.release()
 }
 
-func (t *reader) KeyOfHash(hash [32]byte, n int) (id string, indexed bool) {
+func (t *reader) KeyOfHash(hash [32]byte) (id string, indexed bool) {
 	if !t.handle.keys.complete() {
 		return "", false
 	}
-	id, found := t.handle.keys.find(hash[:], n)
+	id, found := t.handle.keys.find(hash[:], 0)
 	return id, found || t.handle.keys.complete()
 }
 

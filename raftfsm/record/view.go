@@ -32,9 +32,9 @@ type Store interface {
 // Reading is a Reader with hints that save reads. A hint only says where to look: the record decides.
 type Reading interface {
 	Reader
-	// KeyOfHash returns the id of the n-th API key that may have this hash, or "" after the last one.
+	// KeyOfHash returns the id of an API key that may have this hash, or "" if no key has it.
 	// If indexed is false, the store cannot tell.
-	KeyOfHash(hash [32]byte, n int) (id string, indexed bool)
+	KeyOfHash(hash [32]byte) (id string, indexed bool)
 	// MayHavePlan returns false only if the organization has no plan.
 	MayHavePlan(organizationID string) bool
 	// MayHaveKeyUse returns false only if there is no record of KeyUse.

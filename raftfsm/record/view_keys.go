@@ -58,28 +58,25 @@ func (v *View) KeyByHash(hash [32]byte) (key *state.APIKey, err error) {
 // keyByHash is View.KeyByHash. The record decides, not the index: a secret that is neither the present nor the previous one
 // is dead, whatever still points to the key.
 func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err error) {
-	// The store may give up its index between two ids. So the record of the hash is the last place to look, whatever n is.
-	for n, indexed := 0, true; indexed; n++ {
-		var id string
-		if id, indexed = r.KeyOfHash(*hash, n); !indexed {
-			value, err := r.Get(KeyHash.Key(string(hash[:])))
-			if err != nil {
-				return false, err
-			}
-			id = string(value)
-		}
+	has := func(id string) (bool, error) {
 		if id == "" {
-			break
+			return false, nil
 		}
+		*key = state.APIKey{}
 		found, err := r.Decode(APIKey.Key(id), key)
-		if err != nil {
-			return false, err
-		}
-		if found && (bytes.Equal(key.Hash, hash[:]) || bytes.Equal(key.PreviousHash, hash[:])) {
-			return true, nil
+		return found && (bytes.Equal(key.Hash, hash[:]) || bytes.Equal(key.PreviousHash, hash[:])), err
+	}
+	if id, indexed := r.KeyOfHash(*hash); indexed {
+		if found, err := has(id); found || err != nil || id == "" {
+			return found, err
 		}
 	}
-	return false, nil
+	// There is no index, or another key's hash begins alike.
+	id, err := r.Get(KeyHash.Key(string(hash[:])))
+	if err != nil {
+		return false, err
+	}
+	return has(string(id))
 }
 
 // findKey loads a key, with its last use unless the View leaves that out.

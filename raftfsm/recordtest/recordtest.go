@@ -153,11 +153,11 @@ func (s *Store) Begin() (record.Reading, error) {
 // reading reads a store whose lock is held. It gives no hints.
 type reading struct{ s *Store }
 
-func (r reading) End()                                 { r.s.mu.RUnlock() }
-func (reading) KeyOfHash([32]byte, int) (string, bool) { return "", false }
-func (reading) MayHavePlan(string) bool                { return true }
-func (reading) MayHaveKeyUse() bool                    { return true }
-func (r reading) Get(key []byte) ([]byte, error)       { return r.s.values[string(key)], nil }
+func (r reading) End()                            { r.s.mu.RUnlock() }
+func (reading) KeyOfHash([32]byte) (string, bool) { return "", false }
+func (reading) MayHavePlan(string) bool           { return true }
+func (reading) MayHaveKeyUse() bool               { return true }
+func (r reading) Get(key []byte) ([]byte, error)  { return r.s.values[string(key)], nil }
 
 func (r reading) Decode(key []byte, entity any) (bool, error) {
 	value, found := r.s.values[string(key)]
