@@ -123,6 +123,7 @@ func TestSecretsKey_RotatedWhileANodeIsDown_Long(t *testing.T) {
 	}
 	c := nodetest.Start(t, 3, nodetest.WithClock(clock), nodetest.WithConfig(nodetest.Generous))
 	c.Stop(2)
+	c.Leader() // the stopped node may have led
 	rotateKeyAtRest(t, c, &ahead, 2)
 	c.Start(2)
 	c.WaitReady()
