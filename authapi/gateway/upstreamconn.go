@@ -28,7 +28,7 @@ var errAnswerHeader = errors.New("the answer's header is longer than 16 KiB")
 // upstreamConn is one HTTP/1.1 connection to an upstream.
 //
 // The request's handler writes. The connection's goroutine, readAnswers, reads, even while the connection is idle. So a
-// connection that the upstream closes leaves the pool at once, and bytes that nobody asked for never become the next answer.
+// connection that the upstream closes leaves the pool at once, and so does one on which it sends bytes without a request.
 //
 // A quick request sets no timer. It only notes its deadline, and the connection looks at that on each tick.
 type upstreamConn struct {

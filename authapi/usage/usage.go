@@ -10,7 +10,7 @@
 //
 // # The last use of a key
 //
-// The same batches carry each key's last use and its number of uses. A reader of keys makes nobody send anything: [Service.OfKeys]
+// The same batches carry each key's last use and its number of uses. Reading keys writes nothing to the log: [Service.OfKeys]
 // asks the nodes what they still hold for its keys, and adds that to the state.
 //
 // # Whose rows a caller sees

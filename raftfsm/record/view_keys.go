@@ -71,7 +71,7 @@ func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err er
 			return found, err
 		}
 	}
-	// There is no index, or another key's hash begins alike.
+	// There is no index, or another key's hash has the same first bytes.
 	id, err := r.Get(KeyHash.Key(string(hash[:])))
 	if err != nil {
 		return false, err
