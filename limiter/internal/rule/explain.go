@@ -45,6 +45,8 @@ const (
 	// ReasonPledge means that the node has spent all the units that it announced in Raft's log (its [Pledge]). It may spend more
 	// only after the log has committed a higher pledge.
 	ReasonPledge Reason = 24
+	// ReasonDraw means that the node needs units of a quota, and that the log has not answered in time.
+	ReasonDraw Reason = 25
 )
 
 // Milli is an amount in milliunits (thousandths of a unit). Token buckets need fractions, because they refill gradually.
@@ -158,6 +160,7 @@ var ReasonTexts = map[Reason]string{
 	ReasonHorizon:  "beyond_horizon",
 	ReasonGone:     "window_gone",
 	ReasonPledge:   "pledge_pending",
+	ReasonDraw:     "draw_pending",
 	ReasonLeft:     "leaving",
 	ReasonRoom:     "no_room",
 	ReasonOpenNext: "next_window_open",

@@ -39,6 +39,8 @@ type Charge struct {
 	Bucket BucketID
 	Rule   Rule
 	Cost   int64 // in units, at least 1
+	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
+	Quota QuotaID
 
 	ticket Ticket
 }
@@ -64,6 +66,9 @@ type Ticket struct {
 	RefundUntil int64
 	// Spare is the number of milliunits that this node could still spend after the charge. Only windows set it.
 	Spare int64
+	// Since identifies the quota's record at the time of the charge, so that a late refund does not undo a reset. It is 0 if the
+	// ledger was charged.
+	Since uint64
 }
 
 // Outcome is the result of a decision.
@@ -98,6 +103,8 @@ type Verdict struct {
 	Debt int64
 	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
 	ResetAtMillis int64
+	// Reason is why a quota did not admit the request. It is 0 for the limits that the ledger keeps.
+	Reason Reason
 }
 
 // SetReset sets v.ResetAtMillis to ms, a time in Unix milliseconds, and v.ResetAt to that time rounded up to seconds.

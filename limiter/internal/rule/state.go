@@ -74,6 +74,8 @@ type State struct {
 	// Leaves holds the departures that still matter, oldest first. A departure matters while the departed node is in one of the
 	// Rosters. If that node's heir has left too, the heir's departure also matters, and so on.
 	Leaves []Leave
+	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
+	Quotas bool
 }
 
 // Transport carries packets to other nodes. Delivery is best effort: packets may be lost, repeated or reordered.
