@@ -114,6 +114,15 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 			return
 		}
 		s.setInteger(v, key, n)
+	case reflect.Float64:
+		switch n := value.(type) {
+		case float64:
+			v.SetFloat(n)
+		case int64:
+			v.SetFloat(float64(n))
+		default:
+			s.Fail(key, "want a number, not %s", describe(value))
+		}
 	case reflect.Struct:
 		table, ok := value.(map[string]any)
 		if !ok {
@@ -290,6 +299,13 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 			return
 		}
 		s.setInteger(v, key, n)
+	case v.Kind() == reflect.Float64:
+		n, err := strconv.ParseFloat(trimmed, 64)
+		if err != nil {
+			s.Fail(key, "want a number, not %s", logging.Quote(text))
+			return
+		}
+		v.SetFloat(n)
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(trimmed, "["):
 		list := []string{}
 		for part := range strings.SplitSeq(text, ",") {

@@ -25,6 +25,7 @@ type server struct {
 type settings struct {
 	Name   string           `toml:"name"`
 	Open   bool             `toml:"open"`
+	Part   float64          `toml:"part"`
 	Token  secret.Secret    `toml:"token"`
 	Hosts  []string         `toml:"hosts"`
 	Texts  tomlfile.Texts   `toml:"texts"`
@@ -58,6 +59,7 @@ func load(t *testing.T, text string, variables ...string) (s settings, origins *
 
 const everyKind = `name = "a"
 open = true
+part = 0.25
 token = "s"
 hosts = ["x", "y"]
 texts = "alone"
@@ -77,14 +79,14 @@ limit = 1
 func TestSetter_FileAndEnvironmentAgree(t *testing.T) {
 	t.Parallel()
 	want := settings{
-		Name: "a", Open: true, Token: "s", Hosts: []string{"x", "y"}, Texts: tomlfile.Texts{"alone"}, Claims: tomlfile.Scalars{"1", "true", "c"},
+		Name: "a", Open: true, Part: 0.25, Token: "s", Hosts: []string{"x", "y"}, Texts: tomlfile.Texts{"alone"}, Claims: tomlfile.Scalars{"1", "true", "c"},
 		Server: server{Port: 80, Timeout: tomlfile.Duration(90 * time.Second)},
 		Plans:  map[string]rule{"gold": {Limit: 5, Window: tomlfile.Month}}, Rules: []rule{{Limit: 1}, {Limit: 2}},
 	}
 	if got, _, problems := load(t, everyKind); !reflect.DeepEqual(got, want) || problems != nil {
 		t.Errorf("from the file: got %+v, %q; want %+v", got, problems, want)
 	}
-	got, _, problems := load(t, "", "SLUICE_NAME=a", "SLUICE_OPEN=true", "SLUICE_TOKEN=s", "SLUICE_HOSTS=x, y", `SLUICE_TEXTS=["alone"]`,
+	got, _, problems := load(t, "", "SLUICE_NAME=a", "SLUICE_OPEN=true", "SLUICE_PART=0.25", "SLUICE_TOKEN=s", "SLUICE_HOSTS=x, y", `SLUICE_TEXTS=["alone"]`,
 		`SLUICE_CLAIMS=[1, true, "c"]`, `SLUICE_PLANS={ gold = { limit = 5, window = "month" } }`, "SLUICE_SERVER__PORT=80",
 		"SLUICE_SERVER__TIMEOUT=90s", "SLUICE_RULES__0__LIMIT=1", "SLUICE_RULES__1__LIMIT=2")
 	if !reflect.DeepEqual(got, want) || problems != nil {
@@ -140,10 +142,10 @@ func TestOrigins_NameWhatSetAKeyLast(t *testing.T) {
 	_, origins, _ := load(t, everyKind, "SLUICE_SERVER__PORT=81", "SLUICE_PLANS={ gold = { limit = 6 } }")
 	for key, want := range map[string]string{
 		"name":             "f:1:1",
-		"hosts[1]":         "f:4:15",
-		"rules[1].limit":   "f:16:3",
-		"rules[1].window":  "f:15:3", // not set, so the place of its table
-		"server.timeout":   "f:11:1",
+		"hosts[1]":         "f:5:15",
+		"rules[1].limit":   "f:17:3",
+		"rules[1].window":  "f:16:3", // not set, so the place of its table
+		"server.timeout":   "f:12:1",
 		"server.port":      "SLUICE_SERVER__PORT",
 		"plans.gold.limit": "SLUICE_PLANS",
 		"absent":           "f",
