@@ -21,8 +21,8 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
 	if status == http.StatusTooManyRequests {
 		for i := range c.decision.Len() {
-			if name, bucket, outcome := c.decision.At(i); outcome == limiter.Refused {
-				note.Policy, note.Bucket = name, bucket
+			if name, charge, outcome := c.decision.At(i); outcome == limiter.Refused {
+				note.Policy, note.Bucket, note.Quota = name, charge.Bucket, charge.Quota
 				e.refused.Add(&note)
 			}
 		}

@@ -207,15 +207,15 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 	for _, r := range refusals {
 		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
 		case r.IsCheck():
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
 		case !t.counters || r.Policy == "":
 		case i >= 0:
 			add(t.Buckets[i])
 		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
 		case t.Kind == kindOwner:
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Source: "the key " + r.KeyID})
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "the key " + r.KeyID})
 		case t.Kind == cluster.KindKey || t.Kind == cluster.KindUser:
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket})
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota})
 		}
 	}
 	for _, b := range t.Buckets {

@@ -79,7 +79,7 @@ func (d *Decision) Bills() (bills []Bill) {
 			continue
 		}
 		of := d.counted()
-		c := limiter.Charge{Bucket: m.bucket(d.limits, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
+		c := m.charge(d.limits, &of, d.charges[0].Cost)
 		if i := slices.IndexFunc(d.charges[:d.n+d.shadows], func(paid limiter.Charge) bool { return paid.Bucket == c.Bucket }); i >= 0 {
 			c = d.charges[i]
 		} else if d.limits.Peek(c).Outcome != limiter.Admitted {
@@ -101,7 +101,7 @@ func (b *Bill) Settle(cost int64) {
 		cost -= b.Paid()
 	}
 	if cost > 0 {
-		Spend(b.limits, limiter.Charge{Bucket: b.paid[0].Bucket, Rule: b.paid[0].Rule, Cost: cost})
+		Spend(b.limits, limiter.Charge{Bucket: b.paid[0].Bucket, Quota: b.paid[0].Quota, Rule: b.paid[0].Rule, Cost: cost})
 	}
 }
 

@@ -10,6 +10,5 @@ var consoleRule = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.Slidin
 
 // GatherConsole names a user's limit for the console's reads, and no other policy.
 func (d *Decision) GatherConsole(userID string) {
-	p := d.live.policies.console
-	d.add(p, d.limits.Bucket(p.Space, p.Rule, []byte(userID)), 1)
+	d.addID(d.live.policies.console, userID, Tenant{ID: userID, Account: true}, 1)
 }

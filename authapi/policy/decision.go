@@ -61,18 +61,18 @@ func (d *Decision) Begin(limits Limits, set *Set, route *route.CompiledRoute, fr
 // Len returns the number of enforced policies that count the request.
 func (d *Decision) Len() int { return d.n }
 
-// At returns the name, the bucket and the outcome of the i-th enforced policy.
-func (d *Decision) At(i int) (name string, bucket limiter.BucketID, outcome limiter.Outcome) {
-	return d.policies[i].Name, d.charges[i].Bucket, d.verdicts[i].Outcome
+// At returns the name, the charge and the outcome of the i-th enforced policy. The caller must not change the charge.
+func (d *Decision) At(i int) (name string, charge *limiter.Charge, outcome limiter.Outcome) {
+	return d.policies[i].Name, &d.charges[i], d.verdicts[i].Outcome
 }
 
 // Charged reports whether the request has spent its cost and has not been refunded.
 func (d *Decision) Charged() bool { return d.charged }
 
 // add appends an enforced policy. Compile ensures that there is room.
-func (d *Decision) add(p *Limit, bucket limiter.BucketID, cost int64) {
+func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	d.policies[d.n] = p
-	d.charges[d.n] = limiter.Charge{Bucket: bucket, Rule: p.Rule, Cost: cost}
+	d.charges[d.n] = charge
 	d.verdicts[d.n] = limiter.Verdict{}
 	d.n++
 }
@@ -89,10 +89,10 @@ func (d *Decision) counted() subjectOf {
 	return s
 }
 
-// bucket names the bucket of an id under p, which is a layer's.
-func (d *Decision) bucket(p *Limit, id string) limiter.BucketID {
+// addID appends p, which is a layer's policy, and counts by an id.
+func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 	d.subject = append(d.subject[:0], id...)
-	return d.limits.Bucket(p.Space, p.Rule, d.subject)
+	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, cost))
 }
 
 // gatherSet adds the configured policies of a set.
@@ -103,7 +103,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	d.set = set
 	s := d.counted()
 	for _, p := range set.enforced {
-		d.add(p, p.bucket(d.limits, &s), max(cost, 1))
+		d.add(p, p.charge(d.limits, &s, max(cost, 1)))
 	}
 	d.subject = s.buf[:0]
 }
@@ -112,13 +112,13 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
 	limit, ceiling := d.key.of(p)
-	d.add(limit, d.bucket(limit, p.subject()), max(cost, 1))
+	d.addID(limit, p.subject(), p.tenant(), max(cost, 1))
 	if ceiling != nil {
-		d.add(ceiling, d.bucket(ceiling, p.key), max(cost, 1))
+		d.addID(ceiling, p.key, p.tenant(), max(cost, 1))
 	}
 	for i := range p.narrower {
 		child := d.key.child(d.live, p, i)
-		d.add(child, d.bucket(child, p.narrower[i].KeyID), max(cost, 1))
+		d.addID(child, p.narrower[i].KeyID, p.tenant(), max(cost, 1))
 	}
 }
 
@@ -145,14 +145,12 @@ func (d *Decision) GatherSignIn(open bool, cost int64) {
 
 // GatherDocument names the address's limit for documents, and no other policy.
 func (d *Decision) GatherDocument() {
-	p := d.live.policies.documents
-	d.add(p, d.addressBucket(p), 1)
+	d.addAddress(d.live.policies.documents, 1)
 }
 
 // GatherUnreadable names the address's anonymous limit, and no other policy. It is for a request that could not be parsed.
 func (d *Decision) GatherUnreadable() {
-	p := d.live.policies.anonymous
-	d.add(p, d.addressBucket(p), 1)
+	d.addAddress(d.live.policies.anonymous, 1)
 }
 
 // gatherAddress names the address's bucket under p, and the configured policies of anonymous requests.
@@ -161,13 +159,13 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	if open {
 		group = d.live.policies.open
 	}
-	d.add(p, d.addressBucket(p), max(cost, 1))
+	d.addAddress(p, max(cost, 1))
 	d.gatherSet(group.routes[d.route.Slot()], cost)
 }
 
-// addressBucket is the bucket of the client's address under p, which is a layer's.
-func (d *Decision) addressBucket(p *Limit) limiter.BucketID {
-	return d.limits.Bucket(p.Space, p.Rule, web.AddressKey(d.from, &d.address))
+// addAddress appends p, which is a layer's policy, and counts by the client's address.
+func (d *Decision) addAddress(p *Limit, cost int64) {
+	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.from, &d.address), Tenant{}, cost))
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;

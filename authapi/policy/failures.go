@@ -34,15 +34,15 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	own := cmp.Or(ceiling, limit)
 	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
 	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
-	d.add(made, d.bucket(made, service.key), 1)
+	d.addID(made, service.key, service.tenant(), 1)
 	if !byAddress || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
 		return
 	}
-	d.subject = d.subject[:0]
+	var of Tenant
 	if d.Claimed {
-		d.subject = append(d.subject, service.organization...)
+		of.ID = service.organization
 	}
-	d.subject = append(d.subject, web.AddressKey(d.from, &d.address)...)
+	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.from, &d.address)...)
 	p := d.live.policies.failedAddress
-	d.add(p, d.limits.Bucket(p.Space, p.Rule, d.subject), 1)
+	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, 1))
 }

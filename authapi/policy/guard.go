@@ -56,7 +56,7 @@ func (set *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*At
 		if r.account {
 			of = both
 		}
-		a.charges[i] = limiter.Charge{Bucket: limits.Bucket(r.policy, r.rule, of), Rule: r.rule, Cost: 1}
+		a.charges[i] = NewCharge(limits, r.policy, r.rule, of, Tenant{}, 1)
 	}
 	var verdicts [guardCharges]limiter.Verdict
 	outcome := limits.Take(a.charges[:], verdicts[:])

@@ -8,7 +8,7 @@ import (
 
 // Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.
 func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) {
-	verdict := limits.Peek(limiter.Charge{Bucket: b.Bucket, Rule: b.Rule, Cost: 1})
+	verdict := limits.Peek(limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Cost: 1})
 	remaining, reset, _ = (&Limit{Rule: b.Rule}).Shown(&verdict, now)
 	return remaining, reset
 }

@@ -204,8 +204,8 @@ type subjectOf struct {
 	buf                     []byte // the subject is built here
 }
 
-// bucket names p's bucket for a subject. A subject of several parts has each part's length before it.
-func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
+// charge returns p's charge for a subject. A subject of several parts has each part's length before it.
+func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 	b := s.buf[:0]
 	for _, d := range p.by {
 		at := len(b)
@@ -236,7 +236,7 @@ func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 		}
 	}
 	s.buf = b
-	return limits.Bucket(p.Space, p.Rule, b)
+	return NewCharge(limits, p.Space, p.Rule, b, p.tenant(s), cost)
 }
 
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.

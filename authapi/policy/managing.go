@@ -67,10 +67,10 @@ func (d *Decision) GatherManaging(p *Payer) {
 	subject := cmp.Or(p.self, p.user)
 	limit, ceiling := d.key.of(p)
 	if !p.shared && isRate(limit.Rule) {
-		d.add(limit, d.bucket(limit, subject), 1)
+		d.addID(limit, subject, p.tenant(), 1)
 	}
 	if !p.shared && ceiling != nil && isRate(ceiling.Rule) {
-		d.add(ceiling, d.bucket(ceiling, subject), 1)
+		d.addID(ceiling, subject, p.tenant(), 1)
 	}
 	d.addStandIn(limit, ceiling, p.shared, subject)
 	d.gatherSet(p.group.managing, 1)
@@ -80,7 +80,7 @@ func (d *Decision) GatherManaging(p *Payer) {
 func (d *Decision) GatherRenewal(session string) {
 	p := d.live.policies.signIn
 	if isRate(p.Rule) {
-		d.add(p, d.bucket(p, session), 1)
+		d.addID(p, session, Tenant{}, 1)
 	}
 	d.addStandIn(p, nil, false, session)
 	d.gatherSet(d.live.policies.open.managing, 1)
@@ -90,16 +90,14 @@ func (d *Decision) GatherRenewal(session string) {
 // by address. The caller may be an owner whose token has expired and who needs the 401 to renew it, or whose token this node
 // does not know yet, or who revokes a token by sending only that.
 func (d *Decision) GatherManagingAddress() {
-	p := d.live.policies.anonymous
-	d.add(p, d.addressBucket(p), 1)
+	d.addAddress(d.live.policies.anonymous, 1)
 	d.gatherSet(d.live.policies.failed.managing, 1)
 }
 
 // addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
 func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string) {
 	if name, rule := standIn(p, ceiling, shared); name != "" {
-		made := d.made.set(name, p.index, rule)
-		d.add(made, d.bucket(made, subject), 1)
+		d.addID(d.made.set(name, p.index, rule), subject, Tenant{}, 1)
 	}
 }
 
@@ -109,7 +107,7 @@ func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, share
 	if name == "" {
 		return list
 	}
-	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject))
+	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject), Tenant{})
 	b.Managing = true
 	return append(list, b)
 }

@@ -35,11 +35,11 @@ func AppendText(b []byte, text string) []byte {
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those in debt.
 func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
-	subject := AppendCheck(nil, organization, []byte(key))
-	list := inDebt(limits, set.policies.check, subject)
+	subject, of := AppendCheck(nil, organization, []byte(key)), Tenant{ID: organization}
+	list := inDebt(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
 		if slices.Contains(p.by, ByCheck) {
-			list = append(list, layerBucket(limits, p, "", subject))
+			list = append(list, layerBucket(limits, p, "", subject, of))
 		}
 	}
 	return list
@@ -48,23 +48,23 @@ func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectB
 // DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those in debt.
 func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
-	list := inDebt(limits, set.policies.descriptor, subject)
+	list := inDebt(limits, set.policies.descriptor, subject, Tenant{})
 	if p, _ := set.Descriptor(domain, entries, nil); p != nil {
-		list = append(list, layerBucket(limits, p, "", subject))
+		list = append(list, layerBucket(limits, p, "", subject, Tenant{}))
 		list[len(list)-1].Shadow = p.Shadow
 	}
 	return list
 }
 
 // inDebt finds a subject's buckets under p, whose callers bring their own rules. Only debts remember those rules.
-func inDebt(limits Limits, p *Limit, subject []byte) (list []SubjectBucket) {
+func inDebt(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
 	var debts []limiter.Charge
 	if s, ok := limits.(Spender); ok {
 		debts = s.Debts()
 	}
 	for _, d := range debts {
-		if limits.Bucket(p.Space, d.Rule, subject) == d.Bucket {
-			list = append(list, SubjectBucket{Policy: p.Name, Rule: d.Rule, Bucket: d.Bucket, Source: "the caller's own limit"})
+		if c := NewCharge(limits, p.Space, d.Rule, subject, of, 1); c.Bucket == d.Bucket {
+			list = append(list, SubjectBucket{Policy: p.Name, Rule: d.Rule, Bucket: c.Bucket, Quota: c.Quota, Source: "the caller's own limit"})
 		}
 	}
 	return list

@@ -33,7 +33,7 @@ func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 		rule = anonymous
 	}
 	var buf [16]byte
-	return limiter.Charge{Bucket: limits.Bucket(space, rule, web.AddressKey(by.Addr, &buf)), Rule: rule, Cost: 1}
+	return NewCharge(limits, space, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
 
 // MayAskIssuer returns a 429 if the asker has used up its allowance for invalid tokens. It spends nothing, so any number of valid

@@ -112,7 +112,7 @@ func (d *Decision) takeShadow(s *Shadows) {
 	of := d.counted()
 	for _, m := range d.set.shadow {
 		at := d.n + d.shadows
-		d.charges[at] = limiter.Charge{Bucket: m.bucket(d.limits, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
+		d.charges[at] = m.charge(d.limits, &of, d.charges[0].Cost)
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wait {
 			s.later(counters[m.index], d.charges[at])

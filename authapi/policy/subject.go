@@ -29,8 +29,9 @@ type SubjectBucket struct {
 	Policy string
 	Rule   limiter.Rule
 	Bucket limiter.BucketID
-	Route  string // set if the policy also counts by route
-	Source string // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
+	Quota  limiter.QuotaID // zero if the limit is a rate
+	Route  string          // set if the policy also counts by route
+	Source string          // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
 	Shadow bool
 	Shared bool // others spend from the bucket too: it counts only by organization, owner or route
 	Common bool // other organizations spend from the bucket too
@@ -38,8 +39,9 @@ type SubjectBucket struct {
 	Managing bool
 }
 
-func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
-	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: limits.Bucket(p.Space, p.Rule, subject), Source: source}
+func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {
+	c := NewCharge(limits, p.Space, p.Rule, subject, of, 1)
+	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: c.Bucket, Quota: c.Quota, Source: source}
 }
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
@@ -88,8 +90,9 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 			}
 		case others == 0:
 			subject.route = f.route
+			c := f.p.charge(limits, &subject, 1)
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.Name, Rule: f.p.Rule, Bucket: f.p.bucket(limits, &subject), Route: f.route,
+				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Route: f.route,
 				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}
@@ -126,12 +129,12 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *sta
 	if p == payer.policy {
 		source = planSource
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key))}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key), payer.tenant())}
 	if ceiling != nil {
-		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(payer.key)))
+		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
 	}
 	for i, l := range payer.narrower {
-		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID)))
+		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
 	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID)
@@ -172,7 +175,7 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 			source = "plan " + name
 		}
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
 	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID)
 	return out.named()
@@ -192,7 +195,7 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organ
 func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
 	subject := web.AddressKey(addr, new([16]byte))
 	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
-		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject))
+		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject, Tenant{}))
 	}
 	groups := []*policyGroup{set.policies.open, set.policies.failed}
 	for _, g := range set.policies.keys {

@@ -18,8 +18,8 @@ func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool,
 		if !slot.after {
 			continue
 		}
-		slot.verdict = policy.Spend(s.limits, limiter.Charge{Bucket: slot.bucket, Rule: slot.rule, Cost: slot.cost})
-		set.Count(slot.policy, &slot.bucket, &slot.verdict, slot.verdict.Outcome)
+		slot.verdict = policy.Spend(s.limits, slot.charge)
+		set.Count(slot.policy, &slot.charge.Bucket, &slot.verdict, slot.verdict.Outcome)
 		if slot.verdict.Outcome == limiter.Undecided {
 			return false, state.ErrUnavailable
 		}
@@ -64,9 +64,9 @@ func (s *Service) seemsLate(statuses []DescriptorStatus, whole limiter.Outcome) 
 		switch st := &statuses[i]; {
 		case st.Policy == "" || st.Shadow:
 		case st.cost == 0 && whole == limiter.Admitted:
-			s.looks.add(&st.bucket, 1)
+			s.looks.add(&st.unit.Bucket, 1)
 		case st.mayBeLate():
-			late = s.looks.add(&st.bucket, -1) || st.Over() && st.Verdict.Remaining > 0 || late
+			late = s.looks.add(&st.unit.Bucket, -1) || st.Over() && st.Verdict.Remaining > 0 || late
 		}
 	}
 	return late

@@ -42,7 +42,7 @@ type checkBuffers struct {
 // checkSlot is a check whose limit is known, and what became of it.
 type checkSlot struct {
 	policy  *policy.Limit
-	bucket  limiter.BucketID
+	charge  limiter.Charge // of cost, but at least of 1
 	rule    limiter.Rule
 	cost    int64 // 0: only looked at
 	after   bool  // the cost has been incurred, and is not 0
@@ -158,7 +158,7 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 	for i := range slots {
 		slot := &slots[i]
 		buf.subject = policy.AppendCheck(buf.subject[:0], organization, list[i].key)
-		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, buf.subject)
+		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, policy.Tenant{ID: organization}, max(slot.cost, 1))
 	}
 	if buf.reader.atomic {
 		return s.decideTogether(set, buf, slots)
@@ -340,7 +340,7 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 	for at := range buf.n {
 		slot, v := &slots[buf.places[at]], &buf.verdicts[at]
 		slot.verdict = *v
-		set.Count(slot.policy, &slot.bucket, v, v.Outcome)
+		set.Count(slot.policy, &slot.charge.Bucket, v, v.Outcome)
 		outcome = max(outcome, v.Outcome)
 	}
 	for i := range slots {
@@ -384,7 +384,7 @@ func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []che
 		for at := range charges {
 			slot := &slots[buf.places[at]]
 			slot.verdict = verdicts[at]
-			set.Count(slot.policy, &slot.bucket, &slot.verdict, whole)
+			set.Count(slot.policy, &slot.charge.Bucket, &slot.verdict, whole)
 		}
 	} else {
 		for at := range charges {
@@ -404,14 +404,14 @@ func (r *checkBuffers) charge(i int, slot *checkSlot) int {
 	at := r.n
 	r.n++
 	r.places[at] = i
-	r.charges[at] = limiter.Charge{Bucket: slot.bucket, Rule: slot.rule, Cost: slot.cost}
+	r.charges[at] = slot.charge
 	r.verdicts[at] = limiter.Verdict{}
 	return at
 }
 
 // peek looks whether one unit would pass, and spends nothing.
 func (s *checkSlot) peek(limits policy.Limits) {
-	s.verdict = limits.Peek(limiter.Charge{Bucket: s.bucket, Rule: s.rule, Cost: 1})
+	s.verdict = limits.Peek(s.charge)
 }
 
 // append writes the answer to one check.

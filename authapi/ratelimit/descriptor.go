@@ -38,7 +38,7 @@ type DescriptorStatus struct {
 	UntilReset time.Duration
 
 	policy *policy.Limit
-	bucket limiter.BucketID
+	unit   limiter.Charge // with a cost of 1
 	cost   int64
 }
 
@@ -94,7 +94,7 @@ func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descri
 		}
 		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.Name, st.policy.Rule, st.policy.Shadow, d.Cost
 		subject = policy.AppendDescriptor(subject[:0], domain, d.Entries)
-		st.bucket = s.limits.Bucket(st.policy.Space, st.Rule, subject)
+		st.unit = policy.NewCharge(s.limits, st.policy.Space, st.Rule, subject, policy.Tenant{}, 1)
 	}
 	outcome, moved = s.takeDescriptors(set, statuses)
 	if moved || outcome == limiter.Undecided {
@@ -156,7 +156,7 @@ func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) 
 		}
 		for i, st := range of {
 			st.Verdict = verdicts[i]
-			set.Count(st.policy, &st.bucket, &st.Verdict, whole)
+			set.Count(st.policy, &st.unit.Bucket, &st.Verdict, whole)
 		}
 	} else {
 		for i, st := range of {
@@ -182,7 +182,9 @@ func (s *Service) takeShadowDescriptor(set *policy.Set, st *DescriptorStatus, pa
 }
 
 func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
-	return limiter.Charge{Bucket: d.bucket, Rule: d.Rule, Cost: cost}
+	c := d.unit
+	c.Cost = cost
+	return c
 }
 
 // checkDescriptors returns what is wrong with a request.

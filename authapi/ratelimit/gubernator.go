@@ -140,8 +140,7 @@ var errTooManyResets = errors.New("too many resets")
 type rateLimit struct {
 	req    *gubernatorpb.RateLimitReq
 	resp   *gubernatorpb.RateLimitResp
-	rule   limiter.Rule
-	bucket limiter.BucketID
+	charge limiter.Charge // of its hits, but at least of 1
 }
 
 // rateLimitBatch is the memory of one call, with an element of each list for each request. Calls over HTTP use it again.
@@ -197,9 +196,8 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization 
 			out.Responses[i] = &gubernatorpb.RateLimitResp{Error: detail}
 			continue
 		}
-		l.rule = rule
 		b.subject = appendGubernator(b.subject[:0], organization, r.GetName(), r.GetUniqueKey())
-		l.bucket = s.limits.Bucket(policy.NameGubernator, rule, b.subject)
+		l.charge = policy.NewCharge(s.limits, policy.NameGubernator, rule, b.subject, policy.Tenant{ID: organization}, max(r.GetHits(), 1))
 		if has(r, gubernatorpb.Behavior_RESET_REMAINING) {
 			resets = append(resets, l)
 		}
@@ -231,7 +229,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		if l.resp == nil || has(l.req, gubernatorpb.Behavior_RESET_REMAINING) {
 			continue
 		}
-		charges[i] = limiter.Charge{Bucket: l.bucket, Rule: l.rule, Cost: max(l.req.GetHits(), 1)}
+		charges[i] = l.charge
 		if l.req.GetHits() == 0 {
 			verdicts[i] = s.limits.Peek(charges[i])
 			continue
@@ -251,7 +249,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 			continue
 		}
 		if list[i].req.GetHits() > 0 {
-			set.Count(set.Gubernator(), &list[i].bucket, &verdicts[i], verdicts[i].Outcome)
+			set.Count(set.Gubernator(), &charges[i].Bucket, &verdicts[i], verdicts[i].Outcome)
 		}
 		undecided = undecided || verdicts[i].Outcome == limiter.Undecided
 	}
@@ -281,8 +279,8 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		if v.Outcome == limiter.Refused {
 			l.resp.Status = gubernatorpb.Status_OVER_LIMIT
 		}
-		l.resp.Remaining = min(max(v.Remaining, 0), ceiling(l.rule))
-		l.resp.ResetTime = resetMillis(l.rule, v, now)
+		l.resp.Remaining = min(max(v.Remaining, 0), ceiling(l.charge.Rule))
+		l.resp.ResetTime = resetMillis(l.charge.Rule, v, now)
 	}
 	return nil
 }
@@ -315,26 +313,26 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 		}
 		errs := s.resetBuckets(ctx, customer, now, targets)
 		for _, l := range of {
-			i := slices.IndexFunc(targets, func(t state.ResetTarget) bool { return limiter.BucketID(t.Bucket) == l.bucket })
+			i := slices.IndexFunc(targets, func(t state.ResetTarget) bool { return limiter.BucketID(t.Bucket) == l.charge.Bucket })
 			if errs[i] != nil {
 				l.resetFailed(errs[i])
 				continue
 			}
-			l.resp.Remaining = ceiling(l.rule)
-			l.resp.ResetTime = l.rule.End(now.Unix()) * 1000
+			l.resp.Remaining = ceiling(l.charge.Rule)
+			l.resp.ResetTime = l.charge.Rule.End(now.Unix()) * 1000
 		}
 		targets, of = nil, nil
 	}
 	for _, l := range list {
-		if slices.ContainsFunc(targets, func(t state.ResetTarget) bool { return limiter.BucketID(t.Bucket) == l.bucket }) {
+		if slices.ContainsFunc(targets, func(t state.ResetTarget) bool { return limiter.BucketID(t.Bucket) == l.charge.Bucket }) {
 			of = append(of, l)
 			continue
 		}
-		if l.bucket == (limiter.BucketID{}) { // the limiter is not there yet
+		if l.charge.Bucket == (limiter.BucketID{}) { // the limiter is not there yet
 			l.resetFailed(state.ErrUnavailable)
 			continue
 		}
-		if s.cfg.MayReset != nil && !s.cfg.MayReset(l.bucket) || !s.resets.take(customer, now) {
+		if s.cfg.MayReset != nil && !s.cfg.MayReset(l.charge.Bucket) || !s.resets.take(customer, now) {
 			l.resetFailed(errTooManyResets)
 			continue
 		}
@@ -348,9 +346,9 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 }
 
 func (l *rateLimit) resetTarget() state.ResetTarget {
-	t := state.ResetTarget{Bucket: slices.Clone(l.bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.rule.Algorithm), Window: l.rule.Length()}
-	if l.rule.Algorithm == limiter.TokenBucket && l.rule.Limit > 0 {
-		t.Fill = min(l.rule.Burst*l.rule.Window/l.rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
+	t := state.ResetTarget{Bucket: slices.Clone(l.charge.Bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.charge.Rule.Algorithm), Window: l.charge.Rule.Length()}
+	if l.charge.Rule.Algorithm == limiter.TokenBucket && l.charge.Rule.Limit > 0 {
+		t.Fill = min(l.charge.Rule.Burst*l.charge.Rule.Window/l.charge.Rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
 	}
 	return t
 }

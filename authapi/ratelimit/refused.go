@@ -14,20 +14,20 @@ import (
 type refusedKeys = [refusal.MaxKeys]refusal.Key
 
 // noteOf begins the note of a refusal. c is nil for a call over gRPC, which has neither a request id nor a credential.
-func (s *Service) noteOf(c *edge.Call, name string, bucket limiter.BucketID) (n refusal.Note) {
+func (s *Service) noteOf(c *edge.Call, name string, charge *limiter.Charge) (n refusal.Note) {
 	if c != nil {
 		n = edge.NoteOf(c)
 	} else {
 		n.At, n.Principal = s.clock().UnixMilli(), *credential.Anonymous
 	}
-	n.Policy, n.Bucket = name, bucket
+	n.Policy, n.Bucket, n.Quota = name, charge.Bucket, charge.Quota
 	return n
 }
 
 func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) {
 	for i := range slots {
 		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
-			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, slot.bucket)
+			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
 			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
 		}
 	}
@@ -36,7 +36,7 @@ func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) 
 func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
 	for i := range list {
 		if l := &list[i]; l.resp.GetStatus() == gubernatorpb.Status_OVER_LIMIT {
-			m, n := s.edge.Refusals(), s.noteOf(c, policy.NameGubernator, l.bucket)
+			m, n := s.edge.Refusals(), s.noteOf(c, policy.NameGubernator, &l.charge)
 			m.AddCheck(&n, refusedKeys{m.KeyOf(l.req.GetUniqueKey())})
 		}
 	}
@@ -46,7 +46,7 @@ func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
 func (s *Service) rememberDescriptors(domain string, list []Descriptor, statuses []DescriptorStatus) {
 	for i := range statuses {
 		if st, entries := &statuses[i], list[i].Entries; st.Over() {
-			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, st.bucket)
+			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, &st.unit)
 			n.Method, n.Pattern = "domain", domain
 			var keys refusedKeys
 			for j, e := range entries[max(len(entries)-len(keys), 0):] {

@@ -47,6 +47,7 @@ type Note struct {
 	Code, Detail    string
 	Policy          string           // that refused; "" if no limit did
 	Bucket          limiter.BucketID // of Policy
+	Quota           limiter.QuotaID  // of Policy; zero if it is a rate
 	Address         netip.Addr
 	Principal       credential.Principal
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
@@ -215,8 +216,9 @@ type Refusal struct {
 	UserID         string `json:"user_id"`
 	OrganizationID string `json:"organization_id"`
 
-	Millis int64            `json:"-" cbor:"millis"` // At in Unix milliseconds
-	Bucket limiter.BucketID `json:"-" cbor:"bucket"` // of Policy
+	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
+	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
+	Quota  limiter.QuotaID  `json:"-" cbor:"quota,omitzero"` // of Policy; zero if it is a rate
 }
 
 // Find returns the newest refusals that f selects, the newest first.
@@ -225,7 +227,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 	for _, n := range m.newest(f) {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
-			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket,
+			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota,
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {
