@@ -48,6 +48,7 @@ type Subject struct {
 	Name           string `json:"name"`
 	OrganizationID string `json:"organization_id"`
 	Note           string `json:"note"`
+	Rejected       bool   `json:"rejected"` // its credential is not accepted
 }
 
 // Limit is one bucket, all nodes together. The OpenAPI document describes the fields.
@@ -181,8 +182,13 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	if buckets := t.buckets(by, out.Refusals); len(buckets) > 0 {
 		out.Limits = s.Nodes.Limits(ctx, buckets)
 	}
+	if t.Rejected {
+		for i := range out.Limits {
+			out.Limits[i].NextPass = nil
+		}
+	}
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
-	out.At, out.Subject = s.Clock().UTC(), Subject{Kind: t.Kind, ID: t.ID, Name: t.name, OrganizationID: t.OrganizationID, Note: t.Note}
+	out.At, out.Subject = s.Clock().UTC(), Subject{Kind: t.Kind, ID: t.ID, Name: t.name, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected}
 	return out, nil
 }
 

@@ -50,7 +50,7 @@ func TestWhy_ShowsOnlyWhatIsYours(t *testing.T) {
 
 	e.Want(e.Send("DELETE", apitest.KeysPath+id, owner.Token, nil), 204, "")
 	revoked := e.Send("GET", "/api/v1/auth/me", secret, nil).Header.Get("X-Request-Id")
-	if a := ask(owner, owner.Org, hash); !strings.Contains(a.Body, revoked) || !strings.Contains(a.Body, "the key is revoked") {
+	if a := ask(owner, owner.Org, hash); !strings.Contains(a.Body, revoked) || !strings.Contains(a.Body, `"the key is revoked, so every request with it gets a 401","rejected":true`) {
 		t.Errorf("a revoked key: %s", a.Body)
 	}
 	for _, q := range []object{{}, {"key_sha256": "abc"}, {"subject": "a", "kind": "b"}, {"subject": strings.Repeat("a", 255)}} {

@@ -104,7 +104,7 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 		if member, err := s.State.Membership(by.organization, t.ID); member == nil {
 			return nil, err
 		}
-		t.filter.User, t.counters, t.OrganizationID, t.Note = t.ID, false, by.organization, ""
+		t.filter.User, t.counters, t.OrganizationID, t.Note, t.Rejected = t.ID, false, by.organization, "", false
 	case by.organization != "" && t.OrganizationID != by.organization:
 		return nil, nil
 	case t.Kind == cluster.KindKey:

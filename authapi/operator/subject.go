@@ -112,12 +112,13 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
 	switch now := s.clock().UnixMilli(); {
 	case k.RevokedAt != 0, org.DeletedAt != 0:
-		out.Note = "the key is revoked: its requests count for the address that they come from"
+		out.Note = "the key is revoked, so every request with it gets a 401"
 	case k.DisabledBy != "":
-		out.Note = "the key is disabled: its requests count for the address that they come from"
+		out.Note = "the key is disabled, so every request with it gets a 401"
 	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
-		out.Note = "the key has expired: its requests count for the address that they come from"
+		out.Note = "the key has expired, so every request with it gets a 401"
 	}
+	out.Rejected = out.Note != ""
 	return s.settings.Live().ExplainKey(s.limits, out, k, org)
 }
 
@@ -128,7 +129,7 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 	}
 	out := policy.Subject{Kind: cluster.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
-		out.Note = "the account is closed: requests with its tokens count for the address that they come from"
+		out.Note, out.Rejected = "the account is closed, so every request with its tokens gets a 401", true
 	}
 	return s.settings.Live().ExplainUser(s.limits, out, s.state, user)
 }

@@ -19,6 +19,7 @@ type Subject struct {
 	// Environment narrows an owner or an organization to its keys of one environment; "" for all its requests.
 	Environment string
 	Note        string // why its requests may count elsewhere, "" if they do not
+	Rejected    bool   // its credential is not accepted, so no request passes, whatever its limits have left
 	Buckets     []SubjectBucket
 	// Others are the policies that also count by another dimension, so that the subject alone does not identify a bucket.
 	Others []string

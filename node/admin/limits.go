@@ -159,14 +159,18 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 	}
 	names := a.membership.NodeNames()
 	for i, b := range s.Buckets {
-		out.Policies = append(out.Policies, explainBucket(b, i, answers, names))
+		p := explainBucket(b, i, answers, names)
+		if s.Rejected {
+			p.NextPass = nil
+		}
+		out.Policies = append(out.Policies, p)
 	}
 	return out, nil
 }
 
 // limitsSubject is what callers see of a subject.
 func limitsSubject(s authapi.Subject) adminapi.LimitsSubject {
-	return adminapi.LimitsSubject{Kind: s.Kind, ID: s.ID, OrganizationID: s.OrganizationID, Note: s.Note, Others: s.Others}
+	return adminapi.LimitsSubject{Kind: s.Kind, ID: s.ID, OrganizationID: s.OrganizationID, Note: s.Note, Rejected: s.Rejected, Others: s.Others}
 }
 
 type explainAnswer struct {

@@ -38,6 +38,7 @@ type LimitsSubject struct {
 	ID             string   `json:"id"`
 	OrganizationID string   `json:"organization_id,omitempty"`
 	Note           string   `json:"note,omitempty"`
+	Rejected       bool     `json:"rejected,omitempty"`       // its credential is not accepted, so no request passes
 	Others         []string `json:"other_policies,omitempty"` // policies whose buckets depend on more than the subject
 }
 

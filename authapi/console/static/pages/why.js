@@ -123,7 +123,7 @@ function verdict(e, wait) {
   const [last] = e.refusals;
   /** @returns {[string, Tone?]} */
   function headline() {
-    if (remark && (kind === 'api_key' || !worst)) return [sentence(remark), 'warn'];
+    if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” is used up. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
@@ -140,6 +140,7 @@ function verdict(e, wait) {
 /** @param {Limit} l @param {Explanation} e @param {(at: number) => string} wait */
 function limitCard(l, e, wait) {
   const next = passesAt(l, e);
+  const { rejected } = e.subject;
   const widest = Math.max(1, ...l.nodes.map((n) => Math.max(n.share, n.used + n.room)));
   const part = (/** @type {string} */ name, /** @type {number} */ units) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / widest}%` }} />`;
   const reset = () => change({
@@ -156,7 +157,7 @@ function limitCard(l, e, wait) {
       ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or fewer', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
-        : ['Next request passes', !next ? 'now' : l.limit ? 'unknown' : 'never', 'if it costs one unit'],
+        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : 'if it costs one unit'],
     ]),
     table(`Shares of ${l.policy}`, l.nodes.toSorted(byName), [
       ['Node', 2, (n) => n.name],

@@ -120,7 +120,7 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	}
 	for i := range e.Policies {
 		fmt.Fprintln(w)
-		if err := writePolicy(w, &e.Policies[i], e.At); err != nil {
+		if err := writePolicy(w, &e.Policies[i], e.At, e.Subject.Rejected); err != nil {
 			return err
 		}
 	}
@@ -130,7 +130,7 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	return nil
 }
 
-func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time) error {
+func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, rejected bool) error {
 	fmt.Fprintf(w, "policy %s: %s", policyName(p.Policy, p.Route), ruleText(p.Limit, p.WindowSeconds, p.Calendar, p.Algorithm, p.Burst))
 	if p.Source != "" {
 		fmt.Fprintf(w, " (%s)", p.Source)
@@ -160,9 +160,12 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time) error 
 			fmt.Fprint(w, ", as far as those know that answered")
 		}
 		fmt.Fprintln(w)
-		if p.Limit == 0 {
+		switch {
+		case rejected:
+			fmt.Fprintln(w, "no request passes: the credential is not accepted")
+		case p.Limit == 0:
 			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
-		} else {
+		default:
 			fmt.Fprintln(w, nextText(p.NextPass, now))
 		}
 	}
