@@ -1,6 +1,7 @@
 package keycheck
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -248,7 +249,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
 		v.code, v.detail = "rate_limit_exceeded", "too many requests had an invalid credential"
 	case errors.Is(err, policy.ErrRefused):
-		v.code, v.detail = "rate_limit_exceeded", "the limit has no room for this cost"
+		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Postponed, "the limit has no room for this cost")
 	case errors.Is(err, policy.ErrMoved):
 		q.Settings = s.Settings.Live()
 		s.lookUp(c, q)

@@ -110,7 +110,7 @@ func (d *Decision) ShowBills() {
 	for i, p := range d.policies[:d.n] {
 		if p.finder != nil {
 			v := d.limits.Peek(d.charges[i])
-			d.verdicts[i].Remaining, d.verdicts[i].ResetAt = v.Remaining, v.ResetAt
+			d.verdicts[i].Remaining, d.verdicts[i].ResetAt, d.verdicts[i].ResetAtMillis = v.Remaining, v.ResetAt, v.ResetAtMillis
 		}
 	}
 }

@@ -272,9 +272,9 @@ func (d *Decision) RetryAfter() int64 {
 	return wait
 }
 
-// ErrRefused means that a limit is used up. It is not a Problem, so that package edge can write the 429 without allocating:
+// ErrRefused means that a limit has refused the request. It is not a Problem, so that package edge can write the 429 without allocating:
 // under attack this is the most frequent answer.
-var ErrRefused = errors.New("limit used up")
+var ErrRefused = errors.New("refused by a limit")
 
 // WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced.
@@ -335,17 +335,13 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 // Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
 // reset of a refusal is when the request passes. Otherwise it is when the whole limit is there again.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
-	remaining, reset = min(max(v.Remaining, 0), p.most()), v.ResetAt
-	if v.Outcome == limiter.Undecided || reset <= 0 {
-		reset = p.Rule.End(now)
-	}
+	remaining, reset = min(max(v.Remaining, 0), p.most()), Reset(p.Rule, v, now)
 	wait = max(reset-now, 0)
 	if p.Rule.Algorithm == limiter.SlidingWindow && wait == p.Rule.Window+1 {
 		wait-- // reset is rounded up, and now down
 	}
 	if v.Outcome == limiter.Refused {
-		// The wait must not be longer than Retry-After.
-		remaining, wait = 0, max(v.RetryAfter, 1)
+		wait = max(v.RetryAfter, 1) // it must not be longer than Retry-After
 	}
 	return remaining, reset, wait
 }

@@ -66,7 +66,8 @@ func (s *Service) seemsLate(statuses []DescriptorStatus, whole limiter.Outcome) 
 		case st.cost == 0 && whole == limiter.Admitted:
 			s.looks.add(&st.unit.Bucket, 1)
 		case st.mayBeLate():
-			late = s.looks.add(&st.unit.Bucket, -1) || st.Over() && st.Verdict.Remaining > 0 || late
+			crosses := st.Over() && st.Verdict.Remaining > 0 && policy.Postponed(&st.Verdict) == ""
+			late = s.looks.add(&st.unit.Bucket, -1) || crosses || late
 		}
 	}
 	return late

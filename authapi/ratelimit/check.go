@@ -417,10 +417,7 @@ func (s *checkSlot) peek(limits policy.Limits) {
 // append writes the answer to one check.
 func (s *checkSlot) append(b []byte, now int64) []byte {
 	v := &s.verdict
-	reset, retry := v.ResetAt, int64(0)
-	if reset <= 0 {
-		reset = s.rule.End(now)
-	}
+	reset, retry := policy.Reset(s.rule, v, now), int64(0)
 	if v.Outcome == limiter.Refused && s.rule.Limit > 0 { // no wait helps against a limit of 0
 		retry = max(v.RetryAfter, 1)
 	}

@@ -109,7 +109,7 @@ func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descri
 		}
 		st.Remaining, st.ResetAt, _ = st.policy.Shown(&st.Verdict, now.Unix())
 		st.ResetIn = max(st.ResetAt-now.Unix(), 0)
-		st.UntilReset = max(time.UnixMilli(resetMillis(st.Rule, &st.Verdict, now)).Sub(now), 0)
+		st.UntilReset = max(time.UnixMilli(policy.ResetMillis(st.Rule, &st.Verdict, now.UnixMilli())).Sub(now), 0)
 	}
 	return statuses, outcome, false
 }

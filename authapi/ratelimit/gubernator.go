@@ -280,7 +280,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 			l.resp.Status = gubernatorpb.Status_OVER_LIMIT
 		}
 		l.resp.Remaining = min(max(v.Remaining, 0), ceiling(l.charge.Rule))
-		l.resp.ResetTime = resetMillis(l.charge.Rule, v, now)
+		l.resp.ResetTime = policy.ResetMillis(l.charge.Rule, v, now.UnixMilli())
 	}
 	return nil
 }
@@ -289,7 +289,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 	var last [1]limiter.Verdict
 	for range 3 { // another request may spend at the same time
-		if v.Remaining <= 0 {
+		if v.Remaining <= 0 || policy.Postponed(v) != "" {
 			return
 		}
 		charge.Cost = v.Remaining

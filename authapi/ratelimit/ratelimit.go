@@ -30,9 +30,6 @@
 package ratelimit
 
 import (
-	"cmp"
-	"time"
-
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
@@ -86,9 +83,4 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
 		{Method: "POST", Pattern: gubernatorPath, Handle: s.handleGubernator, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Query: edge.AnyQuery, Lean: true},
 	}
-}
-
-// resetMillis returns a verdict's reset in Unix milliseconds. A policy.Limits that is not package limiter may know only seconds.
-func resetMillis(rule limiter.Rule, v *limiter.Verdict, now time.Time) int64 {
-	return cmp.Or(v.ResetAtMillis, v.ResetAt*1000, rule.End(now.Unix())*1000)
 }

@@ -24,11 +24,70 @@ func (d *Decision) never() int {
 	return -1
 }
 
+// Postponed returns why a quota has refused a request although it may have enough units. It returns "" for any other verdict.
+// The same request may pass after a short wait.
+func Postponed(v *limiter.Verdict) string {
+	if v.Outcome != limiter.Refused {
+		return ""
+	}
+	switch v.Reason {
+	case limiter.ReasonSilent:
+		return "the quota may have units left, but other nodes hold them and have not answered"
+	case limiter.ReasonRoom:
+		return "too many quotas are in use, so this one cannot start"
+	case limiter.ReasonQueue:
+		return "too many requests are waiting for units of their quotas"
+	}
+	return ""
+}
+
+// Postponed returns the result of [Postponed] if it applies to all policies that have refused the request. Otherwise it returns "".
+func (d *Decision) Postponed() (why string) {
+	for i := range d.n {
+		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
+			if why = Postponed(v); why == "" {
+				break
+			}
+		}
+	}
+	return why
+}
+
+// why returns the reason for a refusal that will end.
+func (d *Decision) why() string {
+	if why := d.Postponed(); why != "" {
+		return why
+	}
+	for i := range d.n {
+		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && v.Remaining <= 0 && Postponed(v) == "" {
+			return "the limit is used up"
+		}
+	}
+	return "the limit has less left than the request costs"
+}
+
+// ResetMillis returns the reset that clients are told, in Unix milliseconds. For a refusal, it is when the request may pass.
+// Otherwise it is when the whole limit is free again.
+func ResetMillis(rule limiter.Rule, v *limiter.Verdict, nowMillis int64) int64 {
+	switch {
+	case Postponed(v) != "":
+		return nowMillis + max(v.RetryAfter, 1)*1000
+	case v.Outcome == limiter.Undecided || v.ResetAt <= 0:
+		return rule.End(nowMillis/1000) * 1000
+	}
+	return cmp.Or(v.ResetAtMillis, v.ResetAt*1000) // Limits other than package limiter may know only seconds
+}
+
+// Reset is [ResetMillis] in Unix seconds, rounded up.
+func Reset(rule limiter.Rule, v *limiter.Verdict, now int64) int64 {
+	return (ResetMillis(rule, v, now*1000) + 999) / 1000
+}
+
 // AppendRefusal appends a sentence that says why the request was refused. It needs no escaping in JSON.
 func (d *Decision) AppendRefusal(b []byte) []byte {
 	i := d.never()
 	if i < 0 {
-		return append(b, "the limit is used up; retry_after says when to come back"...)
+		return append(append(b, d.why()...), "; retry_after says when to come back"...)
 	}
 	p := d.policies[i]
 	b = strconv.AppendInt(append(b, "the request costs "...), d.charges[i].Cost, 10)
