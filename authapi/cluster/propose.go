@@ -130,5 +130,17 @@ func Concurrently(indexes []int, do func(int)) {
 	}
 }
 
+// BestFirst reorders the results of requests that were decided concurrently, so that equal requests seem to have been decided in
+// order. It calls swap for two indexes if their requests are the same and the later one has the better result.
+func BestFirst(indexes []int, same, better func(i, j int) bool, swap func(i, j int)) {
+	for n, i := range indexes {
+		for _, j := range indexes[n+1:] {
+			if same(j, i) && better(j, i) {
+				swap(i, j)
+			}
+		}
+	}
+}
+
 // MaxResets is how many buckets one command resets.
 const MaxResets = 64

@@ -42,6 +42,7 @@ type Call struct {
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
 	claimedAddr bool // see policy.Decision.Claimed
+	noDraw      bool // see policy.Decision.NoDraw
 	onBehalf    bool // the request is one that a service describes; route is that of the service's call
 	// proxied: the answer is an upstream's.
 	proxied bool

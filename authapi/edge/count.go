@@ -46,7 +46,7 @@ func (c *Call) countCheck(err error) {
 	switch {
 	case err == nil:
 		c.count(http.StatusOK)
-	case errors.Is(err, policy.ErrMoved): // the check is repeated
+	case errors.Is(err, policy.ErrMoved), errors.Is(err, policy.ErrWouldWait): // the check is repeated
 	case errors.Is(err, policy.ErrRefused):
 		c.count(http.StatusTooManyRequests)
 	default:

@@ -22,6 +22,7 @@ type Check struct {
 	Cost       int64
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
+	NoDraw     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -56,7 +57,7 @@ func MayFail(c *Call, q *Check) bool {
 }
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, scopes. It returns the error that
-// the request would get. After policy.ErrMoved, look the credential up again.
+// the request would get. After policy.ErrMoved, look the credential up again. It changes nothing in c, so calls may overlap.
 func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
@@ -103,6 +104,7 @@ func (q *Check) run(c *Call, service *credential.Entry) (err error) {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
 		err = c.decision.DryRun()
 	} else {
+		c.noDraw = q.NoDraw
 		err = c.edge.auth.admit(c, cred, q.Cost)
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {

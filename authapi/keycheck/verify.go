@@ -57,8 +57,9 @@ type RateLimit struct {
 type check struct {
 	sent
 	edge.Check
-	hash [sha256.Size]byte
-	key  credential.Buffer // holds the Credential of a cached API key
+	hash    [sha256.Size]byte
+	key     credential.Buffer // holds the Credential of a cached API key
+	verdict verdict           // set only in a batch
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
@@ -133,7 +134,7 @@ func (s *Service) VerifyForOperator(c *edge.Call, req Request) (a Answer, err er
 	return a, err
 }
 
-// handleVerifyMany looks unknown credentials up concurrently, because each may wait. Then it decides in order.
+// handleVerifyMany looks unknown credentials up concurrently, because each may wait.
 func (s *Service) handleVerifyMany(c *edge.Call) error {
 	x := exchanges.Get().(*exchange)
 	defer x.release()
@@ -152,18 +153,12 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	if missed != nil {
 		cluster.Concurrently(missed, func(i int) { s.lookUp(c, &x.checks[i]) })
 	}
+	s.decideAll(c, x.checks)
 	before, anyValid := `{"checks":[`, false
 	for i := range x.checks {
-		v, err := s.decide(c, &x.checks[i])
-		if err != nil { // the others have spent, so the call as a whole must not fail
-			p, listed := web.ProblemOf(err)
-			if !listed {
-				s.Logger.Error("verification failed", "error", err, c.LogIDs())
-			}
-			v.code, v.detail = p.Code, p.Detail
-		}
-		x.out, before = v.append(append(x.out, before...), &x.checks[i]), ","
-		anyValid = anyValid || v.code == codeValid
+		q := &x.checks[i]
+		x.out, before = q.verdict.append(append(x.out, before...), q), ","
+		anyValid = anyValid || q.verdict.code == codeValid
 	}
 	if !anyValid {
 		c.Refund()
@@ -171,6 +166,51 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	x.out = append(x.out, "]}"...)
 	c.WriteBody(http.StatusOK, x.out)
 	return nil
+}
+
+// decideAll sets the verdicts of a batch in order. Checks that must wait for a quota's units come last and wait together, so that
+// one commit serves them all.
+func (s *Service) decideAll(c *edge.Call, checks []check) {
+	var waiting []int
+	for i := range checks {
+		if s.setVerdict(c, &checks[i], true) {
+			waiting = append(waiting, i)
+		}
+	}
+	if waiting == nil {
+		return
+	}
+	cluster.Concurrently(waiting, func(i int) { s.setVerdict(c, &checks[i], false) })
+	cluster.BestFirst(waiting,
+		func(i, j int) bool {
+			a, b := &checks[i], &checks[j]
+			return a.hash == b.hash && a.cost == b.cost && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings
+		},
+		func(i, j int) bool {
+			a, b := &checks[i].verdict, &checks[j].verdict
+			if validA, validB := a.code == codeValid, b.code == codeValid; validA != validB {
+				return validA
+			}
+			return a.standing.Remaining > b.standing.Remaining
+		},
+		func(i, j int) { checks[i].verdict, checks[j].verdict = checks[j].verdict, checks[i].verdict })
+}
+
+// setVerdict decides one check of a batch. If noDraw is true and a quota would make the check wait, it only reports that.
+func (s *Service) setVerdict(c *edge.Call, q *check, noDraw bool) (wouldWait bool) {
+	var err error
+	q.NoDraw = noDraw
+	if q.verdict, err = s.decide(c, q); errors.Is(err, policy.ErrWouldWait) {
+		return true
+	}
+	if err != nil { // the others have spent, so the call as a whole must not fail
+		p, listed := web.ProblemOf(err)
+		if !listed {
+			s.Logger.Error("verification failed", "error", err, c.LogIDs())
+		}
+		q.verdict.code, q.verdict.detail = p.Code, p.Detail
+	}
+	return false
 }
 
 func (s *Service) remembered(c *edge.Call, q *check) bool {

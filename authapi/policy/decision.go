@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/bits"
 	"net/netip"
+	"slices"
 	"strconv"
 
 	"github.com/valyala/fasthttp"
@@ -23,6 +24,8 @@ type Decision struct {
 	// Claimed means that the address is only the word of the payer's organization. A policy by address alone then has a separate
 	// bucket for it, or anybody could use up the limit of any address. Set it after Begin.
 	Claimed bool
+	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait. Set it after Begin.
+	NoDraw bool
 
 	limits Limits
 	live   *Set
@@ -47,7 +50,8 @@ type Decision struct {
 
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
 func (d *Decision) Reset() {
-	d.n, d.shadows, d.charged, d.set, d.Claimed = 0, 0, false, nil, false
+	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
+	d.Claimed, d.NoDraw = false, false
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
@@ -169,9 +173,12 @@ func (d *Decision) addAddress(p *Limit, cost int64) {
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
-// state.ErrUnavailable if the limiter cannot decide.
+// state.ErrUnavailable if the limiter cannot decide; ErrWouldWait.
 func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
-	outcome := d.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
+	outcome, wouldWait := d.take()
+	if wouldWait {
+		return ErrWouldWait
+	}
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
 	// window in which the old limits apply nowhere any more, the change is visible here.
 	if outcome == limiter.Admitted && settings.Live() != d.live {
@@ -191,6 +198,18 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	default:
 		return state.ErrUnavailable
 	}
+}
+
+// ErrWouldWait means that a Decision with NoDraw has spent and counted nothing, because it would have had to wait.
+var ErrWouldWait = errors.New("the decision has to wait")
+
+// take asks the limiter.
+func (d *Decision) take() (outcome limiter.Outcome, wouldWait bool) {
+	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
+	if d.NoDraw && slices.ContainsFunc(charges, func(c limiter.Charge) bool { return !c.Quota.IsZero() }) {
+		return d.limits.TryTake(charges, verdicts)
+	}
+	return d.limits.Take(charges, verdicts), false
 }
 
 // Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.

@@ -15,6 +15,8 @@ const (
 	// shadowQueue bounds the shadow decisions that have to wait for a message of another node; shadowWorkers wait for them.
 	shadowQueue   = 1024
 	shadowWorkers = 4
+	// shadowDraws bounds the shadow decisions that wait for a quota's units from the log. They wait together, not in the workers.
+	shadowDraws = 1024
 	// shadowLogEvery is how often the log tells of a shadow policy that would have refused.
 	shadowLogEvery = 10 * time.Second
 )
@@ -42,6 +44,7 @@ type Shadows struct {
 	log     *slog.Logger
 	now     atomic.Pointer[shadowSet] // what is reported
 	queue   chan shadowCharge
+	draws   chan struct{} // has an element for each decision that waits for the log
 	dropped atomic.Uint64 // decisions that found it full: counted as undecided
 	stop    chan struct{}
 	started sync.Once
@@ -62,7 +65,9 @@ type shadowCharge struct {
 
 // NewShadows returns the workers for shadow policies. They run once Start sees a set that has such a policy.
 func NewShadows(limits Limits, log *slog.Logger) *Shadows {
-	return &Shadows{limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), stop: make(chan struct{})}
+	return &Shadows{
+		limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), draws: make(chan struct{}, shadowDraws), stop: make(chan struct{}),
+	}
 }
 
 // newShadowSet continues the counters that last has under the same name. last may be nil.
@@ -155,9 +160,25 @@ func (s *Shadows) work() {
 		case <-s.stop:
 			return
 		case q := <-s.queue:
+			if !q.charge.Quota.IsZero() {
+				s.draw(q)
+				continue
+			}
 			charges[0] = q.charge
 			q.counter.note(s.limits.Take(charges, verdicts))
 		}
+	}
+}
+
+// draw decides a quota's charge in a new goroutine, so that one commit can serve many. It waits while too many are under way.
+func (s *Shadows) draw(q shadowCharge) {
+	select {
+	case <-s.stop:
+	case s.draws <- struct{}{}:
+		s.done.Go(func() {
+			q.counter.note(s.limits.Take([]limiter.Charge{q.charge}, make([]limiter.Verdict, 1)))
+			<-s.draws
+		})
 	}
 }
 

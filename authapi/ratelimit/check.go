@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -355,14 +354,6 @@ func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSl
 		return false, state.ErrUnavailable
 	}
 	return outcome == limiter.Admitted, nil
-}
-
-// takeWaiting takes the charges that must wait for other nodes. It takes them concurrently, so that their waits do not add up.
-// It allocates.
-func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
-	cluster.Concurrently(waiting, func(at int) {
-		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
-	})
 }
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that

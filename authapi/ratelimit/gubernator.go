@@ -241,7 +241,9 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 			verdicts[i].Outcome = outcome
 		}
 	}
-	s.takeWaiting(charges, verdicts, waiting)
+	if len(waiting) > 0 {
+		s.takeWaiting(charges, verdicts, waiting)
+	}
 	set := s.edge.Live()
 	undecided := false
 	for i := range list {
@@ -268,7 +270,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		}
 	}
 	if len(drains) > 0 { // the closure is allocated
-		cluster.Concurrently(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
+		concurrently(charges, drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
 	}
 	now := s.clock()
 	for i := range list {
