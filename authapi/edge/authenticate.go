@@ -185,7 +185,7 @@ func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
 	c.decision.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
-	c.decision.Claimed, c.decision.NoDraw = c.claimedAddr, c.noDraw
+	c.decision.Claimed, c.decision.NoDraw, c.decision.Proxied = c.claimedAddr, c.noDraw, c.toUpstream
 	return c.decision
 }
 

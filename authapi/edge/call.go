@@ -79,6 +79,7 @@ type attempt struct {
 	// left are the credential headers that the route leaves to its application.
 	left        route.CredentialHeaders
 	open        bool // target lets requests without a credential pass
+	toUpstream  bool // the gateway passes the request on, if it is admitted
 	usedKey     bool // the credential is a key, and its limits have admitted the request
 	byCookie    bool // the credential came in a cookie, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count

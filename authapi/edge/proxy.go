@@ -38,6 +38,7 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	if r.CORS != nil {
 		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
 	}
+	c.toUpstream = true
 	need := c.need.Rule
 	cost := int64(1)
 	if need != nil {

@@ -45,7 +45,7 @@ func (x *exchange) clientGone() (awaited bool) {
 
 // answered settles the bills whose cost is in the header, and puts b between the answer and its body for the others.
 func (b *billing) answered(c *edge.Call, a *answer) {
-	defer edge.DecisionOf(c).ShowBills()
+	defer edge.DecisionOf(c).Answered()
 	header := a.header.clone()
 	src, _ := a.body.(*streamedBody)
 	var open []policy.Bill
@@ -109,8 +109,8 @@ func (b *billing) settle(complete bool) {
 			}
 		}
 		if !stated || !complete {
-			if cost = max(cost, bill.Paid()); b.status < http.StatusMultipleChoices {
-				cost = max(cost, bill.Finder.Default())
+			if cost = max(cost, bill.RouteCost); b.status < http.StatusMultipleChoices {
+				cost = max(cost, bill.Advance(), bill.Finder.Default())
 				g.unpriced.Add(1)
 			}
 		}

@@ -36,7 +36,29 @@ func Spend(limits Limits, c limiter.Charge) limiter.Verdict {
 	return v[0]
 }
 
-// CheckCharge returns what is wrong with the policy's Charge and Cost, given the routes.
+// Settler is implemented by Limits that can correct a charge; see [limiter.Limiter.Settle].
+type Settler interface {
+	Settle(paid *limiter.Charge, cost int64)
+}
+
+// settle makes cost what a charge that was taken has spent in all. If limits is no Settler, it refunds and spends.
+func settle(limits Limits, paid *limiter.Charge, cost int64) {
+	if s, ok := limits.(Settler); ok {
+		s.Settle(paid, cost)
+		return
+	}
+	rest := limiter.Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Cost: cost}
+	if cost < paid.Cost {
+		limits.Refund([]limiter.Charge{*paid})
+	} else {
+		rest.Cost -= paid.Cost
+	}
+	if rest.Cost > 0 {
+		Spend(limits, rest)
+	}
+}
+
+// CheckCharge returns what is wrong with the policy's Charge, Cost and Hold, given the routes.
 func (p *Policy) CheckCharge(routes []route.Route) error {
 	m, err := price.Compile(p.Cost)
 	switch {
@@ -48,6 +70,12 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 		return errors.New("charge is only for descriptors: a route's cost comes from cost_header or cost_fields, and a check has a field for it")
 	case m != nil && len(p.Routes) == 0:
 		return errors.New("a cost from the answer needs routes: name those whose answers state it")
+	case p.Hold < 0 || p.Hold > MaxCost:
+		return fmt.Errorf("want a hold of 0 to %d, not %d", MaxCost, p.Hold)
+	case p.Hold > 0 && m == nil:
+		return errors.New("hold is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
+		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, (&Limit{Rule: p.Rule}).most())
 	}
 	for _, r := range routes {
 		if name := cmp.Or(r.Name, r.PathPrefix); m != nil && r.Upstream == "" && len(r.Upstreams) == 0 && slices.Contains(p.Routes, name) {
@@ -57,11 +85,21 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	return nil
 }
 
+// advance returns what p takes at the admission of a request whose route has this cost.
+func (d *Decision) advance(p *Limit, cost int64) int64 {
+	if d.Proxied && p.hold > 0 {
+		return p.hold
+	}
+	return cost
+}
+
 // Bill is one policy's claim to the cost that a request's answer will state. It may outlive its Decision.
 type Bill struct {
-	Finder *price.Finder
-	limits Limits
-	paid   [1]limiter.Charge // at admission
+	Finder    *price.Finder
+	RouteCost int64 // what the request's other policies have taken
+	limits    Limits
+	advance   limiter.Charge
+	unpaid    bool // a shadow policy has not taken its advance
 }
 
 // Bills returns the bills of an admitted request. It allocates only if there are any.
@@ -69,48 +107,66 @@ func (d *Decision) Bills() (bills []Bill) {
 	if d.set == nil || !d.charged {
 		return nil
 	}
-	for i, p := range d.policies[:d.n] {
+	paid, cost := d.policies[:d.n+d.shadows], d.charges[0].Cost
+	for i, p := range paid {
 		if p.finder != nil {
-			bills = append(bills, Bill{p.finder, d.limits, [1]limiter.Charge{d.charges[i]}})
+			bills = append(bills, Bill{p.finder, cost, d.limits, d.charges[i], false})
 		}
 	}
 	for _, m := range d.set.shadow {
-		if m.finder == nil {
+		if m.finder == nil || slices.Contains(paid, m) {
 			continue
 		}
+		// If the policy would refuse and were enforced, there would be no answer.
 		of := d.counted()
-		c := m.charge(d.limits, &of, d.charges[0].Cost)
-		if i := slices.IndexFunc(d.charges[:d.n+d.shadows], func(paid limiter.Charge) bool { return paid.Bucket == c.Bucket }); i >= 0 {
-			c = d.charges[i]
-		} else if d.limits.Peek(c).Outcome != limiter.Admitted {
-			continue // if the policy were enforced, there would be no answer
+		if c := m.charge(d.limits, &of, d.advance(m, cost)); d.limits.Peek(c).Outcome == limiter.Admitted {
+			bills = append(bills, Bill{m.finder, cost, d.limits, c, true})
 		}
-		bills = append(bills, Bill{m.finder, d.limits, [1]limiter.Charge{c}})
 	}
 	return bills
 }
 
-// Paid returns what the request spent at its admission.
-func (b *Bill) Paid() int64 { return b.paid[0].Cost }
+// Advance returns what the policy takes at admission: its hold, or the route's cost.
+func (b *Bill) Advance() int64 { return b.advance.Cost }
 
 // Settle makes cost what the request has spent in all. Call it at most once.
 func (b *Bill) Settle(cost int64) {
-	if cost < b.Paid() {
-		b.limits.Refund(b.paid[:])
-	} else {
-		cost -= b.Paid()
-	}
-	if cost > 0 {
-		Spend(b.limits, limiter.Charge{Bucket: b.paid[0].Bucket, Quota: b.paid[0].Quota, Rule: b.paid[0].Rule, Cost: cost})
+	if !b.unpaid {
+		settle(b.limits, &b.advance, cost)
+	} else if b.advance.Cost = cost; cost > 0 {
+		Spend(b.limits, b.advance)
 	}
 }
 
-// ShowBills updates the limit headers for the bills that have been settled.
-func (d *Decision) ShowBills() {
-	for i, p := range d.policies[:d.n] {
-		if p.finder != nil {
-			v := d.limits.Peek(d.charges[i])
-			d.verdicts[i].Remaining, d.verdicts[i].ResetAt, d.verdicts[i].ResetAtMillis = v.Remaining, v.ResetAt, v.ResetAtMillis
+// ReturnHolds lowers each hold to the route's cost, unless the request has got an upstream's answer. Call it once, when the
+// request ends.
+func (d *Decision) ReturnHolds() {
+	if !d.Proxied || !d.charged || d.billed {
+		return
+	}
+	for i, p := range d.policies[:d.n+d.shadows] {
+		if p.hold > 0 {
+			settle(d.limits, &d.charges[i], d.charges[0].Cost)
+			d.showAgain(i)
 		}
 	}
+}
+
+// Answered notes that the upstream has answered, so that from now on only the bills change what their policies have taken. It
+// updates the limit headers for the bills that have been settled.
+func (d *Decision) Answered() {
+	d.billed = true
+	for i, p := range d.policies[:d.n] {
+		if p.finder != nil {
+			d.showAgain(i)
+		}
+	}
+}
+
+// showAgain updates the limit headers of the i-th policy.
+func (d *Decision) showAgain(i int) {
+	c, shown := d.charges[i], &d.verdicts[i]
+	c.Cost = 1 // the reset of a refusal depends on the cost
+	v := d.limits.Peek(c)
+	shown.Remaining, shown.ResetAt, shown.ResetAtMillis = v.Remaining, v.ResetAt, v.ResetAtMillis
 }

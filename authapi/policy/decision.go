@@ -26,6 +26,8 @@ type Decision struct {
 	Claimed bool
 	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait. Set it after Begin.
 	NoDraw bool
+	// Proxied means that the gateway will see the answer. Only then does a policy take its hold. Set it after Begin.
+	Proxied bool
 
 	limits Limits
 	live   *Set
@@ -39,6 +41,7 @@ type Decision struct {
 	charges  [mostCharges]limiter.Charge
 	verdicts [mostCharges]limiter.Verdict
 	charged  bool
+	billed   bool        // the bills have taken over the advances
 	set      *policySet  // nil: the layer's policy is alone
 	made     packedLimit // a limit that exists only for this request
 	key      keyLimits
@@ -51,7 +54,7 @@ type Decision struct {
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
 func (d *Decision) Reset() {
 	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
-	d.Claimed, d.NoDraw = false, false
+	d.Claimed, d.NoDraw, d.Proxied, d.billed = false, false, false, false
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
@@ -107,7 +110,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	d.set = set
 	s := d.counted()
 	for _, p := range set.enforced {
-		d.add(p, p.charge(d.limits, &s, max(cost, 1)))
+		d.add(p, p.charge(d.limits, &s, d.advance(p, max(cost, 1))))
 	}
 	d.subject = s.buf[:0]
 }
@@ -163,6 +166,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	if open {
 		group = d.live.policies.open
 	}
+	d.Proxied = d.Proxied && open
 	d.addAddress(p, max(cost, 1))
 	d.gatherSet(group.routes[d.route.Slot()], cost)
 }
@@ -227,7 +231,11 @@ func (d *Decision) Refund() {
 		return
 	}
 	d.charged = false
-	d.limits.Refund(d.charges[:d.n+d.shadows])
+	for i, p := range d.policies[:d.n+d.shadows] {
+		if p.finder == nil || !d.billed {
+			d.limits.Refund(d.charges[i : i+1])
+		}
+	}
 	d.shadows = 0
 	for i := range d.n {
 		v := &d.verdicts[i]

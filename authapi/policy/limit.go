@@ -68,8 +68,10 @@ type Policy struct {
 	// Environments are "live" and "test"; empty for both. A request without a test key is live.
 	Environments []string
 	Shadow       bool // evaluated, counted and logged, never enforced
-	// Cost makes the policy charge what the answers of its gateway routes state. The route's own cost is paid in advance.
+	// Cost makes the policy charge what the answers of its gateway routes state. An advance is paid at admission.
 	Cost price.Source
+	// Hold is the advance of a policy with a Cost, in units. If it is 0, the advance is the route's cost.
+	Hold int64
 	// Charge says when Envoy sends the hits of a policy for descriptors: ChargeBefore, ChargeAfter, or "" if that is not known.
 	Charge string
 }
@@ -97,6 +99,7 @@ type Limit struct {
 	Shadow       bool
 	Charge       string
 	finder       *price.Finder // nil unless answers state the cost
+	hold         int64         // see Policy.Hold
 }
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
@@ -154,7 +157,7 @@ func (p *Limit) appendWindow(b []byte, now int64) []byte {
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	p.environments, p.Charge = from.Environments, from.Charge
+	p.environments, p.Charge, p.hold = from.Environments, from.Charge, from.Hold
 	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name

@@ -117,8 +117,13 @@ func (d *Decision) takeShadow(s *Shadows) {
 	of := d.counted()
 	for _, m := range d.set.shadow {
 		at := d.n + d.shadows
-		d.charges[at] = m.charge(d.limits, &of, d.charges[0].Cost)
+		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, d.charges[0].Cost))
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
+		if wait && d.Proxied && m.finder != nil {
+			// A bill could not correct an advance that a worker has taken. So the bill charges the whole cost.
+			counters[m.index].note(d.limits.Peek(d.charges[at]).Outcome)
+			continue
+		}
 		if wait {
 			s.later(counters[m.index], d.charges[at])
 			continue

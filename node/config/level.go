@@ -48,6 +48,9 @@ func (c *Config) LimitsLevel() uint64 {
 	newer := func(p PolicyConfig) bool {
 		return slices.Contains(p.By, string(authapi.ByOwner)) || p.Charge != "" || p.CostHeader != "" || len(p.CostFields) > 0
 	}
+	if c.setsHold() {
+		return holdLevel
+	}
 	if c.selectsEnvironments() {
 		return state.EnvironmentLevel
 	}
@@ -55,6 +58,19 @@ func (c *Config) LimitsLevel() uint64 {
 		return 4
 	}
 	return 1
+}
+
+// holdLevel is the cluster's level from which every member knows a policy's hold.
+const holdLevel = 5
+
+// setsHold reports whether a policy has the setting hold. A hold of 0 counts too, because older members do not know the name.
+func (c *Config) setsHold() bool {
+	for i, p := range c.Limits.Policies {
+		if p.Hold != 0 || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].hold", i)) {
+			return true
+		}
+	}
+	return false
 }
 
 // selectsEnvironments reports whether a policy or a route's rule has the setting environments. An empty list counts too, because

@@ -157,8 +157,8 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	for i, p := range c.Limits.Policies {
 		policy := authapi.Policy{
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
-			Environments: append([]string(nil), p.Environments...),
-			Charge:       p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault},
+			Environments: append([]string(nil), p.Environments...), Hold: p.Hold,
+			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault},
 		}
 		for _, by := range p.By {
 			policy.By = append(policy.By, authapi.Dimension(by))

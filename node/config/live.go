@@ -267,6 +267,9 @@ func (c *Config) liveValues() []liveValue {
 			words(key+".cost_fields", p.CostFields)
 			add(key+".cost_default", "%d", p.CostDefault)
 		}
+		if p.Hold != 0 {
+			add(key+".hold", "%d", p.Hold)
+		}
 		if p.Charge != "" {
 			add(key+".charge", "%q", p.Charge)
 		}
