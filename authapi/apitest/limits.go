@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/authtest"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 )
 
 // Rule returns a limit per minute in a sliding window.
@@ -127,4 +129,16 @@ func (e *API) WantLeft(a Answer, status int, want string) {
 	if got := Left(e.T, a); got != want {
 		e.T.Fatalf("RateLimit has %s, want %s", got, want)
 	}
+}
+
+// Monthly returns a limit for each calendar month.
+func Monthly(limit int64) limiter.Rule {
+	return limiter.Rule{Limit: limit, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}
+}
+
+// UseQuotas makes the quotas of a configuration from [NewConfig] wait for the log.
+func UseQuotas(c *authapi.Config) *authtest.Quotas {
+	q := &authtest.Quotas{Limits: c.Limits.(*authtest.Limits)}
+	c.Limits = q
+	return q
 }

@@ -127,7 +127,7 @@ func TestPolicies_ByRoute(t *testing.T) {
 	e.WantLeft(e.Described("GET", "/api/v1/events", "X-API-Key", key), 200, "api_key=998 each=19 both=7 events=29")
 	e.WantLeft(e.Described("POST", "/api/v1/events/1", "X-API-Key", key), 200, "api_key=993 each=14 both=2 events=24")
 	a := e.Described("POST", "/api/v1/events/1", "X-API-Key", key)
-	e.WantLeft(a, 429, "api_key=993 each=14 both=0 events=24") // too little for a request of this cost is none
+	e.WantLeft(a, 429, "api_key=993 each=14 both=2 events=24") // the cost is 5
 	if !strings.Contains(a.Body, `"violated-policies":["both"]`) {
 		t.Errorf("body %s", a.Body)
 	}

@@ -1,0 +1,89 @@
+package ratelimit_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/authtest"
+	"sluice/limiter"
+)
+
+func newQuotaChecks(t *testing.T) (e *apitest.API, quotas *authtest.Quotas, key string) {
+	e, key = newChecks(t, func(c *authapi.Config) {
+		quotas = apitest.UseQuotas(c)
+		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(5), authapi.ByDescriptor)}
+		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "d", Entries: []authapi.DescriptorEntry{{Key: "k"}}, Policy: "sold"}}
+	})
+	return e, quotas, key
+}
+
+// monthlyHit returns a request of Gubernator's API for a limit of 5 a month.
+func monthlyHit(key int, behavior int) string {
+	return fmt.Sprintf(`{"name":"n","unique_key":"%d","hits":1,"limit":5,"duration":4,"behavior":%d}`, key, behavior)
+}
+
+const (
+	gregorian = 4
+	drain     = 32
+)
+
+func TestCheckMany_QuotasWaitTogether(t *testing.T) {
+	t.Parallel()
+	e, quotas, key := newQuotaChecks(t)
+	const repeats = 10 // of the first key
+	var checks []object
+	for i := range 100 {
+		checks = append(checks, object{"key": strconv.Itoa(max(i, repeats-1)), "limit": 5, "window": "month"})
+	}
+	quotas.Gather(len(checks))
+	for i, o := range check(e, key, object{"checks": checks})["checks"].([]any) {
+		allowed, left := true, int64(4)
+		if i < repeats {
+			allowed, left = i < 5, int64(max(4-i, 0))
+		}
+		if got := verdictOf(t, o.(object)); got.allowed != allowed || got.left != left {
+			t.Errorf("check %d: %+v, want allowed %v and %d left", i, got, allowed, left)
+		}
+	}
+}
+
+func TestGetRateLimits_QuotasWaitTogether(t *testing.T) {
+	t.Parallel()
+	e, quotas, key := newQuotaChecks(t)
+	var hits []string
+	for i := range 250 {
+		hits = append(hits, monthlyHit(i, gregorian))
+	}
+	quotas.Gather(len(hits))
+	got := getRateLimits(e, key, `{"requests":[`+strings.Join(hits, ",")+`]}`).Responses
+	if len(got) != len(hits) || got[len(hits)-1].Remaining != "4" {
+		t.Errorf("got %+v, want 4 left of each", got)
+	}
+}
+
+func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
+	t.Parallel()
+	e, quotas, key := newQuotaChecks(t)
+	quotas.Refuse.Store(uint32(limiter.ReasonSilent))
+	soon := apitest.Epoch.Add(time.Second)
+	want := verdict{limit: 5, left: 5, wait: 1, reset: soon.Format(time.RFC3339)}
+	if got := checkOne(e, key, object{"key": "k", "limit": 5, "window": "week"}); got != want {
+		t.Errorf("check: %+v, want %+v", got, want)
+	}
+	if got := checkOne(e, key, object{"key": "k", "limit": 5, "window": "day"}); !got.allowed {
+		t.Errorf("a day of a check: %+v, want it to be a rate", got)
+	}
+	hit := getRateLimits(e, key, `{"requests":[`+monthlyHit(1, gregorian|drain)+`]}`).Responses[0]
+	if hit.Status != "OVER_LIMIT" || hit.Remaining != "5" || hit.ResetTime != strconv.FormatInt(e.Clock.Now().UnixMilli()+1000, 10) {
+		t.Errorf("Gubernator: %+v, want 5 left and a reset in a second", hit)
+	}
+	statuses, over, err := e.Server.LimitDescriptors("d", []authapi.Descriptor{{Entries: []authapi.DescriptorEntry{{Key: "k", Value: "v"}}, Cost: 2}})
+	if err != nil || !over || statuses[0].Remaining != 5 || statuses[0].UntilReset != time.Second {
+		t.Errorf("descriptor: %+v, %v, %v; want 5 left and a reset in a second", statuses, over, err)
+	}
+}
