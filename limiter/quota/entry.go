@@ -1,0 +1,185 @@
+package quota
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// entry is one quota on one node. Its shard's lock guards it. Times without a unit are monotonic nanoseconds.
+type entry struct {
+	id     ID
+	bucket rule.BucketID
+	tenant *tenant
+	slot   *slot
+	index  int // in shard.all
+
+	// The node's copy of the replicated state.
+	epoch       uint64    // Node.epoch when the record was read
+	record      *Record   // never nil, and never changed
+	mine        Allowance // this node's allowance in the record; zero if there is none
+	used, load  int64     // of the record's window
+	untilMillis int64     // the end of mine.Part
+
+	// The allowance. A request passes if spent + carry + held + its cost ≤ ceiling.
+	ceiling         int64
+	spent, refunded int64 // totals, which only rise; the slot has them too
+	held            int64 // by requests that other limits may still refuse
+	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
+	carry int64
+	// refunds wait until the slot is free for their part. late is Item.Late. Both are rare, and end with the process.
+	refunds, late []Units
+
+	// The last item.
+	sent     bool  // it is under way
+	closing  bool  // and may delete the allowance
+	reported int64 // its Spent − Refunded
+	sentAt   int64
+	target   int64 // the size of the allowance that it aimed at
+	recent   int64 // the spending of about ten seconds
+	low      bool  // half of target has been spent since
+
+	// The requests.
+	limit, cost  int64 // of the last one; limit is -1 before the first
+	usedAt       int64
+	waiters      []*Request
+	tightUntil   int64 // until then the node keeps no spare units
+	refusedUntil int64 // until then it does not ask again for units that other nodes hold
+
+	queued   [priorities]bool
+	queuedAt int64 // for a routine item
+}
+
+// room returns what requests can take without a draw.
+func (e *entry) room() int64 { return max(e.ceiling-e.spent-e.carry-e.held, 0) }
+
+// unreported returns what this node has spent beyond the record's knowledge, less its refunds.
+func (e *entry) unreported() int64 {
+	return e.spent - e.mine.Spent + e.carry - (e.refunded - e.mine.Refunded)
+}
+
+// dirty reports whether the node knows anything that the record lacks.
+func (e *entry) dirty() bool {
+	return e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.carry > 0 || len(e.refunds)+len(e.late) > 0
+}
+
+// follow takes a new version of the record. epoch is Node.epoch from before the record was read.
+func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
+	book, old := n.book.Load(), e.record
+	window := r.tally(e.id, book, n.Off)
+	e.epoch, e.record, e.used, e.load = epoch, r, window.used(), window.load()
+	if e.limit < 0 {
+		e.limit = r.Limit
+	}
+	holder := n.holder.Load()
+	if holder == 0 {
+		return
+	}
+	var mine Allowance
+	if a := r.allowanceOf(holder); a != nil {
+		mine = *a
+	}
+	if old.Since != 0 && r.Since != old.Since && !n.Off.lacks(RefundNotAcrossReset) {
+		for _, u := range e.refunds {
+			e.addLate(u.Part, -u.Units)
+		}
+		e.refunds = nil
+	}
+	if mine.ID != e.mine.ID {
+		n.replaceAllowance(e, mine)
+	}
+	if mine.ID != 0 && (mine.Part != e.mine.Part || e.untilMillis == 0) {
+		e.untilMillis = gridOf(e.id).End(mine.Part)
+	}
+	e.mine = mine
+	if !e.sent || n.Off.lacks(RaiseAfterSync) {
+		e.ceiling = mine.Spent + mine.Out
+	}
+	if r.Short > old.Short && mine.ID != 0 && !n.Off.lacks(ReturnWhenShort) {
+		e.tightUntil = t.Mono + tightFor
+	}
+	n.moveRefunds(e)
+}
+
+// replaceAllowance makes the node count for another allowance, or for none. After a start, it continues the file's totals.
+func (n *Node) replaceAllowance(e *entry, a Allowance) {
+	e.addLate(e.mine.Part, e.spent-e.refunded-e.reported)
+	e.ceiling, e.untilMillis, e.spent, e.refunded, e.reported = 0, 0, a.Spent, a.Refunded, a.Spent-a.Refunded
+	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.lacks(FileNamesAllowance)) {
+		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
+	}
+	e.slot.set(wordSpent, e.spent)
+	e.slot.set(wordRefunded, e.refunded)
+	e.slot.set(wordAllowance, int64(a.ID))
+}
+
+// current reports whether the allowance's part has not ended, neither in the log nor at the time nowMillis.
+func (n *Node) current(e *entry, nowMillis int64) bool {
+	return e.mine.ID != 0 && e.mine.Part >= e.record.Part && max(n.book.Load().Time, nowMillis) < e.untilMillis
+}
+
+// takesCharges reports whether a charge after the answer can go to the allowance. The rest of an ended part must not pay for it.
+func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
+	return e.mine.ID != 0 && (!e.closing || n.Off.lacks(CarryWhileClosing)) && (n.current(e, t.Millis) || e.spent >= e.mine.Spent+e.mine.Out)
+}
+
+// spend raises the allowance's total.
+func (n *Node) spend(e *entry, units int64) {
+	e.spent = min(e.spent+units, maxUnits)
+	if !n.Off.lacks(CountInFile) {
+		e.slot.set(wordSpent, e.spent)
+	}
+}
+
+func (e *entry) setCarry(units int64) {
+	e.carry = min(max(units, 0), maxUnits)
+	e.slot.set(wordCarry, e.carry)
+}
+
+// moveRefunds adds waiting refunds to the allowance's total. All unreported refunds in that total must be for the same part.
+func (n *Node) moveRefunds(e *entry) {
+	if len(e.refunds) == 0 || e.mine.ID == 0 || e.closing {
+		return
+	}
+	if u := e.refunds[0]; e.refunded == e.mine.Refunded || u.Part == e.slot.get(wordRefundPart) {
+		e.refunded, e.refunds = min(e.refunded+u.Units, maxUnits), slices.Delete(e.refunds, 0, 1)
+		e.slot.set(wordRefundPart, u.Part)
+		e.slot.set(wordRefunded, e.refunded)
+	}
+}
+
+// addLate notes units that count only for a calendar period.
+func (e *entry) addLate(part, units int64) {
+	if units != 0 && hasPeriods(e.id) {
+		e.late = addUnits(e.late, part, units)
+	}
+}
+
+func addUnits(list []Units, part, units int64) []Units {
+	i := slices.IndexFunc(list, func(u Units) bool { return u.Part == part })
+	if i < 0 {
+		return append(list, Units{part, units})
+	}
+	list[i].Units = min(list[i].Units+units, maxUnits)
+	return list
+}
+
+// view returns the quota's window as this node knows it: the record, with what the node has not reported yet. Of the node's own
+// allowance, only the held units are in the load. The window is that of the log's time or of nowMillis, whichever is later.
+func (n *Node) view(e *entry, limit, nowMillis int64) tally {
+	book := n.book.Load()
+	t := e.record.tally(e.id, book, n.Off)
+	if !book.isLost(e.mine.Holder) {
+		rest := e.mine.Out - t.spend(&e.mine, e.spent-e.mine.Spent)
+		t.allow(e.mine.Part, -max(rest-e.held, 0))
+	}
+	if e.refunded > e.mine.Refunded {
+		t.book(e.slot.get(wordRefundPart), e.mine.Refunded-e.refunded)
+	}
+	for _, u := range e.refunds {
+		t.book(u.Part, -u.Units)
+	}
+	t.roll(gridOf(e.id).At(max(book.Time, nowMillis)), limit)
+	t.owed += e.carry
+	return t
+}

@@ -1,0 +1,163 @@
+package quota
+
+import (
+	"slices"
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+// The size of an allowance is leastRequests requests or the spending of aheadFor, whichever is more. Sizes affect only how often
+// requests wait and how much a lost node takes with it.
+const (
+	leastRequests = 32
+	aheadFor      = int64(10 * time.Second)
+	// shortestSample keeps two requests in quick succession from counting as a high rate.
+	shortestSample = int64(100 * time.Millisecond)
+)
+
+// An unused allowance is returned after idleFor. If the node's memory is more than half full, that is done after crowdedFor.
+const (
+	idleFor    = int64(time.Hour)
+	crowdedFor = int64(time.Minute)
+)
+
+// idle reports whether the node should give up a quota.
+func (n *Node) idle(t rule.Instant, e *entry) bool {
+	after := idleFor
+	switch {
+	case n.draining.Load():
+		after = 0
+	case e.epoch != 0 && e.mine.ID == 0 || 2*n.tenants.entries.Load() > int64(n.MaxAllowances):
+		after = crowdedFor
+	}
+	return t.Mono-e.usedAt >= after && e.held == 0 && len(e.waiters) == 0
+}
+
+// size returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
+func (n *Node) size(t rule.Instant, e *entry, w *tally, limit int64) int64 {
+	most := min(int64(float64(limit)*n.Allowance), (limit-w.used())/int64(2*max(len(n.book.Load().Holders), 1)))
+	if most < e.cost || most < 0 || t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
+		return 0
+	}
+	return min(most, max(e.recent, leastRequests*e.cost))
+}
+
+// plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at.
+func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64) {
+	// An item has one limit. If the waiting requests have several, those that were never answered come first.
+	limit := e.limit
+	if len(e.waiters) > 0 {
+		limit = e.waiters[max(slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered }), 0)].Charge.Rule.Limit
+	}
+	w := n.view(e, limit, 0)
+	free := limit - w.load() // includes this node's room
+	size = n.size(t, e, &w, limit)
+	usable := n.current(e, t.Millis) && e.load <= limit
+	var kept int64
+	if usable {
+		kept = min(e.room(), size)
+	}
+	it = Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0}
+	if n.Off.lacks(KeepHolds) {
+		it.Keep = kept
+	}
+
+	var wanted int64
+	ask, recalling := false, slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
+	for _, r := range e.waiters {
+		if r.Charge.Rule.Limit == limit {
+			wanted = min(wanted+r.Charge.Cost, maxUnits)
+			// While a recall is under way, further requests need no items of their own.
+			ask = ask || r.lastTry || r.Charge.Cost <= free || !r.answered && !recalling
+		}
+	}
+	// An allowance of an ended part cannot grow until its holds have ended.
+	ask = ask && (e.held == 0 || e.mine.Part >= w.part || e.mine.ID == 0)
+	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.lacks(RefillNeedsFree))
+	if it.Need = max(wanted-kept, 0); wanted > 0 || refill {
+		it.Spare = size - max(kept-wanted, 0)
+	}
+
+	refunds := e.refunded - e.mine.Refunded
+	surplus := e.room() > kept
+	switch {
+	case ask, refill,
+		t.Mono < e.tightUntil && (surplus || e.dirty()),       // another node waits
+		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0,      // other nodes must learn of an overage
+		len(e.refunds) > 0 || refunds > 0 && 8*refunds > free: // and of a refund that decides whether requests pass
+		return it, urgent, size
+	case surplus, e.dirty(), it.Close && e.mine.ID != 0:
+		return it, routine, size
+	}
+	return it, never, size
+}
+
+// review queues the entry for an item if it needs one.
+func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
+	if e.queued[urgent] || e.sent { // it is reviewed again when its item is built or applied
+		return
+	}
+	due := urgent // a node that is not ready cannot plan
+	if n.holder.Load() != 0 && e.epoch == n.epoch.Load() {
+		_, due, _ = n.plan(t, e)
+	}
+	switch due {
+	case urgent:
+		e.queued[urgent] = true
+		n.tenants.push(t, urgent, e)
+		n.Wake()
+	case routine:
+		sh.note(t, e)
+	default:
+	}
+}
+
+// note queues the entry for a routine item.
+func (sh *shard) note(t rule.Instant, e *entry) {
+	if !e.queued[routine] {
+		e.queued[routine], e.queuedAt, sh.changed = true, t.Mono, append(sh.changed, e)
+	}
+}
+
+// build takes an entry from the queue p. If the entry still needs an item, build adds it to s and acts as if it were sent.
+func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
+	sh := n.shardOf(e.id)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if e.queued[p] = false; sh.closed || e.sent || !n.refresh(t, e) {
+		return
+	}
+	n.serve(t, e, false)
+	if e.carry > 0 && n.takesCharges(t, e) {
+		carry := e.carry
+		e.setCarry(0) // first, so that a crash cannot charge it twice
+		n.spend(e, carry)
+	}
+	recent := e.recent
+	e.recent = max(recent-recent/8, rule.MulFloor(e.spent-e.mine.Spent, aheadFor, max(t.Mono-e.sentAt, shortestSample)))
+	it, due, size := n.plan(t, e)
+	if due == never {
+		e.recent, e.low = recent, false
+		return
+	}
+	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, DatesOf(e.id, s.At)
+	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
+	if e.refunded > e.mine.Refunded {
+		it.RefundPart = e.slot.get(wordRefundPart)
+	}
+	if rise := e.unreported() - e.carry; rise != 0 && hasPeriods(e.id) {
+		it.Rise = Units{e.mine.Part, rise}
+	}
+	if len(e.late) > 0 {
+		it.Late, e.late = e.late[0], e.late[1:]
+	}
+	if !n.Off.lacks(LowerFirst) {
+		e.ceiling = min(e.ceiling, e.spent+it.Keep)
+	}
+	e.sent, e.sentAt, e.closing, e.reported, e.target, e.low = true, t.Mono, it.Close, e.spent-e.refunded, size, false
+	for _, r := range e.waiters {
+		r.asked, r.askedAt = r.Charge.Rule.Limit == it.Limit, t.Mono
+	}
+	s.Items, n.entries = append(s.Items, it), append(n.entries, e)
+}

@@ -1,0 +1,208 @@
+package quota
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+// The defaults for the fields of Config.
+const (
+	DefaultDrawWait      = 250 * time.Millisecond
+	DefaultAllowance     = 0.01
+	DefaultMaxAllowances = 2_000_000
+	DefaultMaxQuotas     = 5_000_000
+)
+
+// MaxWait is the longest that a request waits, because proxies give up after 2 s.
+const MaxWait = 1500 * time.Millisecond
+
+// Config holds the settings for NewNode. All numbers must be positive.
+type Config struct {
+	Node        string
+	Incarnation uint64 // rises with each start of the node
+	File        File
+	// Read returns the value of a key as of the last entry that this node has applied, or nil.
+	Read func(key []byte) ([]byte, error)
+	// Wake is called when [Node.Next] has work that it did not have before. It must not block.
+	Wake func()
+
+	// DrawWait is the least time for which a request waits for units that other nodes hold.
+	DrawWait time.Duration
+	// Allowance is the fraction of a limit that a node may draw ahead.
+	Allowance float64
+	// MaxAllowances bounds the quotas in this node's memory, and MaxQuotas the records of one tenant.
+	MaxAllowances, MaxQuotas int
+	// Available lets requests pass while the log does not answer, within this node's part of what was last known to be free.
+	Available bool
+	// Off are the safeguards that a test has switched off.
+	Off Safeguards
+}
+
+// Node decides the requests for quotas on one node. All methods are safe for concurrent use.
+//
+// Locks are taken in this order: syncMu, a shard's, tenants.mu. A request for a quota that has an allowance takes only its shard's.
+type Node struct {
+	Config
+	shards  [rule.ShardCount]shard
+	tenants tenants
+
+	book   atomic.Pointer[Book] // never nil, and never changed
+	holder atomic.Uint64        // this node's Holder.ID; 0 until the process has applied its first Sync
+	epoch  atomic.Uint64        // rises if the copies of all records are out of date
+	sentAt atomic.Int64         // when the Sync under way was built; rule.Forever if there is none
+	commit atomic.Int64         // the usual time from building a Sync to applying it, in nanoseconds
+
+	draining, recount atomic.Bool
+
+	syncMu sync.Mutex // guards the fields of syncer
+	syncer
+
+	waits, syncs, items atomic.Uint64
+	refusals            [rule.ReasonDraw + 1]atomic.Uint64
+}
+
+// shard is a part of the node's quotas.
+type shard struct {
+	mu      sync.Mutex
+	byID    map[ID]*entry
+	all     []*entry
+	cursor  int      // in all: where the search for idle entries goes on
+	changed []*entry // those that need a routine item, the oldest first
+	closed  bool
+}
+
+// NewNode returns a node with the counts in its file. Call [Node.Reload] next, and [Node.Applied] after each change of the state.
+func NewNode(t rule.Instant, c Config) *Node {
+	n := &Node{Config: c}
+	n.book.Store(new(Book))
+	n.epoch.Store(1)
+	n.sentAt.Store(rule.Forever)
+	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
+	for _, page := range c.File.Pages {
+		for _, s := range slotsOf(page) {
+			if id := s.quota(); id.IsZero() {
+				n.tenants.free = append(n.tenants.free, s)
+			} else {
+				n.shardOf(id).add(&entry{
+					id: id, tenant: n.tenants.join(t, id), slot: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
+				})
+			}
+		}
+	}
+	return n
+}
+
+// noRecord is the copy of an entry whose record has not been read.
+var noRecord = new(Record)
+
+// Close makes all later requests Undecided. After it has returned, the node no longer touches its file.
+func (n *Node) Close() {
+	for i := range n.shards {
+		sh := &n.shards[i]
+		sh.mu.Lock()
+		sh.closed = true
+		sh.mu.Unlock()
+	}
+}
+
+func (n *Node) shardOf(id ID) *shard { return &n.shards[id[8]%rule.ShardCount] }
+
+func (sh *shard) add(e *entry) {
+	if sh.byID == nil {
+		sh.byID = map[ID]*entry{}
+	}
+	sh.byID[e.id], e.index, sh.all = e, len(sh.all), append(sh.all, e)
+}
+
+func (n *Node) remove(sh *shard, e *entry) {
+	last := sh.all[len(sh.all)-1]
+	sh.all[e.index], last.index = last, e.index
+	sh.all[len(sh.all)-1] = nil
+	sh.all = sh.all[:len(sh.all)-1]
+	delete(sh.byID, e.id)
+	n.tenants.leave(e)
+}
+
+// lookUp reads a value of the replicated state.
+func lookUp[T any](n *Node, key []byte) (*T, error) {
+	value, err := n.Read(key)
+	if err != nil {
+		return nil, err
+	}
+	return Decode[T](value)
+}
+
+// refresh reads the entry's record if the copy is out of date, and reports whether the copy is good. The shard's lock is held during
+// the read, so that Applied cannot overtake it.
+func (n *Node) refresh(t rule.Instant, e *entry) bool {
+	if e.epoch == n.epoch.Load() {
+		return true
+	}
+	epoch := n.epoch.Load()
+	r, err := lookUp[Record](n, RecordKey(e.id))
+	if err == nil {
+		n.follow(t, e, r, epoch)
+	}
+	return err == nil
+}
+
+// obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil and the answer.
+func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.Outcome, rule.Reason) {
+	e := sh.byID[c.Quota]
+	switch {
+	case sh.closed || e != nil && !n.refresh(t, e):
+		return nil, rule.Undecided, rule.ReasonClosed
+	case e == nil:
+		epoch := n.epoch.Load()
+		r, err := lookUp[Record](n, RecordKey(c.Quota))
+		owner := new(Tenant)
+		if err == nil && r.Since == 0 {
+			owner, err = lookUp[Tenant](n, TenantKey(c.Quota.Tenant()))
+		}
+		if err != nil {
+			return nil, rule.Undecided, rule.ReasonClosed
+		}
+		if owner.Records >= int64(n.MaxQuotas) {
+			return nil, rule.Refused, rule.ReasonRoom
+		}
+		e = &entry{id: c.Quota, record: noRecord}
+		if outcome, reason := n.admit(t, e, r.Since == 0); reason != 0 {
+			return nil, outcome, reason
+		}
+		sh.add(e)
+		n.follow(t, e, r, epoch)
+	}
+	e.bucket, e.limit, e.usedAt = c.Bucket, c.Rule.Limit, t.Mono
+	return e, 0, 0
+}
+
+// Book returns the node's copy of the Book. The caller must not change it.
+func (n *Node) Book() *Book { return n.book.Load() }
+
+// Stats are a node's figures since its start.
+type Stats struct {
+	Ready        bool // the process has applied its first Sync
+	Quotas       int  // in memory; nearly all of them have an allowance
+	Waits        uint64
+	Syncs, Items uint64
+	Commit       time.Duration // the usual time that a Sync takes
+	// Refusals counts the charges that were Refused or Undecided, by the name of the reason.
+	Refusals map[string]uint64
+}
+
+// Stats returns the node's figures.
+func (n *Node) Stats() Stats {
+	s := Stats{
+		Ready: n.holder.Load() != 0, Quotas: int(n.tenants.entries.Load()), Waits: n.waits.Load(), Syncs: n.syncs.Load(),
+		Items: n.items.Load(), Commit: time.Duration(n.commit.Load()), Refusals: map[string]uint64{},
+	}
+	for _, reason := range []rule.Reason{
+		rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost, rule.ReasonSilent, rule.ReasonQueue, rule.ReasonRoom, rule.ReasonDraw,
+	} {
+		s.Refusals[reason.String()] = n.refusals[reason].Load()
+	}
+	return s
+}

@@ -1,0 +1,111 @@
+// Package quota keeps limits with long windows in the cluster's log, so that they survive the loss of a node.
+//
+// A quota is one replicated [Record]. A node draws a small allowance from the record, spends the allowance locally, and counts in
+// a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. A lost node takes
+// at most its allowance with it.
+//
+// There are two sides. [Rules] are the state machine, and [Node] decides requests. The only message between them is [Sync]. Neither
+// side reads a clock, draws a random number or depends on the order of a map. DESIGN.md explains the protocol.
+package quota
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"sluice/limiter/internal/rule"
+)
+
+// ID names a quota.
+type ID = rule.QuotaID
+
+// maxUnits bounds every count, so that sums cannot overflow. Charges beyond it are dropped.
+const maxUnits = int64(1) << 57
+
+// The first byte of a key says what the value is. These bytes are on disk: never change or reuse one.
+const (
+	BookPrefix   = 'b' // b -> Book
+	PeriodPrefix = 'p' // p<quota><part> -> Period
+	RecordPrefix = 'r' // r<quota> -> Record
+	TenantPrefix = 't' // t<tenant> -> Tenant
+)
+
+// BookKey returns the key of the Book.
+func BookKey() []byte { return []byte{BookPrefix} }
+
+// RecordKey returns the key of a quota's Record.
+func RecordKey(id ID) []byte { return append([]byte{RecordPrefix}, id[:]...) }
+
+// PeriodKey returns the key of what a quota served in a calendar period.
+func PeriodKey(id ID, part int64) []byte {
+	return binary.BigEndian.AppendUint64(append([]byte{PeriodPrefix}, id[:]...), uint64(part))
+}
+
+// TenantKey returns the key of a Tenant. tenant is a result of ID.Tenant.
+func TenantKey(tenant uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{TenantPrefix}, tenant)
+}
+
+// ErrInvalid means that a command has impossible values. Only a mistake in the proposer makes such a command.
+var ErrInvalid = errors.New("invalid command for quotas")
+
+var encoder, decoder = codec()
+
+func codec() (cbor.EncMode, cbor.DecMode) {
+	enc, err := cbor.CoreDetEncOptions().EncMode()
+	dec, err2 := cbor.DecOptions{ExtraReturnErrors: cbor.ExtraDecErrorUnknownField}.DecMode()
+	if err := errors.Join(err, err2); err != nil {
+		panic(err) // the options are constant
+	}
+	return enc, dec
+}
+
+// Encode returns the bytes of one of this package's values or commands. Equal values give equal bytes.
+func Encode(v any) []byte {
+	b, err := encoder.Marshal(v)
+	if err != nil {
+		panic(err) // these types hold only numbers, texts and lists
+	}
+	return b
+}
+
+// Decode reads what Encode wrote. If value is nil, it returns the zero T.
+func Decode[T any](value []byte) (*T, error) {
+	v := new(T)
+	if value == nil {
+		return v, nil
+	}
+	if err := decoder.Unmarshal(value, v); err != nil {
+		return v, fmt.Errorf("decode %T: %w", v, err)
+	}
+	return v, nil
+}
+
+// Check returns an error if this version cannot read a stored value.
+func Check(key, value []byte) (err error) {
+	is := func(like []byte) bool { return len(key) == len(like) && key[0] == like[0] }
+	switch {
+	case is(BookKey()):
+		_, err = Decode[Book](value)
+	case is(RecordKey(ID{})):
+		_, err = Decode[Record](value)
+	case is(PeriodKey(ID{}, 0)):
+		_, err = Decode[Period](value)
+	case is(TenantKey(0)):
+		_, err = Decode[Tenant](value)
+	default:
+		err = errors.New("unknown key of quotas")
+	}
+	return err
+}
+
+// gridOf returns the parts of a quota's windows.
+func gridOf(id ID) rule.Grid {
+	rl := id.Rule(0)
+	return rule.GridOf(&rl)
+}
+
+// hasPeriods reports whether a quota counts by the calendar.
+func hasPeriods(id ID) bool { return id.Rule(0).Window > rule.MaxWindow }

@@ -1,0 +1,331 @@
+package quota
+
+import (
+	"slices"
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+const (
+	// tightFor is how long a node keeps no spare units after it has seen a shortage, and how long it repeats a refusal for units that
+	// other nodes hold.
+	tightFor = int64(time.Second)
+	// recallCommits is how many commits a request waits for other nodes to return their units. A recall takes about three.
+	recallCommits = 12
+	// isolated is the Ticket.Since of a request that passed without an allowance. No record has it: a holder takes the first number.
+	isolated = 1
+)
+
+// Request is one charge of a request while it is being decided. It can be reused afterwards.
+//
+// The caller sets the exported fields but Verdict, and calls [Node.Hold]. If the request has to wait, the caller calls [Node.Poll]
+// until it is decided. An admitted request only holds its units, because other limits may still refuse it. [Node.Commit] or
+// [Node.Release] must follow.
+type Request struct {
+	Charge rule.Charge
+	// Total is the cost of all of the request's charges for this quota, if there are several.
+	Total int64
+	// Wake gets a signal when Poll has news. It needs a capacity of 1.
+	Wake    chan struct{}
+	Verdict rule.Verdict
+
+	entry             *entry // set while the request waits or holds
+	waiting           bool
+	arrived, askedAt  int64
+	asked             bool // the item under way covers the request
+	answered, lastTry bool // an item has not brought enough; the next such item refuses the request
+	answeredAt        int64
+}
+
+// Hold decides a request, or reports that it needs a draw. If mayWait is true, the request then waits. Otherwise Hold has done nothing.
+func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
+	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono}
+	*rule.TicketOf(&r.Charge) = rule.Ticket{}
+	sh := n.shardOf(r.Charge.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e, outcome, reason := n.obtain(t, sh, &r.Charge)
+	if e == nil {
+		n.refuse(t, r, outcome, reason, 0)
+		return false
+	}
+	e.cost = min(r.Charge.Cost, e.limit)
+	if n.decide(t, e, r, false) || n.overdue(t, int64(MaxWait)) && n.passIsolated(t, e, r) {
+		return false
+	}
+	if mayWait {
+		r.entry, r.waiting, e.waiters = e, true, append(e.waiters, r)
+		n.waits.Add(1)
+		n.review(t, sh, e)
+	}
+	return true
+}
+
+// decide admits or refuses a request if the node can do so now. drawn means that an item for the request has just been applied.
+func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided bool) {
+	limit, cost, clock := r.Charge.Rule.Limit, r.Charge.Cost, t.Millis
+	if drawn && !n.Off.lacks(LogDecides) || n.Off.lacks(EndsByOwnClock) {
+		clock = 0
+	}
+	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.lacks(LoadChecked)) {
+		end := e.untilMillis
+		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
+			g := gridOf(e.id)
+			end = g.End(g.Last(e.mine.Part))
+		}
+		e.hold(r, e.record.Since, e.mine.Part, limit-e.used-e.unreported(), end)
+		return true
+	}
+	// A node that is not ready may have an old record. So may a node whose record is from the future: an item moves it back.
+	if r.Total <= limit && (n.holder.Load() == 0 || e.record.At > n.book.Load().Time || !r.answered && n.Off.lacks(LocalRefusal)) {
+		return false
+	}
+	if clock = t.Millis; r.answered || n.Off.lacks(RefusalByOwnClock) {
+		clock = 0
+	}
+	switch w := n.view(e, limit, clock); {
+	case w.used()+r.Total > limit:
+		r.Verdict = usedUp(t, &w, &r.Charge, r.Total)
+		n.refusals[r.Verdict.Reason].Add(1)
+	case w.load()+cost > limit && t.Mono < e.refusedUntil:
+		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
+	default:
+		return false
+	}
+	return true
+}
+
+// hold admits a request in a part. remaining is what was left before it, and endMillis is when the whole limit is free again.
+func (e *entry) hold(r *Request, since uint64, part, remaining, endMillis int64) {
+	e.held += r.Charge.Cost
+	r.entry, r.Verdict = e, rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
+	rule.SetReset(&r.Verdict, endMillis)
+	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: since}
+}
+
+// usedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
+func usedUp(t rule.Instant, w *tally, c *rule.Charge, cost int64) rule.Verdict {
+	limit, g := c.Rule.Limit, gridOf(c.Quota)
+	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonUsedUp, Limit: limit, Remaining: max(limit-w.used(), 0)}
+	last := g.Last(w.part) // the last part in which the cost does not pass
+	if cost > limit {
+		v.Reason = rule.ReasonCost
+	} else {
+		last = w.nextPass(limit, cost) - 1
+	}
+	if v.Debt = max(min(w.owed, w.used()-limit), 0); v.Debt > 0 {
+		v.Reason = rule.ReasonDebt
+	}
+	rule.SetReset(&v, g.End(last))
+	v.RetryAfter = max(rule.CeilDiv(max(v.ResetAtMillis-t.Millis, 0), 1000), 1)
+	return v
+}
+
+// refuse ends a request for a reason that may be gone in a moment.
+func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason rule.Reason, remaining int64) {
+	n.refusals[reason].Add(1)
+	r.Verdict = rule.Verdict{Outcome: outcome, Reason: reason, Limit: r.Charge.Rule.Limit, Remaining: max(remaining, 0), RetryAfter: 1}
+	rule.SetReset(&r.Verdict, t.Millis+1000)
+}
+
+// overdue reports whether the Sync under way has taken longer than the given nanoseconds.
+func (n *Node) overdue(t rule.Instant, after int64) bool { return t.Mono-after >= n.sentAt.Load() }
+
+// passIsolated admits a request without the log, if the settings allow that.
+func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
+	if !n.Available {
+		return false
+	}
+	limit, g := r.Charge.Rule.Limit, gridOf(e.id)
+	w := n.view(e, limit, t.Millis)
+	free := limit - w.load() + e.carry - e.room()
+	if e.carry+e.held+r.Charge.Cost > free/int64(max(len(n.book.Load().Holders), 1)) {
+		return false
+	}
+	e.hold(r, isolated, w.part, limit-w.used(), g.End(g.Last(w.part)))
+	return true
+}
+
+// patience returns how long a request waits for other nodes to return their units, in nanoseconds.
+func (n *Node) patience() int64 {
+	return min(max(recallCommits*n.commit.Load(), int64(n.DrawWait)), int64(MaxWait))
+}
+
+// serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
+func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
+	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
+		drawn := applied && r.asked
+		switch {
+		case !drawn:
+		case !r.answered || t.Mono-r.askedAt > n.patience(): // if the log was stuck, other nodes could not return anything
+			r.answered, r.answeredAt, r.lastTry = true, t.Mono, false
+		case r.lastTry:
+			e.refusedUntil = t.Mono + tightFor
+		}
+		r.asked = r.asked && !applied
+		r.waiting = !n.decide(t, e, r, drawn)
+		if drawn || !r.waiting {
+			select {
+			case r.Wake <- struct{}{}:
+			default:
+			}
+		}
+		return !r.waiting
+	})
+}
+
+// Poll reports whether a request still waits. If so, call it again after a signal on r.Wake, and at the monotonic time next.
+//
+// A request is refused only if the log works and other nodes keep the units. If the log does not answer, it is Undecided.
+func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
+	sh := n.shardOf(r.Charge.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if !r.waiting {
+		return false, 0
+	}
+	e := r.entry
+	next = min(r.arrived+int64(MaxWait), max(r.arrived+int64(n.DrawWait), n.sentAt.Load()+int64(MaxWait)))
+	if t.Mono < next && !sh.closed {
+		if due := r.answeredAt + n.patience(); r.answered && !r.lastTry && t.Mono < due {
+			next = min(next, due)
+		} else if r.answered && !r.lastTry {
+			r.lastTry = true
+			n.review(t, sh, e)
+		}
+		return true, next
+	}
+	e.stopWaiting(r)
+	if sh.closed {
+		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
+		return false, 0
+	}
+	limit := r.Charge.Rule.Limit
+	switch w := n.view(e, limit, 0); {
+	case r.answered && w.load()+r.Charge.Cost > limit && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
+		e.refusedUntil = t.Mono + tightFor
+		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
+	case !n.passIsolated(t, e, r):
+		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, limit-w.used())
+	}
+	return false, 0
+}
+
+func (e *entry) stopWaiting(r *Request) {
+	e.waiters = slices.DeleteFunc(e.waiters, func(w *Request) bool { return w == r })
+	r.waiting = false
+}
+
+// Commit spends the units that an admitted request holds. It reports false if the node was closed meanwhile.
+func (n *Node) Commit(t rule.Instant, r *Request) bool { return n.finish(t, r, r.Charge.Cost) }
+
+// Release ends a request that waits or holds units, without spending. It does nothing for other requests.
+func (n *Node) Release(t rule.Instant, r *Request) { n.finish(t, r, 0) }
+
+func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
+	sh := n.shardOf(r.Charge.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e, ticket := r.entry, rule.TicketOf(&r.Charge)
+	r.entry = nil
+	if r.waiting {
+		e.stopWaiting(r)
+	}
+	if e == nil || ticket.Charged == 0 || sh.closed {
+		return false
+	}
+	e.held -= r.Charge.Cost
+	switch {
+	case cost == 0:
+		*ticket = rule.Ticket{}
+	case ticket.Since == isolated:
+		e.setCarry(e.carry + cost)
+	case ticket.Since != e.record.Since || e.mine.ID == 0:
+		e.addLate(ticket.Charged-1, cost)
+	default:
+		n.spend(e, cost)
+		e.low = e.low || 2*e.room() < e.target
+		if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
+			sh.note(t, e)
+			return true
+		}
+	}
+	n.serve(t, e, false)
+	n.review(t, sh, e)
+	return true
+}
+
+// Settle makes cost what a request has spent in all, and may do so beyond the limit. If c was committed, that was the advance, and a
+// cost of 0 refunds it. c then counts as never charged. The result is Admitted unless the node could not note the cost.
+func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
+	ticket, more := *rule.TicketOf(c), cost
+	if *rule.TicketOf(c) = (rule.Ticket{}); ticket.Charged != 0 {
+		more -= c.Cost
+	}
+	if more == 0 {
+		return rule.Admitted, 0
+	}
+	sh := n.shardOf(c.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e, outcome, reason := n.obtain(t, sh, c)
+	if e == nil {
+		return outcome, reason
+	}
+	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
+	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
+	renewed := ticket.Since > isolated && ticket.Since != e.record.Since
+	switch {
+	case renewed && (more > 0 && e.record.Reset || more < 0 && !n.Off.lacks(RefundNotAcrossReset)):
+		e.addLate(ticket.Charged-1, more)
+	case more > 0 && n.takesCharges(t, e):
+		n.spend(e, more)
+		e.low = e.low || 2*e.room() < e.target
+	case more > 0 || ticket.Since == isolated:
+		e.setCarry(e.carry + more)
+	default:
+		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)
+		n.moveRefunds(e)
+	}
+	n.serve(t, e, false)
+	n.review(t, sh, e)
+	return rule.Admitted, 0
+}
+
+// Peek returns the verdict that a charge would get, without holding or waiting. If it would have to wait, it is Admitted.
+func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
+	sh := n.shardOf(c.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	limit, g := c.Rule.Limit, gridOf(c.Quota)
+	e := n.inspect(t, sh, c.Quota)
+	if e == nil {
+		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
+	}
+	w := n.view(e, limit, t.Millis)
+	if w.used()+c.Cost > limit {
+		return usedUp(t, &w, c, c.Cost)
+	}
+	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: limit - w.used()}
+	rule.SetReset(&v, g.End(max(w.nextPass(limit, limit)-1, w.part)))
+	return v
+}
+
+// inspect returns a quota's entry, or a temporary one if the node has none. It returns nil if the state cannot be read.
+func (n *Node) inspect(t rule.Instant, sh *shard, id ID) *entry {
+	if sh.closed {
+		return nil
+	}
+	if e := sh.byID[id]; e != nil {
+		if !n.refresh(t, e) {
+			return nil
+		}
+		return e
+	}
+	r, err := lookUp[Record](n, RecordKey(id))
+	if err != nil {
+		return nil
+	}
+	return &entry{id: id, record: r}
+}

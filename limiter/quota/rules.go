@@ -1,0 +1,311 @@
+package quota
+
+import (
+	"cmp"
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// MaxItems is the most items in a Sync. Even the largest items then fit into one entry of the log.
+const MaxItems = 256
+
+// Sync is a node's report and request to the log. A node has one Sync under way, and repeats it until it has applied it.
+type Sync struct {
+	// Incarnation and Number order a node's Syncs. The state machine ignores a Sync that is not above the last one.
+	Incarnation uint64 `cbor:"1,keyasint"`
+	Number      uint64 `cbor:"2,keyasint"`
+	// File is the ID of the file in which the node counts. Every Sync names it, because the first one can be lost in another crash.
+	File uint64 `cbor:"3,keyasint"`
+	// At is the Book's time from which the node computed the items' dates.
+	At    int64  `cbor:"4,keyasint,omitempty"`
+	Items []Item `cbor:"5,keyasint,omitempty"`
+	// Recount sets a new Book.Recount. Counted answers one.
+	Recount bool   `cbor:"6,keyasint,omitempty"`
+	Counted uint64 `cbor:"7,keyasint,omitempty"`
+}
+
+// Item concerns the node's allowance of one quota.
+type Item struct {
+	Quota ID `cbor:"1,keyasint"`
+	// Bucket is the ID under which the ledger would count the quota. It is zero if no request has named it since the node's start.
+	Bucket rule.BucketID `cbor:"2,keyasint"`
+	Limit  int64         `cbor:"3,keyasint,omitempty"`
+	Dates  Dates         `cbor:"4,keyasint"`
+
+	// Allowance is the ID of the allowance that the totals Spent and Refunded belong to, or 0. The rise of Refunded goes to the part
+	// RefundPart.
+	Allowance  uint64 `cbor:"5,keyasint,omitempty"`
+	Spent      int64  `cbor:"6,keyasint,omitempty"`
+	Refunded   int64  `cbor:"7,keyasint,omitempty"`
+	RefundPart int64  `cbor:"8,keyasint,omitempty"`
+
+	// The node returns all of the allowance but Keep. It lacks Need for waiting requests, and would like Spare for later ones.
+	Keep  int64 `cbor:"9,keyasint,omitempty"`
+	Need  int64 `cbor:"10,keyasint,omitempty"`
+	Spare int64 `cbor:"11,keyasint,omitempty"`
+	// Close deletes the allowance, if it is empty.
+	Close bool `cbor:"12,keyasint,omitempty"`
+
+	// A reset deletes the allowances, but what nodes served from them still counts in the calendar period. Rise is what this item
+	// reports, in case its allowance is gone. Late was served from an allowance that the node knows to be gone.
+	Rise Units `cbor:"13,keyasint,omitempty"`
+	Late Units `cbor:"14,keyasint,omitempty"`
+}
+
+// Dates are the part that contains a time, and the end of that part. The proposer computes them, because the replicas' tables of
+// time zones may differ.
+type Dates struct {
+	Part int64 `cbor:"1,keyasint"`
+	End  int64 `cbor:"2,keyasint"`
+}
+
+// DatesOf returns a quota's dates at a time.
+func DatesOf(id ID, at int64) Dates {
+	g := gridOf(id)
+	part := g.At(at)
+	return Dates{part, g.End(part)}
+}
+
+// Units is an amount in a part.
+type Units struct {
+	Part  int64 `cbor:"1,keyasint,omitempty"`
+	Units int64 `cbor:"2,keyasint,omitempty"`
+}
+
+func (it *Item) valid() bool {
+	rl := it.Quota.Rule(it.Limit)
+	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Dates.Part}
+	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*maxUnits
+}
+
+// Store is the replicated state as the rules see it. Get returns nil for a missing key. Values are never changed in place.
+type Store interface {
+	Get(key []byte) []byte
+	Put(key, value []byte)
+	Delete(key []byte)
+}
+
+// Rules apply one command to a Store. Call [Open], the command's methods, and [Rules.Close].
+type Rules struct {
+	store Store
+	off   Safeguards
+	book  *Book
+	err   error // the first value that could not be decoded
+}
+
+// Open begins a command. Only tests switch safeguards off.
+func Open(store Store, off Safeguards) *Rules {
+	s := &Rules{store: store, off: off}
+	s.book = read[Book](s, BookKey())
+	return s
+}
+
+// Close ends the command. An error means that the state is damaged, and that nothing may be committed.
+func (s *Rules) Close() error {
+	if s.book.Counter != 0 { // a cluster has no Book before its first Sync
+		s.store.Put(BookKey(), Encode(s.book))
+	}
+	return s.err
+}
+
+func read[T any](s *Rules, key []byte) *T {
+	v, err := Decode[T](s.store.Get(key))
+	s.err = cmp.Or(s.err, err)
+	return v
+}
+
+// maxPause is how long the log's time stands still for clocks that are behind it, in milliseconds.
+const maxPause = 10 * 60 * 1000
+
+// Advance sets the log's time from the leader's stamp on the entry. The horizon caps it, because only a leader with a checked clock
+// raises the horizon.
+//
+// The time does not fall when a leader with a slower clock takes over. It does fall by more than maxPause. Otherwise no window would
+// end for years after a whole cluster has run with a wrong date.
+func (s *Rules) Advance(stamp, horizon int64) {
+	if !s.off.lacks(HorizonCaps) {
+		stamp = min(stamp, horizon)
+	}
+	if stamp > s.book.Time || stamp < s.book.Time-maxPause || s.off.lacks(TimeNeverFalls) {
+		s.book.Time = stamp
+	}
+}
+
+// Sync applies a Sync of a node that is a member. If it returns ErrInvalid, it has changed nothing.
+func (s *Rules) Sync(node string, c *Sync) error {
+	if c.File == 0 || len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, func(it Item) bool { return !it.valid() }) {
+		return ErrInvalid
+	}
+	b := s.book
+	h := b.Holder(node)
+	if h != nil && cmp.Or(cmp.Compare(c.Incarnation, h.Incarnation), cmp.Compare(c.Number, h.Number)) <= 0 && !s.off.lacks(IgnoreRepeats) {
+		return nil
+	}
+	if h == nil || h.File != c.File && !s.off.lacks(NewFileLoses) {
+		b.lose(node, CauseFile)
+		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File})
+		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
+	}
+	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
+	for i := range c.Items {
+		s.item(h.ID, c.At, &c.Items[i])
+	}
+	if c.Recount {
+		b.Recount, b.RecountAt = b.next(), b.Time
+	}
+	return nil
+}
+
+// item books what a node has spent, and resizes its allowance.
+func (s *Rules) item(holder uint64, at int64, it *Item) {
+	id, r := it.Quota, read[Record](s, RecordKey(it.Quota))
+	if r.Since == 0 {
+		r.Since = s.book.next()
+		s.countRecords(id, 1)
+	}
+	t := s.touch(id, r, at, it.Dates, it.Limit)
+	a := r.allowanceOf(holder)
+	if a == nil {
+		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
+		a = r.allowanceOf(holder)
+	}
+	if a.ID != 0 && (a.ID == it.Allowance || s.off.lacks(ItemNamesAllowance)) {
+		s.report(r, &t, a, it)
+	} else {
+		t.allow(a.Part, -a.Out)
+		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.part}
+		s.serve(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
+	}
+	s.serve(id, r, it.Late.Part, Period{Served: it.Late.Units})
+
+	t.allow(a.Part, -a.Out)
+	a.Out = min(a.Out, it.Keep)
+	if it.Keep == 0 || s.off.lacks(OnlyEmptyMoves) {
+		a.Part = t.part
+	}
+	t.allow(a.Part, a.Out)
+	t.pay(it.Limit)
+	if free := max(it.Limit-t.load(), 0); a.Part == t.part && at <= s.book.Time {
+		a.Out += min(it.Need+it.Spare, free)
+		if it.Need > free {
+			r.Short = s.book.next()
+		}
+	}
+	if it.Close && it.Keep == 0 && a.Out == 0 {
+		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	}
+	r.store(&t)
+	s.store.Put(RecordKey(id), Encode(r))
+}
+
+// report books the rise of an allowance's totals.
+func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
+	spent, refunded, refundPart := max(it.Spent-a.Spent, 0), max(it.Refunded-a.Refunded, 0), it.RefundPart
+	covered := t.spend(a, spent)
+	a.Spent, a.Refunded, a.Out = a.Spent+spent, a.Refunded+refunded, a.Out-covered
+	if s.off.lacks(RefundToItsPart) {
+		refundPart = t.part
+	}
+	t.book(refundPart, -refunded)
+	s.serve(it.Quota, r, a.Part, Period{Served: covered})
+	s.serve(it.Quota, r, t.part, Period{Served: spent - covered})
+	s.serve(it.Quota, r, refundPart, Period{Served: -refunded})
+}
+
+// touch books the lost allowances of a record, moves it on to the log's time, and returns its window. The caller stores the window
+// in the record when it is done. dates were computed at the time at.
+//
+// If the command was delayed for longer than a part, the record stays behind the log's time. No node uses an allowance of such a part.
+func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tally {
+	t := r.tally(id, s.book, s.off)
+	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
+		lost := s.book.isLost(a.Holder)
+		if lost && a.Out > 0 {
+			r.Losses = append(r.Losses[max(len(r.Losses)+1-maxLost, 0):], Loss{a.Holder, a.Part, a.Out})
+			s.serve(id, r, a.Part, Period{InDoubt: a.Out})
+			if s.off.lacks(LostIsSpent) {
+				t.book(a.Part, -a.Out)
+			}
+		}
+		return lost
+	})
+	if now := s.book.Time; at <= now { // otherwise the log's time has fallen, and the dates are in the future
+		part := dates.Part + int64(rule.Bit(now >= dates.End))
+		if now < r.At && part < r.Part {
+			r.moveBack(r.Part - part)
+			t.part = part
+		}
+		if part > r.Part {
+			s.closePeriod(id, r)
+		}
+		if s.off.lacks(PayAtNewLimit) {
+			t.roll(part, r.Limit)
+		}
+		t.roll(part, limit)
+		r.At, r.Part = now, t.part
+	}
+	r.Limit = limit
+	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inView(l.Part) })
+	return t
+}
+
+// moveBack makes a record from the future one of the present. What was spent stays spent.
+func (r *Record) moveBack(parts int64) {
+	r.Part -= parts
+	for i := range r.Allowances {
+		r.Allowances[i].Part -= parts
+	}
+	for i := range r.Losses {
+		r.Losses[i].Part -= parts
+	}
+}
+
+// serve adds to what a calendar period has served.
+func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
+	switch {
+	case p == Period{} || !hasPeriods(id):
+	case part == r.Part:
+		r.Period.add(p)
+	default:
+		s.addToPeriod(id, part, p)
+	}
+}
+
+// closePeriod moves the record's period to its own key.
+func (s *Rules) closePeriod(id ID, r *Record) {
+	if r.Period != (Period{}) || hasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
+		r.Period.Limit = r.Limit
+		s.addToPeriod(id, r.Part, r.Period)
+	}
+	r.Period = Period{}
+}
+
+func (s *Rules) addToPeriod(id ID, part int64, p Period) {
+	closed := read[Period](s, PeriodKey(id, part))
+	closed.add(p)
+	s.store.Put(PeriodKey(id, part), Encode(closed))
+}
+
+// countRecords changes the number of records of the quota's tenant.
+func (s *Rules) countRecords(id ID, change int64) {
+	key := TenantKey(id.Tenant())
+	if records := read[Tenant](s, key).Records + change; records > 0 {
+		s.store.Put(key, Encode(Tenant{records}))
+	} else {
+		s.store.Delete(key)
+	}
+}
+
+// Reset empties a quota, allowances and debts included. What nodes still spend of those allowances counts before the reset.
+func (s *Rules) Reset(id ID) {
+	r := read[Record](s, RecordKey(id))
+	if r.Since == 0 {
+		return
+	}
+	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the period
+	s.store.Put(RecordKey(id), Encode(Record{Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period}))
+}
+
+// Remove gives up the allowances of a node that was removed. The caller must refuse the node's later Syncs.
+func (s *Rules) Remove(node string) { s.book.lose(node, CauseRemoved) }

@@ -1,0 +1,67 @@
+package quota
+
+// Safeguards is a bit set of precautions. Without any one of them, a quota can be exceeded, a charge lost or a client refused
+// wrongly. Only the simulator switches them off, to prove that each is needed and that it would notice.
+type Safeguards uint64
+
+// The comment of each safeguard says what holds while the safeguard is on.
+const (
+	// IgnoreRepeats: the state machine ignores a Sync that is not above the node's last one.
+	IgnoreRepeats Safeguards = 1 << iota
+	// NewFileLoses: a node that names another file loses its allowances.
+	NewFileLoses
+	// LostIsSpent: a lost allowance counts as spent.
+	LostIsSpent
+	// ItemNamesAllowance: an item's totals count only for the allowance that it names.
+	ItemNamesAllowance
+	// HorizonCaps: the log's time does not pass the horizon.
+	HorizonCaps
+	// TimeNeverFalls: a leader with a slower clock does not move the log's time back.
+	TimeNeverFalls
+	// OnlyEmptyMoves: an allowance moves to the present part only if the node keeps nothing of it.
+	OnlyEmptyMoves
+	// OutStaysInPart: the allowance of an ended part is in the load as long as the part is in the window.
+	OutStaysInPart
+	// OwedCounts: a debt is part of the load.
+	OwedCounts
+	// IdlePartsPay: parts without any item pay debts too.
+	IdlePartsPay
+	// PayAtNewLimit: those parts pay at the limit of the next item.
+	PayAtNewLimit
+	// RefundToItsPart: a refund goes to the part of its advance.
+	RefundToItsPart
+
+	// LowerFirst: a node lowers its ceiling before it sends a smaller Keep.
+	LowerFirst
+	// RaiseAfterSync: a node does not raise its ceiling while its item is under way.
+	RaiseAfterSync
+	// KeepHolds: Keep includes the units that requests hold.
+	KeepHolds
+	// CountInFile: a node writes what it has spent to its file before it answers.
+	CountInFile
+	// FileNamesAllowance: after a start, the file's totals count only for the allowance that they name.
+	FileNamesAllowance
+	// FirstSyncEmpty: a new process uses no allowance until it has applied its own first Sync.
+	FirstSyncEmpty
+	// ReturnWhenShort: a node that sees a new Short returns what it does not use.
+	ReturnWhenShort
+	// EndsByOwnClock: a node stops using an allowance when its part ends by the node's clock.
+	EndsByOwnClock
+	// LogDecides: for the requests that waited for a draw, only the log's time counts.
+	LogDecides
+	// LoadChecked: a node admits only while the load is within the request's limit.
+	LoadChecked
+	// LocalRefusal: a node refuses a used-up quota without the log.
+	LocalRefusal
+	// RefusalByOwnClock: before it does so, it moves its copy of the record on to its own clock.
+	RefusalByOwnClock
+	// RefillNeedsFree: a node refills in the background only if units are free.
+	RefillNeedsFree
+	// RefundNotAcrossReset: the refund of an advance from before a reset does not count after it.
+	RefundNotAcrossReset
+	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
+	CarryWhileClosing
+)
+
+// lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
+func (off Safeguards) lacks(s Safeguards) bool { return off&s != 0 }

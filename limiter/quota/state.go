@@ -1,0 +1,149 @@
+package quota
+
+import "slices"
+
+// The replicated state. Times are Unix milliseconds. A fixed window has one part, and a sliding window has 16. Parts are numbered
+// by Unix time. Fields are on disk under their numbers: never reuse one.
+
+// Book is what all quotas have in common.
+type Book struct {
+	// ID is the ID of the first file that the log has seen. It tells a cluster's own backups from those of other clusters.
+	ID uint64 `cbor:"1,keyasint,omitempty"`
+	// Counter numbers holders, records, allowances and marks. There is one counter for all quotas, so a number does not repeat when
+	// a record is deleted and made again. Log indexes cannot serve, because a backup goes into another log.
+	Counter uint64 `cbor:"2,keyasint,omitempty"`
+	// Time is the log's time, which selects the present part. See [Rules.Advance].
+	Time    int64    `cbor:"3,keyasint,omitempty"`
+	Holders []Holder `cbor:"4,keyasint,omitempty"`
+	// Lost lists the holders that were lost last, the oldest first.
+	Lost []LostHolder `cbor:"5,keyasint,omitempty"`
+	// Recount is a mark that asks all nodes to report their counts. RecountAt is when it was set.
+	Recount   uint64 `cbor:"6,keyasint,omitempty"`
+	RecountAt int64  `cbor:"7,keyasint,omitempty"`
+}
+
+// Holder is a node together with the file in which it counts. A node with a new file is a new holder.
+type Holder struct {
+	ID   uint64 `cbor:"1,keyasint"`
+	Node string `cbor:"2,keyasint"`
+	File uint64 `cbor:"3,keyasint"`
+	// Incarnation and Number are those of the node's last Sync.
+	Incarnation uint64 `cbor:"4,keyasint"`
+	Number      uint64 `cbor:"5,keyasint"`
+	// Counted is the last Book.Recount that the node has answered.
+	Counted uint64 `cbor:"6,keyasint,omitempty"`
+}
+
+// LostHolder is a holder that can no longer report what it has spent.
+type LostHolder struct {
+	ID    uint64 `cbor:"1,keyasint"`
+	Node  string `cbor:"2,keyasint"`
+	Cause string `cbor:"3,keyasint"` // one of the constants below
+	At    int64  `cbor:"4,keyasint"`
+}
+
+// The causes of a LostHolder.
+const (
+	CauseFile    = "counts_lost" // the node came back without its file, as after a power cut
+	CauseRemoved = "removed"     // the node was removed from the cluster
+)
+
+// maxLost bounds Book.Lost and Record.Losses, which only explain.
+const maxLost = 32
+
+// Holder returns the holder that a node is now, or nil.
+func (b *Book) Holder(node string) *Holder {
+	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.Node == node }); i >= 0 {
+		return &b.Holders[i]
+	}
+	return nil
+}
+
+// isLost reports whether the holder with this ID is lost. A holder that is newer than b is not.
+func (b *Book) isLost(holder uint64) bool {
+	return holder <= b.Counter && !slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.ID == holder })
+}
+
+func (b *Book) next() uint64 {
+	b.Counter++
+	return b.Counter
+}
+
+// lose ends a node's holder. Each record books the loss at its next change.
+func (b *Book) lose(node, cause string) {
+	if h := b.Holder(node); h != nil {
+		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], LostHolder{h.ID, node, cause, b.Time})
+		b.Holders = slices.DeleteFunc(b.Holders, func(h Holder) bool { return h.Node == node })
+	}
+}
+
+// Record is one quota. The zero value stands for a quota without a record.
+type Record struct {
+	// Since is the Book's counter when the record was made or reset. Reset tells which.
+	Since uint64 `cbor:"1,keyasint,omitempty"`
+	Reset bool   `cbor:"2,keyasint,omitempty"`
+	// Short is the Book's counter when a node last got less than it needed. It asks all nodes to return what they do not use.
+	Short uint64 `cbor:"3,keyasint,omitempty"`
+	// At, Part and Limit are the log's time, the present part and the limit at the last item.
+	At    int64 `cbor:"4,keyasint,omitempty"`
+	Part  int64 `cbor:"5,keyasint,omitempty"`
+	Limit int64 `cbor:"6,keyasint,omitempty"`
+	// Spent holds the units that were booked in Part, in the part before it, and so on. It includes the Losses.
+	Spent []int64 `cbor:"7,keyasint,omitempty"`
+	// Owed is what charges after the answer have cost beyond the limit. Later parts pay it.
+	Owed       int64       `cbor:"8,keyasint,omitempty"`
+	Allowances []Allowance `cbor:"9,keyasint,omitempty"`
+	Losses     []Loss      `cbor:"10,keyasint,omitempty"`
+	// Period is what the calendar period Part has served so far. It moves to its own key when the period ends.
+	Period Period `cbor:"11,keyasint,omitempty"`
+}
+
+// Allowance is what one node may spend of a quota in one part.
+type Allowance struct {
+	ID     uint64 `cbor:"1,keyasint"`
+	Holder uint64 `cbor:"2,keyasint"`
+	Part   int64  `cbor:"3,keyasint"`
+	// Spent and Refunded are the totals that the node has reported. They only rise.
+	Spent    int64 `cbor:"4,keyasint,omitempty"`
+	Refunded int64 `cbor:"5,keyasint,omitempty"`
+	// Out is what the node may spend beyond Spent.
+	Out int64 `cbor:"6,keyasint,omitempty"`
+}
+
+// Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent.
+type Loss struct {
+	Holder uint64 `cbor:"1,keyasint"`
+	Part   int64  `cbor:"2,keyasint"`
+	Units  int64  `cbor:"3,keyasint"`
+}
+
+// Period is what a quota served in one calendar period. Neither a reset nor the deletion of the record changes it. An overage
+// counts in the period that served it, and not in those that pay for it.
+type Period struct {
+	Limit   int64 `cbor:"1,keyasint,omitempty"`
+	Served  int64 `cbor:"2,keyasint,omitempty"`
+	InDoubt int64 `cbor:"3,keyasint,omitempty"` // not included in Served
+}
+
+// add adds the counts of q. The limit is q's, if q has one.
+func (p *Period) add(q Period) {
+	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), maxUnits), min(p.InDoubt+q.InDoubt, maxUnits)
+	if q.Limit != 0 {
+		p.Limit = q.Limit
+	}
+}
+
+// Tenant is what is kept about all quotas of one tenant.
+type Tenant struct {
+	Records int64 `cbor:"1,keyasint"`
+}
+
+// allowanceOf returns a holder's allowance, or nil.
+func (r *Record) allowanceOf(holder uint64) *Allowance {
+	for i := range r.Allowances {
+		if r.Allowances[i].Holder == holder {
+			return &r.Allowances[i]
+		}
+	}
+	return nil
+}

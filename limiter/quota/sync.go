@@ -1,0 +1,242 @@
+package quota
+
+import (
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+const (
+	// TidyEvery is how often [Node.Next] should be called while the node has quotas in memory.
+	TidyEvery = 250 * time.Millisecond
+	// reportAfter is how old a change is before a routine item reports it. At most routinePerSecond such items are sent.
+	reportAfter      = int64(time.Second)
+	routinePerSecond = 500
+	// scanEvery is how often each entry is checked for idleness.
+	scanEvery = int64(30 * time.Second)
+)
+
+// syncer is the state of a node's Syncs. Node.syncMu guards it.
+type syncer struct {
+	number  uint64   // of the last Sync
+	pending bool     // that Sync is under way
+	entries []*entry // those with an item in it
+
+	tidiedAt int64
+	budget   int64 // of routine items
+	// flushing means that routine items go out without delay, until none is left. The last Sync then answers the recount counting.
+	flushing, drained bool
+	counting          uint64
+}
+
+// Next returns the next Sync, or nil if there is nothing to send or a Sync is under way. The caller must propose the Sync until
+// Pending is false.
+func (n *Node) Next(t rule.Instant) *Sync {
+	n.syncMu.Lock()
+	defer n.syncMu.Unlock()
+	if n.pending {
+		return nil
+	}
+	s := &Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
+	// The first Sync is empty. Until it is applied, the last Sync of the previous process could still return units.
+	if n.number > 0 {
+		n.tidy(t)
+		n.fill(t, s)
+		if s.Recount = n.recount.Swap(false); len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
+			return nil
+		}
+	}
+	n.number, n.pending = s.Number, true
+	n.sentAt.Store(t.Mono)
+	n.syncs.Add(1)
+	n.items.Add(uint64(len(s.Items)))
+	return s
+}
+
+// Pending reports whether the last Sync has not been applied yet.
+func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
+
+// fill adds the urgent items to s, and then routine ones.
+func (n *Node) fill(t rule.Instant, s *Sync) {
+	for p := range priorities {
+		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
+		for tries := 4 * MaxItems; tries > 0 && len(s.Items) < MaxItems && (p == urgent || n.flushing || n.budget > 0); tries-- {
+			e, before := n.tenants.pop(p), len(s.Items)
+			if e == nil {
+				break
+			}
+			if n.build(t, e, p, s); p == routine && !n.flushing {
+				n.budget -= int64(len(s.Items) - before)
+			}
+		}
+	}
+	switch {
+	case n.tenants.waiting(urgent), n.flushing && n.tenants.waiting(routine):
+		n.Wake()
+	case n.flushing:
+		n.flushing, s.Counted = false, n.counting
+	}
+}
+
+// tidy queues the routine items that are due, and drops the entries that hold nothing.
+func (n *Node) tidy(t rule.Instant) {
+	book, elapsed := n.book.Load(), min(t.Mono-n.tidiedAt, scanEvery)
+	self := book.Holder(n.Node)
+	flush := self != nil && book.Recount > max(self.Counted, n.counting) || n.draining.Load() && !n.drained
+	if !flush && (n.flushing || elapsed < int64(TidyEvery)/2) {
+		return
+	}
+	if n.tidiedAt = t.Mono; flush {
+		n.flushing, n.drained, n.counting, elapsed = true, n.draining.Load(), book.Recount, scanEvery
+	}
+	n.budget = min(n.budget+elapsed*routinePerSecond/int64(time.Second), routinePerSecond)
+	for i := range n.shards {
+		sh := &n.shards[i]
+		sh.mu.Lock()
+		n.scan(t, sh, int(rule.CeilDiv(int64(len(sh.all))*elapsed, scanEvery)))
+		for len(sh.changed) > 0 && (flush || t.Mono-sh.changed[0].queuedAt >= reportAfter) {
+			n.tenants.push(t, routine, sh.changed[0])
+			sh.changed[0] = nil
+			sh.changed = sh.changed[1:]
+		}
+		sh.mu.Unlock()
+	}
+}
+
+// scan looks at the next count entries of a shard. It goes backwards, because remove fills a gap from the end.
+func (n *Node) scan(t rule.Instant, sh *shard, count int) {
+	if count >= len(sh.all) {
+		sh.cursor = 0
+	}
+	for ; count > 0 && !sh.closed; count-- {
+		if sh.cursor--; sh.cursor < 0 {
+			sh.cursor = len(sh.all) - 1
+		}
+		switch e := sh.all[sh.cursor]; {
+		case e.epoch != n.epoch.Load():
+			sh.note(t, e)
+		case !n.idle(t, e):
+		case e.mine.ID != 0 || e.dirty():
+			sh.note(t, e)
+		case !e.queued[urgent] && !e.queued[routine]:
+			n.remove(sh, e)
+		}
+	}
+}
+
+// Change is a key of the replicated state with its new value. The value is nil if the key was deleted.
+type Change struct{ Key, Value []byte }
+
+// Applied tells the node what one or more entries of the log have changed. Config.Read must already see these changes, and no later ones.
+func (n *Node) Applied(t rule.Instant, changes []Change) error {
+	n.syncMu.Lock()
+	defer n.syncMu.Unlock()
+	for _, c := range changes {
+		if c.Key[0] == BookPrefix {
+			book, err := Decode[Book](c.Value)
+			if err != nil {
+				return err
+			}
+			n.book.Store(book)
+		}
+	}
+	for _, c := range changes {
+		if c.Key[0] == RecordPrefix {
+			if err := n.changed(t, ID(c.Key[1:]), c.Value); err != nil {
+				return err
+			}
+		}
+	}
+	n.confirm(t)
+	return nil
+}
+
+// changed takes a new version of a record, if the node has an entry for it.
+func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
+	sh := n.shardOf(id)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e := sh.byID[id]
+	if e == nil || sh.closed {
+		return nil
+	}
+	r, err := Decode[Record](value)
+	if err != nil {
+		return err
+	}
+	if n.follow(t, e, r, n.epoch.Load()); !e.sent {
+		n.serve(t, e, false)
+		n.review(t, sh, e)
+	}
+	return nil
+}
+
+// Reload tells the node that the whole state may have changed, as after a snapshot. It reads each record again when it needs it.
+func (n *Node) Reload(t rule.Instant) error {
+	n.syncMu.Lock()
+	defer n.syncMu.Unlock()
+	book, err := lookUp[Book](n, BookKey())
+	if err != nil {
+		return err
+	}
+	n.book.Store(book)
+	if self := book.Holder(n.Node); self != nil && self.File == n.File.ID && n.Off.lacks(FirstSyncEmpty) {
+		n.holder.Store(self.ID)
+	}
+	n.epoch.Add(1)
+	n.confirm(t)
+	return nil
+}
+
+// confirm ends the Sync under way if the Book shows that it was applied. Only then do the ceilings of its entries rise.
+func (n *Node) confirm(t rule.Instant) {
+	self := n.book.Load().Holder(n.Node)
+	if self == nil {
+		return
+	}
+	if self.Counted < n.book.Load().Recount {
+		n.Wake()
+	}
+	if !n.pending || self.Incarnation != n.Incarnation || self.Number != n.number {
+		return
+	}
+	if took := min(t.Mono-n.sentAt.Swap(rule.Forever), int64(MaxWait)); n.number == 1 {
+		n.holder.Store(self.ID)
+		n.epoch.Add(1)
+	} else {
+		n.commit.Add((took - n.commit.Load()) / 4)
+	}
+	for _, e := range n.entries {
+		sh := n.shardOf(e.id)
+		sh.mu.Lock()
+		if e.sent, e.closing = false, false; !sh.closed && n.refresh(t, e) {
+			e.ceiling = e.mine.Spent + e.mine.Out
+			n.moveRefunds(e)
+			n.serve(t, e, true)
+			n.review(t, sh, e)
+		}
+		sh.mu.Unlock()
+	}
+	clear(n.entries)
+	n.pending, n.entries = false, n.entries[:0]
+	n.Wake()
+}
+
+// Recount asks all nodes, through the log, to report their counts now. Book.Recount rises, and Holder.Counted follows it.
+func (n *Node) Recount() {
+	n.recount.Store(true)
+	n.Wake()
+}
+
+// Drain makes the node return its allowances. From now on it draws only what waiting requests need.
+func (n *Node) Drain() {
+	n.draining.Store(true)
+	n.Wake()
+}
+
+// Drained reports whether the log has applied all that Drain has caused.
+func (n *Node) Drained() bool {
+	n.syncMu.Lock()
+	defer n.syncMu.Unlock()
+	return n.tenants.entries.Load() == 0 || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent)
+}

@@ -1,0 +1,140 @@
+package quota
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+// The bounds of one tenant on one node. Beyond them, only that tenant's new subjects are refused.
+const (
+	// A tenant may cause itemsPerSecond urgent items on average, and saves up for savedSeconds.
+	itemsPerSecond = 2000
+	savedSeconds   = 120
+	// maxQueued urgent items of a tenant can wait for a Sync.
+	maxQueued = 16 * MaxItems
+	// A tenant may have fairShare times as many entries as there is still room for. So room remains for others.
+	fairShare = 3
+)
+
+// priority says how soon an entry needs an item.
+type priority int
+
+const (
+	urgent  priority = iota // with the next Sync
+	routine                 // after a second, within a budget
+	priorities
+	never = priorities
+)
+
+// tenants divides a node's memory and its Syncs among the tenants.
+type tenants struct {
+	entries atomic.Int64
+
+	mu    sync.Mutex
+	byID  map[uint64]*tenant
+	free  []*slot
+	turns [priorities][]*tenant // those with queued entries; each gets one item in turn
+}
+
+// tenant is one tenant on this node. tenants.mu guards it.
+type tenant struct {
+	entries int64
+	queues  [priorities][]*entry
+	// paidUntil is the time up to which the tenant's items have used up itemsPerSecond, in monotonic nanoseconds.
+	paidUntil int64
+}
+
+// join counts a new entry for the quota's tenant. The caller holds ts.mu, or is alone.
+func (ts *tenants) join(t rule.Instant, id ID) *tenant {
+	owner := ts.byID[id.Tenant()]
+	if owner == nil {
+		owner = &tenant{paidUntil: t.Mono - savedSeconds*int64(time.Second)}
+		ts.byID[id.Tenant()] = owner
+	}
+	owner.entries++
+	ts.entries.Add(1)
+	return owner
+}
+
+// admit gives a new entry its tenant and its slot, or returns why it cannot. isNew means that the quota has no record yet.
+//
+// A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
+func (n *Node) admit(t rule.Instant, e *entry, isNew bool) (rule.Outcome, rule.Reason) {
+	ts := &n.tenants
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	room := int64(n.MaxAllowances) - ts.entries.Load()
+	switch owner := ts.byID[e.id.Tenant()]; {
+	case room <= 0 || owner != nil && owner.entries >= fairShare*room:
+		return rule.Refused, rule.ReasonRoom
+	case owner != nil && isNew && (owner.paidUntil > t.Mono || len(owner.queues[urgent]) >= maxQueued):
+		return rule.Refused, rule.ReasonQueue
+	}
+	if len(ts.free) == 0 {
+		page, err := n.File.Grow()
+		if err != nil {
+			return rule.Undecided, rule.ReasonRoom
+		}
+		ts.free = slotsOf(page)
+	}
+	e.slot, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
+	e.slot.assign(e.id)
+	if e.tenant = ts.join(t, e.id); ts.entries.Load() == 1 {
+		n.Wake() // routine work begins
+	}
+	return 0, 0
+}
+
+// leave frees what admit has given.
+func (ts *tenants) leave(e *entry) {
+	e.slot.set(wordInUse, 0)
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.free = append(ts.free, e.slot)
+	ts.entries.Add(-1)
+	if e.tenant.entries--; e.tenant.entries == 0 {
+		delete(ts.byID, e.id.Tenant())
+	}
+}
+
+// push queues an entry behind the others of its tenant.
+func (ts *tenants) push(t rule.Instant, p priority, e *entry) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	owner := e.tenant
+	if len(owner.queues[p]) == 0 {
+		ts.turns[p] = append(ts.turns[p], owner)
+	}
+	owner.queues[p] = append(owner.queues[p], e)
+	if p == urgent {
+		const second = int64(time.Second)
+		owner.paidUntil = min(max(owner.paidUntil, t.Mono-savedSeconds*second)+second/itemsPerSecond, t.Mono+second)
+	}
+}
+
+// pop returns the next entry of the tenant whose turn it is, or nil.
+func (ts *tenants) pop(p priority) *entry {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if len(ts.turns[p]) == 0 {
+		return nil
+	}
+	owner := ts.turns[p][0]
+	e := owner.queues[p][0]
+	owner.queues[p][0] = nil
+	ts.turns[p], owner.queues[p] = ts.turns[p][1:], owner.queues[p][1:]
+	if len(owner.queues[p]) > 0 {
+		ts.turns[p] = append(ts.turns[p], owner)
+	}
+	return e
+}
+
+// waiting reports whether any entry is queued with this priority.
+func (ts *tenants) waiting(p priority) bool {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return len(ts.turns[p]) > 0
+}
