@@ -1,11 +1,13 @@
 package limiter
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // The defaults for the fields of Config.
@@ -55,6 +57,13 @@ type Config struct {
 	// GossipBytes limits the traffic for sending counters, in bytes per second to all peers together. The transport's overhead is
 	// not counted. 0 means DefaultGossipBytes.
 	GossipBytes int
+	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
+	// keeps the quotas from State.Quotas on. The caller must then call [Limiter.QuotasApplied] and run [Limiter.SyncQuotas].
+	ReadQuotas func(key []byte) ([]byte, error)
+	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in quota.Config. 0 means the default of package quota.
+	DrawWait                 time.Duration
+	Allowance                float64
+	MaxAllowances, MaxQuotas int
 	// Logger receives messages about changes of the limiter's state. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
@@ -66,7 +75,8 @@ func (c *Config) fill() error {
 		return fmt.Errorf("%w: no node id", ErrConfig)
 	case c.Dir == "" && c.Incarnation == 0:
 		return fmt.Errorf("%w: neither a directory nor an incarnation", ErrConfig)
-	case c.MaxClockSkew < 0 || c.MaxBuckets < 0 || c.GossipInterval < 0 || c.GossipBytes < 0:
+	case c.MaxClockSkew < 0 || c.MaxBuckets < 0 || c.GossipInterval < 0 || c.GossipBytes < 0,
+		c.DrawWait < 0 || c.Allowance < 0 || c.MaxAllowances < 0 || c.MaxQuotas < 0:
 		return fmt.Errorf("%w: negative setting", ErrConfig)
 	case c.Isolation > Available:
 		return fmt.Errorf("%w: isolation %d", ErrConfig, c.Isolation)
@@ -89,6 +99,8 @@ func (c *Config) fill() error {
 	if c.GossipBytes == 0 {
 		c.GossipBytes = DefaultGossipBytes
 	}
+	c.DrawWait, c.Allowance = cmp.Or(c.DrawWait, quota.DefaultDrawWait), cmp.Or(c.Allowance, quota.DefaultAllowance)
+	c.MaxAllowances, c.MaxQuotas = cmp.Or(c.MaxAllowances, quota.DefaultMaxAllowances), cmp.Or(c.MaxQuotas, quota.DefaultMaxQuotas)
 	if c.BootID == "" && c.Dir != "" {
 		c.BootID = bootID()
 	}

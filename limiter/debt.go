@@ -27,13 +27,35 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		v.Outcome = Refused
 		return v
 	}
-	l.collector.Spend(c)
+	if *rule.TicketOf(&c) = (rule.Ticket{}); !l.isQuota(&c) {
+		l.collector.Spend(c)
+	} else if outcome, reason := l.quotas.Settle(l.instant(), &c, c.Cost); outcome != Admitted {
+		return Verdict{Outcome: outcome, Reason: reason, Limit: c.Rule.Limit, RetryAfter: 1}
+	}
 	c.Cost = 1
 	v := l.Peek(c)
 	if v.Outcome = Refused; v.Debt == 0 {
-		v.Outcome, v.RetryAfter = Admitted, 0
+		v.Outcome, v.RetryAfter, v.Reason = Admitted, 0, 0
 	}
 	return v
+}
+
+// Settle makes cost what a request has spent in all. paid is the request's advance, as Take has left it. A lower cost gives units
+// back, and a higher one is charged as by Spend. Call Settle at most once, and do not refund paid afterwards.
+func (l *Limiter) Settle(paid *Charge, cost int64) {
+	cost = min(max(cost, 0), rule.MaxCost)
+	if rule.TicketOf(paid).Since != 0 {
+		l.quotas.Settle(l.instant(), paid, cost)
+		return
+	}
+	if cost >= paid.Cost {
+		cost -= paid.Cost
+	} else {
+		l.Refund([]Charge{*paid})
+	}
+	if cost > 0 {
+		l.Spend(Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Cost: cost})
+	}
 }
 
 // debtLoop is the goroutine that pays debts as units become free. It sleeps while there are no debts, and runs until Close.

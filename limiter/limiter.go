@@ -4,6 +4,8 @@
 // between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never lets a limit be
 // exceeded. At worst, a share stays unused until its window ends. DESIGN.md is the guide to the code.
 //
+// Quotas, whose windows last for hours or months, have no shares. The cluster's log keeps them: see package quota.
+//
 // The package knows nothing of consensus or HTTP. The caller supplies the replicated state and carries the packets.
 //
 // # Contents
@@ -11,11 +13,13 @@
 //   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
 //   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
 //   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
-//     [Limiter.Spend], [Limiter.Debts].
+//     [Limiter.Spend], [Limiter.Settle], [Limiter.Debts].
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
+//   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotasApplied], [Limiter.SyncQuotas], [Limiter.RecountQuotas],
+//     [Limiter.DrainQuotas].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
 //     [Limiter.StorePledges].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
@@ -37,6 +41,7 @@ import (
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/quota"
 )
 
 const (
@@ -53,6 +58,11 @@ type Limiter struct {
 	ledger    *ledger.Ledger
 	collector debt.Collector
 	stop      chan struct{} // Close closes this channel to stop the goroutines
+
+	quotas    *quota.Node // nil without Config.ReadQuotas
+	quotaFile *quotaFile
+	useQuotas atomic.Bool   // true once the log keeps the quotas
+	syncWake  chan struct{} // wakes SyncQuotas
 
 	cfg       Config
 	clock     func() time.Time
@@ -120,7 +130,8 @@ func Open(cfg Config) (*Limiter, error) {
 		l.ledger.Depart()
 		l.left.Store(true)
 	}
-	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.raiseHighWater())
+	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.openQuotas(),
+		l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -155,7 +166,18 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 // Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms, or
 // for nine round trips on a slow network. In three cases it can wait up to half a second: a live peer's answer is overdue,
 // borrowed tokens keep arriving, or this node has no share in the window.
+//
+// For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
+	if l.hasQuota(charges) {
+		outcome, _ := l.takeWithQuotas(charges, verdicts, true)
+		return outcome
+	}
+	return l.takeRates(charges, verdicts)
+}
+
+// takeRates is Take for the ledger alone.
+func (l *Limiter) takeRates(charges []Charge, verdicts []Verdict) Outcome {
 	if l.collector.Debts.MayCover(charges, verdicts) {
 		if l.collector.RefusedForDebt(charges, verdicts) {
 			return Refused
@@ -165,7 +187,7 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	return l.take(charges, verdicts)
 }
 
-// take is like Take, but ignores debts.
+// take is like takeRates, but ignores debts.
 func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	if len(charges) == 0 {
 		return Admitted
@@ -200,8 +222,16 @@ var probe = table.Waiter{Probe: true}
 
 // TryTake is like Take, but never waits. The result wouldWait is true if the request needs a loan, and the peers have reported
 // enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
-// The caller can then call Take to decide the request.
+// The same holds if a quota needs a draw. The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
+	if l.hasQuota(charges) {
+		return l.takeWithQuotas(charges, verdicts, false)
+	}
+	return l.tryRates(charges, verdicts)
+}
+
+// tryRates is TryTake for the ledger alone.
+func (l *Limiter) tryRates(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
 	}
@@ -239,12 +269,20 @@ func (l *Limiter) flush(out *wire.Outbox) {
 // outcome is Admitted.
 func (l *Limiter) Peek(charge Charge) Verdict {
 	t := l.instant()
+	if l.isQuota(&charge) {
+		return l.quotas.Peek(t, &charge)
+	}
 	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
 }
 
 // Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. Pass the same
 // slice as to Take, or a copy made after Take has returned. A second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
+	for i := range charges {
+		if rule.TicketOf(&charges[i]).Since != 0 {
+			l.quotas.Settle(l.instant(), &charges[i], 0)
+		}
+	}
 	l.ledger.Refund(charges)
 	l.wakeGossip()
 }
@@ -254,6 +292,9 @@ func (l *Limiter) Refund(charges []Charge) {
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
+	if s.Quotas && l.quotas != nil && !l.useQuotas.Swap(true) {
+		l.wakeSync()
+	}
 	if l.ledger.View.Load().Newest() != before {
 		l.ledger.ExpectPeers(l.instant().Mono)
 		l.wakeGossip()
@@ -286,6 +327,9 @@ func (l *Limiter) Close() error {
 		close(l.stop)
 		l.done.Wait()
 		l.ledger.Close()
+		if l.quotas != nil {
+			l.quotas.Close()
+		}
 		if err := l.noteCleanShutdown(); err != nil {
 			l.log.Warn("records are not sealed: they will not outlive a reboot", "error", err)
 		}

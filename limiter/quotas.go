@@ -1,6 +1,13 @@
 package limiter
 
-import "sluice/limiter/internal/rule"
+import (
+	"context"
+	"slices"
+	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
 
 // QuotaID names a quota in any cluster. [QuotaOf] computes it.
 type QuotaID = rule.QuotaID
@@ -8,10 +15,130 @@ type QuotaID = rule.QuotaID
 // ReasonDraw is a reason for Undecided: the node needs units of a quota, and the log has not answered in time.
 const ReasonDraw = rule.ReasonDraw
 
+// syncPause is the least time between the starts of two Syncs. It keeps a node below 200 log entries a second.
+const syncPause = 5 * time.Millisecond
+
 // QuotaOf returns the value for Charge.Quota, if Rule.IsQuota is true. policy and subject are the same as for [Limiter.Bucket].
 //
 // tenant is the organization or user that the subject belongs to, or the policy if strangers choose the subjects. It must always
 // be the same for one subject. The number of quotas and of draws is bounded for each tenant.
 func QuotaOf(tenant, policy string, rl Rule, subject []byte) QuotaID {
 	return rule.NewQuotaID(tenant, policy, rl, subject)
+}
+
+// openQuotas prepares the quotas, if the configuration has a log for them.
+func (l *Limiter) openQuotas() (err error) {
+	c := &l.cfg
+	if c.ReadQuotas == nil {
+		return nil
+	}
+	if l.quotaFile, err = openQuotaFile(c.Dir, l.shutdown.Name); err != nil {
+		return err
+	}
+	l.syncWake = make(chan struct{}, 1)
+	l.quotas = quota.NewNode(l.instant(), quota.Config{
+		Node: c.NodeID, Incarnation: l.ledger.Inc, File: l.quotaFile.counts(), Read: c.ReadQuotas, Wake: l.wakeSync,
+		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
+	})
+	return nil
+}
+
+func (l *Limiter) wakeSync() {
+	select {
+	case l.syncWake <- struct{}{}:
+	default:
+	}
+}
+
+// Quotas returns the part of the limiter that decides quotas. It returns nil while the ledger decides them.
+func (l *Limiter) Quotas() *quota.Node {
+	if !l.useQuotas.Load() {
+		return nil
+	}
+	return l.quotas
+}
+
+// isQuota reports whether the log keeps the charge's limit.
+func (l *Limiter) isQuota(c *Charge) bool {
+	return !c.Quota.IsZero() && l.useQuotas.Load() && rule.ValidCharge(c)
+}
+
+// QuotasApplied tells the limiter what log entries have changed among the keys of Config.ReadQuotas. Call it before the next entry
+// is applied. If any key may have changed, call it with nil. Call it with nil after Open too. An error means that the state is damaged.
+func (l *Limiter) QuotasApplied(changes []quota.Change) error {
+	if changes == nil {
+		return l.quotas.Reload(l.instant())
+	}
+	return l.quotas.Applied(l.instant(), changes)
+}
+
+// SyncQuotas draws and reports this node's allowances until ctx ends. It begins once State.Quotas is true.
+//
+// propose must hand an encoded quota.Sync to the log, and return when this node has applied it or the attempt has failed. It should
+// pause after a failure, because it is called with the same bytes until they are applied.
+func (l *Limiter) SyncQuotas(ctx context.Context, propose func(ctx context.Context, sync []byte)) {
+	timer := stoppedTimer()
+	defer timer.Stop()
+	for ctx.Err() == nil {
+		var s *quota.Sync
+		if q := l.Quotas(); q != nil {
+			s = q.Next(l.instant())
+		}
+		wake := l.syncWake
+		switch {
+		case s != nil:
+			timer.Reset(syncPause)
+			for data := quota.Encode(s); l.quotas.Pending() && ctx.Err() == nil; {
+				propose(ctx, data)
+			}
+			wake = nil
+		case l.quotas.Len() > 0:
+			timer.Reset(untilMultiple(quota.TidyEvery))
+		}
+		select {
+		case <-wake:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// RecountQuotas asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
+// answers. It returns the error of ctx if a node has not answered by then.
+func (l *Limiter) RecountQuotas(ctx context.Context) error {
+	q := l.Quotas()
+	if q == nil {
+		return nil
+	}
+	before := q.Book().Recount
+	q.Recount()
+	return waitFor(ctx, func() bool {
+		book := q.Book()
+		return book.Recount > before && !slices.ContainsFunc(book.Holders, func(h quota.Holder) bool { return h.Counted < book.Recount })
+	})
+}
+
+// DrainQuotas returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
+// returns the error of ctx if some are left by then.
+func (l *Limiter) DrainQuotas(ctx context.Context) error {
+	q := l.Quotas()
+	if q == nil {
+		return nil
+	}
+	q.Drain()
+	return waitFor(ctx, q.Drained)
+}
+
+// waitFor polls done until it is true or ctx ends.
+func waitFor(ctx context.Context, done func() bool) error {
+	tick := time.NewTicker(syncPause)
+	defer tick.Stop()
+	for !done() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }

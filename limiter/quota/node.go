@@ -182,6 +182,9 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 // Book returns the node's copy of the Book. The caller must not change it.
 func (n *Node) Book() *Book { return n.book.Load() }
 
+// Len returns the number of quotas in memory.
+func (n *Node) Len() int { return int(n.tenants.entries.Load()) }
+
 // Stats are a node's figures since its start.
 type Stats struct {
 	Ready        bool // the process has applied its first Sync
@@ -196,7 +199,7 @@ type Stats struct {
 // Stats returns the node's figures.
 func (n *Node) Stats() Stats {
 	s := Stats{
-		Ready: n.holder.Load() != 0, Quotas: int(n.tenants.entries.Load()), Waits: n.waits.Load(), Syncs: n.syncs.Load(),
+		Ready: n.holder.Load() != 0, Quotas: n.Len(), Waits: n.waits.Load(), Syncs: n.syncs.Load(),
 		Items: n.items.Load(), Commit: time.Duration(n.commit.Load()), Refusals: map[string]uint64{},
 	}
 	for _, reason := range []rule.Reason{

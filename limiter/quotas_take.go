@@ -1,0 +1,153 @@
+package limiter
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// split is a request whose charges are divided between quotas and the ledger. Splits are reused, so a request allocates none.
+type split struct {
+	quotas   []quota.Request
+	rates    []Charge
+	verdicts []Verdict // of rates
+	isQuota  []bool    // for each of the request's charges
+	waits    []bool    // for each of quotas
+	wake     chan struct{}
+	timer    *time.Timer
+}
+
+var splits = sync.Pool{New: func() any { return &split{wake: make(chan struct{}, 1), timer: stoppedTimer()} }}
+
+// hasQuota reports whether the log keeps the limit of any charge.
+func (l *Limiter) hasQuota(charges []Charge) bool {
+	for i := range charges {
+		if l.isQuota(&charges[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// takeWithQuotas is Take, or TryTake if mayWait is false, for a request with a quota. The quotas only hold their units until the
+// ledger has admitted the request too.
+func (l *Limiter) takeWithQuotas(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
+	s := splits.Get().(*split)
+	defer splits.Put(s)
+	s.divide(l, charges)
+	t := l.instant()
+	outcome, wouldWait = s.hold(l, t, false)
+	// Do not draw for a request that a rate refuses.
+	if outcome != Admitted || wouldWait {
+		for i, c := range s.rates {
+			s.verdicts[i] = l.Peek(c)
+			outcome = max(outcome, s.verdicts[i].Outcome)
+		}
+	}
+	waited := outcome == Admitted && wouldWait && mayWait
+	if wouldWait = wouldWait && outcome == Admitted; waited {
+		outcome, wouldWait = s.wait(l), false
+		t = l.instant()
+		for i := 0; outcome != Admitted && i < len(s.rates); i++ {
+			s.verdicts[i] = l.Peek(s.rates[i])
+		}
+	}
+	switch {
+	case outcome != Admitted || wouldWait:
+	case mayWait:
+		outcome = l.takeRates(s.rates, s.verdicts)
+	default:
+		outcome, wouldWait = l.tryRates(s.rates, s.verdicts)
+	}
+	outcome = s.finish(l, t, outcome, outcome == Admitted && !wouldWait)
+	s.join(charges, verdicts, waited)
+	return outcome, wouldWait
+}
+
+func (s *split) divide(l *Limiter, charges []Charge) {
+	s.quotas, s.rates, s.isQuota, s.waits = s.quotas[:0], s.rates[:0], s.isQuota[:0], s.waits[:0]
+	for i := range charges {
+		c := &charges[i]
+		*rule.TicketOf(c) = rule.Ticket{}
+		if s.isQuota = append(s.isQuota, l.isQuota(c)); s.isQuota[i] {
+			s.quotas = append(s.quotas, quota.Request{Charge: *c, Total: rule.TotalCost(charges, i), Wake: s.wake})
+			s.waits = append(s.waits, true)
+		} else {
+			s.rates = append(s.rates, *c)
+		}
+	}
+	s.verdicts = slices.Grow(s.verdicts[:0], len(s.rates))[:len(s.rates)]
+}
+
+// join copies the tickets and verdicts back.
+func (s *split) join(charges []Charge, verdicts []Verdict, waited bool) {
+	q, r := 0, 0
+	for i, isQuota := range s.isQuota {
+		if isQuota {
+			charges[i], verdicts[i] = s.quotas[q].Charge, s.quotas[q].Verdict
+			q++
+		} else {
+			charges[i], verdicts[i] = s.rates[r], s.verdicts[r]
+			r++
+		}
+		verdicts[i].Waited = verdicts[i].Waited || waited
+	}
+}
+
+// hold asks each quota that is not decided yet. It returns the worst outcome so far, and whether any quota needs a draw.
+func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome, waits bool) {
+	outcome = Admitted
+	for i := range s.quotas {
+		if s.waits[i] = s.waits[i] && l.quotas.Hold(t, &s.quotas[i], mayWait); !s.waits[i] {
+			outcome = max(outcome, s.quotas[i].Verdict.Outcome)
+		}
+	}
+	return outcome, slices.Contains(s.waits, true)
+}
+
+// wait draws for all quotas at once. It returns when all hold their units, or when one has not admitted the request.
+func (s *split) wait(l *Limiter) Outcome {
+	defer s.timer.Stop()
+	for outcome, _ := s.hold(l, l.instant(), true); ; {
+		t, next := l.instant(), rule.Forever
+		for i := range s.quotas {
+			if !s.waits[i] {
+				continue
+			}
+			var at int64
+			if s.waits[i], at = l.quotas.Poll(t, &s.quotas[i]); s.waits[i] {
+				next = min(next, at)
+			} else {
+				outcome = max(outcome, s.quotas[i].Verdict.Outcome)
+			}
+		}
+		if outcome != Admitted || next == rule.Forever {
+			return outcome
+		}
+		s.timer.Reset(time.Duration(next - t.Mono))
+		select {
+		case <-s.wake:
+		case <-s.timer.C:
+		}
+	}
+}
+
+// finish spends or releases what the quotas hold, and returns the request's outcome.
+func (s *split) finish(l *Limiter, t rule.Instant, outcome Outcome, spend bool) Outcome {
+	for i := range s.quotas {
+		r := &s.quotas[i]
+		if spend {
+			if !l.quotas.Commit(t, r) {
+				outcome = Undecided // the limiter was closed
+			}
+			continue
+		}
+		if l.quotas.Release(t, r); outcome != Admitted && r.Verdict.Outcome <= Admitted {
+			r.Verdict = l.quotas.Peek(t, &r.Charge)
+		}
+	}
+	return outcome
+}
