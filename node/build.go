@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -244,9 +245,13 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c := n.cfg.Limits.Limiter()
 	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
 	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
+	c.ReadQuotas = n.fsm.View().Quota
 	l, err := limiter.Open(c)
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)
+	}
+	if err := n.fsm.FollowQuotas(l.QuotasApplied); err != nil {
+		return nil, errors.Join(fmt.Errorf("read quotas: %w", err), l.Close())
 	}
 	return l, nil
 }

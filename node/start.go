@@ -30,6 +30,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/quotas"
 	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/settings"
@@ -423,6 +424,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.settings.TellLimiter()
 			n.wg.Go(func() { n.departure.KeepShares(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
+			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)

@@ -28,7 +28,7 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		errs := []error{n.stopServing(ctx)}
-		n.sendLastUsage(ctx, lastCountsStopping)
+		n.sendLastCounts(ctx, lastCountsStopping)
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		if err := n.membership.HandOver(timeout, "", peer.SpaceLow); err != nil {

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/usage"
 	"sluice/node/datadir"
 	"sluice/node/peer"
+	"sluice/node/quotas"
 	"sluice/raftfsm/state"
 )
 
@@ -100,10 +101,13 @@ func (o *overdueMembers) ask(wait, life context.Context, id string, call func(co
 	}
 }
 
-// sendLastUsage sends the counts of a node that has stopped serving.
-func (n *Node) sendLastUsage(ctx context.Context, timeout time.Duration) {
+// sendLastCounts sends the usage of a node that has stopped serving, and returns its allowances.
+func (n *Node) sendLastCounts(ctx context.Context, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	var drained sync.WaitGroup
+	defer drained.Wait()
+	drained.Go(func() { quotas.Drain(ctx, n.limits.Limiter(), n.log) })
 	err := n.api.Usage().Flush(ctx)
 	for errors.Is(err, state.ErrUnavailable) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)
@@ -116,6 +120,6 @@ func (n *Node) sendLastUsage(ctx context.Context, timeout time.Duration) {
 
 // stopForGood is stopServing for a node that leaves the cluster.
 func (n *Node) stopForGood(ctx context.Context) error {
-	defer n.sendLastUsage(ctx, lastCountsLeaving)
+	defer n.sendLastCounts(ctx, lastCountsLeaving)
 	return n.stopServing(ctx)
 }

@@ -139,6 +139,9 @@ func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
 			return err
 		}
 	}
+	if err := f.tellQuotas(b.Changes()); err != nil {
+		return err
+	}
 	f.epochs.Raise(b.Touched()...)
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)

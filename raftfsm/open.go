@@ -13,6 +13,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
@@ -70,6 +71,7 @@ type FSM struct {
 	subscribersMu  sync.Mutex
 	subscribers    map[uint64]func()
 	nextSubscriber uint64
+	quotaFollower  atomic.Pointer[func([]quota.Change) error]
 
 	// Only Raft's goroutine looks at these.
 	at       record.Applied

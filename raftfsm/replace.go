@@ -24,7 +24,7 @@ const reasonRestored = "restored"
 // kept are the kinds that the running cluster keeps: nodes, level, shares, pledges, resets and the gossip keyring. An older horizon,
 // roster or generation would allow limits to be exceeded. An older keyring would cut nodes off from each other, or bring a
 // leaked key back.
-const kept = "NXlHPZmvy"
+const kept = "NXlHPZmvyF"
 
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up.
 const joined = "fwW"

@@ -88,7 +88,7 @@ func (f *FSM) restore(source io.Reader) error {
 	if err := f.adopt(newHandle(db, path)); err != nil {
 		return errors.Join(err, db.Close())
 	}
-	return nil
+	return f.tellQuotas(nil)
 }
 
 // clusterID is the cluster that snapshots must be of; "" if that is not known yet.

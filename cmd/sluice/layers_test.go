@@ -30,7 +30,7 @@ var layers = []area{
 	},
 	{
 		folder:   "node",
-		uses:     "authapi/... limiter limiter/calendar raftfsm raftfsm/logstore raftfsm/state",
+		uses:     "authapi/... limiter limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/state",
 		testsUse: "docs/docstest",
 		rows: []string{
 			"nodetest tracing/tracingtest",
@@ -38,7 +38,7 @@ var layers = []area{
 			"metrics",
 			"admin",
 			"adminaccounts adminconsole",
-			"adminhttp backup departure recovery rotation settings",
+			"adminhttp backup departure quotas recovery rotation settings",
 			"membership",
 			"config", // above consensus, gossip and peer, which have their own small Config
 			"consensus consolesession diagnosis gossip history",
@@ -72,7 +72,7 @@ var layers = []area{
 		folder: "limiter",
 		rows: []string{
 			". internal/sim",
-			"internal/debt",
+			"internal/debt quota",
 			"internal/ledger",
 			"internal/tokenbucket internal/window",
 			"internal/table",
@@ -83,6 +83,7 @@ var layers = []area{
 	},
 	{
 		folder: "raftfsm",
+		uses:   "limiter/quota",
 		rows: []string{
 			"fsmtest",
 			". recordtest",

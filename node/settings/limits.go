@@ -122,6 +122,7 @@ func (lv *Live) TellLimiter() {
 // log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
+	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	lv.Adopt()
 	return s
 }

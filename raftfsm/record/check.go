@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -57,6 +58,8 @@ func Check(key, value []byte) error {
 		if err = state.Unmarshal(value, &p); err == nil && (len(key) < 9 || len(p.Bucket) != 16) {
 			err = errors.New("not a pledge")
 		}
+	case Quota:
+		err = quota.Check(key[1:], value)
 	case Settings:
 		err = state.Unmarshal(value, new(state.Settings))
 	case Level:

@@ -63,6 +63,7 @@ const (
 	Node           Kind = 'N' // N<node> -> NodeInfo
 	Reset          Kind = 'Z' // Z<bucket> -> Reset
 	Pledge         Kind = 'P' // P<time><node> 0 <bucket><number> -> Pledge; time is its Until. From level 4 on
+	Quota          Kind = 'F' // F<key of package quota> -> its value. From level 5 on
 	Once           Kind = 'w' // w<hash> -> OnceRecord
 	OnceEnd        Kind = 'W' // W<time><hash>; time is the record's ExpiresAt
 	Settings       Kind = 'p' // p<version> -> Settings

@@ -85,6 +85,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return setRoster(b, c)
 	case state.RaisePledges:
 		return raisePledges(b, c)
+	case state.SyncQuotas:
+		return syncQuotas(b, c)
 	case state.ResetBucket:
 		return resetBucket(b, c)
 	case state.Leave:

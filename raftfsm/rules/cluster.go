@@ -169,6 +169,9 @@ func putNode(b *Batch, c state.PutNode) state.Result {
 		}
 	}
 	b.store(key, node)
+	if node.RemovedAt != 0 {
+		loseAllowances(b, node.ID)
+	}
 	if node.RemovedAt != 0 && b.level() >= 3 && !namedNodes(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}

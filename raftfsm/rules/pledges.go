@@ -12,7 +12,7 @@ func raisePledges(b *Batch, c state.RaisePledges) state.Result {
 	if !validID(c.Node) || len(c.Pledges) > state.MaxPledges || slices.ContainsFunc(c.Pledges, invalid) {
 		return refuse(state.CodeInvalid)
 	}
-	if node := load[state.NodeInfo](b, record.Node.Key(c.Node)); node != nil && node.RemovedAt != 0 || b.has(record.Gone.Key(c.Node)) {
+	if wasRemoved(b, c.Node) {
 		return refuse(state.CodeConflict)
 	}
 	// More old pledges go than new ones come.

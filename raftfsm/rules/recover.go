@@ -40,6 +40,7 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 	storeLimiter(b, limiter)
 
 	for _, id := range c.Lost {
+		loseAllowances(b, id)
 		node := load[state.NodeInfo](b, record.Node.Key(id))
 		if node == nil || node.RemovedAt != 0 {
 			continue

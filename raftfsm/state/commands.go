@@ -75,6 +75,8 @@ const (
 	TypePruneUsage uint16 = 126
 	TypeAddKeyUses uint16 = 127
 
+	TypeSyncQuotas uint16 = 150
+
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64
@@ -162,6 +164,7 @@ var commands = table(
 	define[Leave](1, essential),
 	define[ResetBucket](1, narrows|essential),
 	define[RaisePledges](4, essential),
+	define[SyncQuotas](5, essential),
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.

@@ -1,0 +1,47 @@
+// Package quotas connects the limiter's quotas to Raft's log.
+package quotas
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"sluice/limiter"
+	"sluice/node/consensus"
+	"sluice/node/wait"
+	"sluice/raftfsm/state"
+)
+
+// retryPause is the pause after a Sync that the log did not take.
+const retryPause = 50 * time.Millisecond
+
+// Sync commits the draws and reports of the node self until ctx ends.
+func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica, log *slog.Logger) {
+	failing := false
+	lim.SyncQuotas(ctx, func(ctx context.Context, sync []byte) {
+		result, err := replica.Propose(ctx, [16]byte{}, state.SyncQuotas{Node: self, Sync: sync})
+		if err == nil && result.Refused != "" {
+			err = &state.Refusal{Code: result.Refused}
+		}
+		switch {
+		case ctx.Err() != nil:
+		case err != nil && !failing:
+			log.Warn("cannot draw from quotas: a request fails if this node's allowance is used up", "error", err)
+		case err == nil && failing:
+			log.Info("drawing from quotas again")
+		}
+		if failing = err != nil; lim.Quotas().Pending() {
+			wait.Pause(ctx, retryPause)
+		}
+	})
+}
+
+// Drain returns the allowances of a node that has stopped serving, as far as ctx permits.
+func Drain(ctx context.Context, lim *limiter.Limiter, log *slog.Logger) {
+	if lim == nil {
+		return
+	}
+	if err := lim.DrainQuotas(ctx); err != nil {
+		log.Info("some allowances of quotas stay with this node", "error", err)
+	}
+}

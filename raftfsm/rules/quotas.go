@@ -1,0 +1,56 @@
+package rules
+
+import (
+	"fmt"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// quotaStore is a batch as the store of package quota.
+type quotaStore struct{ *Batch }
+
+func (s quotaStore) Get(key []byte) []byte { return s.get(record.QuotaKey(key)) }
+func (s quotaStore) Put(key, value []byte) { s.put(record.QuotaKey(key), value) }
+func (s quotaStore) Delete(key []byte)     { s.delete(record.QuotaKey(key)) }
+
+// withQuotas lets change apply the rules of quotas at the log's time.
+func withQuotas(b *Batch, change func(*quota.Rules)) {
+	rules := quota.Open(quotaStore{b}, 0)
+	horizon := record.TimeOf(b.get(record.AtHorizon))
+	if horizon == 0 {
+		horizon = loadLimiter(b).Horizon
+	}
+	rules.Advance(b.at.Time, horizon)
+	change(rules)
+	if err := rules.Close(); err != nil {
+		b.fail(fmt.Errorf("decode state: quotas: %w", err))
+	}
+}
+
+func syncQuotas(b *Batch, c state.SyncQuotas) state.Result {
+	sync, err := quota.Decode[quota.Sync](c.Sync)
+	if err != nil || !validID(c.Node) {
+		return refuse(state.CodeInvalid)
+	}
+	if wasRemoved(b, c.Node) {
+		return refuse(state.CodeConflict)
+	}
+	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
+		return refuse(state.CodeInvalid)
+	}
+	return state.Result{}
+}
+
+func wasRemoved(b *Batch, id string) bool {
+	if node := load[state.NodeInfo](b, record.Node.Key(id)); node != nil {
+		return node.RemovedAt != 0
+	}
+	return b.has(record.Gone.Key(id))
+}
+
+// loseAllowances counts the allowances of a removed node as spent.
+func loseAllowances(b *Batch, node string) {
+	withQuotas(b, func(rules *quota.Rules) { rules.Remove(node) })
+}

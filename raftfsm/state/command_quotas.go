@@ -1,0 +1,11 @@
+package state
+
+// SyncQuotas reports what a node has spent of its allowances, and draws new ones. It needs no request id, because the rules of
+// package quota ignore a repetition. Refused with CodeInvalid, or with CodeConflict if the node was removed.
+type SyncQuotas struct {
+	Node string `cbor:"1,keyasint"`
+	Sync []byte `cbor:"2,keyasint"` // an encoded quota.Sync
+}
+
+// CommandType implements Command.
+func (SyncQuotas) CommandType() uint16 { return TypeSyncQuotas }
