@@ -35,6 +35,7 @@ linters:
             - $gostd
             - sluice/limiter
             - github.com/cespare/xxhash/v2
+            - github.com/fxamacker/cbor/v2
         limiter-sockets:
           files: ["**/limiter/**", "!$test"]
           deny:

@@ -112,7 +112,7 @@ func (l *Limiter) RecountQuotas(ctx context.Context) error {
 	}
 	before := q.Book().Recount
 	q.Recount()
-	return waitFor(ctx, func() bool {
+	return pollUntil(ctx, func() bool {
 		book := q.Book()
 		return book.Recount > before && !slices.ContainsFunc(book.Holders, func(h quota.Holder) bool { return h.Counted < book.Recount })
 	})
@@ -126,11 +126,11 @@ func (l *Limiter) DrainQuotas(ctx context.Context) error {
 		return nil
 	}
 	q.Drain()
-	return waitFor(ctx, q.Drained)
+	return pollUntil(ctx, q.Drained)
 }
 
-// waitFor polls done until it is true or ctx ends.
-func waitFor(ctx context.Context, done func() bool) error {
+// pollUntil polls done until it is true or ctx ends.
+func pollUntil(ctx context.Context, done func() bool) error {
 	tick := time.NewTicker(syncPause)
 	defer tick.Stop()
 	for !done() {
