@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -85,6 +86,13 @@ func (l *Limits) Spend(charge limiter.Charge) limiter.Verdict {
 	return l.undecided(charge)
 }
 
+// Settle corrects an advance; see [limiter.Limiter.Settle].
+func (l *Limits) Settle(paid *limiter.Charge, cost int64) {
+	if lim := l.limiter.Load(); lim != nil {
+		lim.Settle(paid, cost)
+	}
+}
+
 // Debts calls [limiter.Limiter.Debts].
 func (l *Limits) Debts() []limiter.Charge {
 	if lim := l.limiter.Load(); lim != nil {
@@ -93,7 +101,10 @@ func (l *Limits) Debts() []limiter.Charge {
 	return nil
 }
 
-var _ authapi.Spender = (*Limits)(nil)
+var (
+	_ authapi.Spender = (*Limits)(nil)
+	_ policy.Settler  = (*Limits)(nil)
+)
 
 // Refund implements authapi.Limits.
 func (l *Limits) Refund(charges []limiter.Charge) {
