@@ -40,6 +40,18 @@ func (l *Limiter) Spend(c Charge) Verdict {
 	return v
 }
 
+// Prepare makes room for a later Spend of c, and spends nothing. If the outcome is not Admitted, Spend could not note the cost, for
+// example because the tenant has too many quotas. Spend cannot be undone, so prepare all charges that must succeed together.
+func (l *Limiter) Prepare(c Charge) Verdict {
+	v := Verdict{Outcome: Admitted, Limit: c.Rule.Limit}
+	if l.isQuota(&c) && c.Rule.Limit > 0 {
+		if v.Outcome, v.Reason = l.quotas.Prepare(l.instant(), &c); v.Outcome != Admitted {
+			v.RetryAfter = 1
+		}
+	}
+	return v
+}
+
 // Settle makes cost what a request has spent in all. paid is the request's advance, as Take has left it. A lower cost gives units
 // back, and a higher one is charged as by Spend. Call Settle at most once, and do not refund paid afterwards.
 func (l *Limiter) Settle(paid *Charge, cost int64) {

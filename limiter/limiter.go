@@ -13,7 +13,7 @@
 //   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
 //   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
 //   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
-//     [Limiter.Spend], [Limiter.Settle], [Limiter.Debts].
+//     [Limiter.Spend], [Limiter.Prepare], [Limiter.Settle], [Limiter.Debts].
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].

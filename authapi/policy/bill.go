@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"sluice/authapi/price"
 	"sluice/authapi/route"
+	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // The values of Policy.Charge and of a check's "charge".
@@ -36,9 +39,28 @@ func Spend(limits Limits, c limiter.Charge) limiter.Verdict {
 	return v[0]
 }
 
-// Settler is implemented by Limits that can correct a charge; see [limiter.Limiter.Settle].
+// Settler is implemented by Limits that keep quotas; see [limiter.Limiter.Prepare] and [limiter.Limiter.Settle].
 type Settler interface {
+	Prepare(charge limiter.Charge) limiter.Verdict
 	Settle(paid *limiter.Charge, cost int64)
+}
+
+// Prepare makes room for [Spend] under p. If there is none, it returns a 429 or state.ErrUnavailable.
+func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
+	s, ok := limits.(Settler)
+	if !ok {
+		return nil
+	}
+	switch v := s.Prepare(c); v.Outcome {
+	case limiter.Admitted:
+		return nil
+	case limiter.Refused:
+		bad := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", Postponed(&v)+"; nothing was charged, so send the call again")
+		bad.Type, bad.Violated, bad.RetryAfter = quotaExceeded, []string{p.Name}, max(v.RetryAfter, 1)
+		return bad
+	default:
+		return state.ErrUnavailable
+	}
 }
 
 // settle makes cost what a charge that was taken has spent in all. If limits is no Settler, it refunds and spends.

@@ -12,6 +12,13 @@ import (
 // spendChecks charges the checks with "charge": "after". It comes last, because it cannot be undone. covered is false if one
 // of them leaves a debt.
 func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool, err error) {
+	for i := range slots { // a call that fails must have charged none
+		if slot := &slots[i]; slot.after {
+			if err := slot.policy.Prepare(s.limits, slot.charge); err != nil {
+				return false, err
+			}
+		}
+	}
 	covered = true
 	for i := range slots {
 		slot := &slots[i]
@@ -88,7 +95,7 @@ func (s *Service) chargeLate(statuses []DescriptorStatus, whole limiter.Outcome)
 			continue
 		}
 		st.Verdict = policy.Spend(s.limits, st.charge(st.cost))
-		if refused && !policy.Never(st.Rule, st.cost) {
+		if refused && !policy.Never(st.Rule, st.cost) && policy.Postponed(&st.Verdict) == "" {
 			st.Verdict = s.limits.Peek(st.charge(st.cost)) // for the time when the same hits pass
 		}
 		if refused {

@@ -87,3 +87,29 @@ func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
 		t.Errorf("descriptor: %+v, %v, %v; want 5 left and a reset in a second", statuses, over, err)
 	}
 }
+
+// roomless has no room for quotas with a limit of 7.
+type roomless struct{ *limiter.Limiter }
+
+func (l roomless) Prepare(c limiter.Charge) limiter.Verdict {
+	if c.Rule.Limit == 7 {
+		return limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonRoom, RetryAfter: 1}
+	}
+	return l.Limiter.Prepare(c)
+}
+
+func TestCheckMany_WithoutRoomChargesNothing(t *testing.T) {
+	t.Parallel()
+	e, key := newChecks(t, func(c *authapi.Config) { c.Limits = roomless{apitest.RealLimits(t, c.Clock)} })
+	a := e.Send("POST", checksPath, key, object{"checks": []object{
+		{"key": "k", "limit": 5, "window": "day"},
+		{"key": "k", "limit": 5, "window": "day", "charge": "after"},
+		{"key": "k", "limit": 7, "window": "month", "charge": "after"},
+	}})
+	if e.Want(a, 429, "rate_limit_exceeded"); !strings.Contains(a.Problem(t).Detail, "too many quotas") {
+		t.Errorf("got %s, want too many quotas named", a.Body)
+	}
+	if got := checkOne(e, key, object{"key": "k", "limit": 5, "window": "day", "cost": 0}); got.left != 5 {
+		t.Errorf("%+v, want nothing spent", got)
+	}
+}

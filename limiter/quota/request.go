@@ -293,6 +293,17 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	return rule.Admitted, 0
 }
 
+// Prepare makes room for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can note a cost.
+func (n *Node) Prepare(t rule.Instant, c *rule.Charge) (rule.Outcome, rule.Reason) {
+	sh := n.shardOf(c.Quota)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if e, outcome, reason := n.obtain(t, sh, c); e == nil {
+		return outcome, reason
+	}
+	return rule.Admitted, 0
+}
+
 // Peek returns the verdict that a charge would get, without holding or waiting. If it would have to wait, it is Admitted.
 func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	sh := n.shardOf(c.Quota)

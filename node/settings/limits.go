@@ -86,6 +86,14 @@ func (l *Limits) Spend(charge limiter.Charge) limiter.Verdict {
 	return l.undecided(charge)
 }
 
+// Prepare makes room for Spend; see [limiter.Limiter.Prepare].
+func (l *Limits) Prepare(charge limiter.Charge) limiter.Verdict {
+	if lim, ok := l.decidable([]limiter.Charge{charge}); ok {
+		return lim.Prepare(charge)
+	}
+	return l.undecided(charge)
+}
+
 // Settle corrects an advance; see [limiter.Limiter.Settle].
 func (l *Limits) Settle(paid *limiter.Charge, cost int64) {
 	if lim := l.limiter.Load(); lim != nil {
