@@ -13,7 +13,7 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// LimitsConfig holds the policies by layer and the ledger's settings.
+// LimitsConfig holds the policies by layer and the settings of the ledger and of quotas.
 type LimitsConfig struct {
 	Anonymous    RuleConfig         `toml:"anonymous"`
 	APIKey       RuleConfig         `toml:"api_key"`
@@ -29,6 +29,11 @@ type LimitsConfig struct {
 	DeadAfter    tomlfile.Duration  `toml:"dead_after"` // a node silent for so long loses its share
 	MaxBuckets   int                `toml:"max_buckets"`
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
+
+	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // the least time that a request waits for units of a quota
+	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
+	MaxAllowances int               `toml:"max_allowances"` // for each node
+	MaxQuotas     int               `toml:"max_quotas"`     // records for each organization
 }
 
 // RuleConfig is one limit.
@@ -59,6 +64,11 @@ func defaultLimits() LimitsConfig {
 		Lease:        tomlfile.Duration(10 * time.Second),
 		DeadAfter:    tomlfile.Duration(15 * time.Second),
 		MaxBuckets:   1 << 22,
+
+		DrawWait:      tomlfile.Duration(250 * time.Millisecond),
+		Allowance:     0.01,
+		MaxAllowances: 2_000_000,
+		MaxQuotas:     5_000_000,
 	}
 }
 
@@ -99,6 +109,19 @@ func (v *validator) limits() {
 	}
 	v.between("limits.dead_after", l.DeadAfter, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Hour))
 	v.count("limits.max_buckets", int64(l.MaxBuckets), 1024, 1<<26)
+	v.quotas(l)
+}
+
+func (v *validator) quotas(l LimitsConfig) {
+	if l.DrawWait == 0 && l.Allowance == 0 && l.MaxAllowances == 0 && l.MaxQuotas == 0 {
+		return // programs that do not know these settings get the defaults
+	}
+	v.between("limits.draw_wait", l.DrawWait, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(1500*time.Millisecond))
+	if valid := l.Allowance >= 0.000001 && l.Allowance <= 0.1; !valid { // NaN is not valid either
+		v.fail("limits.allowance", "want 0.000001 to 0.1, not %v", l.Allowance)
+	}
+	v.count("limits.max_allowances", int64(l.MaxAllowances), 1024, 1<<26)
+	v.count("limits.max_quotas", int64(l.MaxQuotas), 1, 1<<30)
 }
 
 func (v *validator) rule(key string, r RuleConfig) {
@@ -122,7 +145,10 @@ func (v *validator) rule(key string, r RuleConfig) {
 
 // Limiter translates the section for package limiter. The caller adds the parts of the running node.
 func (c LimitsConfig) Limiter() limiter.Config {
-	out := limiter.Config{Isolation: limiter.Strict, MaxClockSkew: c.MaxClockSkew.D(), MaxBuckets: c.MaxBuckets}
+	out := limiter.Config{
+		Isolation: limiter.Strict, MaxClockSkew: c.MaxClockSkew.D(), MaxBuckets: c.MaxBuckets,
+		DrawWait: c.DrawWait.D(), Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas,
+	}
 	if c.OnIsolation == "available" {
 		out.Isolation = limiter.Available
 	}
