@@ -24,11 +24,11 @@ type ID = rule.QuotaID
 // maxUnits bounds every count, so that sums cannot overflow. Charges beyond it are dropped.
 const maxUnits = int64(1) << 57
 
-// The first byte of a key says what the value is. These bytes are on disk: never change or reuse one.
+// The first byte of a key says what the value is. These bytes are on disk: never change or reuse one. [Merge] relies on their order.
 const (
 	BookPrefix   = 'b' // b -> Book
-	PeriodPrefix = 'p' // p<quota><part> -> Period
 	RecordPrefix = 'r' // r<quota> -> Record
+	PeriodPrefix = 's' // s<quota><part> -> Period
 	TenantPrefix = 't' // t<tenant> -> Tenant
 )
 
@@ -40,7 +40,7 @@ func RecordKey(id ID) []byte { return append([]byte{RecordPrefix}, id[:]...) }
 
 // PeriodKey returns the key of what a quota served in a calendar period.
 func PeriodKey(id ID, part int64) []byte {
-	return binary.BigEndian.AppendUint64(append([]byte{PeriodPrefix}, id[:]...), uint64(part))
+	return binary.BigEndian.AppendUint64(PeriodsOf(id), uint64(part))
 }
 
 // TenantKey returns the key of a Tenant. tenant is a result of ID.Tenant.
@@ -99,6 +99,12 @@ func Check(key, value []byte) (err error) {
 		err = errors.New("unknown key of quotas")
 	}
 	return err
+}
+
+// Valid reports whether id has a window and an algorithm that a quota can have.
+func Valid(id ID) bool {
+	rl := id.Rule(1)
+	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket
 }
 
 // gridOf returns the parts of a quota's windows.

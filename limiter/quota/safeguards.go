@@ -30,6 +30,16 @@ const (
 	PayAtNewLimit
 	// RefundToItsPart: a refund goes to the part of its advance.
 	RefundToItsPart
+	// PruneChecksAgain: the state machine checks for itself that a record holds nothing before it deletes the record.
+	PruneChecksAgain
+	// PruneSparesDebts: a record with a debt is not deleted.
+	PruneSparesDebts
+	// PruneSparesAllowances: a record with an allowance is not deleted, however old or empty the allowance is.
+	PruneSparesAllowances
+	// OwnBackupKeeps: a cluster that restores its own backup keeps its present records.
+	OwnBackupKeeps
+	// RestoreLosesSilent: a restore counts the allowances of nodes that did not report for the backup as spent.
+	RestoreLosesSilent
 
 	// LowerFirst: a node lowers its ceiling before it sends a smaller Keep.
 	LowerFirst

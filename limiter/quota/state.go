@@ -20,6 +20,8 @@ type Book struct {
 	// Recount is a mark that asks all nodes to report their counts. RecountAt is when it was set.
 	Recount   uint64 `cbor:"6,keyasint,omitempty"`
 	RecountAt int64  `cbor:"7,keyasint,omitempty"`
+	// Origins are the IDs of the Books whose counts have come in with backups.
+	Origins []uint64 `cbor:"20,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.
@@ -46,9 +48,11 @@ type LostHolder struct {
 const (
 	CauseFile    = "counts_lost" // the node came back without its file, as after a power cut
 	CauseRemoved = "removed"     // the node was removed from the cluster
+	// CauseRestored means that the node belonged to a backup's cluster, and did not report its counts for the backup.
+	CauseRestored = "restored"
 )
 
-// maxLost bounds Book.Lost and Record.Losses, which only explain.
+// maxLost bounds Book.Lost and Record.Losses, which only explain. It bounds Book.Origins too.
 const maxLost = 32
 
 // Holder returns the holder that a node is now, or nil.

@@ -1,0 +1,84 @@
+package quota
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// Prune is the leader's command to delete records that hold nothing, and old periods. It has at most MaxItems of them in all.
+type Prune struct {
+	// At is the proposer's time, from which it computed the dates.
+	At      int64      `cbor:"1,keyasint"`
+	Records []Unused   `cbor:"2,keyasint,omitempty"`
+	Periods []PeriodID `cbor:"3,keyasint,omitempty"`
+}
+
+// Unused names a record that held nothing when the proposer read it.
+type Unused struct {
+	Quota ID    `cbor:"1,keyasint"`
+	Dates Dates `cbor:"2,keyasint"`
+}
+
+// Len returns the number of records and periods in the command.
+func (c *Prune) Len() int { return len(c.Records) + len(c.Periods) }
+
+// Consider adds a stored key to the command if it can be deleted at c.At. A period can be deleted if it ended before keepFrom.
+func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
+	switch key[0] {
+	case RecordPrefix:
+		r, err := Decode[Record](value)
+		if err != nil {
+			return err
+		}
+		id := ID(key[1:])
+		if dates := DatesOf(id, c.At); r.holdsNothing(id, book, dates.Part, 0) {
+			c.Records = append(c.Records, Unused{id, dates})
+		}
+	case PeriodPrefix:
+		p := parsePeriodKey(key)
+		if _, until := p.Bounds(); until < keepFrom {
+			c.Periods = append(c.Periods, p)
+		}
+	}
+	return nil
+}
+
+// holdsNothing reports whether the quota would be the same without its record, from the given part on. Debts are paid at the limit
+// of the last item. Even an empty or old allowance keeps the record, because its node may still report a charge.
+func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) bool {
+	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.isLost(a.Holder) }) && !off.lacks(PruneSparesAllowances) {
+		return false
+	}
+	t := r.tally(id, book, off)
+	t.roll(part, r.Limit)
+	return sum(t.spent[:]) == 0 && (t.owed == 0 || off.lacks(PruneSparesDebts))
+}
+
+// Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has
+// deleted. If it returns ErrInvalid, it has changed nothing.
+func (s *Rules) Prune(c *Prune) (deleted int, err error) {
+	invalid := func(u Unused) bool { return u.Dates.Part < 0 || u.Dates.Part > 2*maxUnits }
+	if c.Len() > MaxItems || slices.ContainsFunc(c.Records, invalid) {
+		return 0, ErrInvalid
+	}
+	if c.At > s.book.Time { // the proposer's clock is ahead, and its dates may be in the future
+		return 0, nil
+	}
+	for _, p := range c.Periods {
+		s.store.Delete(PeriodKey(p.Quota, p.Part))
+		deleted++
+	}
+	for _, u := range c.Records {
+		id, r := u.Quota, read[Record](s, RecordKey(u.Quota))
+		if r.Since == 0 || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.lacks(PruneChecksAgain) {
+			continue
+		}
+		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the periods
+		s.closePeriod(id, r)
+		s.store.Delete(RecordKey(id))
+		s.countRecords(id, -1)
+		deleted++
+	}
+	return deleted, nil
+}

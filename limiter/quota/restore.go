@@ -1,0 +1,244 @@
+package quota
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+)
+
+// recountValid is how long before a backup its recount may have begun, in milliseconds. An older recount was not made for this backup.
+const recountValid = 10_000
+
+// The two sides of a Merge.
+const (
+	own    = 0
+	backup = 1
+)
+
+// Merge computes the quotas that a cluster has after it has restored a backup. Call [Merge.Add] for every key that the cluster or the
+// backup has, in ascending order, and then [Merge.End].
+//
+// A cluster that restores its own backup keeps what it has. Another cluster adds the backup's counts to its own. If the two sides have
+// counts in common because of an earlier restore, each quota gets the higher count instead. In every case, the cluster's holders
+// and allowances stay valid.
+type Merge struct {
+	// Put receives the result, in the order of the keys.
+	Put func(key, value []byte) error
+	// TakenAt is when the backup was taken, or 0 if that is not known.
+	TakenAt int64
+	// Off are the safeguards that a test has switched off.
+	Off Safeguards
+
+	// books is nil if the cluster keeps what it has. Of the backup's holders, only those that answered its recount are left.
+	books   []*Book
+	related bool              // the two sides have counts in common
+	since   uint64            // the Record.Since of the records that only the backup has
+	holders map[uint64]uint64 // the new IDs of the backup's lost holders
+
+	// What the records have added to later keys.
+	periods []mergedPeriod
+	tenants []mergedTenant
+}
+
+type mergedPeriod struct {
+	PeriodID
+	sides [2]Period
+}
+
+type mergedTenant struct {
+	tenant  uint64
+	records int64
+}
+
+// Add takes the cluster's and the backup's value of a key. One of them may be nil. Add keeps none of its arguments.
+func (m *Merge) Add(key, ownValue, backupValue []byte) error {
+	values := [2][]byte{own: ownValue, backup: backupValue}
+	if err := m.flush(key); err != nil {
+		return err
+	}
+	switch {
+	case key[0] == BookPrefix:
+		return m.book(values)
+	case m.books == nil:
+	case key[0] == RecordPrefix:
+		return m.record(ID(key[1:]), values)
+	case key[0] == PeriodPrefix:
+		return m.period(parsePeriodKey(key), values)
+	case key[0] == TenantPrefix:
+		return nil // the records are counted again
+	}
+	if ownValue == nil {
+		return nil
+	}
+	return m.Put(key, ownValue)
+}
+
+// End writes what is left. Further calls do nothing.
+func (m *Merge) End() error { return m.flush([]byte{0xff}) }
+
+// flush writes the waiting periods and tenants whose keys are below next.
+func (m *Merge) flush(next []byte) error {
+	for next[0] > RecordPrefix && len(m.periods) > 0 && bytes.Compare(PeriodKey(m.periods[0].Quota, m.periods[0].Part), next) < 0 {
+		if err := m.period(m.periods[0].PeriodID, [2][]byte{}); err != nil {
+			return err
+		}
+	}
+	for ; next[0] >= TenantPrefix && len(m.tenants) > 0; m.tenants = m.tenants[1:] {
+		if err := m.Put(TenantKey(m.tenants[0].tenant), Encode(Tenant{m.tenants[0].records})); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeSides[T any](values [2][]byte) (sides [2]*T, err error) {
+	for side, value := range values {
+		if sides[side], err = Decode[T](value); err != nil {
+			break
+		}
+	}
+	return sides, err
+}
+
+func (m *Merge) book(values [2][]byte) error {
+	books, err := decodeSides[Book](values)
+	if err != nil {
+		return err
+	}
+	b, from := books[own], books[backup]
+	if values[backup] == nil || b.ID != 0 && b.ID == from.ID && !m.Off.lacks(OwnBackupKeeps) {
+		return m.Put(BookKey(), values[own])
+	}
+	for _, id := range append(from.Origins, from.ID) {
+		if id != 0 && (id == b.ID || slices.Contains(b.Origins, id)) {
+			m.related = true
+		} else if id != 0 {
+			b.Origins = append(b.Origins[max(len(b.Origins)+1-maxLost, 0):], id)
+		}
+	}
+	stale := from.Recount == 0 || max(from.Time, m.TakenAt)-from.RecountAt > recountValid
+	for _, h := range slices.Clone(from.Holders) {
+		if (stale || h.Counted < from.Recount) && !m.Off.lacks(RestoreLosesSilent) {
+			from.lose(h.Node, CauseRestored)
+		}
+	}
+	b.Counter, b.Time = max(b.Counter, from.Counter), max(b.Time, from.Time)
+	m.books, m.since, m.holders = books[:], b.next(), map[uint64]uint64{}
+	for _, h := range from.Lost {
+		id := b.next()
+		m.holders[h.ID], h.ID = id, id
+		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], h)
+	}
+	return m.Put(BookKey(), Encode(b))
+}
+
+func (m *Merge) record(id ID, values [2][]byte) error {
+	records, err := decodeSides[Record](values)
+	if err != nil {
+		return err
+	}
+	r, from := records[own], records[backup]
+	part, first := max(r.Part, from.Part), len(m.periods)
+	var windows [2]tally
+	for side, r := range records {
+		book := m.books[side]
+		statements := r.Statements(id, book, nil)
+		r.Period = Period{}
+		for _, s := range statements {
+			m.addPeriod(records[own], part, first, side, s)
+		}
+		windows[side] = r.tally(id, book, m.Off)
+		windows[side].roll(part, r.Limit)
+		r.dropLost(book)
+	}
+
+	for i := range from.Losses {
+		from.Losses[i].Holder = cmp.Or(m.holders[from.Losses[i].Holder], m.since)
+	}
+	t, other := &windows[own], &windows[backup]
+	if m.related {
+		if other.used() > t.used() {
+			r.Losses = from.Losses
+		}
+		t.raiseTo(other)
+	} else {
+		r.Losses = append(r.Losses, from.Losses...)
+		t.add(other)
+	}
+	r.Losses = slices.DeleteFunc(r.Losses[max(len(r.Losses)-maxLost, 0):], func(l Loss) bool { return !t.inView(l.Part) })
+	if from.At > r.At || r.Since == 0 {
+		r.At, r.Limit = from.At, from.Limit
+	}
+	r.Since = cmp.Or(r.Since, m.since)
+	r.store(t)
+
+	if n := len(m.tenants); n == 0 || m.tenants[n-1].tenant != id.Tenant() {
+		m.tenants = append(m.tenants, mergedTenant{tenant: id.Tenant()})
+	}
+	m.tenants[len(m.tenants)-1].records++
+	return m.Put(RecordKey(id), Encode(r))
+}
+
+// addPeriod notes a period of one side's record. r is the merged record, part its present part, and first the index of its periods.
+//
+// Related sides are compared by a period's total, and its key may have a part of that. So even their present period moves to its key.
+func (m *Merge) addPeriod(r *Record, part int64, first, side int, s Statement) {
+	if s.Part == part && !m.related {
+		r.Period.add(Period{Served: s.Served, InDoubt: s.InDoubt})
+		return
+	}
+	i, found := slices.BinarySearchFunc(m.periods[first:], s.Part, func(p mergedPeriod, part int64) int { return cmp.Compare(p.Part, part) })
+	if !found {
+		m.periods = slices.Insert(m.periods, first+i, mergedPeriod{PeriodID: s.PeriodID})
+	}
+	m.periods[first+i].sides[side] = s.Period
+}
+
+func (m *Merge) period(id PeriodID, values [2][]byte) error {
+	sides, err := decodeSides[Period](values)
+	if err != nil {
+		return err
+	}
+	p, from := sides[own], sides[backup]
+	if len(m.periods) > 0 && m.periods[0].PeriodID == id {
+		p.add(m.periods[0].sides[own])
+		from.add(m.periods[0].sides[backup])
+		m.periods = m.periods[1:]
+	}
+	if m.related {
+		p = &Period{cmp.Or(p.Limit, from.Limit), max(p.Served, from.Served), max(p.InDoubt, from.InDoubt)}
+	} else {
+		from.add(*p)
+		p = from
+	}
+	return m.Put(PeriodKey(id.Quota, id.Part), Encode(p))
+}
+
+// dropLost turns the allowances of lost holders into Losses.
+func (r *Record) dropLost(book *Book) {
+	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
+		lost := book.isLost(a.Holder)
+		if lost && a.Out > 0 {
+			r.Losses = append(r.Losses, Loss{a.Holder, a.Part, a.Out})
+		}
+		return lost
+	})
+}
+
+// add adds what is spent and owed in u, which has the same present part.
+func (t *tally) add(u *tally) {
+	for age, units := range u.spent {
+		t.spent[age] = min(t.spent[age]+units, maxUnits)
+	}
+	t.owed = min(t.owed+u.owed, maxUnits)
+}
+
+// raiseTo takes the higher count of each part from t and u, which have the same present part. One of them may already have paid
+// what the other still owes, so the debt is only what the higher total has beyond those counts.
+func (t *tally) raiseTo(u *tally) {
+	total := max(sum(t.spent[:])+t.owed, sum(u.spent[:])+u.owed)
+	for age, units := range u.spent {
+		t.spent[age] = max(t.spent[age], units)
+	}
+	t.owed = max(total-sum(t.spent[:]), 0)
+}
