@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -180,9 +181,8 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		cmd := state.ResetBucket{At: now.UnixMilli()}
 		var names []string
 		for _, b := range buckets {
-			cmd.Buckets = append(cmd.Buckets, state.ResetTarget{
-				Bucket: slices.Clone(b.Bucket[:]), Policy: b.Policy, Algorithm: uint8(b.Rule.Algorithm), Window: b.Rule.Length(),
-			})
+			c := limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule}
+			cmd.Buckets = append(cmd.Buckets, policy.ResetTarget(b.Policy, &c, s.state.Level()))
 			if !slices.Contains(names, b.Policy) {
 				names = append(names, b.Policy)
 			}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Tenant says whose subject a bucket counts. The cluster bounds the quotas of each tenant, and the tenant is part of a quota's ID.
@@ -24,6 +25,15 @@ func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, o
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)
 	}
 	return c
+}
+
+// ResetTarget returns what a reset of the charge's limit must name in a cluster of this level.
+func ResetTarget(policy string, c *limiter.Charge, level uint64) state.ResetTarget {
+	t := state.ResetTarget{Bucket: slices.Clone(c.Bucket[:]), Policy: policy, Algorithm: uint8(c.Rule.Algorithm), Window: c.Rule.Length()}
+	if !c.Quota.IsZero() && level >= state.LevelOf(state.TypeSyncQuotas) {
+		t.Quota = slices.Clone(c.Quota[:])
+	}
+	return t
 }
 
 // tenant returns the Tenant of a subject under a configured policy. It uses only what is part of the subject, or follows from it:

@@ -338,7 +338,7 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 			l.resetFailed(errTooManyResets)
 			continue
 		}
-		targets = append(targets, l.resetTarget())
+		targets = append(targets, l.resetTarget(s.state.Level()))
 		of = append(of, l)
 		if len(targets) == cluster.MaxResets {
 			flush()
@@ -347,8 +347,8 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 	flush()
 }
 
-func (l *rateLimit) resetTarget() state.ResetTarget {
-	t := state.ResetTarget{Bucket: slices.Clone(l.charge.Bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.charge.Rule.Algorithm), Window: l.charge.Rule.Length()}
+func (l *rateLimit) resetTarget(level uint64) state.ResetTarget {
+	t := policy.ResetTarget(policy.NameGubernator, &l.charge, level)
 	if l.charge.Rule.Algorithm == limiter.TokenBucket && l.charge.Rule.Limit > 0 {
 		t.Fill = min(l.charge.Rule.Burst*l.charge.Rule.Window/l.charge.Rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -29,7 +30,41 @@ const (
 	ownedSlack = 10 * 60 * 1000
 )
 
-// resetBucket gives each bucket a new generation.
+// resetBucket empties the quotas among the targets, and gives the other buckets a new generation. It resets all of them or none.
+func resetBucket(b *Batch, c state.ResetBucket) state.Result {
+	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !validID(c.Owner) {
+		return refuse(state.CodeInvalid)
+	}
+	var quotas []quota.ID
+	rates := c
+	rates.Buckets = nil
+	for _, t := range c.Buckets {
+		switch {
+		case len(t.Quota) == 0:
+			rates.Buckets = append(rates.Buckets, t)
+		case len(t.Quota) == len(quota.ID{}) && quota.Valid(quota.ID(t.Quota)):
+			quotas = append(quotas, quota.ID(t.Quota))
+		default:
+			return refuse(state.CodeInvalid)
+		}
+	}
+	if len(rates.Buckets) > 0 {
+		if result := newGenerations(b, rates); result.Count == 0 {
+			return result
+		}
+	}
+	if len(quotas) > 0 {
+		withQuotas(b, func(rules *quota.Rules) {
+			for _, id := range quotas {
+				rules.Reset(id)
+			}
+		})
+	}
+	audit(b, c.Audit)
+	return state.Result{Count: len(c.Buckets)}
+}
+
+// newGenerations gives each bucket a new generation. Result.Count is 0 if it has not done so.
 //
 // A generation cannot just be forgotten: its bucket would count from nothing once more, in the middle of a window and on
 // each node at another time. So an old one is handed back first: from the windows that begin at or after the
@@ -38,10 +73,7 @@ const (
 //
 // A customer without room gets an outcome and not a refusal. A refusal would undo the handing back, so the customer would never
 // get room again.
-func resetBucket(b *Batch, c state.ResetBucket) state.Result {
-	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !validID(c.Owner) {
-		return refuse(state.CodeInvalid)
-	}
+func newGenerations(b *Batch, c state.ResetBucket) state.Result {
 	now := loadLimiter(b).Horizon
 	at := c.At
 	if now > 0 {
@@ -95,7 +127,6 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 		b.store(record.Reset.Key(string(t.Bucket)), fresh[string(t.Bucket)])
 	}
 	b.effects |= ChangedCluster | ChangedResets
-	audit(b, c.Audit)
 	return state.Result{Count: len(c.Buckets)}
 }
 

@@ -241,6 +241,8 @@ type SetRoster struct {
 // ResetBucket starts a new generation of each bucket, so its counters restart at zero. It also drops old resets that were
 // handed back (see Reset.Until). If there are many resets, it hands back the oldest. Refused with CodeTooManyResets if no more
 // can be kept. If Owner lacks room for all the buckets, no bucket is reset and Result.Outcome is OutcomeNoRoom.
+//
+// If a target names a quota, the quota's record is emptied instead. That needs neither a generation nor room.
 type ResetBucket struct {
 	Buckets []ResetTarget `cbor:"1,keyasint"` // 1 to 64, without duplicates
 	At      int64         `cbor:"2,keyasint"`
@@ -259,6 +261,8 @@ type ResetTarget struct {
 	// Fill is how long an empty token bucket takes to be full, in seconds, but at most 31 days; 0 if it is not known, and below
 	// level 3.
 	Fill int64 `cbor:"5,keyasint,omitempty" level:"3"`
+	// Quota is the ID of the quota, if the limit is one: 24 bytes. It is empty below level 5.
+	Quota []byte `cbor:"6,keyasint,omitempty" level:"5"`
 }
 
 // Leave records that a node has left permanently. Heir has stored the leaver's List and holds its shares from now on.
