@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -99,6 +100,16 @@ func (o *overdueMembers) ask(wait, life context.Context, id string, call func(co
 		context.AfterFunc(ctx, func() { o.ids.Delete(id) })
 		return nil
 	}
+}
+
+// pruneQuotas deletes unused quotas and old periods whenever this node leads, until ctx ends.
+func (n *Node) pruneQuotas(ctx context.Context) {
+	p := quotas.Pruner{
+		View: n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
+		Active:    func() bool { return n.replica.LeaderID() == n.data.NodeID && n.time.Confirmed() },
+		Retention: cmp.Or(n.cfg.Usage.Retention.D(), usage.DefaultRetention),
+	}
+	p.Run(ctx)
 }
 
 // sendLastCounts sends the usage of a node that has stopped serving, and returns its allowances.

@@ -87,6 +87,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return raisePledges(b, c)
 	case state.SyncQuotas:
 		return syncQuotas(b, c)
+	case state.PruneQuotas:
+		return pruneQuotas(b, c)
 	case state.ResetBucket:
 		return resetBucket(b, c)
 	case state.Leave:

@@ -43,6 +43,17 @@ func syncQuotas(b *Batch, c state.SyncQuotas) state.Result {
 	return state.Result{}
 }
 
+func pruneQuotas(b *Batch, c state.PruneQuotas) (result state.Result) {
+	prune, err := quota.Decode[quota.Prune](c.Prune)
+	if err != nil {
+		return refuse(state.CodeInvalid)
+	}
+	if withQuotas(b, func(rules *quota.Rules) { result.Count, err = rules.Prune(prune) }); err != nil {
+		return refuse(state.CodeInvalid)
+	}
+	return result
+}
+
 func wasRemoved(b *Batch, id string) bool {
 	if node := load[state.NodeInfo](b, record.Node.Key(id)); node != nil {
 		return node.RemovedAt != 0

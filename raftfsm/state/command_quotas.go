@@ -9,3 +9,12 @@ type SyncQuotas struct {
 
 // CommandType implements Command.
 func (SyncQuotas) CommandType() uint16 { return TypeSyncQuotas }
+
+// PruneQuotas deletes records of quotas that hold nothing, and old periods. Result.Count says how many. It needs no request id,
+// because the rules check each record again. Refused with CodeInvalid.
+type PruneQuotas struct {
+	Prune []byte `cbor:"1,keyasint"` // an encoded quota.Prune
+}
+
+// CommandType implements Command.
+func (PruneQuotas) CommandType() uint16 { return TypePruneQuotas }

@@ -75,7 +75,8 @@ const (
 	TypePruneUsage uint16 = 126
 	TypeAddKeyUses uint16 = 127
 
-	TypeSyncQuotas uint16 = 150
+	TypeSyncQuotas  uint16 = 150
+	TypePruneQuotas uint16 = 151
 
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
@@ -165,6 +166,7 @@ var commands = table(
 	define[ResetBucket](1, narrows|essential),
 	define[RaisePledges](4, essential),
 	define[SyncQuotas](5, essential),
+	define[PruneQuotas](5, essential),
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.
