@@ -11,6 +11,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -62,6 +63,7 @@ var sections = []struct {
 	{"idempotency", record.Idempotency, "dD", false},
 	{"used_once", record.Once, "wW", false},
 	{"usage_pages", record.UsagePage, "GJLY", false},
+	{"quotas", record.Quota, "F", false},
 }
 
 // inspector adds up what it is shown, records in key order.
@@ -114,7 +116,7 @@ func (i *inspector) add(key, value []byte) error {
 			if s.kinds[k] != key[0] {
 				continue
 			}
-			if record.KindOf(key) == s.entity {
+			if record.KindOf(key) == s.entity && (s.entity != record.Quota || key[1] == quota.RecordPrefix) {
 				i.contents.Sections[n].Records++
 			}
 			var lengths [8]byte

@@ -113,7 +113,7 @@ func (f *FSM) AwaitIndex(t testing.TB) {
 // UnclassedKinds are the kinds of records that no rule of a restore into a running cluster is about, or that no section of
 // Contents holds though the backup's take the cluster's place.
 func UnclassedKinds() (kinds []byte) {
-	counted := kept + joined + dropped
+	counted := kept + joined + merged + dropped
 	for _, s := range sections {
 		counted += s.kinds
 	}

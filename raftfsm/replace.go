@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -16,6 +17,8 @@ import (
 type Replacement struct {
 	// EndSessionsAt ends every session of the backup at this time, in Unix milliseconds. 0 leaves the sessions unchanged.
 	EndSessionsAt int64
+	// TakenAt is when the backup was taken, in Unix milliseconds. It shows whether the nodes reported their quotas for this backup.
+	TakenAt int64
 }
 
 // reasonRestored is why a session ended that Replacement.EndSessionsAt ended.
@@ -24,10 +27,13 @@ const reasonRestored = "restored"
 // kept are the kinds that the running cluster keeps: nodes, level, shares, pledges, resets and the gossip keyring. An older horizon,
 // roster or generation would allow limits to be exceeded. An older keyring would cut nodes off from each other, or bring a
 // leaked key back.
-const kept = "NXlHPZmvyF"
+const kept = "NXlHPZmvy"
 
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up.
 const joined = "fwW"
+
+// merged are the kinds whose records are computed from both sides: the quotas, by quota.Merge.
+const merged = string(record.Quota)
 
 // dropped are the backup's kinds that mean nothing in another log: results of requests, by their place in it. A request
 // that is tried again did not happen in what the backup holds, and happens.
@@ -61,7 +67,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err != nil {
 		return err
 	}
-	ours := newOwnRecords(m.txn)
+	ours := newOwnRecords(m.txn, out, how.TakenAt)
 	defer ours.iterator.Close()
 	replaced := false
 	var time int64
@@ -83,12 +89,12 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 		if bytes.IndexByte([]byte(kept+dropped), key[0]) >= 0 || isResetCode(key, value) {
 			continue
 		}
-		same, err := ours.writeUpTo(out, key, time)
+		done, err := ours.writeUpTo(key, value, time)
 		if err != nil {
 			return err
 		}
-		if same {
-			continue // in both
+		if done {
+			continue
 		}
 		switch record.KindOf(key) {
 		case record.Secrets:
@@ -111,7 +117,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if !replaced {
 		return fmt.Errorf("%w: it holds no cluster's secrets: it is from before a cluster had formed", ErrSnapshot)
 	}
-	if _, err := ours.writeUpTo(out, nil, time); err != nil {
+	if _, err := ours.writeUpTo(nil, nil, time); err != nil {
 		return err
 	}
 	return out.end()
@@ -157,10 +163,13 @@ func ended(value []byte, at int64) ([]byte, error) {
 // ownRecords are those that stay, in key order.
 type ownRecords struct {
 	iterator *badger.Iterator
+	out      *snapshotWriter
+	quotas   quota.Merge
 }
 
-func newOwnRecords(txn *badger.Txn) *ownRecords {
-	o := &ownRecords{iterator: txn.NewIterator(badger.DefaultIteratorOptions)}
+func newOwnRecords(txn *badger.Txn, out *snapshotWriter, takenAt int64) *ownRecords {
+	o := &ownRecords{iterator: txn.NewIterator(badger.DefaultIteratorOptions), out: out}
+	o.quotas = quota.Merge{TakenAt: takenAt, Put: func(key, value []byte) error { return out.record(record.QuotaKey(key), value) }}
 	o.iterator.Rewind()
 	o.skip()
 	return o
@@ -170,46 +179,59 @@ func newOwnRecords(txn *badger.Txn) *ownRecords {
 func (o *ownRecords) skip() {
 	for o.iterator.Valid() {
 		kind := o.iterator.Item().Key()[0]
-		if bytes.IndexByte([]byte(kept+joined), kind) >= 0 {
+		if bytes.IndexByte([]byte(kept+joined+merged), kind) >= 0 {
 			return
 		}
 		o.iterator.Seek([]byte{kind + 1})
 	}
 }
 
-// writeUpTo writes those below key, nil for all that are left; same says that key itself was among them.
-func (o *ownRecords) writeUpTo(out *snapshotWriter, key []byte, time int64) (same bool, err error) {
-	for ; o.iterator.Valid(); o.skip() {
+// writeUpTo writes the cluster's records up to the backup's record key, or all that are left if key is nil. done reports that the
+// backup's record needs no writing: the cluster has the same key, or the record was merged.
+func (o *ownRecords) writeUpTo(key, value []byte, time int64) (done bool, err error) {
+	for ; o.iterator.Valid() && !done; o.skip() {
 		item := o.iterator.Item()
-		compared := -1
-		if key != nil {
-			compared = bytes.Compare(item.Key(), key)
+		if key != nil && bytes.Compare(item.Key(), key) > 0 {
+			break
 		}
-		if compared > 0 {
-			return false, nil
+		var same []byte
+		if done = bytes.Equal(item.Key(), key); done {
+			same = value
 		}
-		err := item.Value(func(value []byte) error {
-			if isResetCode(item.Key(), value) {
-				return nil
-			}
-			if string(item.Key()) == string(record.AtApplied) {
-				at, ok := record.DecodeApplied(value)
-				if !ok {
-					return errors.New("applied index is garbled")
-				}
-				at.Time = max(at.Time, time)
-				value = at.Encode()
-			}
-			return out.record(item.Key(), value)
-		})
-		if err != nil {
+		if err := item.Value(func(own []byte) error { return o.write(item.Key(), own, same, time) }); err != nil {
 			return false, err
 		}
 		o.iterator.Next()
-		if compared == 0 {
-			o.skip()
-			return true, nil
+	}
+	switch {
+	case done:
+	case key == nil || record.KindOf(key) > record.Quota:
+		err = o.quotas.End()
+	case record.KindOf(key) == record.Quota:
+		done, err = true, o.quotas.Add(key[1:], nil, value)
+	}
+	return done, err
+}
+
+// write writes one of the cluster's records. backup is the backup's value of the same key, or nil. time is the backup's.
+func (o *ownRecords) write(key, value, backup []byte, time int64) error {
+	switch {
+	case record.KindOf(key) == record.Quota:
+		return o.quotas.Add(key[1:], value, backup)
+	case isResetCode(key, value):
+		return nil
+	case string(key) == string(record.AtApplied):
+		at, ok := record.DecodeApplied(value)
+		if !ok {
+			return errors.New("applied index is garbled")
+		}
+		at.Time = max(at.Time, time)
+		value = at.Encode()
+	}
+	if record.KindOf(key) > record.Quota {
+		if err := o.quotas.End(); err != nil {
+			return err
 		}
 	}
-	return false, nil
+	return o.out.record(key, value)
 }

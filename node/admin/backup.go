@@ -56,7 +56,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
-		header, err := a.backups.WriteBackup(out, recipients)
+		header, err := a.backups.WriteBackup(r.Context(), out, recipients)
 		if err == nil {
 			a.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}

@@ -15,6 +15,8 @@
 // So the leader stops proposing and merges the backup with its own state. Followers cannot do the merge, because their state may
 // be older. The node that received the file becomes the leader, which is cheaper than forwarding the file.
 //
+// Quotas are merged too (quota.Merge). So that a backup has what was spent, it first asks all nodes to report their counts.
+//
 // Nothing is committed during the merge, and clients' writes are retried until their deadlines. The leader first moves the
 // horizon two to eight minutes ahead, depending on the backup's size. The next roster takes effect that much later.
 package backup
@@ -32,6 +34,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/limiter"
 	"sluice/node/backupfile"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -52,9 +55,10 @@ type Config struct {
 	FSM        *raftfsm.FSM
 	Replica    *consensus.Replica
 	Membership *membership.Membership
-	API        func() *authapi.Server // the API's server, which exists before Raft starts
-	ClusterID  func() string          // returns "" before the node belongs to a cluster
-	Ready      <-chan struct{}        // closed once the node has been ready
+	API        func() *authapi.Server  // the API's server, which exists before Raft starts
+	Limiter    func() *limiter.Limiter // returns nil before the limiter has started
+	ClusterID  func() string           // returns "" before the node belongs to a cluster
+	Ready      <-chan struct{}         // closed once the node has been ready
 }
 
 // Service takes and restores backups. It is safe for concurrent use.
@@ -69,6 +73,7 @@ type Service struct {
 	replica    *consensus.Replica
 	membership *membership.Membership
 	api        func() *authapi.Server
+	limiter    func() *limiter.Limiter
 	clusterID  func() string
 	ready      <-chan struct{}
 
@@ -81,7 +86,7 @@ type Service struct {
 func New(c Config) *Service {
 	sv := &Service{
 		self: c.Self, version: c.Version, cfg: c.Node, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, replica: c.Replica,
-		membership: c.Membership, api: c.API, clusterID: c.ClusterID, ready: c.Ready,
+		membership: c.Membership, api: c.API, limiter: c.Limiter, clusterID: c.ClusterID, ready: c.Ready,
 	}
 	sv.backingUp = wait.NewSlots(maxBackups)
 	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, began: c.Clock()}
@@ -125,7 +130,8 @@ func (sv *Service) BeginBackup() (done func(), err error) {
 }
 
 // WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh.
-func (sv *Service) WriteBackup(w io.Writer, recipients []age.Recipient) (backupfile.Header, error) {
+func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []age.Recipient) (backupfile.Header, error) {
+	sv.recount(ctx)
 	m, err := sv.fsm.Moment()
 	if err != nil {
 		return backupfile.Header{}, err
@@ -136,6 +142,23 @@ func (sv *Service) WriteBackup(w io.Writer, recipients []age.Recipient) (backupf
 		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	}
 	return header, backupfile.Write(w, header, recipients, m.WriteSnapshot)
+}
+
+// recountTimeout bounds the wait for the nodes' counts. It must be well below the age at which quota.Merge ignores a recount.
+const recountTimeout = 3 * time.Second
+
+// recount asks all nodes to report what they have spent of their allowances. The backup is taken even if some do not answer.
+func (sv *Service) recount(ctx context.Context) {
+	lim := sv.limiter()
+	if lim == nil || sv.replica.LeaderID() == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
+	defer cancel()
+	if lim.RecountQuotas(ctx) != nil {
+		sv.log.Warn("some nodes did not report their quotas: another cluster that restores this backup counts their allowances as spent",
+			"component", "backup")
+	}
 }
 
 func (sv *Service) backupHeader(h raftfsm.SnapshotHeader) backupfile.Header {

@@ -214,7 +214,7 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 			return nil, err
 		}
 	}
-	how := raftfsm.Replacement{}
+	how := raftfsm.Replacement{TakenAt: header.CreatedAt.UnixMilli()}
 	if options.RevokeSessions {
 		how.EndSessionsAt = sv.clock().UnixMilli()
 	}

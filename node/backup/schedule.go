@@ -180,7 +180,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	out := &boundedWriter{file: file, ctx: ctx}
-	_, err = s.service.WriteBackup(&backupfile.Paced{File: out}, recipients)
+	_, err = s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)
 	err = errors.Join(err, file.Sync(), file.Close())
 	if err == nil {
 		err = os.Rename(file.Name(), path)
