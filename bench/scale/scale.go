@@ -2,6 +2,7 @@
 //
 //   - [Keys] measures what a check costs as the number of keys in use grows, alone and beside revocations.
 //   - [Gateway] measures the gateway beside nginx.
+//   - [Quotas] measures what a quota adds to a rate, for a busy key and at the first use of many keys.
 //   - [Start] measures the start of a cluster that holds many keys.
 //
 // A machine's speed drifts. So a measurement alternates with its reference, and reports the median of the rounds' ratios. The

@@ -80,6 +80,17 @@ func (l *Loop) Each(ctx context.Context, first, end int) (Result, error) {
 	})
 }
 
+// Once sends every request from first to before end to one of the targets.
+func (l *Loop) Once(ctx context.Context, first, end int) (Result, error) {
+	var taken atomic.Int64
+	return l.run(ctx, func(int) func() (int, bool) {
+		return func() (int, bool) {
+			i := first + int(taken.Add(1)) - 1
+			return i, i < end
+		}
+	})
+}
+
 // requestTimeout bounds one request.
 const requestTimeout = 10 * time.Second
 

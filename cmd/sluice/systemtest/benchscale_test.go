@@ -64,6 +64,15 @@ func TestBenchGateway_Long(t *testing.T) {
 	}
 }
 
+func TestBenchQuotas_Long(t *testing.T) {
+	t.Parallel()
+	var report scale.QuotasReport
+	benchScale(t, &report, "quotas --nodes 1 --keys 50 --duration 200ms --concurrency 2")
+	if report.FirstUse.Requests != 50 || report.FirstReference.Requests != 50 || len(report.Busy) != 1 || report.Waited <= 0 || report.Waited >= 1 {
+		t.Errorf("want 50 first uses, and a busy key whose first request waits: %+v", report)
+	}
+}
+
 func TestBenchStart_Long(t *testing.T) {
 	t.Parallel()
 	var report scale.StartReport

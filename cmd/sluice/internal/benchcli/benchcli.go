@@ -28,6 +28,7 @@ type Command struct {
 	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit, or wastes it."`
 	Keys     benchKeysCommand     `cmd:"" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
 	Gateway  benchGatewayCommand  `cmd:"" help:"Start a node on this machine, and measure its gateway beside nginx."`
+	Quotas   benchQuotasCommand   `cmd:"" help:"Start clusters on this machine, and measure what a quota adds to a rate."`
 	Start    benchStartCommand    `cmd:"" help:"Measure how long a node with many keys takes to start, and its memory and disk."`
 	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, as a baseline for measurements."`
 	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail if the second is worse."`

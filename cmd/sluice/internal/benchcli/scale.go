@@ -98,6 +98,26 @@ func (c *benchGatewayCommand) Run(ctx context.Context, env shell.Env) error {
 	})
 }
 
+type benchQuotasCommand struct {
+	Keys        int           `default:"100000" help:"Number of keys that use their quota for the first time."`
+	Nodes       int           `default:"3" help:"Size of the clusters (1 to 9)."`
+	Concurrency int           `default:"${benchConnections}" help:"Requests in flight, at all nodes together (1 to 4096)."`
+	Rounds      int           `default:"5" help:"Rounds with one busy key (1 to 1000)."`
+	Duration    time.Duration `default:"3s" help:"Duration of one cluster's load in one round (100ms to 1h)."`
+	benchScaleFlags
+}
+
+// Run measures and prints the report.
+func (c *benchQuotasCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.run(ctx, env, c.Rounds, func(ctx context.Context, setup scale.Setup) (benchReport, error) {
+		report, err := (&scale.Quotas{Setup: setup, Keys: c.Keys, Nodes: c.Nodes, Connections: c.Concurrency, Duration: c.Duration}).Run(ctx)
+		if report == nil {
+			return nil, err
+		}
+		return report, err
+	})
+}
+
 type benchStartCommand struct {
 	Keys   []int `default:"10000,100000,1000000" placeholder:"N" help:"Numbers of stored keys (default: ${default})."`
 	Nodes  int   `default:"1" help:"Size of the cluster (1 to 9)."`
