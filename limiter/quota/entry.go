@@ -27,12 +27,13 @@ type entry struct {
 	held            int64 // by requests that other limits may still refuse
 	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
 	carry int64
-	// refunds wait until the slot is free for their part. late is Item.Late. Both are rare, and end with the process.
+	// refunds are those that the total refunded cannot take yet; see moveRefunds. late waits to be sent as Item.Late. Both are rare,
+	// and end with the process.
 	refunds, late []Units
 
 	// The last item.
-	sent     bool  // it is under way
-	closing  bool  // and may delete the allowance
+	sent     bool  // the item is under way
+	closing  bool  // the item under way has Close set
 	reported int64 // its Spent − Refunded
 	sentAt   int64
 	target   int64 // the size of the allowance that it aimed at

@@ -16,7 +16,8 @@ const (
 	shortestSample = int64(100 * time.Millisecond)
 )
 
-// An unused allowance is returned after idleFor. If the node's memory is more than half full, that is done after crowdedFor.
+// An unused allowance is returned after idleFor. If its tenant has more entries than the node still has room for, that is done after
+// crowdedFor.
 const (
 	idleFor    = int64(time.Hour)
 	crowdedFor = int64(time.Minute)
@@ -28,7 +29,7 @@ func (n *Node) idle(t rule.Instant, e *entry) bool {
 	switch {
 	case n.draining.Load():
 		after = 0
-	case e.epoch != 0 && e.mine.ID == 0 || 2*n.tenants.entries.Load() > int64(n.MaxAllowances):
+	case e.epoch != 0 && e.mine.ID == 0 || e.tenant.entries.Load() > int64(n.MaxAllowances-n.Len()):
 		after = crowdedFor
 	}
 	return t.Mono-e.usedAt >= after && e.held == 0 && len(e.waiters) == 0
@@ -43,8 +44,9 @@ func (n *Node) size(t rule.Instant, e *entry, w *tally, limit int64) int64 {
 	return min(most, max(e.recent, leastRequests*e.cost))
 }
 
-// plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at.
-func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64) {
+// plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at. ask means
+// that the item draws for the waiting requests.
+func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64, ask bool) {
 	// An item has one limit. If the waiting requests have several, those that were never answered come first.
 	limit := e.limit
 	if len(e.waiters) > 0 {
@@ -64,7 +66,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 	}
 
 	var wanted int64
-	ask, recalling := false, slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
+	recalling := slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
 	for _, r := range e.waiters {
 		if r.Charge.Rule.Limit == limit {
 			wanted = min(wanted+r.Charge.Cost, maxUnits)
@@ -74,6 +76,9 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 	}
 	// An allowance of an ended part cannot grow until its holds have ended.
 	ask = ask && (e.held == 0 || e.mine.Part >= w.part || e.mine.ID == 0)
+	if !ask {
+		wanted = 0 // otherwise an item that returns units would take them again, and two nodes could block each other
+	}
 	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.lacks(RefillNeedsFree))
 	if it.Need = max(wanted-kept, 0); wanted > 0 || refill {
 		it.Spare = size - max(kept-wanted, 0)
@@ -86,11 +91,11 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 		t.Mono < e.tightUntil && (surplus || e.dirty()),       // another node waits
 		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0,      // other nodes must learn of an overage
 		len(e.refunds) > 0 || refunds > 0 && 8*refunds > free: // and of a refund that decides whether requests pass
-		return it, urgent, size
+		return it, urgent, size, ask
 	case surplus, e.dirty(), it.Close && e.mine.ID != 0:
-		return it, routine, size
+		return it, routine, size, ask
 	}
-	return it, never, size
+	return it, never, size, ask
 }
 
 // review queues the entry for an item if it needs one.
@@ -100,7 +105,7 @@ func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
 	}
 	due := urgent // a node that is not ready cannot plan
 	if n.holder.Load() != 0 && e.epoch == n.epoch.Load() {
-		_, due, _ = n.plan(t, e)
+		_, due, _, _ = n.plan(t, e)
 	}
 	switch due {
 	case urgent:
@@ -136,7 +141,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 	}
 	recent := e.recent
 	e.recent = max(recent-recent/8, rule.MulFloor(e.spent-e.mine.Spent, aheadFor, max(t.Mono-e.sentAt, shortestSample)))
-	it, due, size := n.plan(t, e)
+	it, due, size, asks := n.plan(t, e)
 	if due == never {
 		e.recent, e.low = recent, false
 		return
@@ -157,7 +162,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 	}
 	e.sent, e.sentAt, e.closing, e.reported, e.target, e.low = true, t.Mono, it.Close, e.spent-e.refunded, size, false
 	for _, r := range e.waiters {
-		r.asked, r.askedAt = r.Charge.Rule.Limit == it.Limit, t.Mono
+		r.asked, r.askedAt = asks && r.Charge.Rule.Limit == it.Limit, t.Mono
 	}
 	s.Items, n.entries = append(s.Items, it), append(n.entries, e)
 }

@@ -165,11 +165,12 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		if err != nil {
 			return nil, rule.Undecided, rule.ReasonClosed
 		}
-		if owner.Records >= int64(n.MaxQuotas) {
+		admitted := rule.TicketOf(c).Charged != 0
+		if owner.Records >= int64(n.MaxQuotas) && !admitted {
 			return nil, rule.Refused, rule.ReasonRoom
 		}
 		e = &entry{id: c.Quota, record: noRecord}
-		if outcome, reason := n.admit(t, e, r.Since == 0); reason != 0 {
+		if outcome, reason := n.admit(t, e, r.Since == 0, admitted); reason != 0 {
 			return nil, outcome, reason
 		}
 		sh.add(e)

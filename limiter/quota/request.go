@@ -13,7 +13,10 @@ const (
 	tightFor = int64(time.Second)
 	// recallCommits is how many commits a request waits for other nodes to return their units. A recall takes about three.
 	recallCommits = 12
-	// isolated is the Ticket.Since of a request that passed without an allowance. No record has it: a holder takes the first number.
+	// maxWaiters requests can wait for one quota.
+	maxWaiters = 4096
+	// isolated is the Ticket.Since of a request that passed without an allowance. No Record.Since is that low, because the Book's
+	// counter begins with the ID of a holder.
 	isolated = 1
 )
 
@@ -52,6 +55,10 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 	}
 	e.cost = min(r.Charge.Cost, e.limit)
 	if n.decide(t, e, r, false) || n.overdue(t, int64(MaxWait)) && n.passIsolated(t, e, r) {
+		return false
+	}
+	if len(e.waiters) >= maxWaiters {
+		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
 		return false
 	}
 	if mayWait {
@@ -156,15 +163,15 @@ func (n *Node) patience() int64 {
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
 		drawn := applied && r.asked
-		switch {
-		case !drawn:
-		case !r.answered || t.Mono-r.askedAt > n.patience(): // if the log was stuck, other nodes could not return anything
+		// If the item took long, the log was stuck and other nodes could not return anything. The request's wait then begins again.
+		if drawn && (!r.answered || t.Mono-r.askedAt > n.patience()) {
 			r.answered, r.answeredAt, r.lastTry = true, t.Mono, false
-		case r.lastTry:
-			e.refusedUntil = t.Mono + tightFor
 		}
 		r.asked = r.asked && !applied
-		r.waiting = !n.decide(t, e, r, drawn)
+		if r.waiting = !n.decide(t, e, r, drawn); r.waiting && drawn && r.lastTry {
+			e.refusedUntil = t.Mono + tightFor
+			r.waiting = !n.decide(t, e, r, drawn)
+		}
 		if drawn || !r.waiting {
 			select {
 			case r.Wake <- struct{}{}:
@@ -260,7 +267,8 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 // cost of 0 refunds it. c then counts as never charged. The result is Admitted unless the node could not note the cost.
 func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
 	ticket, more := *rule.TicketOf(c), cost
-	if *rule.TicketOf(c) = (rule.Ticket{}); ticket.Charged != 0 {
+	defer func() { *rule.TicketOf(c) = rule.Ticket{} }()
+	if ticket.Charged != 0 {
 		more -= c.Cost
 	}
 	if more == 0 {
@@ -282,7 +290,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
-	case more > 0 || ticket.Since == isolated:
+	case more > 0 || ticket.Since == isolated && e.carry+more >= 0:
 		e.setCarry(e.carry + more)
 	default:
 		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)

@@ -75,7 +75,7 @@ type Units struct {
 
 func (it *Item) valid() bool {
 	rl := it.Quota.Rule(it.Limit)
-	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Dates.Part}
+	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare}
 	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*maxUnits
 }
 
@@ -121,8 +121,8 @@ const maxPause = 10 * 60 * 1000
 // Advance sets the log's time from the leader's stamp on the entry. The horizon caps it, because only a leader with a checked clock
 // raises the horizon.
 //
-// The time does not fall when a leader with a slower clock takes over. It does fall by more than maxPause. Otherwise no window would
-// end for years after a whole cluster has run with a wrong date.
+// The time does not fall when a leader with a slower clock takes over. It follows only a stamp that is more than maxPause behind.
+// Otherwise no window would end for years after a whole cluster has run with a wrong date.
 func (s *Rules) Advance(stamp, horizon int64) {
 	if !s.off.lacks(HorizonCaps) {
 		stamp = min(stamp, horizon)
@@ -216,7 +216,7 @@ func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
 // touch books the lost allowances of a record, moves it on to the log's time, and returns its window. The caller stores the window
 // in the record when it is done. dates were computed at the time at.
 //
-// If the command was delayed for longer than a part, the record stays behind the log's time. No node uses an allowance of such a part.
+// If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance of such a part.
 func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tally {
 	t := r.tally(id, s.book, s.off)
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
@@ -232,6 +232,9 @@ func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tall
 	})
 	if now := s.book.Time; at <= now { // otherwise the log's time has fallen, and the dates are in the future
 		part := dates.Part + int64(rule.Bit(now >= dates.End))
+		if !hasPeriods(id) {
+			part = gridOf(id).At(now)
+		}
 		if now < r.At && part < r.Part {
 			r.moveBack(r.Part - part)
 			t.part = part

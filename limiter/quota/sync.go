@@ -24,9 +24,10 @@ type syncer struct {
 
 	tidiedAt int64
 	budget   int64 // of routine items
-	// flushing means that routine items go out without delay, until none is left. The last Sync then answers the recount counting.
-	flushing, drained bool
-	counting          uint64
+	// flushing means that routine items go out without delay, until none is left. A recount and Drain each start a flush.
+	flushing bool
+	counting uint64 // the Book.Recount that the end of the flush answers
+	drained  bool   // the flush for Drain has begun
 }
 
 // Next returns the next Sync, or nil if there is nothing to send or a Sync is under way. The caller must propose the Sync until

@@ -10,8 +10,8 @@ import (
 
 // The bounds of one tenant on one node. Beyond them, only that tenant's new subjects are refused.
 const (
-	// A tenant may cause itemsPerSecond urgent items on average, and saves up for savedSeconds.
-	itemsPerSecond = 2000
+	// A tenant may cause itemsPerSecond new entries and urgent items on average, and saves up for savedSeconds.
+	itemsPerSecond = 4000
 	savedSeconds   = 120
 	// maxQueued urgent items of a tenant can wait for a Sync.
 	maxQueued = 16 * MaxItems
@@ -39,9 +39,9 @@ type tenants struct {
 	turns [priorities][]*tenant // those with queued entries; each gets one item in turn
 }
 
-// tenant is one tenant on this node. tenants.mu guards it.
+// tenant is one tenant on this node. It changes only under tenants.mu.
 type tenant struct {
-	entries int64
+	entries atomic.Int64
 	queues  [priorities][]*entry
 	// paidUntil is the time up to which the tenant's items have used up itemsPerSecond, in monotonic nanoseconds.
 	paidUntil int64
@@ -54,23 +54,28 @@ func (ts *tenants) join(t rule.Instant, id ID) *tenant {
 		owner = &tenant{paidUntil: t.Mono - savedSeconds*int64(time.Second)}
 		ts.byID[id.Tenant()] = owner
 	}
-	owner.entries++
+	owner.entries.Add(1)
 	ts.entries.Add(1)
 	return owner
 }
 
-// admit gives a new entry its tenant and its slot, or returns why it cannot. isNew means that the quota has no record yet.
+// admit gives a new entry its tenant and its slot, or returns why it cannot. isNew means that the quota has no record yet. admitted
+// means that the entry is for a request that has passed already, so no bound applies.
 //
 // A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
-func (n *Node) admit(t rule.Instant, e *entry, isNew bool) (rule.Outcome, rule.Reason) {
+func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outcome, rule.Reason) {
 	ts := &n.tenants
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	room := int64(n.MaxAllowances) - ts.entries.Load()
 	switch owner := ts.byID[e.id.Tenant()]; {
-	case room <= 0 || owner != nil && owner.entries >= fairShare*room:
+	case admitted:
+	case room <= 0 || owner != nil && owner.entries.Load() >= fairShare*room:
 		return rule.Refused, rule.ReasonRoom
-	case owner != nil && isNew && (owner.paidUntil > t.Mono || len(owner.queues[urgent]) >= maxQueued):
+	case owner == nil || !isNew:
+	case len(owner.queues[urgent]) >= maxQueued && n.overdue(t, n.patience()): // the log is stuck, which is not the tenant's fault
+		return rule.Undecided, rule.ReasonDraw
+	case len(owner.queues[urgent]) >= maxQueued || owner.paidUntil > t.Mono:
 		return rule.Refused, rule.ReasonQueue
 	}
 	if len(ts.free) == 0 {
@@ -82,7 +87,8 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew bool) (rule.Outcome, rule.R
 	}
 	e.slot, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
 	e.slot.assign(e.id)
-	if e.tenant = ts.join(t, e.id); ts.entries.Load() == 1 {
+	e.tenant = ts.join(t, e.id)
+	if e.tenant.pay(t); ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
 	}
 	return 0, 0
@@ -95,7 +101,7 @@ func (ts *tenants) leave(e *entry) {
 	defer ts.mu.Unlock()
 	ts.free = append(ts.free, e.slot)
 	ts.entries.Add(-1)
-	if e.tenant.entries--; e.tenant.entries == 0 {
+	if e.tenant.entries.Add(-1) == 0 {
 		delete(ts.byID, e.id.Tenant())
 	}
 }
@@ -110,9 +116,14 @@ func (ts *tenants) push(t rule.Instant, p priority, e *entry) {
 	}
 	owner.queues[p] = append(owner.queues[p], e)
 	if p == urgent {
-		const second = int64(time.Second)
-		owner.paidUntil = min(max(owner.paidUntil, t.Mono-savedSeconds*second)+second/itemsPerSecond, t.Mono+second)
+		owner.pay(t)
 	}
+}
+
+// pay counts one entry or item against itemsPerSecond.
+func (owner *tenant) pay(t rule.Instant) {
+	const second = int64(time.Second)
+	owner.paidUntil = min(max(owner.paidUntil, t.Mono-savedSeconds*second)+second/itemsPerSecond, t.Mono+second)
 }
 
 // pop returns the next entry of the tenant whose turn it is, or nil.
