@@ -21,7 +21,7 @@ type Book struct {
 	Recount   uint64 `cbor:"6,keyasint,omitempty"`
 	RecountAt int64  `cbor:"7,keyasint,omitempty"`
 	// Origins are the IDs of the Books whose counts have come in with backups.
-	Origins []uint64 `cbor:"20,keyasint,omitempty"`
+	Origins []uint64 `cbor:"12,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.
