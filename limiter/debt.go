@@ -27,7 +27,10 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		v.Outcome = Refused
 		return v
 	}
-	if *rule.TicketOf(&c) = (rule.Ticket{}); !l.isQuota(&c) {
+	if *rule.TicketOf(&c) = (rule.Ticket{}); l.lockOldQuotas([]Charge{c}) {
+		l.collector.Spend(c)
+		l.upgrade.deciding.RUnlock()
+	} else if !l.isQuota(&c) {
 		l.collector.Spend(c)
 	} else if outcome, reason := l.quotas.Settle(l.instant(), &c, c.Cost); outcome != Admitted {
 		return Verdict{Outcome: outcome, Reason: reason, Limit: c.Rule.Limit, RetryAfter: 1}
@@ -60,9 +63,12 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 		l.quotas.Settle(l.instant(), paid, cost)
 		return
 	}
-	if cost >= paid.Cost {
+	switch {
+	case cost >= paid.Cost:
 		cost -= paid.Cost
-	} else {
+	case rule.TicketOf(paid).Charged != 0 && l.isQuota(paid):
+		return // the ledger took the advance, and has reported it to the log as spent
+	default:
 		l.Refund([]Charge{*paid})
 	}
 	if cost > 0 {
@@ -73,7 +79,9 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 // debtLoop is the goroutine that pays debts as units become free. It sleeps while there are no debts, and runs until Close.
 func (l *Limiter) debtLoop() {
 	for {
+		l.upgrade.collecting.Lock()
 		sleep := l.collector.Collect()
+		l.upgrade.collecting.Unlock()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
 			// Always sleep for MinCollectPause, even if a new debt arrives. Otherwise a flood of new debts would keep the loop

@@ -19,7 +19,7 @@
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotasApplied], [Limiter.SyncQuotas], [Limiter.RecountQuotas],
-//     [Limiter.DrainQuotas].
+//     [Limiter.DrainQuotas], [Limiter.ReportLedger].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
 //     [Limiter.StorePledges].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
@@ -63,6 +63,7 @@ type Limiter struct {
 	quotaFile *quotaFile
 	useQuotas atomic.Bool   // true once the log keeps the quotas
 	syncWake  chan struct{} // wakes SyncQuotas
+	upgrade   upgrade
 
 	cfg       Config
 	clock     func() time.Time
@@ -131,7 +132,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.left.Store(true)
 	}
 	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.openQuotas(),
-		l.raiseHighWater())
+		l.loadReported(), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -169,6 +170,13 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 //
 // For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
+	if l.lockOldQuotas(charges) {
+		outcome := l.takeRates(charges, verdicts)
+		// If the log has taken over meanwhile, the request may have waited in vain for a loan or a pledge.
+		if l.upgrade.deciding.RUnlock(); outcome == Admitted || !l.useQuotas.Load() {
+			return outcome
+		}
+	}
 	if l.hasQuota(charges) {
 		outcome, _ := l.takeWithQuotas(charges, verdicts, true)
 		return outcome
@@ -224,6 +232,10 @@ var probe = table.Waiter{Probe: true}
 // enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
 // The same holds if a quota needs a draw. The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
+	if l.lockOldQuotas(charges) {
+		defer l.upgrade.deciding.RUnlock()
+		return l.tryRates(charges, verdicts)
+	}
 	if l.hasQuota(charges) {
 		return l.takeWithQuotas(charges, verdicts, false)
 	}
@@ -292,8 +304,8 @@ func (l *Limiter) Refund(charges []Charge) {
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
-	if s.Quotas && l.quotas != nil && !l.useQuotas.Swap(true) {
-		l.wakeSync()
+	if s.Quotas && l.quotas != nil {
+		l.upgrade.once.Do(l.beginQuotas)
 	}
 	if l.ledger.View.Load().Newest() != before {
 		l.ledger.ExpectPeers(l.instant().Mono)

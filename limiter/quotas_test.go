@@ -78,13 +78,18 @@ func (q *quotaLog) apply(ctx context.Context, i int, data []byte) {
 		<-ctx.Done()
 		return
 	}
+	s, err := quota.Decode[quota.Sync](data)
+	q.commit(func(rules *quota.Rules) error { return errors.Join(err, rules.Sync(q.names[i], s)) })
+}
+
+// commit applies a command, and tells all limiters.
+func (q *quotaLog) commit(command func(*quota.Rules) error) {
 	q.applying.Lock()
 	defer q.applying.Unlock()
-	s, err := quota.Decode[quota.Sync](data)
 	q.changes = nil
 	rules := quota.Open(q, 0)
 	rules.Advance(q.clock.ms.Load(), q.clock.ms.Load())
-	if err = errors.Join(err, rules.Sync(q.names[i], s), rules.Close()); err != nil {
+	if err := errors.Join(command(rules), rules.Close()); err != nil {
 		q.t.Error(err)
 	}
 	for _, l := range q.followers {

@@ -50,6 +50,9 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.isLost(a.Holder) }) && !off.lacks(PruneSparesAllowances) {
 		return false
 	}
+	if r.keptForUpgrade(book) {
+		return false
+	}
 	t := r.tally(id, book, off)
 	t.roll(part, r.Limit)
 	return sum(t.spent[:]) == 0 && (t.owed == 0 || off.lacks(PruneSparesDebts))

@@ -26,10 +26,12 @@ const maxUnits = int64(1) << 57
 
 // The first byte of a key says what the value is. These bytes are on disk: never change or reuse one. [Merge] relies on their order.
 const (
-	BookPrefix   = 'b' // b -> Book
-	RecordPrefix = 'r' // r<quota> -> Record
-	PeriodPrefix = 's' // s<quota><part> -> Period
-	TenantPrefix = 't' // t<tenant> -> Tenant
+	BookPrefix    = 'b' // b -> Book
+	PagePrefix    = 'l' // l<source><page> -> a page of a node's report of its ledger
+	RecordPrefix  = 'r' // r<quota> -> Record
+	PeriodPrefix  = 's' // s<quota><part> -> Period
+	TenantPrefix  = 't' // t<tenant> -> Tenant
+	UpgradePrefix = 'u' // u -> Upgrade
 )
 
 // BookKey returns the key of the Book.
@@ -95,6 +97,12 @@ func Check(key, value []byte) (err error) {
 		_, err = Decode[Period](value)
 	case is(TenantKey(0)):
 		_, err = Decode[Tenant](value)
+	case is(UpgradeKey()):
+		_, err = Decode[Upgrade](value)
+	case is(pageKey(0, 0)):
+		if len(value) < 8 || !walk(value[8:], nil, nil) {
+			err = errors.New("not a page of a report")
+		}
 	default:
 		err = errors.New("unknown key of quotas")
 	}

@@ -92,6 +92,8 @@ type Rules struct {
 	off   Safeguards
 	book  *Book
 	err   error // the first value that could not be decoded
+
+	upgrading *Upgrade // read when it is first needed
 }
 
 // Open begins a command. Only tests switch safeguards off.
@@ -148,6 +150,7 @@ func (s *Rules) Sync(node string, c *Sync) error {
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
 	}
 	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
+	s.tidyUpgrade()
 	for i := range c.Items {
 		s.item(h.ID, c.At, &c.Items[i])
 	}
@@ -165,6 +168,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		s.countRecords(id, 1)
 	}
 	t := s.touch(id, r, at, it.Dates, it.Limit)
+	s.adopt(r, &t, it)
 	a := r.allowanceOf(holder)
 	if a == nil {
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
@@ -304,11 +308,17 @@ func (s *Rules) countRecords(id ID, change int64) {
 func (s *Rules) Reset(id ID) {
 	r := read[Record](s, RecordKey(id))
 	if r.Since == 0 {
-		return
+		if !s.book.upgrading() {
+			return
+		}
+		s.countRecords(id, 1) // the record keeps the ledger's counts out
 	}
 	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the period
 	s.store.Put(RecordKey(id), Encode(Record{Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period}))
 }
 
 // Remove gives up the allowances of a node that was removed. The caller must refuse the node's later Syncs.
-func (s *Rules) Remove(node string) { s.book.lose(node, CauseRemoved) }
+func (s *Rules) Remove(node string) {
+	s.book.lose(node, CauseRemoved)
+	s.giveUpReport(node)
+}

@@ -71,6 +71,17 @@ const (
 	RefundNotAcrossReset
 	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
 	CarryWhileClosing
+
+	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
+	SharesInDoubt
+	// DoubtToHorizon: that holds for all parts up to the horizon at the rise of the level.
+	DoubtToHorizon
+	// LoansReported: what the other nodes have lent is in the load too.
+	LoansReported
+	// ReportOnce: a record takes each node's report once.
+	ReportOnce
+	// ResetEndsOldCounts: a record takes no report after a reset.
+	ResetEndsOldCounts
 )
 
 // lacks reports whether a safeguard is switched off. The receiver is the set of those that are.

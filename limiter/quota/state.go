@@ -22,6 +22,8 @@ type Book struct {
 	RecountAt int64  `cbor:"7,keyasint,omitempty"`
 	// Origins are the IDs of the Books whose counts have come in with backups.
 	Origins []uint64 `cbor:"12,keyasint,omitempty"`
+	// UpgradeUntil is the time until which the Upgrade matters, or 0 if there is none.
+	UpgradeUntil int64 `cbor:"15,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.
@@ -100,6 +102,8 @@ type Record struct {
 	Losses     []Loss      `cbor:"10,keyasint,omitempty"`
 	// Period is what the calendar period Part has served so far. It moves to its own key when the period ends.
 	Period Period `cbor:"11,keyasint,omitempty"`
+	// Adoption is zero unless there is an Upgrade.
+	Adoption Adoption `cbor:"15,keyasint,omitempty"`
 }
 
 // Allowance is what one node may spend of a quota in one part.
@@ -114,7 +118,8 @@ type Allowance struct {
 	Out int64 `cbor:"6,keyasint,omitempty"`
 }
 
-// Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent.
+// Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If
+// Holder is 0, the units are those that nodes may have spent in their ledgers before the upgrade, and have not reported.
 type Loss struct {
 	Holder uint64 `cbor:"1,keyasint"`
 	Part   int64  `cbor:"2,keyasint"`

@@ -16,6 +16,7 @@ type tally struct {
 func (r *Record) tally(id ID, book *Book, off Safeguards) tally {
 	t := tally{part: r.Part, parts: gridOf(id).Subwindows, owed: r.Owed, off: off}
 	copy(t.spent[:t.parts], r.Spent)
+	t.allow(r.Adoption.Part, r.Adoption.Reserved)
 	for _, a := range r.Allowances {
 		if book.isLost(a.Holder) {
 			t.book(a.Part, a.Out)

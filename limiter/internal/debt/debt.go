@@ -401,7 +401,10 @@ func (ds *Debts) Rule(id rule.BucketID) rule.Rule {
 }
 
 // List returns one charge for each bucket that is in debt, sorted by bucket ID. Each charge's Cost is the bucket's unpaid units.
-func (co *Collector) List() (list []rule.Charge) {
+func (co *Collector) List() []rule.Charge { return co.ListOf(func(uint64) bool { return true }) }
+
+// ListOf is like List for the debts of some nodes. It calls selects with the hash of a node's ID.
+func (co *Collector) ListOf(selects func(origin uint64) bool) (list []rule.Charge) {
 	t, v := co.Now(), co.Ledger.View.Load()
 	for i := range co.Debts.Shards {
 		sh := &co.Debts.Shards[i]
@@ -409,7 +412,9 @@ func (co *Collector) List() (list []rule.Charge) {
 		for id, all := range sh.buckets {
 			c := rule.Charge{Bucket: id, Rule: all[0].Rule}
 			for _, d := range all {
-				c.Cost += sh.Owed(d, generation(v, id), t.Millis)
+				if selects(d.Origin) {
+					c.Cost += sh.Owed(d, generation(v, id), t.Millis)
+				}
 			}
 			if c.Cost > 0 {
 				list = append(list, c)
@@ -419,4 +424,22 @@ func (co *Collector) List() (list []rule.Charge) {
 	}
 	slices.SortFunc(list, func(a, b rule.Charge) int { return slices.Compare(a.Bucket[:], b.Bucket[:]) })
 	return list
+}
+
+// Drop deletes the debts whose rule is selected.
+func (ds *Debts) Drop(selects func(*rule.Rule) bool) {
+	for i := range ds.Shards {
+		sh := &ds.Shards[i]
+		if sh.count.Load() == 0 {
+			continue
+		}
+		sh.mu.Lock()
+		for _, d := range sh.slots {
+			if d != nil && selects(&d.Rule) {
+				sh.remove(d)
+			}
+		}
+		sh.mu.Unlock()
+		ds.save(i)
+	}
 }

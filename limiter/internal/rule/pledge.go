@@ -5,6 +5,10 @@ import "sluice/limiter/calendar"
 // DayMillis is the length of a day in milliseconds.
 const DayMillis = 86_400_000
 
+// Unpledged is the number of units that a node may take from any bucket without a pledge. Other nodes assume that a lost node took
+// at most this much, so the value must be the same in all versions of Sluice.
+const Unpledged = 8
+
 // Pledge is a node's promise to take no more than Units from its share of a bucket in one window. The node commits the pledge
 // to the cluster's log before it spends, so the pledge bounds its spending even if its counters are lost.
 type Pledge struct {

@@ -48,3 +48,8 @@ func (r Rule) IsQuota(byAccount bool) bool {
 	c, ok := r.Calendar()
 	return byAccount || ok && c.Seconds() > 2*day
 }
+
+// MayBeQuota reports whether a limit with these windows is a quota if it counts by account.
+func (g Grid) MayBeQuota() bool {
+	return Rule{Window: g.Span.Window(), Algorithm: FixedWindow}.IsQuota(true)
+}

@@ -299,10 +299,13 @@ func (ws *Windows) lend(
 
 // debit records that this node gives amount milliunits of the subwindow win to a peer. The subwindow keeps a running total of
 // what it has given to each peer, and the parameter "to" identifies the total to raise. debit returns the raised total. If win
-// has no room for another total, debit gives nothing and returns nil.
+// has no room for another total, or if Withhold names the peer, debit gives nothing and returns nil.
 func (ws *Windows) debit(
 	sh *table.Shard, b *table.Bucket, win *table.Subwindow, to wire.TransferCounter, amount int64,
 ) *wire.TransferCounter {
+	if from := ws.withheld.Load(); from != nil && b.Grid().MayBeQuota() && (*from)(ws.Peers.At(to.Peer).ID) {
+		return nil
+	}
 	c := win.AddTransfer(to, amount)
 	if c == nil {
 		return nil

@@ -23,9 +23,8 @@ import (
 // because the log accepts no more pledges from it.
 
 const (
-	// unpledged is the number of milliunits that a node may take from any bucket without a pledge. An heir assumes that a removed
-	// node without a pledge took at most this much. So the value must be the same in all versions of Sluice.
-	unpledged = 8 * rule.Unit
+	// unpledged is rule.Unpledged in milliunits.
+	unpledged = rule.Unpledged * rule.Unit
 	// pledgeSteps sets how far a node pledges ahead of its need: by at least 1/pledgeSteps of its share, which is 0.5 %.
 	pledgeSteps = 200
 	// pledgeHurry is a duration in nanoseconds. If a node needs a new pledge within this time after the last one, it doubles the

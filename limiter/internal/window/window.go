@@ -13,6 +13,8 @@
 package window
 
 import (
+	"sync/atomic"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -28,7 +30,12 @@ type Windows struct {
 	*table.Table
 	Book       table.PledgeBook // the queue of pledges to commit, and other pledge state that belongs to no single shard
 	NoHeadroom bool             // set only by tests, to turn off the cache of decisions (see headroom.go)
+
+	withheld atomic.Pointer[func(node string) bool]
 }
+
+// Withhold makes the node transfer no units of a window that may be a quota's to the nodes for which from is true.
+func (ws *Windows) Withhold(from func(node string) bool) { ws.withheld.Store(&from) }
 
 // Try adds the cost of c to b's counters in memory, if this node's share allows it. If the outcome is Admitted, the caller must
 // call Commit or Undo before it unlocks the shard.

@@ -1,0 +1,213 @@
+package quota
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+)
+
+// Adoption says how far a record has taken over the ledger's counts.
+type Adoption struct {
+	// The record has the counts of the parts up to Part, from the reports that were finished when the Book's counter was Taken.
+	Taken uint64 `cbor:"1,keyasint,omitempty"`
+	Part  int64  `cbor:"2,keyasint,omitempty"`
+	// Reserved is what the nodes whose reports are missing may have spent. It is in the load, like an allowance of Part.
+	Reserved int64 `cbor:"3,keyasint,omitempty"`
+	// Debt is true if the record has taken over a debt. Done is true if nothing more can come.
+	Debt bool `cbor:"4,keyasint,omitempty"`
+	Done bool `cbor:"5,keyasint,omitempty"`
+}
+
+// Pledges is what a Store may know about the ledger's pledges. Without it, a node's whole share is in doubt if its counts are unknown.
+type Pledges interface {
+	// Pledge returns the units that a node has pledged for the window with this number, or 0. until is when that pledge expires.
+	Pledge(node string, bucket [16]byte, number, until int64) int64
+	// LastReset returns the generation of a bucket's last reset, or 0, and whether the bucket will return to its original ID.
+	LastReset(bucket [16]byte) (generation uint64, returns bool)
+}
+
+// keptForUpgrade reports whether an empty record must stay, because a new record would take over what it has paid or was forgiven.
+func (r *Record) keptForUpgrade(book *Book) bool {
+	return book.upgrading() && (r.Reset || r.Adoption.Debt)
+}
+
+// adopt adds to a record what the ledger has counted and the record lacks, and reserves what is unknown. t is the record's window.
+func (s *Rules) adopt(r *Record, t *tally, it *Item) {
+	a := &r.Adoption
+	switch {
+	case !s.book.upgrading() || r.Reset && !s.off.lacks(ResetEndsOldCounts):
+		t.allow(a.Part, -a.Reserved)
+		*a = Adoption{}
+		return
+	case a.Done, a.Taken != 0 && it.Bucket == rule.BucketID{}:
+		return
+	}
+	t.allow(a.Part, -a.Reserved)
+	a.Reserved = it.Limit // without the bucket's ID, nothing is known
+	if it.Bucket != (rule.BucketID{}) {
+		s.adoptReports(r, t, it)
+	}
+	a.Part = t.part
+	t.allow(a.Part, a.Reserved)
+}
+
+func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
+	u, a, g := s.upgrade(), &r.Adoption, gridOf(it.Quota)
+	inView := g.Begin(g.First(t.part)) <= max(u.Horizon, u.Reported) || u.DebtsUntil > s.book.Time
+	overflow := rule.OverflowID(&it.Bucket, g.Span, it.Quota.Rule(0).Algorithm)
+	var taken, debts []Count
+	var lent [rule.SlidingSubwindows]int64 // by age
+	var ahead int64
+	a.Done = true
+	for i := range u.Sources {
+		src := &u.Sources[i]
+		if a.Done = a.Done && !src.Awaited && !u.unknown(src, g, t.part+1); !inView || src.Done == 0 || !src.Paged {
+			continue
+		}
+		counts, owed := countsOf(s.page(i, pageOf(&it.Bucket)), it.Bucket, overflow)
+		fresh := src.Done > a.Taken || s.off.lacks(ReportOnce)
+		if fresh {
+			debts = append(debts, owed...)
+		}
+		for _, c := range counts {
+			switch {
+			case u.unknown(src, g, c.Part):
+			case c.Part > t.part: // the node's clock was ahead. The count is adopted when its part has begun.
+				if a.Done = false; c.Part <= g.Last(t.part) {
+					ahead += c.Used + max(c.Lent, 0)
+				}
+			default:
+				if fresh || c.Part > a.Part {
+					taken = append(taken, c)
+				}
+				if t.inView(c.Part) && !s.off.lacks(LoansReported) {
+					lent[t.part-c.Part] += c.Lent
+				}
+			}
+		}
+	}
+	s.bookOld(r, t, it, taken, debts)
+	units, part := s.doubt(it, t, &lent)
+	switch a.Taken, a.Reserved = s.book.Counter, max(units, 0)+ahead; {
+	case a.Done && units > 0:
+		t.book(part, units)
+		s.serve(it.Quota, r, part, Period{InDoubt: units})
+		r.Losses, a.Reserved = append(r.Losses, Loss{Part: part, Units: units}), 0
+	case a.Done && units < 0:
+		t.book(part, units)
+		s.serve(it.Quota, r, part, Period{Served: units})
+	}
+}
+
+// bookOld books counts and debts of the ledger. The parts that have ended since the debts were reported pay what they can.
+func (s *Rules) bookOld(r *Record, t *tally, it *Item, counts, debts []Count) {
+	old := tally{part: t.part, parts: t.parts}
+	for _, c := range debts {
+		old.part, old.owed, r.Adoption.Debt = min(old.part, c.Part), min(old.owed+max(c.Used, 0), maxUnits), true
+	}
+	for _, c := range counts {
+		if c.Part <= old.part {
+			old.book(c.Part, c.Used)
+		} else {
+			t.book(c.Part, c.Used)
+		}
+		if t.inView(c.Part) {
+			s.serve(it.Quota, r, c.Part, Period{Served: c.Used})
+		}
+	}
+	old.roll(t.part, it.Limit)
+	for age, units := range old.spent[:t.parts] {
+		t.book(t.part-int64(age), units)
+	}
+	t.owed = min(t.owed+old.owed, maxUnits)
+}
+
+// unknown reports whether a source may have spent in a part without a report that says how much.
+func (u *Upgrade) unknown(src *Source, g rule.Grid, part int64) bool {
+	return g.Aligned(part) <= src.Unknown && g.Begin(part) <= u.Horizon
+}
+
+// doubt returns the most that the sources with unknown counts can have spent in the window t, and the last part in which they can
+// have done so. That is their shares, or their pledges if those are lower, plus what the other sources have lent.
+//
+// The result is negative if all counts are known, and more was borrowed than lent. Records of level 1 count a loan as used by its lender.
+func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
+	u, g := s.upgrade(), gridOf(it.Quota)
+	first := g.First(t.part)
+	var unknown []string
+	var pledged int64
+	part = first
+	for i := range u.Sources {
+		src := &u.Sources[i]
+		if !u.unknown(src, g, first) || s.off.lacks(SharesInDoubt) {
+			continue
+		}
+		unknown, pledged = append(unknown, src.Node), pledged+s.pledge(src, it, t.part)
+		for part < t.part+g.Subwindows-1 && u.unknown(src, g, part+1) {
+			part++
+		}
+	}
+	if len(unknown) == 0 {
+		return min(lent[0], 0) * int64(rule.Bit(t.parts == 1)), t.part
+	}
+	for i, r := range u.Rosters {
+		if r.From <= g.Begin(part) && (i+1 == len(u.Rosters) || u.Rosters[i+1].From > g.Begin(first)) {
+			nodes := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return !slices.Contains(unknown, node) })
+			units = max(units, int64(len(nodes))*rule.CeilDiv(it.Limit, int64(len(r.Nodes))))
+		}
+	}
+	// The older parts leave a sliding window first. What was borrowed in them must not offset what was lent later.
+	part = min(part, t.part)
+	loans, most := int64(0), lent[t.part-part]
+	for _, x := range lent[t.part-part : t.parts] {
+		loans += x
+		most = max(most, loans)
+	}
+	return min(max(min(units, pledged)+most, 0), it.Limit), part
+}
+
+// pledge returns the most that a source can have taken from the shares in a window, by its pledges.
+func (s *Rules) pledge(src *Source, it *Item, number int64) int64 {
+	span := gridOf(it.Quota).Span
+	state, ok := s.store.(Pledges)
+	if !ok || !src.Pledged || !span.Pledged() {
+		return it.Limit
+	}
+	ids := []rule.BucketID{rule.OverflowID(&it.Bucket, span, rule.FixedWindow)}
+	generation, returns := state.LastReset(it.Bucket)
+	if generation != 0 {
+		ids = append(ids, roster.GenerationID(it.Bucket, generation))
+	}
+	if generation == 0 || returns {
+		ids = append(ids, it.Bucket)
+	}
+	units := int64(rule.Unpledged)
+	for _, id := range ids {
+		units = max(units, state.Pledge(src.Node, id, number, rule.PledgedUntil(span, number)))
+	}
+	return min(units, it.Limit)
+}
+
+// preview returns the record that the first item would make for a quota without a record. It leaves out the pledges.
+func (n *Node) preview(c *rule.Charge) *Record {
+	book := *n.book.Load()
+	r := &Record{Part: DatesOf(c.Quota, book.Time).Part}
+	t := r.tally(c.Quota, &book, n.Off)
+	(&Rules{store: readOnly{n}, book: &book}).adopt(r, &t, &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: c.Rule.Limit})
+	r.store(&t)
+	return r
+}
+
+// readOnly is a node's state as a Store that forgets all changes. What it cannot read is missing.
+type readOnly struct{ node *Node }
+
+func (r readOnly) Get(key []byte) []byte {
+	value, _ := r.node.Read(key)
+	return value
+}
+
+func (readOnly) Put(_, _ []byte)                             {}
+func (readOnly) Delete([]byte)                               {}
+func (readOnly) Pledge(string, [16]byte, int64, int64) int64 { return 0 }
+func (readOnly) LastReset([16]byte) (uint64, bool)           { return 0, false }

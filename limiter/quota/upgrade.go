@@ -1,0 +1,248 @@
+package quota
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"sluice/limiter/calendar"
+	"sluice/limiter/internal/rule"
+)
+
+// Below level 5 of a cluster, the ledger counts the quotas. When the level rises, each member stops using its ledger for quotas,
+// and reports what it has counted (report.go). The ledger knows only bucket IDs, so a record adopts these counts when an item first
+// names its bucket (adopt.go). This file has the state in between.
+
+// Upgrade is the state of that change. It exists from the rise of the level until none of the ledger's counts matters any more.
+type Upgrade struct {
+	// Horizon is the horizon at the rise. A node that has missed the rise acts only in parts that begin before it.
+	Horizon int64    `cbor:"1,keyasint"`
+	Rosters []Roster `cbor:"2,keyasint"`
+	Sources []Source `cbor:"3,keyasint"`
+	// Reported is the time of the last report. A node pays its debts in the ledger until it reports.
+	Reported int64 `cbor:"4,keyasint,omitempty"`
+	// CountsUntil is when the last reported count leaves its window. DebtsUntil is when the last reported debt would be paid.
+	CountsUntil int64 `cbor:"5,keyasint,omitempty"`
+	DebtsUntil  int64 `cbor:"6,keyasint,omitempty"`
+}
+
+// Roster lists the nodes that have divided the limits of the windows that began at From or later.
+type Roster struct {
+	From  int64    `cbor:"1,keyasint"`
+	Nodes []string `cbor:"2,keyasint"`
+}
+
+// Source is a node that may have spent quotas in its ledger.
+type Source struct {
+	Node string `cbor:"1,keyasint"`
+	// Awaited is true for a member that has not finished its report.
+	Awaited bool `cbor:"2,keyasint,omitempty"`
+	// Heir is the node that holds the shares of a node that left before the rise. The heir reports for both.
+	Heir string `cbor:"3,keyasint,omitempty"`
+	// Unknown means that the node's counts are missing in the windows that began by this time.
+	Unknown int64 `cbor:"4,keyasint,omitempty"`
+	// Pledged is true if the state has all of the node's pledges. A recovery may have lost those of the nodes that it removed.
+	Pledged bool `cbor:"5,keyasint,omitempty"`
+	// Incarnation and Next name the Report that must come next. Paged is true once a page was stored.
+	Incarnation uint64 `cbor:"6,keyasint,omitempty"`
+	Next        int    `cbor:"7,keyasint,omitempty"`
+	Paged       bool   `cbor:"8,keyasint,omitempty"`
+	// Done is the Book's counter when the node finished its report, or 0.
+	Done uint64 `cbor:"9,keyasint,omitempty"`
+}
+
+// longestWindow is the time after which no window that was open can matter, in milliseconds.
+const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
+
+// UpgradeKey returns the key of the Upgrade.
+func UpgradeKey() []byte { return []byte{UpgradePrefix} }
+
+// pageKey returns the key of a page of a source's report. source is an index in Upgrade.Sources.
+func pageKey(source, page int) []byte {
+	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint32([]byte{PagePrefix}, uint32(source)), uint16(page))
+}
+
+// Awaited returns the members that have not finished their reports.
+func (u *Upgrade) Awaited() (nodes []string) {
+	for _, src := range u.Sources {
+		if src.Awaited {
+			nodes = append(nodes, src.Node)
+		}
+	}
+	return nodes
+}
+
+// Leavers returns the nodes for which heir reports.
+func (u *Upgrade) Leavers(heir string) (nodes []string) {
+	for _, src := range u.Sources {
+		if src.Heir == heir {
+			nodes = append(nodes, src.Node)
+		}
+	}
+	return nodes
+}
+
+// Unreported reports whether a node may have spent quotas in its ledger, and has not finished a report.
+func (u *Upgrade) Unreported(node string) bool {
+	i := u.indexOf(node)
+	return i >= 0 && u.Sources[i].Done == 0
+}
+
+// OtherDebtors returns the nodes whose debts a member reports with its own. All nodes know the debts of a removed node, so only the
+// oldest member reports them.
+func (u *Upgrade) OtherDebtors(member string) (nodes []string) {
+	for _, src := range u.Sources {
+		if u.Sources[0].Node == member && !src.Awaited && src.Done == 0 {
+			nodes = append(nodes, src.Node)
+		}
+	}
+	return nodes
+}
+
+func (u *Upgrade) indexOf(node string) int {
+	return slices.IndexFunc(u.Sources, func(src Source) bool { return src.Node == node })
+}
+
+// BeginUpgrade applies the rise of the level. members are the nodes that were not removed, the oldest first. heirs maps each node
+// that has left to its heir.
+func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, heirs map[string]string) {
+	if s.off.lacks(DoubtToHorizon) {
+		horizon = s.book.Time
+	}
+	u := &Upgrade{Horizon: horizon}
+	for _, node := range members {
+		if heirs[node] == "" {
+			u.Sources = append(u.Sources, Source{Node: node, Awaited: true, Unknown: horizon, Pledged: true})
+		}
+	}
+	for i, r := range rosters {
+		end := horizon
+		if i+1 < len(rosters) {
+			end = min(rosters[i+1].From, horizon)
+		}
+		if end < horizon-longestWindow {
+			continue
+		}
+		u.Rosters = append(u.Rosters, r)
+		for _, node := range r.Nodes {
+			if k := u.indexOf(node); k >= 0 {
+				u.Sources[k].Unknown = max(u.Sources[k].Unknown, end)
+				continue
+			}
+			heir := heirs[node]
+			for n := len(heirs); n > 0 && heirs[heir] != ""; n-- {
+				heir = heirs[heir]
+			}
+			u.Sources = append(u.Sources, Source{Node: node, Heir: heir, Unknown: end, Pledged: heir != ""})
+		}
+	}
+	s.book.next() // a Book is stored only if its counter has begun
+	s.storeUpgrade(u)
+}
+
+// upgrade returns the Upgrade. It has no sources if there is none.
+func (s *Rules) upgrade() *Upgrade {
+	if s.upgrading == nil {
+		s.upgrading = read[Upgrade](s, UpgradeKey())
+	}
+	return s.upgrading
+}
+
+// storeUpgrade stores u, and notes in the Book how long it matters.
+func (s *Rules) storeUpgrade(u *Upgrade) {
+	until := max(u.CountsUntil, u.DebtsUntil, 1)
+	for _, src := range u.Sources {
+		if src.Unknown > 0 {
+			until = max(until, src.Unknown+longestWindow)
+		}
+	}
+	s.upgrading, s.book.UpgradeUntil = u, until
+	s.store.Put(UpgradeKey(), Encode(u))
+	s.tidyUpgrade()
+}
+
+// upgrading reports whether counts of the ledger may still matter.
+func (b *Book) upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
+
+// tidyUpgrade deletes an Upgrade that no longer matters. Each call deletes the pages of one source, to keep the change small.
+func (s *Rules) tidyUpgrade() {
+	if s.book.UpgradeUntil == 0 || s.book.upgrading() {
+		return
+	}
+	u := s.upgrade()
+	i := slices.IndexFunc(u.Sources, func(src Source) bool { return src.Paged })
+	if i < 0 {
+		s.upgrading, s.book.UpgradeUntil = new(Upgrade), 0
+		s.store.Delete(UpgradeKey())
+		return
+	}
+	for page := range pageCount {
+		s.store.Delete(pageKey(i, page))
+	}
+	for k := range u.Sources {
+		u.Sources[k].Awaited = false
+	}
+	u.Sources[i].Paged, s.book.UpgradeUntil = false, 1 // even if the log's time falls again
+	s.store.Put(UpgradeKey(), Encode(u))
+}
+
+// Report applies a part of a member's report. It ignores a part that is not the next one, so the member may repeat each part. If
+// it returns ErrInvalid, it has changed nothing.
+func (s *Rules) Report(node string, c *Report) error {
+	if slices.ContainsFunc(c.Pieces, func(p Piece) bool { return p.Page < 0 || p.Page >= pageCount || !walk(p.Data, nil, nil) }) {
+		return ErrInvalid
+	}
+	if !s.book.upgrading() {
+		return nil
+	}
+	u := s.upgrade()
+	i := u.indexOf(node)
+	if i < 0 || !u.Sources[i].Awaited {
+		return nil
+	}
+	src := &u.Sources[i]
+	if c.Incarnation > src.Incarnation && c.Number == 0 {
+		src.Incarnation, src.Next = c.Incarnation, 0
+	}
+	if c.Incarnation != src.Incarnation || c.Number != src.Next {
+		return nil
+	}
+	src.Next++
+	for _, p := range c.Pieces {
+		s.store.Put(pageKey(i, p.Page), slices.Concat(binary.BigEndian.AppendUint64(nil, src.Incarnation), s.page(i, p.Page), p.Data))
+		src.Paged = true
+	}
+	if c.Last {
+		src.Awaited, src.Done, src.Unknown = false, s.book.next(), min(src.Unknown, c.Unknown)
+		for k := range u.Sources {
+			if leaver := &u.Sources[k]; leaver.Heir == node && slices.Contains(c.Leavers, leaver.Node) {
+				leaver.Unknown = min(leaver.Unknown, c.Unknown)
+			}
+		}
+		most := s.book.Time + longestWindow
+		u.Reported = s.book.Time
+		u.CountsUntil, u.DebtsUntil = max(u.CountsUntil, min(c.CountsUntil, most)), max(u.DebtsUntil, min(c.DebtsUntil, most))
+	}
+	s.storeUpgrade(u)
+	return nil
+}
+
+// page returns a page of a source's report. A stored page begins with the incarnation that has sent it, and only the last one counts.
+func (s *Rules) page(source, page int) []byte {
+	value := s.store.Get(pageKey(source, page))
+	if len(value) < 8 || binary.BigEndian.Uint64(value) != s.upgrade().Sources[source].Incarnation {
+		return nil
+	}
+	return value[8:]
+}
+
+// giveUpReport stops waiting for the report of a node that was removed. Its counts stay unknown.
+func (s *Rules) giveUpReport(node string) {
+	if !s.book.upgrading() {
+		return
+	}
+	u := s.upgrade()
+	if i := u.indexOf(node); i >= 0 && u.Sources[i].Awaited {
+		u.Sources[i].Awaited = false
+		s.storeUpgrade(u)
+	}
+}

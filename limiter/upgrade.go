@@ -1,0 +1,162 @@
+package limiter
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// reportedName is an empty file. It exists once the node may have reported its ledger's counts. After a restart, the node can see
+// an older state of the log, but must not count quotas in the ledger again.
+const reportedName = "limits.reported"
+
+// upgrade is the state of the change from the ledger to the log for quotas. quota/upgrade.go explains that change.
+type upgrade struct {
+	// risen is closed when the replicated state says that the log keeps the quotas.
+	risen chan struct{}
+	once  sync.Once
+	// deciding is held for reading while the ledger charges a quota, and collecting while it pays debts.
+	deciding   sync.RWMutex
+	collecting sync.Mutex
+}
+
+// loadReported keeps a node that has reported from charging quotas to the ledger, and from lending what may be a quota's share.
+func (l *Limiter) loadReported() error {
+	l.upgrade.risen = make(chan struct{})
+	if l.cfg.Dir == "" || l.quotas == nil {
+		return nil
+	}
+	_, err := os.Stat(filepath.Join(l.cfg.Dir, reportedName))
+	if os.IsNotExist(err) {
+		return nil
+	}
+	l.useQuotas.Store(true)
+	l.ledger.Windows.Withhold(func(string) bool { return true })
+	return err
+}
+
+// beginQuotas makes the log keep the quotas from now on.
+func (l *Limiter) beginQuotas() {
+	l.useQuotas.Store(true)
+	close(l.upgrade.risen)
+	l.wakeSync()
+}
+
+// lockOldQuotas reports whether the ledger still decides a quota among the charges. If so, the caller must release
+// l.upgrade.deciding for reading, and the node's report waits for that.
+func (l *Limiter) lockOldQuotas(charges []Charge) bool {
+	if l.quotas == nil || l.useQuotas.Load() || !slices.ContainsFunc(charges, func(c Charge) bool { return !c.Quota.IsZero() }) {
+		return false
+	}
+	if l.upgrade.deciding.RLock(); l.useQuotas.Load() {
+		l.upgrade.deciding.RUnlock()
+		return false
+	}
+	return true
+}
+
+// ReportLedger hands the ledger's counts of quotas over to the log, once State.Quotas is true. It returns when no member owes such a
+// report any more, or when ctx ends.
+//
+// propose must hand an encoded quota.Report to the log, and return nil once this node has applied it. After an error, the report
+// begins again.
+func (l *Limiter) ReportLedger(ctx context.Context, propose func(ctx context.Context, report []byte) error) {
+	select {
+	case <-l.upgrade.risen:
+	case <-ctx.Done():
+		return
+	}
+	var reports []quota.Report
+	for pause, warned := syncPause, false; ; pause = min(2*pause, time.Second) {
+		u, err := l.followUpgrade()
+		switch {
+		case err != nil:
+		case len(u.Awaited()) == 0:
+			return
+		case slices.Contains(u.Awaited(), l.cfg.NodeID):
+			if reports == nil {
+				reports, err = l.ledgerReports(u)
+			}
+			for i := 0; err == nil && i < len(reports); i++ {
+				err = propose(ctx, quota.Encode(&reports[i]))
+			}
+		default:
+			reports = nil
+		}
+		if err != nil && !warned && ctx.Err() == nil {
+			warned = true
+			l.log.Warn("cannot report the ledger's counts yet: this node's shares of quotas stay reserved", "error", err)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// followUpgrade reads which nodes have reported, and lets the ledger act on that.
+func (l *Limiter) followUpgrade() (*quota.Upgrade, error) {
+	value, err := l.cfg.ReadQuotas(quota.UpgradeKey())
+	if err != nil {
+		return nil, err
+	}
+	u, err := quota.Decode[quota.Upgrade](value)
+	if err != nil {
+		return nil, err
+	}
+	// A node that has not reported may have missed the rise. It must not borrow a share that the log has given out again.
+	l.ledger.Windows.Withhold(u.Unreported)
+	if !slices.Contains(u.Awaited(), l.cfg.NodeID) {
+		// Weeks, months and years are always quotas, and the ledger cannot pay their debts without pledges.
+		l.collector.Debts.Drop(func(r *Rule) bool { return r.IsQuota(false) })
+	}
+	return u, nil
+}
+
+// ledgerReports waits until the ledger charges no more quotas, and returns its counts and debts.
+func (l *Limiter) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
+	if l.cfg.Dir != "" {
+		if err := clock.ReplaceFile(l.cfg.Dir, reportedName, nil); err != nil {
+			return nil, fmt.Errorf("write %s: %w", reportedName, err)
+		}
+	}
+	l.upgrade.deciding.Lock()
+	defer l.upgrade.deciding.Unlock()
+	l.upgrade.collecting.Lock() // a payment must not count both as used and as owed
+	defer l.upgrade.collecting.Unlock()
+
+	self, now, b := l.cfg.NodeID, l.instant().Millis, new(quota.ReportBuilder)
+	var counts []quota.Count
+	leavers, unknown := l.ledger.LongCounts(now, u.Leavers(self), func(list int, entries []roster.HandoffEntry) {
+		counts = counts[:0]
+		for _, e := range entries {
+			used := rule.CeilUnits(e.Used)
+			counts = append(counts, quota.Count{Part: e.N, Used: used, Lent: rule.CeilUnits(e.Net) - used})
+		}
+		b.Add(list, entries[0].ID, entries[0].Overflow, entries[0].Grid(), counts)
+	})
+	others := u.OtherDebtors(self)
+	for _, c := range l.collector.ListOf(func(origin uint64) bool {
+		return origin == l.ledger.SelfHash || slices.ContainsFunc(others, func(node string) bool { return rule.NodeHash(node) == origin })
+	}) {
+		if c.Rule.IsQuota(true) {
+			b.AddDebt(&c, now)
+		}
+	}
+	select {
+	case <-l.stop:
+		return nil, os.ErrClosed // a closed ledger lists nothing
+	default:
+		return b.Reports(l.ledger.Inc, leavers, unknown), nil
+	}
+}
