@@ -426,6 +426,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			n.wg.Go(func() { n.pruneQuotas(ctx) })
+			n.wg.Go(func() { quotas.Report(ctx, n.data.NodeID, l, n.replica) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)

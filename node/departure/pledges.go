@@ -19,9 +19,10 @@ const (
 	pledgeRetry = 200 * time.Millisecond
 )
 
-// KeepPledges gives the limiter its earlier pledges, and then commits its new ones until ctx ends.
+// KeepPledges gives the limiter its earlier pledges, and then commits its new ones until ctx ends. It returns earlier
+// if it finds that the log keeps the quotas, because only they need pledges.
 func (d *Departure) KeepPledges(ctx context.Context, lim *limiter.Limiter) {
-	for {
+	for lim.Quotas() == nil {
 		// A state that is behind may lack pledges that this node has used.
 		if d.replica.UpToDate(ctx) == nil {
 			if list, horizon, err := d.pledgesOf(d.self); err == nil {
@@ -33,7 +34,7 @@ func (d *Departure) KeepPledges(ctx context.Context, lim *limiter.Limiter) {
 			return
 		}
 	}
-	for wait.Pause(ctx, pledgePause) {
+	for wait.Pause(ctx, pledgePause) && lim.Quotas() == nil {
 		list := lim.NextPledges(ctx, state.MaxPledges)
 		if list == nil {
 			return
@@ -47,7 +48,7 @@ func (d *Departure) KeepPledges(ctx context.Context, lim *limiter.Limiter) {
 			if err == nil {
 				break
 			}
-			if !wait.Pause(ctx, pledgeRetry) {
+			if !wait.Pause(ctx, pledgeRetry) || lim.Quotas() != nil {
 				return
 			}
 			if first {

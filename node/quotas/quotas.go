@@ -36,6 +36,18 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 	})
 }
 
+// Report commits what the node self has counted of quotas in its ledger, when the cluster's level rises to the one that keeps them in
+// the log.
+func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica) {
+	lim.ReportLedger(ctx, func(ctx context.Context, report []byte) error {
+		result, err := replica.Propose(ctx, [16]byte{}, state.ReportLedger{Node: self, Report: report})
+		if err == nil && result.Refused != "" {
+			return &state.Refusal{Code: result.Refused}
+		}
+		return err
+	})
+}
+
 // Drain returns the allowances of a node that has stopped serving, as far as ctx permits.
 func Drain(ctx context.Context, lim *limiter.Limiter, log *slog.Logger) {
 	if lim == nil {

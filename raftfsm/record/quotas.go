@@ -1,6 +1,9 @@
 package record
 
-import "sluice/limiter/quota"
+import (
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
 
 // QuotaKey returns the store's key for a key of package quota.
 func QuotaKey(key []byte) []byte { return Quota.Key(string(key)) }
@@ -52,4 +55,16 @@ func (v *View) QuotaPeriods(id quota.ID) (list []quota.Statement, err error) {
 		return err
 	})
 	return list, err
+}
+
+// QuotaShares returns the rosters, and the heir of each node that has left, as quota.Rules.BeginUpgrade takes them.
+func QuotaShares(limiter state.LimiterState) (rosters []quota.Roster, heirs map[string]string) {
+	for _, r := range limiter.Rosters {
+		rosters = append(rosters, quota.Roster{From: r.From, Nodes: r.Nodes})
+	}
+	heirs = map[string]string{}
+	for _, l := range limiter.Leaves {
+		heirs[l.Leaver] = l.Heir
+	}
+	return rosters, heirs
 }

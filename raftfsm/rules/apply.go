@@ -89,6 +89,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return syncQuotas(b, c)
 	case state.PruneQuotas:
 		return pruneQuotas(b, c)
+	case state.ReportLedger:
+		return reportLedger(b, c)
 	case state.ResetBucket:
 		return resetBucket(b, c)
 	case state.Leave:

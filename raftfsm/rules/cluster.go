@@ -263,6 +263,9 @@ func prune(b *Batch, c state.Prune) state.Result {
 		count += pruneNodes(b, limit)
 		count += pruneInvitations(b, min(limit, maxPrunedInvitations))
 	}
+	if b.level() >= quotaLevel { // no new pledge removes the old ones any more
+		count += pruneByTime(b, record.Pledge, record.TimeOf(b.get(record.AtHorizon)), limit, func(int64, string) {})
+	}
 	return state.Result{Count: count}
 }
 

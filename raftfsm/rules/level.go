@@ -10,6 +10,9 @@ func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
 	if c.Level > state.Level {
 		return refuse(state.CodeInvalid)
 	}
+	if c.Level >= quotaLevel && b.level() < quotaLevel {
+		beginUpgrade(b)
+	}
 	if c.Level > b.level() {
 		b.store(record.AtLevel, state.ClusterLevel(c))
 		b.effects |= ChangedCluster | ChangedSettings

@@ -12,7 +12,7 @@ func raisePledges(b *Batch, c state.RaisePledges) state.Result {
 	if !validID(c.Node) || len(c.Pledges) > state.MaxPledges || slices.ContainsFunc(c.Pledges, invalid) {
 		return refuse(state.CodeInvalid)
 	}
-	if wasRemoved(b, c.Node) {
+	if wasRemoved(b, c.Node) || b.level() >= quotaLevel {
 		return refuse(state.CodeConflict)
 	}
 	// More old pledges go than new ones come.

@@ -40,7 +40,7 @@ var samples = []state.Command{
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
 	&state.StartSession{},
 	&state.PutSettings{},
-	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{},
+	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ReportLedger{},
 	&state.PutGossipKeyring{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{},

@@ -13,7 +13,7 @@ type Pledge struct {
 }
 
 // RaisePledges records pledges; a lower one changes nothing. Refused with CodeInvalid, or with CodeConflict if the node was
-// removed: its pledges are then final, and an heir may use the rest of its shares.
+// removed: its pledges are then final, and an heir may use the rest of its shares. From level 5 on, all pledges are final.
 type RaisePledges struct {
 	Node    string   `cbor:"1,keyasint"`
 	Pledges []Pledge `cbor:"2,keyasint"`

@@ -18,3 +18,13 @@ type PruneQuotas struct {
 
 // CommandType implements Command.
 func (PruneQuotas) CommandType() uint16 { return TypePruneQuotas }
+
+// ReportLedger is a part of what a node counted of quotas in its ledger before the level rose to 5. It needs no request id either.
+// Refused with CodeInvalid.
+type ReportLedger struct {
+	Node   string `cbor:"1,keyasint"`
+	Report []byte `cbor:"2,keyasint"` // an encoded quota.Report
+}
+
+// CommandType implements Command.
+func (ReportLedger) CommandType() uint16 { return TypeReportLedger }

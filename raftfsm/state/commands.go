@@ -75,8 +75,9 @@ const (
 	TypePruneUsage uint16 = 126
 	TypeAddKeyUses uint16 = 127
 
-	TypeSyncQuotas  uint16 = 150
-	TypePruneQuotas uint16 = 151
+	TypeSyncQuotas   uint16 = 150
+	TypePruneQuotas  uint16 = 151
+	TypeReportLedger uint16 = 152
 
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
@@ -167,6 +168,7 @@ var commands = table(
 	define[RaisePledges](4, essential),
 	define[SyncQuotas](5, essential),
 	define[PruneQuotas](5, essential),
+	define[ReportLedger](5, essential),
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.
