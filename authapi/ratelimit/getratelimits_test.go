@@ -209,6 +209,29 @@ func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 	}
 }
 
+// Members below level 5 cannot read a reset that names a quota.
+func TestGetRateLimits_ResetsQuotas(t *testing.T) {
+	t.Parallel()
+	e, key := newChecks(t, nil)
+	named := map[int]int{} // resets, by the length of the quota's ID
+	e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if c, ok := cmd.(state.ResetBucket); ok {
+			named[len(c.Buckets[0].Quota)]++
+		}
+		return true, nil
+	})
+	const resetMonth = `{"requests":[{"name":"n","unique_key":"k","limit":10,"duration":4,"behavior":12}]}`
+	e.Cluster.SetLevel(4)
+	getRateLimits(e, key, resetMonth)
+	e.Cluster.SetLevel(5)
+	for range 20 { // within a second of the test's clock
+		getRateLimits(e, key, resetMonth)
+	}
+	if named[0] != 1 || named[len(limiter.QuotaID{})] != 9 {
+		t.Errorf("resets by the length of the quota's ID: %v; want one without and nine with an ID", named)
+	}
+}
+
 // A node that cannot decide about one request answers for none, and nothing is spent.
 func TestGetRateLimits_UndecidedGivesAllBack(t *testing.T) {
 	t.Parallel()

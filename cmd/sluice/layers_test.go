@@ -31,7 +31,7 @@ var layers = []area{
 	{
 		folder:   "node",
 		uses:     "authapi/... limiter limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/state",
-		testsUse: "docs/docstest",
+		testsUse: "docs/docstest raftfsm/fsmtest",
 		rows: []string{
 			"nodetest tracing/tracingtest",
 			".",
@@ -82,8 +82,9 @@ var layers = []area{
 		},
 	},
 	{
-		folder: "raftfsm",
-		uses:   "limiter/quota",
+		folder:   "raftfsm",
+		uses:     "limiter/quota",
+		testsUse: "limiter limiter/calendar", // they make the IDs of quotas
 		rows: []string{
 			"fsmtest",
 			". recordtest",

@@ -225,3 +225,44 @@ func TestResetBucket_TokenBucketsEndFromLevel3On(t *testing.T) {
 		}
 	}
 }
+
+func TestResetBucket_EmptiesQuotas(t *testing.T) {
+	t.Parallel()
+	f, id := fsmtest.Fresh(t), fsmtest.Month(1)
+	f.Must(state.RaiseLevel{Level: 5})
+	f.SpendQuota(7, id, 150)
+	target := state.ResetTarget{Bucket: fsmtest.BucketName(9999), Quota: id[:]}
+	with := func(c state.ResetBucket) state.ResetBucket {
+		c.Buckets = append(c.Buckets, target)
+		return c
+	}
+
+	// A customer without room for a rate resets nothing.
+	f.Must(owned("org_a", f.Now, 1, 60, 0, numbers(0, 64)...))
+	if r := f.Must(with(owned("org_a", f.Now, 1, 60, 0, numbers(64, 127)...))); r.Outcome != state.OutcomeNoRoom || f.Quota(id).Owed != 50 {
+		t.Errorf("without room: %+v, %+v", r, f.Quota(id))
+	}
+	f.Refused(state.CodeInvalid, with(fsmtest.ResetOf(f.Now, 1, -1, 200)))
+	for _, bad := range [][]byte{id[:23], make([]byte, 24)} {
+		f.Refused(state.CodeInvalid, state.ResetBucket{Buckets: []state.ResetTarget{target, {Quota: bad}}})
+	}
+
+	// A quota needs no room, even if the cluster has none left.
+	for first := 64; first < 4096; first += 64 {
+		f.Must(fsmtest.ResetOf(f.Now, 1, 60, numbers(first, first+64)...))
+	}
+	f.Refused(state.CodeTooManyResets, with(fsmtest.ResetOf(f.Now, 1, 60, 5000)))
+	c := with(state.ResetBucket{At: f.Now, Owner: "org_a", Audit: []state.AuditEvent{fsmtest.Event("reset", "org_a", "limit.reset", f.Now)}})
+	result := f.Must(c)
+	if r := f.Quota(id); result.Count != 1 || len(r.Spent) != 0 || r.Owed != 0 || len(f.FSM.Resets()) != 4096 {
+		t.Errorf("result %+v, record %+v, %d generations", result, r, len(f.FSM.Resets()))
+	}
+	if events, _ := f.Audit(state.AuditFilter{Event: "limit.reset"}, "", 10); len(events) != 1 || !slices.Equal(f.Served(id), []int64{150}) {
+		t.Errorf("audit %+v, served %v", events, f.Served(id))
+	}
+
+	f.SpendQuota(7, id, 10)
+	if result := f.Must(with(fsmtest.ResetOf(f.Now, 1, 60, 0))); result.Count != 2 || len(f.Quota(id).Spent) != 0 || resetNumbers(f)[0].Generation != f.Index {
+		t.Errorf("with a rate: result %+v, record %+v", result, f.Quota(id))
+	}
+}

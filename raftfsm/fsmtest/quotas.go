@@ -1,0 +1,41 @@
+package fsmtest
+
+import (
+	"sluice/limiter"
+	"sluice/limiter/calendar"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Month returns the ID of a monthly quota. All of them have one tenant.
+func Month(n int) quota.ID {
+	return limiter.QuotaOf("org_a", "month", limiter.Rule{Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}, BucketName(n))
+}
+
+// Quota returns a quota's record. Its Since is 0 if there is none.
+func (f *Fixture) Quota(id quota.ID) *quota.Record {
+	f.T.Helper()
+	return Get[*quota.Record](f.T)(quota.Decode[quota.Record](Get[[]byte](f.T)(f.View.Quota(quota.RecordKey(id)))))
+}
+
+// SpendQuota raises the horizon, and lets node_a spend units of a quota of 100. The node keeps no allowance. file is its file's ID.
+func (f *Fixture) SpendQuota(file uint64, id quota.ID, units int64) {
+	f.T.Helper()
+	f.Must(state.Horizon{Until: f.Now + 5000})
+	send := func(it quota.Item) {
+		it.Quota, it.Limit, it.Dates = id, 100, quota.DatesOf(id, f.Now)
+		sync := quota.Sync{Incarnation: 1, Number: f.Index, File: file, At: f.Now, Items: []quota.Item{it}}
+		f.Must(state.SyncQuotas{Node: "node_a", Sync: quota.Encode(sync)})
+	}
+	send(quota.Item{Need: units})
+	send(quota.Item{Allowance: f.Quota(id).Allowances[0].ID, Spent: units, Close: true})
+}
+
+// Served returns what a quota has served in each of its periods.
+func (f *Fixture) Served(id quota.ID) (units []int64) {
+	f.T.Helper()
+	for _, s := range Get[[]quota.Statement](f.T)(f.View.QuotaPeriods(id)) {
+		units = append(units, s.Served)
+	}
+	return units
+}
