@@ -160,6 +160,9 @@ func TestRestore_ChecksThenSends(t *testing.T) {
 	if code != cli.ExitDone || !strings.Contains(stdout, "clu_new now has") || !strings.Contains(stdout, "content hash abc") {
 		t.Fatalf("code %d, %s%s", code, stdout, stderr)
 	}
+	if !strings.Contains(stdout, "too old to have the counts of quotas") {
+		t.Errorf("no warning about quotas: %s", stdout)
+	}
 	got := <-calls
 	if got.query != "replace=clu_new&revoke_sessions=true" {
 		t.Errorf("asked %s", got.query)
