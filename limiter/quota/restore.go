@@ -139,6 +139,9 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	}
 	r, from := records[own], records[backup]
 	part, first := max(r.Part, from.Part), len(m.periods)
+	if a := from.Adoption; a.Reserved > 0 { // the missing reports will not come here, so this is like a lost holder's allowance
+		from.Allowances, from.Adoption = append(from.Allowances, Allowance{Part: a.Part, Out: a.Reserved}), Adoption{}
+	}
 	var windows [2]tally
 	for side, r := range records {
 		book := m.books[side]

@@ -127,6 +127,19 @@ func TestMerge_LosesAllowancesThatWereNotCounted(t *testing.T) {
 	}
 }
 
+func TestMerge_LosesWhatAnUpgradeHasReserved(t *testing.T) {
+	t.Parallel()
+	from, s, id := newStoredQuotas(t, 7), newStoredQuotas(t, 8), monthOf("o", "s")
+	from.spend(id, 10)
+	r := from.record(id)
+	r.Adoption = quota.Adoption{Part: r.Part, Reserved: 34}
+	from.Put(quota.RecordKey(id), quota.Encode(r))
+	s.restore(from.backUp("a"))
+	s.wantFree(id, 56)
+	s.nextMonth()
+	s.wantFree(id, storedLimit)
+}
+
 func TestMerge_AlignsWindows(t *testing.T) {
 	t.Parallel()
 	from, s := newStoredQuotas(t, 7), newStoredQuotas(t, 8)
