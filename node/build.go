@@ -157,7 +157,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
-		Problems: n.problems(), Settings: n.settings.Version(), Level: state.Level, Sealing: n.rotation.Sealing(),
+		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(),
 	}
 	if k := n.replica.Running(); k != nil {

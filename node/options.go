@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"sluice/raftfsm/state"
 )
 
 // Option changes how Open runs a node.
@@ -14,6 +16,7 @@ type options struct {
 	logger   *slog.Logger
 	logLevel *slog.LevelVar // set by Reload; nil: it stays
 	version  string
+	level    uint64           // see WithLevel
 	echo     string           // see WithEchoUpstream
 	clock    func() time.Time // once the node is open, its clustertime.Clock
 	given    func() time.Time // the uncorrected clock, for the limiter; nil for the system's
@@ -37,6 +40,10 @@ func WithLogLevel(level *slog.LevelVar) Option { return func(o *options) { o.log
 
 // WithVersion sets the version that the node shows; without it "dev".
 func WithVersion(version string) Option { return func(o *options) { o.version = version } }
+
+// WithLevel makes the node tell its peers that it knows only a lower level than state.Level, as a previous version would. The
+// cluster's level then rises no further.
+func WithLevel(level uint64) Option { return func(o *options) { o.level = min(level, state.Level) } }
 
 // WithClock replaces time.Now where the node decides by the wall clock.
 func WithClock(clock func() time.Time) Option {

@@ -135,7 +135,7 @@ var errClosed = errors.New("node closed")
 //
 // ctx bounds Open itself only. On an error everything is released.
 func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) {
-	o := options{version: "dev", clock: time.Now, space: consensus.ReadDiskSpace, resolver: net.DefaultResolver}
+	o := options{version: "dev", level: state.Level, clock: time.Now, space: consensus.ReadDiskSpace, resolver: net.DefaultResolver}
 	for _, opt := range opts {
 		opt(&o)
 	}

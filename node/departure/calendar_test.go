@@ -11,31 +11,38 @@ import (
 	"time"
 
 	"sluice/node"
+	"sluice/node/consensus"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
 )
 
-// One node loses its counters, and another is lost for good. Each costs a client one step of its month.
+// One node loses its counters, and another is lost for good. Each costs a client one step of its month. That holds while the
+// ledger counts with pledges, and for a client who comes back only after the level has risen.
 func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+	level := uint64(4)
+	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(level)} })
+	c := nodetest.Start(t, 3, ofLevel, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)
 		cfg.Limits.Lease = node.Duration(max(4*time.Second, nodetest.ShortLease))
 		farAway := int64((time.Now().Day()+14)%28 + 1)
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 300, Window: node.WindowMonth, AnchorDay: farAway, Algorithm: "fixed_window"}
 	}))
-	admitted := 0
-	spendTo := func(m *nodetest.Member, want int) {
+	const before, after = "203.0.113.1", "203.0.113.2"
+	admitted := map[string]int{}
+	spendTo := func(m *nodetest.Member, client string, want int) {
 		nodetest.WaitFor(t, "the quota", func() error {
-			for ; admitted < want; admitted++ {
-				if status := nodetest.Verify(t, m, "203.0.113.1"); status != http.StatusOK {
-					return fmt.Errorf("%d after %d of %d", status, admitted, want)
+			for ; admitted[client] < want; admitted[client]++ {
+				if status := nodetest.Verify(t, m, client); status != http.StatusOK {
+					return fmt.Errorf("%d after %d of %d", status, admitted[client], want)
 				}
 			}
 			return nil
 		})
 	}
-	for _, m := range c.Members {
-		spendTo(m, admitted+9) // one more than needs no pledge; the pledge is 13
+	for i, m := range c.Members {
+		spendTo(m, before, 9*(i+1)) // one more than needs no pledge; the pledge is 13
+		spendTo(m, after, 9*(i+1))
 	}
 	c.Stop(1)
 	if err := os.Remove(filepath.Join(c.Members[1].Dir, "limiter", "limits.records")); err != nil {
@@ -52,13 +59,29 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 		}
 		return err
 	})
-	const want = 300 - 2*(13-9)
-	spendTo(c.Members[0], want)
-	for _, m := range slices.Repeat(c.Members[:2], 5) {
-		if nodetest.Verify(t, m, "203.0.113.1") == http.StatusOK {
-			t.Fatalf("more than %d pass", want)
+	useUp := func(client string) {
+		const want = 300 - 2*(13-9)
+		spendTo(c.Members[0], client, want)
+		for _, m := range slices.Repeat(c.Members[:2], 5) {
+			if nodetest.Verify(t, m, client) == http.StatusOK {
+				t.Fatalf("more than %d of %s pass", want, client)
+			}
 		}
 	}
+	useUp(before)
+
+	level = state.Level
+	for i := range 2 {
+		c.Stop(i)
+		c.Start(i)
+		c.WaitReady()
+	}
+	nodetest.WaitFor(t, "the rise of the level", func() error {
+		_, err := c.Members[0].Node.Cluster().Propose(t.Context(), consensus.NewRequestID(), state.RaiseLevel{Level: level})
+		return err
+	})
+	useUp(after)
+	useUp(before)
 }
 
 // A token bucket of one a day needs every node's part. Unused ones are full after a node was replaced, and a used one is not.
