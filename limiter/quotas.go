@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
@@ -69,7 +70,37 @@ func (l *Limiter) QuotasApplied(changes []quota.Change) error {
 	if changes == nil {
 		return l.quotas.Reload(l.instant())
 	}
-	return l.quotas.Applied(l.instant(), changes)
+	before := l.quotas.Book()
+	err := l.quotas.Applied(l.instant(), changes)
+	for _, h := range l.quotas.Book().LostSince(before) {
+		l.log.Warn("a node's allowances are lost: they count as spent until their quotas' windows end",
+			"holder", h.Node, "cause", h.Cause, "quotas", h.Allowances)
+	}
+	return err
+}
+
+// ExplainQuota returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
+// if the node knows none, and while the ledger decides the quotas.
+func (l *Limiter) ExplainQuota(id QuotaID, rl Rule) *quota.View {
+	limit := rl.Limit
+	if rl.Window == 0 {
+		limit = -1
+	}
+	if valid := id.Rule(max(limit, 0)); l.Quotas() == nil || !rule.ValidRule(&valid) || valid.Algorithm == TokenBucket {
+		return nil
+	}
+	if v, ok := l.quotas.Explain(l.instant(), id, limit); ok {
+		return &v
+	}
+	return nil
+}
+
+// noteRefusal remembers for Explain why a quota did not admit a charge.
+func (l *Limiter) noteRefusal(t rule.Instant, c *Charge, why Reason) {
+	sh := &l.ledger.Shards[rule.ShardOf(&c.Bucket)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	ledger.NoteRefusal(sh, c, t.Millis, why)
 }
 
 // SyncQuotas draws and reports this node's allowances until ctx ends. It begins once State.Quotas is true.

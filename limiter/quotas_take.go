@@ -145,6 +145,9 @@ func (s *split) finish(l *Limiter, t rule.Instant, outcome Outcome, spend bool) 
 			}
 			continue
 		}
+		if r.Verdict.Outcome > Admitted {
+			l.noteRefusal(t, &r.Charge, r.Verdict.Reason)
+		}
 		if l.quotas.Release(t, r); outcome != Admitted && r.Verdict.Outcome <= Admitted {
 			r.Verdict = l.quotas.Peek(t, &r.Charge)
 		}

@@ -40,6 +40,9 @@ func BookKey() []byte { return []byte{BookPrefix} }
 // RecordKey returns the key of a quota's Record.
 func RecordKey(id ID) []byte { return append([]byte{RecordPrefix}, id[:]...) }
 
+// SubjectKey returns what the keys of a subject's Records begin with, whatever their window and algorithm.
+func SubjectKey(id ID) []byte { return RecordKey(id)[:1+20] }
+
 // PeriodKey returns the key of what a quota served in a calendar period.
 func PeriodKey(id ID, part int64) []byte {
 	return binary.BigEndian.AppendUint64(PeriodsOf(id), uint64(part))

@@ -174,6 +174,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.allowanceOf(holder)
 	}
+	before := a.Out
 	if a.ID != 0 && (a.ID == it.Allowance || s.off.lacks(ItemNamesAllowance)) {
 		s.report(r, &t, a, it)
 	} else {
@@ -196,6 +197,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 			r.Short = s.book.next()
 		}
 	}
+	s.book.countAllowance(holder, before, a.Out)
 	if it.Close && it.Keep == 0 && a.Out == 0 {
 		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
 	}
@@ -314,6 +316,9 @@ func (s *Rules) Reset(id ID) {
 		s.countRecords(id, 1) // the record keeps the ledger's counts out
 	}
 	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the period
+	for _, a := range r.Allowances {
+		s.book.countAllowance(a.Holder, a.Out, 0)
+	}
 	s.store.Put(RecordKey(id), Encode(Record{Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period}))
 }
 

@@ -1,6 +1,10 @@
 package quota
 
-import "slices"
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
 
 // The replicated state. Times are Unix milliseconds. A fixed window has one part, and a sliding window has 16. Parts are numbered
 // by Unix time. Fields are on disk under their numbers: never reuse one.
@@ -36,6 +40,8 @@ type Holder struct {
 	Number      uint64 `cbor:"5,keyasint"`
 	// Counted is the last Book.Recount that the node has answered.
 	Counted uint64 `cbor:"6,keyasint,omitempty"`
+	// Allowances counts the holder's allowances that are not empty. It only explains.
+	Allowances int64 `cbor:"20,keyasint,omitempty"`
 }
 
 // LostHolder is a holder that can no longer report what it has spent.
@@ -44,6 +50,8 @@ type LostHolder struct {
 	Node  string `cbor:"2,keyasint"`
 	Cause string `cbor:"3,keyasint"` // one of the constants below
 	At    int64  `cbor:"4,keyasint"`
+	// Allowances is Holder.Allowances at that time.
+	Allowances int64 `cbor:"5,keyasint,omitempty"`
 }
 
 // The causes of a LostHolder.
@@ -75,10 +83,17 @@ func (b *Book) next() uint64 {
 	return b.Counter
 }
 
+// countAllowance keeps Holder.Allowances up to date when an allowance's Out changes.
+func (b *Book) countAllowance(holder uint64, before, after int64) {
+	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.ID == holder }); i >= 0 {
+		b.Holders[i].Allowances += int64(rule.Bit(after > 0)) - int64(rule.Bit(before > 0))
+	}
+}
+
 // lose ends a node's holder. Each record books the loss at its next change.
 func (b *Book) lose(node, cause string) {
 	if h := b.Holder(node); h != nil {
-		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], LostHolder{h.ID, node, cause, b.Time})
+		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], LostHolder{h.ID, node, cause, b.Time, h.Allowances})
 		b.Holders = slices.DeleteFunc(b.Holders, func(h Holder) bool { return h.Node == node })
 	}
 }

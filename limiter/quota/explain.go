@@ -1,0 +1,203 @@
+package quota
+
+import (
+	"cmp"
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// View is what one node knows of a quota. [Sum] adds up the views of all nodes. Nodes send views to each other: never reuse a number.
+type View struct {
+	Quota ID     `cbor:"1,keyasint"`
+	Limit int64  `cbor:"2,keyasint"`
+	At    int64  `cbor:"3,keyasint"` // by the node's clock
+	Node  string `cbor:"4,keyasint"`
+	File  uint64 `cbor:"5,keyasint"`
+	// The counts below were read first, then Book, and then Record. So the Record with the newest Book is not older than any counts.
+	Book   Book   `cbor:"6,keyasint"`
+	Record Record `cbor:"7,keyasint"`
+
+	// Allowance, Spent, Refunded and RefundPart are as in an Item.
+	Allowance  uint64 `cbor:"8,keyasint,omitempty"`
+	Spent      int64  `cbor:"9,keyasint,omitempty"`
+	Refunded   int64  `cbor:"10,keyasint,omitempty"`
+	RefundPart int64  `cbor:"11,keyasint,omitempty"`
+	// Carry and Refunds are the charges and refunds that are in no allowance's totals yet.
+	Carry   int64   `cbor:"12,keyasint,omitempty"`
+	Refunds []Units `cbor:"13,keyasint,omitempty"`
+}
+
+// Explain returns the node's view of a quota, and changes nothing. A negative limit stands for the last one that the node knows.
+// ok is false if it knows none, or cannot read the state.
+func (n *Node) Explain(t rule.Instant, id ID, limit int64) (v View, ok bool) {
+	v = View{Quota: id, Limit: limit, At: t.Millis, Node: n.Node, File: n.File.ID}
+	sh := n.shardOf(id)
+	sh.mu.Lock()
+	closed := sh.closed
+	if e := sh.byID[id]; e != nil && !closed { // the slot has the totals even before a new process has applied its first Sync
+		v.Allowance, v.Spent, v.Refunded = e.slot[wordAllowance], e.slot.get(wordSpent), e.slot.get(wordRefunded)
+		v.RefundPart, v.Carry, v.Refunds = e.slot.get(wordRefundPart), e.carry, slices.Clone(e.refunds)
+		if limit < 0 {
+			v.Limit = e.limit
+		}
+	}
+	sh.mu.Unlock()
+	book, err := lookUp[Book](n, BookKey())
+	if err != nil || closed {
+		return v, false
+	}
+	r, err := lookUp[Record](n, RecordKey(id))
+	if err != nil {
+		return v, false
+	}
+	if v.Book, v.Record = *book, *r; v.Limit < 0 && r.Since != 0 {
+		v.Limit = r.Limit
+	}
+	return v, v.Limit >= 0
+}
+
+// Find returns the quota that a request has named with this bucket, or zero. It looks at every quota in the node's memory.
+func (n *Node) Find(bucket rule.BucketID) (id ID) {
+	for i := 0; i < len(n.shards) && id.IsZero() && bucket != (rule.BucketID{}); i++ {
+		sh := &n.shards[i]
+		sh.mu.Lock()
+		if at := slices.IndexFunc(sh.all, func(e *entry) bool { return e.bucket == bucket }); at >= 0 {
+			id = sh.all[at].id
+		}
+		sh.mu.Unlock()
+	}
+	return id
+}
+
+// Total is a quota in the whole cluster. Unless the limit is exceeded, it is the sum of Used, Remaining and the Doubts.
+type Total struct {
+	Used      int64
+	Remaining int64 // includes the Holdings
+	Debt      int64 // what is owed beyond the limit
+	Holdings  map[string]Holding
+	Doubts    []Doubt
+	// Reason is why a request of one unit is refused, or 0. Next is when it passes, in Unix milliseconds; 0 means never or unknown.
+	Reason rule.Reason
+	Next   int64
+}
+
+// Holding is what a node has left of its allowance, and what it has spent beyond the record's knowledge.
+type Holding struct{ Left, Unreported int64 }
+
+// Doubt is the rest of an allowance of which nobody knows how much was spent. If the holder is only silent, Cause is CauseSilent and
+// At is 0. If the Book no longer lists a lost holder, only its ID is set.
+type Doubt struct {
+	LostHolder
+	Units int64
+}
+
+// CauseSilent is the cause of a Doubt about a node that has sent no View.
+const CauseSilent = "nodes_silent"
+
+// Sum returns a quota as it is. It needs at least one view, and takes the limit and the time from the first.
+//
+// The nodes may have applied different entries of the log. Sum takes the newest record, and adds what each node's totals have beyond
+// that record. So no unit counts twice, and none is missed.
+func Sum(views []View) Total {
+	id, limit := views[0].Quota, views[0].Limit
+	newest := slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
+	book, r, g := &newest.Book, &newest.Record, gridOf(id)
+	w := r.tally(id, book, 0)
+	total := Total{Holdings: map[string]Holding{}}
+
+	open := slices.Clone(r.Allowances) // Out becomes 0 for the nodes that have answered
+	now, carry := g.At(max(book.Time, views[0].At)), int64(0)
+	inWindow := func(part int64) bool { return part > max(now, r.Part)-g.Subwindows }
+	for _, v := range views {
+		h, a := book.Holder(v.Node), new(Allowance)
+		if h == nil || h.File != v.File {
+			continue
+		}
+		if i := slices.IndexFunc(open, func(a Allowance) bool { return a.Holder == h.ID }); i >= 0 {
+			a = &open[i]
+		}
+		var spent, refunded int64
+		if a.ID != 0 && a.ID == v.Allowance {
+			spent, refunded = max(v.Spent-a.Spent, 0), max(v.Refunded-a.Refunded, 0)
+			v.Carry = max(v.Carry-max(a.Spent-v.Spent, 0), 0) // a later item has reported it
+		}
+		left := a.Out - w.spend(a, spent)
+		w.allow(a.Part, -left)
+		w.book(v.RefundPart, -refunded)
+		for _, u := range v.Refunds {
+			w.book(u.Part, -u.Units)
+		}
+		if !inWindow(a.Part) {
+			left, spent = 0, 0
+		}
+		a.Out, carry, total.Holdings[v.Node] = 0, carry+v.Carry, Holding{left, spent + v.Carry}
+	}
+	w.roll(now, limit)
+	w.owed += carry
+
+	losses := slices.Clone(r.Losses)
+	for _, a := range open {
+		losses = append(losses, Loss{a.Holder, a.Part, a.Out})
+	}
+	var lost int64
+	for _, l := range losses {
+		if l.Units > 0 && inWindow(l.Part) {
+			total.Doubts = append(total.Doubts, Doubt{book.describe(l.Holder), l.Units})
+			lost += l.Units * int64(rule.Bit(book.isLost(l.Holder)))
+		}
+	}
+
+	total.Debt = max(min(w.owed, w.used()-limit), 0)
+	total.Used, total.Remaining = max(w.used()-total.Debt-lost, 0), max(limit-w.load(), 0)
+	switch {
+	case total.Remaining > 0:
+		total.Next = views[0].At
+	case w.used() < limit:
+		total.Reason = rule.ReasonSilent
+	default:
+		v := usedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, 1)
+		if total.Reason = v.Reason; limit > 0 {
+			total.Next = v.ResetAtMillis
+		}
+	}
+	return total
+}
+
+// compare orders two Books of one log by age. A new holder raises Counter, a removal drops a holder, and a Sync raises its holder's
+// numbers.
+func (b *Book) compare(other *Book) int {
+	return cmp.Or(cmp.Compare(b.Counter, other.Counter), cmp.Compare(len(other.Holders), len(b.Holders)),
+		slices.CompareFunc(b.Holders, other.Holders, func(x, y Holder) int {
+			return cmp.Or(cmp.Compare(x.Incarnation, y.Incarnation), cmp.Compare(x.Number, y.Number))
+		}))
+}
+
+// describe says why a holder's allowance is in doubt.
+func (b *Book) describe(holder uint64) LostHolder {
+	if i := slices.IndexFunc(b.Lost, func(h LostHolder) bool { return h.ID == holder }); i >= 0 {
+		return b.Lost[i]
+	}
+	d := LostHolder{ID: holder}
+	if !b.isLost(holder) {
+		d.Cause = CauseSilent
+	}
+	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.ID == holder }); i >= 0 {
+		d.Node = b.Holders[i].Node
+	}
+	return d
+}
+
+
+// LostSince returns the holders that were lost with allowances after the older Book, the newest first.
+func (b *Book) LostSince(older *Book) (list []LostHolder) {
+	for _, h := range slices.Backward(b.Lost) {
+		if slices.Contains(older.Lost, h) {
+			break
+		}
+		if h.Allowances > 0 {
+			list = append(list, h)
+		}
+	}
+	return list
+}
