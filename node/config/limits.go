@@ -237,3 +237,14 @@ func (c *Config) Rules() map[string]limiter.Rule {
 	}
 	return rules
 }
+
+// Rates is like Rules, but leaves out the quotas.
+func (c *Config) Rates() map[string]limiter.Rule {
+	rules := c.Rules()
+	for _, p := range c.policies() {
+		if rules[p.title].IsQuota(p.account) {
+			delete(rules, p.title)
+		}
+	}
+	return rules
+}

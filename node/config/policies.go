@@ -40,24 +40,32 @@ type namedPolicy struct {
 	title  string // the key, and the name if the key lacks it
 	rule   RuleConfig
 	shadow bool
+	// account is true if the limit counts by key, owner, user or organization, and by nothing that strangers choose.
+	account bool
 }
 
 // policies lists the limits by layer, the plans by name, and then the policies on top of them.
 func (c *Config) policies() []namedPolicy {
 	l := c.Limits
 	var list []namedPolicy
-	add := func(key string, rule RuleConfig) { list = append(list, namedPolicy{key: key, title: key, rule: rule}) }
-	add("limits.anonymous", l.Anonymous)
-	add("limits.api_key", l.APIKey)
-	add("limits.user", l.User)
-	add("limits.documents", l.Documents)
-	add("limits.sign_in", l.SignIn)
+	add := func(key string, rule RuleConfig, account bool) {
+		list = append(list, namedPolicy{key: key, title: key, rule: rule, account: account})
+	}
+	add("limits.anonymous", l.Anonymous, false)
+	add("limits.api_key", l.APIKey, true)
+	add("limits.user", l.User, true)
+	add("limits.documents", l.Documents, false)
+	add("limits.sign_in", l.SignIn, false)
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
-		add("plans."+name, c.Plans[name])
+		add("plans."+name, c.Plans[name], true)
 	}
 	for i, p := range l.Policies {
 		key := fmt.Sprintf("limits.policies[%d]", i)
-		list = append(list, namedPolicy{key, fmt.Sprintf("%s (%s)", key, p.Name), p.RuleConfig, p.Shadow})
+		by := func(dimensions ...string) bool {
+			return slices.ContainsFunc(p.By, func(d string) bool { return slices.Contains(dimensions, d) })
+		}
+		account := by("key", "owner", "user", "organization") && !by("address")
+		list = append(list, namedPolicy{key, fmt.Sprintf("%s (%s)", key, p.Name), p.RuleConfig, p.Shadow, account})
 	}
 	return list
 }

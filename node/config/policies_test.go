@@ -2,7 +2,9 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -126,5 +128,25 @@ algorithm = "token_bucket"
 		if _, err := check.got.rule(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestConfig_Rates(t *testing.T) {
+	t.Parallel()
+	day := RuleConfig{Limit: 10, Window: tomlfile.Day, Algorithm: "fixed_window"}
+	month := RuleConfig{Limit: 10, Window: tomlfile.Month, Algorithm: "fixed_window"}
+	var c Config
+	c.Limits.Anonymous, c.Limits.APIKey, c.Limits.Documents = day, day, month
+	c.Limits.User = RuleConfig{Limit: 10, Window: tomlfile.Duration(time.Hour), Algorithm: "sliding_window"}
+	c.Plans = map[string]RuleConfig{"pro": day}
+	c.Limits.Policies = []PolicyConfig{
+		{Name: "owner", By: []string{"owner", "route"}, RuleConfig: day},
+		{Name: "both", By: []string{"key", "address"}, RuleConfig: day},
+		{Name: "check", By: []string{"check"}, RuleConfig: day},
+		{Name: "month", By: []string{"address"}, RuleConfig: month},
+	}
+	want := []string{"limits.anonymous", "limits.policies[1] (both)", "limits.policies[2] (check)", "limits.user"}
+	if got := slices.Sorted(maps.Keys(c.Rates())); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

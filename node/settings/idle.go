@@ -7,12 +7,16 @@ import (
 
 	"sluice/limiter/calendar"
 	"sluice/node/adminapi"
+	"sluice/raftfsm/state"
 )
 
-// IdleShares lists the idle shares, the one that ends first at the top.
+// IdleShares lists the idle shares, the one that ends first at the top. Once the log keeps the quotas, those have no shares.
 func (lv *Live) IdleShares(now time.Time) []adminapi.IdleShare {
 	cfg := lv.InForce()
 	s, rules := limiterState(lv.fsm.Limiter(), nil), cfg.Rules()
+	if lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas) {
+		rules = cfg.Rates()
+	}
 	list := []adminapi.IdleShare{}
 	for _, key := range slices.Sorted(maps.Keys(rules)) {
 		percent, until := s.Idle(rules[key], now.UnixMilli())
