@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"context"
 	"time"
 
 	"sluice/authapi/account"
@@ -107,10 +108,13 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
 		Exports: s.exports, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
+	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
+		return s.explain.Quotas(ctx, buckets) // s.explain is made last
+	}
 	s.usage = usage.New(usage.Config{
 		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits,
 		InForce: s.edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
-		Logger: cfg.Logger, HTTP: listener,
+		AskQuotas: askQuotas, Logger: cfg.Logger, HTTP: listener,
 	})
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,

@@ -70,6 +70,31 @@ type Limit struct {
 	Complete      bool       `json:"complete"`
 	Reason        string     `json:"reason"`
 	Nodes         []Share    `json:"nodes"`
+	Debt          int64      `json:"debt"`
+	Quota         *Quota     `json:"quota,omitempty"` // nil for a rate
+}
+
+// Quota is what an explanation adds for a quota. Unless the limit is exceeded, it is the sum of what is used, remaining and in
+// doubt.
+type Quota struct {
+	// Held is the part of the remaining units that nodes hold as allowances. Any node can get these units.
+	Held int64 `json:"held"`
+	// InDoubt is the sum of Doubts.
+	InDoubt int64   `json:"in_doubt"`
+	Doubts  []Doubt `json:"doubts"`
+	// Refusing is why a request of one unit is refused now: "used_up", "in_debt" or "nodes_silent". It is "" if the request passes.
+	Refusing string `json:"refusing"`
+}
+
+// Silent is the value of Quota.Refusing and of Doubt.Cause if nodes hold units and do not answer.
+const Silent = "nodes_silent"
+
+// Doubt is an allowance of which nobody knows how much was spent. Its units cannot be spent.
+type Doubt struct {
+	Node   string `json:"node"` // its name, or its id; "" if that is no longer known
+	Units  int64  `json:"units"`
+	Cause  string `json:"cause"`  // stable, snake case
+	Detail string `json:"detail"` // for people
 }
 
 // Share is one node's part of a Limit, in units.
@@ -81,9 +106,12 @@ type Share struct {
 	Room     float64 `json:"room"`
 }
 
+// MaxBuckets is the most buckets that the members are asked about in one call.
+const MaxBuckets = 64
+
 // Nodes asks all members of the cluster.
 type Nodes interface {
-	// Limits returns the state of buckets. A bucket without a rule is left out unless a node has its counters.
+	// Limits returns the state of up to MaxBuckets buckets, in their order. A bucket without a rule is left out unless a node has its counters.
 	Limits(ctx context.Context, buckets []policy.SubjectBucket) []Limit
 	// Refusals returns the newest refusals that f selects, and the names of the nodes that did not answer.
 	Refusals(ctx context.Context, f refusal.Filter) (found []refusal.Refusal, missing []string)
@@ -155,6 +183,20 @@ func (s *Service) handle(c *edge.Call) error {
 // ForOperator answers a question about one organization, or about all if organizationID is "". Mistakes are a *web.Problem.
 func (s *Service) ForOperator(ctx context.Context, q Question, organizationID string) (Answer, error) {
 	return s.answer(ctx, asker{organization: organizationID}, q)
+}
+
+// Quotas asks all members what is left of the buckets, which must have their rules. The result has an element for each bucket.
+// That is nil if the cluster's log does not keep the bucket as a quota, or if no node can tell.
+func (s *Service) Quotas(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
+	left := make([]*policy.Exact, len(buckets))
+	for first := 0; first < len(buckets); first += MaxBuckets {
+		for i, l := range s.Nodes.Limits(ctx, buckets[first:min(first+MaxBuckets, len(buckets))]) {
+			if l.Quota != nil {
+				left[first+i] = &policy.Exact{Remaining: l.Remaining, InDoubt: l.Quota.InDoubt}
+			}
+		}
+	}
+	return left
 }
 
 func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, error) {

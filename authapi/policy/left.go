@@ -17,3 +17,9 @@ func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) 
 func (p *Limit) common() bool {
 	return !slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByRoute })
 }
+
+// Exact is what is left of a quota, after all nodes were asked.
+type Exact struct {
+	Remaining int64
+	InDoubt   int64 // not part of Remaining
+}

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -33,10 +34,10 @@ func AppendText(b []byte, text string) []byte {
 	return append(b, text...)
 }
 
-// CheckBuckets returns the buckets of a check's key: those of named policies, and those in debt.
+// CheckBuckets returns the buckets of a check's key: those of named policies, and those that ownLimits finds.
 func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
 	subject, of := AppendCheck(nil, organization, []byte(key)), Tenant{ID: organization}
-	list := inDebt(limits, set.policies.check, subject, of)
+	list := ownLimits(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
 		if slices.Contains(p.by, ByCheck) {
 			list = append(list, layerBucket(limits, p, "", subject, of))
@@ -45,10 +46,10 @@ func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectB
 	return list
 }
 
-// DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those in debt.
+// DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those that ownLimits finds.
 func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
-	list := inDebt(limits, set.policies.descriptor, subject, Tenant{})
+	list := ownLimits(limits, set.policies.descriptor, subject, Tenant{})
 	if p, _ := set.Descriptor(domain, entries, nil); p != nil {
 		list = append(list, layerBucket(limits, p, "", subject, Tenant{}))
 		list[len(list)-1].Shadow = p.Shadow
@@ -56,15 +57,31 @@ func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []Descri
 	return list
 }
 
-// inDebt finds a subject's buckets under p, whose callers bring their own rules. Only debts remember those rules.
-func inDebt(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
-	var debts []limiter.Charge
-	if s, ok := limits.(Spender); ok {
-		debts = s.Debts()
+
+// QuotaFinder is an optional part of Limits.
+type QuotaFinder interface {
+	// QuotaRules returns the rules of the quotas in use that differ from like only in their window or algorithm.
+	QuotaRules(like limiter.QuotaID) []limiter.Rule
+}
+
+// ownLimits finds a subject's buckets under p, whose callers bring their own rules. Only quotas and debts remember those rules.
+func ownLimits(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
+	add := func(rule limiter.Rule) {
+		c := NewCharge(limits, p.Space, rule, subject, of, 1)
+		if !slices.ContainsFunc(list, func(b SubjectBucket) bool { return b.Bucket == c.Bucket }) {
+			list = append(list, SubjectBucket{Policy: p.Name, Rule: rule, Bucket: c.Bucket, Quota: c.Quota, Source: "the caller's own limit"})
+		}
 	}
-	for _, d := range debts {
-		if c := NewCharge(limits, p.Space, d.Rule, subject, of, 1); c.Bucket == d.Bucket {
-			list = append(list, SubjectBucket{Policy: p.Name, Rule: d.Rule, Bucket: c.Bucket, Quota: c.Quota, Source: "the caller's own limit"})
+	if f, ok := limits.(QuotaFinder); ok {
+		for _, rule := range f.QuotaRules(limiter.QuotaOf(cmp.Or(of.ID, p.Space), p.Space, limiter.Rule{}, subject)) {
+			add(rule)
+		}
+	}
+	if s, ok := limits.(Spender); ok {
+		for _, d := range s.Debts() {
+			if limits.Bucket(p.Space, d.Rule, subject) == d.Bucket {
+				add(d.Rule)
+			}
 		}
 	}
 	return list

@@ -22,12 +22,13 @@ type Report struct {
 	Quotas        []Quota `json:"quotas"`
 }
 
-// Quota is what is left of one limit, as the answering node knows it.
+// Quota is what is left of one limit. It is exact for a quota. For a rate, it is what the answering node knows.
 type Quota struct {
 	Policy    string  `json:"policy"`
 	Route     *string `json:"route"` // nil unless the policy counts each route separately
 	Limit     int64   `json:"limit"`
 	Remaining int64   `json:"remaining"`
+	InDoubt   int64   `json:"in_doubt,omitempty"` // not part of Remaining
 	ResetAt   string  `json:"reset_at"`
 }
 
@@ -71,7 +72,7 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		return nil, nil, err
 	}
 	report.Data, report.NextCursor = q.by.rows(groups), q.cursors.Cursor(next)
-	report.Quotas, err = s.quotas(org, q.owner, q.environment, key)
+	report.Quotas, err = s.quotas(ctx, org, q.owner, q.environment, key)
 	return report, nil, err
 }
 
@@ -105,7 +106,7 @@ func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, err
 }
 
 // quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
-func (s *Service) quotas(org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
+func (s *Service) quotas(ctx context.Context, org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
 	set, limits := s.cfg.InForce.Live(), s.cfg.Limits
 	subject := policy.Subject{Environment: environment}
 	switch {
@@ -117,12 +118,22 @@ func (s *Service) quotas(org *state.Organization, owner, environment string, key
 		subject, err = set.ExplainOrganization(limits, subject, org)
 	}
 	quotas = []Quota{}
+	var asked []policy.SubjectBucket
+	var at []int // the places of asked in quotas
 	for _, b := range subject.Buckets {
 		if b.Shadow || b.Common || b.Managing {
 			continue
 		}
 		remaining, reset := b.Left(limits, s.cfg.Clock().Unix())
 		quotas = append(quotas, Quota{Policy: b.Policy, Route: web.TextOrNull(b.Route), Limit: b.Rule.Limit, Remaining: remaining, ResetAt: web.FormatTime(reset * 1000)})
+		if !b.Quota.IsZero() {
+			asked, at = append(asked, b), append(at, len(quotas)-1)
+		}
+	}
+	for i, left := range s.cfg.AskQuotas(ctx, asked) {
+		if left != nil {
+			quotas[at[i]].Remaining, quotas[at[i]].InDoubt = left.Remaining, left.InDoubt
+		}
 	}
 	return quotas, err
 }

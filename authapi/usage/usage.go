@@ -73,6 +73,7 @@ type Config struct {
 	Cluster        *cluster.Client
 	Leader         func() bool
 	Limits         policy.Limits
+	AskQuotas      func(context.Context, []policy.SubjectBucket) []*policy.Exact // see explain.Service.Quotas
 	InForce        policy.InForce
 	Organizations  *organization.Service
 	Clock          cluster.Clock

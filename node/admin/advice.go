@@ -181,8 +181,11 @@ func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 	}
 }
 
-// returned says which shares the removal of a dead node gives back, or returns "".
+// returned says what a dead node's return or removal gives back of long limits, or returns "".
 func (v survey) returned(n *adminapi.NodeStatus) string {
+	if n.Allowances > 0 {
+		return ". Its allowances of " + quotasText(n.Allowances) + " are in doubt. Its return gives back what it has not spent; after its removal they count as spent"
+	}
 	var limits []string
 	for _, idle := range v.IdleShares {
 		if idle.Returns && !n.InRoster {

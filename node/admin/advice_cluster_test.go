@@ -68,7 +68,7 @@ func TestAdvice_FullDisk(t *testing.T) {
 	cured(t, c)
 }
 
-// A node loses its disk and starts at the same address. Until it is removed, it holds its share of the month.
+// A node loses its disk and starts at the same address. Until it is removed, its allowance of the month is in doubt.
 func TestAdvice_LostDisk_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
@@ -84,7 +84,7 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	if s, err := nodetest.ClusterStatus(asked); err != nil || !strings.Contains(strings.Join(s.Advice, "\n"), "start it again") {
 		t.Errorf("right after the stop: got %q, %v; want the advice to start it again", s.Advice, err)
 	}
-	advised(t, asked, 0, "start it again", "its removal gives back", "limits.anonymous")
+	advised(t, asked, 0, "start it again", "allowances of 1 quota are in doubt")
 
 	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
@@ -99,18 +99,18 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	c.Stop(followers[1])
 	line := advised(t, asked, 0, "a node with a new data directory", "then start that node again")
 	id := regexp.MustCompile("`sluice cluster remove (.*)`").FindStringSubmatch(line)[1]
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: id}, new(node.RemovedNode)); err != nil {
-		t.Fatal(err)
+	var removed node.RemovedNode
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: id}, &removed); err != nil || removed.LostAllowances != 1 {
+		t.Fatalf("%+v, %v", removed, err)
 	}
 	c.Start(followers[1])
 	c.WaitReady()
 	cured(t, c)
-	nodetest.WaitFor(t, "the share to come back", func() error {
-		if s, err := nodetest.ClusterStatus(asked); err != nil || slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return i.Returns }) {
-			return fmt.Errorf("%+v, %v", s.IdleShares, err)
-		}
-		return nil
-	})
+	s, err := nodetest.ClusterStatus(asked)
+	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return slices.Contains(i.Limits, "limits.anonymous") })
+	if err != nil || idle || len(s.LostAllowances) != 1 || s.LostAllowances[0].Node != id || s.LostAllowances[0].Cause != "removed" {
+		t.Errorf("got %+v, %v; want the lost allowance, and no idle share of the month", s, err)
+	}
 }
 
 // namedCluster prepares three members that find each other by names. Each has its own name server, so a test can cut single links.

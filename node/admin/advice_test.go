@@ -76,6 +76,8 @@ func TestClusterStatus_Advice(t *testing.T) {
 			v.node("c").InRoster = false
 			v.IdleShares = []adminapi.IdleShare{{Limits: []string{"limits.user"}}, {Limits: []string{"plans.pro"}, Returns: true}}
 		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
+		{"down with allowances", 3, func(v survey) { v.silence("c", dead, false); v.node("c").Allowances = 12 }, 0,
+			[]string{"Its allowances of 12 quotas are in doubt. Its return gives back what it has not spent; after its removal they count as spent"}},
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,

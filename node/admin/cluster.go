@@ -136,6 +136,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	if voters > 0 && alive < voters/2+1 {
 		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d voters answer: no majority", alive, voters))
 	}
+	addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	v := survey{&s, seen}
 	v.countSpare()
 	v.advise()

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/explain"
 	refused "sluice/authapi/refusal"
+	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -87,7 +88,14 @@ func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) [
 func learnRules(buckets []authapi.SubjectBucket, answers []explainAnswer) (learned bool) {
 	for i := range buckets {
 		for _, answer := range answers {
-			if buckets[i].Rule.Window == 0 && answer.err == nil && answer.reply.Buckets[i] != nil {
+			if answer.err != nil || answer.reply.Buckets[i] == nil {
+				continue
+			}
+			// A quota goes before what the ledger may still have under the same name.
+			if v := answer.reply.Quota(i); v != nil && buckets[i].Quota.IsZero() {
+				buckets[i].Quota, buckets[i].Rule = v.Quota, limiter.Rule{}
+			}
+			if buckets[i].Rule.Window == 0 {
 				buckets[i].Rule, learned = answer.reply.Buckets[i].Rule, true
 			}
 		}
@@ -100,7 +108,7 @@ func summary(p adminapi.PolicyExplained) explain.Limit {
 	l := explain.Limit{
 		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
 		Algorithm: p.Algorithm, Burst: p.Burst, Used: inUnits(p.Used), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
-		Complete: p.Complete, Window: p.Calendar,
+		Complete: p.Complete, Window: p.Calendar, Debt: p.Debt, Quota: p.Quota,
 	}
 	if p.LastRefusal != nil {
 		l.Reason = p.LastRefusal.Detail

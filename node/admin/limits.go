@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 	"sluice/node/adminapi"
 	"sluice/node/adminhttp"
 	"sluice/node/consensus"
@@ -199,6 +200,7 @@ func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainA
 	for _, b := range s.Buckets {
 		req.Buckets = append(req.Buckets, settings.ExplainedBucket{
 			Bucket: b.Bucket[:], Limit: b.Rule.Limit, Window: b.Rule.Window, Algorithm: uint8(b.Rule.Algorithm), Burst: b.Rule.Burst,
+			Quota: b.Quota, FindQuota: s.Kind == subjectBucket && b.Quota.IsZero(),
 		})
 	}
 	answers := []explainAnswer{{node: a.self}}
@@ -225,22 +227,29 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 		Calendar: calendarText(b.Rule), Nodes: []adminapi.NodeExplained{},
 	}
 	var parts []limiter.Explanation
+	var views []quota.View
+	isQuota := slices.ContainsFunc(answers, func(a explainAnswer) bool { return a.err == nil && a.reply.Quota(i) != nil })
 	for _, a := range answers {
 		node := adminapi.NodeExplained{Node: a.node, Name: names[a.node]}
 		switch {
 		case a.err != nil:
 			p.Complete, node.Error = false, logging.Clip(peer.RootCause(a.err).Error(), 200)
-		case a.reply.Buckets[i] == nil:
+		case a.reply.Buckets[i] == nil, isQuota && a.reply.Quota(i) == nil:
 			p.Complete, node.Error = false, "its limits are not of this kind: another version or configuration?"
 		default:
 			e := a.reply.Buckets[i]
 			parts = append(parts, *e)
 			p.Complete = p.Complete && e.Window == parts[0].Window
-			explainNode(&node, e)
+			if isQuota {
+				views = append(views, *a.reply.Quota(i))
+				node.Answered, node.LastRefusal = true, explainRefusal(a.node, e.Refusal, quotaRefusalTexts)
+			} else {
+				explainNode(&node, e)
+				p.Generation = max(p.Generation, e.Generation)
+			}
 			if node.LastRefusal != nil && i < len(a.reply.LastRefused) {
 				node.LastRefusal.RequestID = a.reply.LastRefused[i]
 			}
-			p.Generation = max(p.Generation, e.Generation)
 			if r := node.LastRefusal; r != nil && (p.LastRefusal == nil || r.At.After(p.LastRefusal.At)) {
 				p.LastRefusal = r
 			}
@@ -253,6 +262,10 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	}
 	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
+	if isQuota {
+		explainQuota(&p, quota.Sum(views), names)
+		return p
+	}
 	sum := limiter.Sum(parts, 1)
 	p.Used, p.UsedBefore, p.Remaining = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining
 	p.Debt = sum.Debt
@@ -293,10 +306,16 @@ func explainNode(out *adminapi.NodeExplained, e *limiter.Explanation) {
 			Room: adminapi.Units(max(k.Base-k.Net, 0)), Owing: k.Owing, Silent: k.Silent, QuietMillis: k.QuietMillis,
 		})
 	}
-	if r := e.Refusal; r != nil {
-		out.LastRefusal = &adminapi.RefusalExplained{
-			Node: out.Node, At: *unixMillis(r.AtMillis), Cost: r.Cost, Reason: r.Reason.String(), Detail: refusalTexts[r.Reason],
-		}
+	out.LastRefusal = explainRefusal(out.Node, e.Refusal, nil)
+}
+
+// explainRefusal returns nil if r is nil. texts go before refusalTexts.
+func explainRefusal(node string, r *limiter.Refusal, texts map[limiter.Reason]string) *adminapi.RefusalExplained {
+	if r == nil {
+		return nil
+	}
+	return &adminapi.RefusalExplained{
+		Node: node, At: *unixMillis(r.AtMillis), Cost: r.Cost, Reason: r.Reason.String(), Detail: cmp.Or(texts[r.Reason], refusalTexts[r.Reason]),
 	}
 }
 

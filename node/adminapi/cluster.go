@@ -41,6 +41,8 @@ type ClusterStatus struct {
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
 	// IdleShares end by themselves, so they are not among Problems.
 	IdleShares []IdleShare `json:"idle_shares"`
+	// LostAllowances lists the losses of the last 24 hours, the newest first. Nothing can undo them, so they are not among Problems.
+	LostAllowances []LostAllowances `json:"lost_allowances"`
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *SecretsStatus `json:"secrets,omitempty"`
 }
@@ -81,14 +83,27 @@ type NodeStatus struct {
 	// Level is the highest level that the member's release supports, null if it did not answer.
 	Level    *uint64  `json:"level"`
 	Problems []string `json:"problems"`
+	// Allowances is the number of quotas of which the member holds units. While it does not answer, those units are in doubt.
+	Allowances int64 `json:"allowances"`
 }
 
-// IdleShare is a part of a configured limit that no client can use, because nodes that are gone hold it.
+// LostAllowances says that a node can no longer report what it has spent of its allowances. They count as spent.
+type LostAllowances struct {
+	Node   string    `json:"node"`
+	Name   string    `json:"name"`
+	At     time.Time `json:"at"`
+	Cause  string    `json:"cause"`  // "counts_lost", "removed" or "restored"
+	Quotas int64     `json:"quotas"` // of how many it held units
+	Detail string    `json:"detail"` // for people
+}
+
+// IdleShare is a part of a configured rate that no client can use, because nodes that are gone hold it.
 type IdleShare struct {
 	Limits  []string  `json:"limits"` // keys of the configuration
 	Percent int       `json:"percent"`
 	Until   time.Time `json:"until"`
-	// Returns is true if removing a dead node gives the unused part of its share back before Until.
+	// Returns is true if removing a dead node gives the unused part of its share back before Until. That happens only
+	// during an upgrade, while quotas still have shares.
 	Returns bool `json:"returns_on_removal"`
 }
 
@@ -103,6 +118,8 @@ type RemovedNode struct {
 	Node string `json:"node"`
 	// Heir is the node that took over the share. If it is "", the share is redistributed in later windows.
 	Heir string `json:"heir"`
+	// LostAllowances is the number of quotas of which the node held units that it did not return. Those units count as spent.
+	LostAllowances int64 `json:"lost_allowances"`
 }
 
 // ChangeVote is the body of [PromoteMember] and [DemoteMember].

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"sluice/authapi/explain"
 )
 
 // The calls about the counters of rate limits. GetLimits is ExplainLimits with subject, policy and route in the query.
@@ -69,6 +71,8 @@ type PolicyExplained struct {
 	NextPass    *time.Time        `json:"next_pass"`
 	LastRefusal *RefusalExplained `json:"last_refusal"` // the newest that a node remembers
 	Nodes       []NodeExplained   `json:"nodes"`        // by id
+	// Quota is nil for a rate.
+	Quota *explain.Quota `json:"quota,omitempty"`
 }
 
 // Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
@@ -114,6 +118,8 @@ type NodeExplained struct {
 	Known    bool   `json:"known"` // it has counters of the bucket
 
 	// The node may spend and give while used + given − received, and what is in view of charge, stay within share.
+	// Of a quota, Room is what the node has left of its allowance, Used is what it has spent and not yet reported to the log, and
+	// Share is their sum.
 	Share      Units `json:"share"`
 	Used       Units `json:"used"`
 	UsedBefore Units `json:"used_before"`

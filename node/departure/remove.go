@@ -42,6 +42,11 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 		}
 		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
+	if lim := d.limiter(); lim != nil && lim.Quotas() != nil {
+		if h := lim.Quotas().Book().Holder(target.ID); h != nil {
+			answer.LostAllowances = h.Allowances
+		}
+	}
 	err = d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.membership.AskedBy(by)})
 	if err != nil {
 		return adminapi.RemovedNode{}, err

@@ -79,6 +79,8 @@ type Recovery struct {
 	SharesFrom    time.Time         `json:"shares_from"`
 	Backup        string            `json:"backup"` // path of the copy; "" if nothing was done
 	Done          bool              `json:"done"`
+	// Quotas is true if the log keeps the quotas. NoSharesFrom and SharesFrom then concern only rates.
+	Quotas bool `json:"quotas"`
 }
 
 // recoveredStores are the opened parts of a stopped node's directory.
@@ -130,6 +132,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 		return report, err
 	}
 	report = Recovery{Node: s.data.NodeID, Cluster: mark.ClusterID, AppliedIndex: s.fsm.AppliedIndex()}
+	report.Quotas = s.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	if err := s.describe(&report); err != nil {
 		return report, err
 	}

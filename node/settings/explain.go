@@ -5,14 +5,16 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"sluice/authapi/explain"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
 const (
 	// MaxExplained bounds the buckets of one call.
-	MaxExplained = 64
+	MaxExplained = explain.MaxBuckets
 	// maxExplainedPeers bounds what is told of each list of a bucket: cells, peers.
 	maxExplainedPeers  = 256
 	maxExplainRequest  = 16 << 10
@@ -34,6 +36,10 @@ type ExplainedBucket struct {
 	Window    int64 `cbor:"3,keyasint"`
 	Algorithm uint8 `cbor:"4,keyasint"`
 	Burst     int64 `cbor:"5,keyasint,omitempty"`
+	// Quota is set if the limit is a quota. If that is not known, FindQuota makes the node look for the bucket among its quotas.
+	// Older releases ignore both.
+	Quota     limiter.QuotaID `cbor:"6,keyasint,omitzero"`
+	FindQuota bool            `cbor:"7,keyasint,omitempty"`
 }
 
 // ExplainReply has one element for each bucket, nil if the node cannot tell.
@@ -43,6 +49,17 @@ type ExplainReply struct {
 	LastRefused []string `cbor:"71,keyasint,omitempty"`
 	// Refused are the refused requests that were asked for, each as JSON.
 	Refused [][]byte `cbor:"72,keyasint,omitempty"`
+	// Quotas holds the node's view of each bucket that the log keeps as a quota, and otherwise nil. Of such a bucket's element of
+	// Buckets, only the rule, the window and the last refusal mean anything. Older releases omit the list.
+	Quotas []*quota.View `cbor:"73,keyasint,omitempty"`
+}
+
+// Quota returns the node's view of the i-th bucket if that is a quota, and otherwise nil.
+func (r *ExplainReply) Quota(i int) *quota.View {
+	if i < len(r.Quotas) {
+		return r.Quotas[i]
+	}
+	return nil
 }
 
 // Explain returns the state of buckets on this node. If req has a RequestID, it returns the refused requests with that id
@@ -58,12 +75,22 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 	if l == nil {
 		return ExplainReply{}, state.ErrUnavailable
 	}
-	reply := ExplainReply{Buckets: make([]*limiter.Explanation, len(req.Buckets)), LastRefused: make([]string, len(req.Buckets))}
+	n := len(req.Buckets)
+	reply := ExplainReply{Buckets: make([]*limiter.Explanation, n), LastRefused: make([]string, n), Quotas: make([]*quota.View, n)}
 	for i, b := range req.Buckets {
 		if len(b.Bucket) != len(limiter.BucketID{}) {
 			return ExplainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
 		}
 		rule := limiter.Rule{Limit: b.Limit, Window: b.Window, Algorithm: limiter.Algorithm(b.Algorithm), Burst: b.Burst}
+		if q := l.Quotas(); q != nil && b.FindQuota {
+			b.Quota = q.Find(limiter.BucketID(b.Bucket))
+		}
+		if !b.Quota.IsZero() && l.Quotas() != nil {
+			if reply.Quotas[i] = l.ExplainQuota(b.Quota, rule); reply.Quotas[i] == nil {
+				continue
+			}
+			rule = b.Quota.Rule(reply.Quotas[i].Limit)
+		}
 		e, ok := l.Explain(limiter.BucketID(b.Bucket), rule)
 		if !ok {
 			continue
@@ -99,4 +126,12 @@ func (lv *Live) refusedHere(id string) (reply ExplainReply, err error) {
 		reply.Refused = append(reply.Refused, text)
 	}
 	return reply, nil
+}
+
+// Quotas returns the part of the limiter that decides quotas. It returns nil until the limiter is open and the log keeps the quotas.
+func (lv *Live) Quotas() *quota.Node {
+	if l := lv.limits.Limiter(); l != nil {
+		return l.Quotas()
+	}
+	return nil
 }

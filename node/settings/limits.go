@@ -7,6 +7,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
@@ -15,6 +17,7 @@ import (
 type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
 	now     func() time.Time
+	fsm     *raftfsm.FSM // set by New
 }
 
 // NewLimits returns limits without a limiter. now is the node's uncorrected clock.
@@ -113,6 +116,21 @@ var (
 	_ authapi.Spender = (*Limits)(nil)
 	_ policy.Settler  = (*Limits)(nil)
 )
+
+// QuotaRules implements policy.QuotaFinder. If the state cannot be read, it returns what it has found until then.
+func (l *Limits) QuotaRules(like limiter.QuotaID) (rules []limiter.Rule) {
+	const most = 32 // the callers of the check API choose their windows
+	_ = l.fsm.View().EachQuota(quota.SubjectKey(like), nil, func(key, value []byte) (bool, error) {
+		r, err := quota.Decode[quota.Record](value)
+		if err == nil {
+			rules = append(rules, quota.ID(key[1:]).Rule(r.Limit))
+		}
+		return len(rules) < most, err
+	})
+	return rules
+}
+
+var _ policy.QuotaFinder = (*Limits)(nil)
 
 // Refund implements authapi.Limits.
 func (l *Limits) Refund(charges []limiter.Charge) {

@@ -80,7 +80,7 @@ func New(c Config) *Live {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API,
 	}
-	lv.base = c.Node
+	lv.base, c.Limits.fsm = c.Node, c.FSM
 	next := chooseSettings(c.Node, c.FSM.Settings(), nil)
 	lv.now.Store(next)
 	lv.logSettings(next)

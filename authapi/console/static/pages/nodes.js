@@ -112,5 +112,6 @@ export const nodes = component(() => {
       mayOperate() && ['', 5, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
     ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
     troubles(c, data),
+    c.lost_allowances?.map((lost) => note(sentence(lost.detail))),
   ])];
 });

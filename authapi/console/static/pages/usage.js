@@ -58,7 +58,7 @@ export const usage = component((/** @type {{org: string, keyID?: string}} */ { o
     }),
     data && data.quotas.length > 0 && card('Quotas', table('Quotas', data.quotas, [
       ['Policy', 3, (q) => [q.policy, q.route && ` at ${q.route}`]],
-      ['Left', 3, (q) => `${number(q.remaining)} of ${number(q.limit)} units`],
+      ['Left', 3, (q) => `${number(q.remaining)} of ${number(q.limit)} units${q.in_doubt ? `; ${number(q.in_doubt)} more are in doubt` : ''}`],
       ['Resets', 3, (q) => time(q.reset_at)],
     ])),
   ];

@@ -3,7 +3,7 @@
 import { useEffect, useRef, useState } from '../lib/hooks.js';
 import { Failure, admin, api, isOperator } from '../api.js';
 import { change } from '../change.js';
-import { clock, duration, flag, moment, number, period, sentence, shell } from '../format.js';
+import { clock, count, duration, flag, moment, number, period, sentence, shell } from '../format.js';
 import { credentialIn, sha256 } from '../secret.js';
 import { go, here, live, useData } from '../state.js';
 import { button, card, code, component, empty, failure, field, figures, heading, html, link, loaded, note, row, small, submit, table, tag, time, useAction } from '../view.js';
@@ -116,6 +116,19 @@ function sender({ key_id, user_id }, e) {
   return subject && subject !== e.subject.id && small(link(`${key_id ? 'key' : 'user'} …${subject.slice(-6)}`, to('why', { subject })));
 }
 
+/** Says that a quota's last units are on nodes that do not answer. @param {Limit} l */
+function silence({ policy, limit, quota }) {
+  const silent = quota?.doubts.filter((d) => d.cause === 'nodes_silent') ?? [];
+  const units = silent.reduce((sum, d) => sum + d.units, 0);
+  return `Refused because there is no answer from ${silent.map((d) => d.node).join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
+}
+
+/** Says why a limit has nothing left, after its name. @param {Limit} l */
+function exhaustion({ debt, quota }) {
+  if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the answer`;
+  return quota?.in_doubt ? `is used up, but for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
+}
+
 /** @param {Explanation} e @param {(at: number) => string} wait */
 function verdict(e, wait) {
   const { kind, id, name, note: remark } = e.subject;
@@ -126,7 +139,8 @@ function verdict(e, wait) {
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
-    if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” is used up. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
+    if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
+    if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
     return [worst.limit ? `The limit “${worst.policy}” lets nothing pass now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
   }
   const [text, tone] = headline();
@@ -141,8 +155,7 @@ function verdict(e, wait) {
 function limitCard(l, e, wait) {
   const next = passesAt(l, e);
   const { rejected } = e.subject;
-  const widest = Math.max(1, ...l.nodes.map((n) => Math.max(n.share, n.used + n.room)));
-  const part = (/** @type {string} */ name, /** @type {number} */ units) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / widest}%` }} />`;
+  const incomplete = l.quota ? 'units, on the nodes that answer' : 'units, or fewer';
   const reset = () => change({
     title: `Reset “${l.policy}”`, action: 'Reset',
     effect: `The counters go back to zero on every node${l.shared ? ', for all who share this limit' : ''}.`,
@@ -154,18 +167,34 @@ function limitCard(l, e, wait) {
     figures([
       ['Limit', number(l.limit), `units per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units, on all nodes' : 'units, or more'],
-      ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or fewer', next ? 'warn' : undefined],
+      ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : incomplete, next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
         : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : 'if it costs one unit'],
     ]),
-    table(`Shares of ${l.policy}`, l.nodes.toSorted(byName), [
-      ['Node', 2, (n) => n.name],
-      ['Its share', 6, (n) => (n.answered ? html`<div class="bar" role="img" aria-label="${number(n.share)} units">${part('used', n.used)}${part('left', n.room)}</div>` : tag('no answer', 'bad'))],
-      ['Used', 2, (n) => n.answered && html`${number(n.used)} <i class="dot used" />`, 'number'],
-      ['Left', 2, (n) => n.answered && html`${number(n.room)} <i class="dot left" />`, 'number'],
-    ]),
-    small(l.reason ? `Last refusal: ${l.reason}.` : 'A node that has used its share borrows from the others.'),
+    l.quota ? allowances(l, l.quota) : shares(l),
+    small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
   ], small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
   mayOperate() && e.subject.kind !== 'owner' && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
+}
+
+/** What the nodes hold of a quota, and what is in doubt. @param {Limit} l @param {NonNullable<Limit['quota']>} quota */
+const allowances = (l, quota) => [
+  table(`Allowances of ${l.policy}`, l.nodes.toSorted(byName), [
+    ['Node', 2, (n) => n.name],
+    ['Its allowance', 10, (n) => (n.answered ? count(n.room, 'unit') : tag('no answer', 'bad'))],
+  ]),
+  quota.doubts.map((d) => note(`${count(d.units, 'unit')} in doubt: ${d.detail}.`, 'warn')),
+];
+
+/** What the nodes hold of a rate. @param {Limit} l */
+function shares(l) {
+  const widest = Math.max(1, ...l.nodes.map((n) => Math.max(n.share, n.used + n.room)));
+  const part = (/** @type {string} */ name, /** @type {number} */ units) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / widest}%` }} />`;
+  return table(`Shares of ${l.policy}`, l.nodes.toSorted(byName), [
+    ['Node', 2, (n) => n.name],
+    ['Its share', 6, (n) => (n.answered ? html`<div class="bar" role="img" aria-label="${number(n.share)} units">${part('used', n.used)}${part('left', n.room)}</div>` : tag('no answer', 'bad'))],
+    ['Used', 2, (n) => n.answered && html`${number(n.used)} <i class="dot used" />`, 'number'],
+    ['Left', 2, (n) => n.answered && html`${number(n.room)} <i class="dot left" />`, 'number'],
+  ]);
 }

@@ -99,6 +99,7 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 			fmt.Fprintf(w, "%s (%s) has left; %s (%s) has its share in windows that were open\n", shell.OrDash(l.Name), l.Node, shell.OrDash(l.HeirName), l.Heir)
 		}
 	}
+	writeAllowances(w, s)
 	if s.Secrets != nil {
 		writeSealing(w, s.Secrets)
 	}
@@ -117,6 +118,22 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 		fmt.Fprintf(w, "> %s\n", a)
 	}
 	return nil
+}
+
+// writeAllowances says of how many quotas each node holds units, and what was lost lately. It writes nothing if no quota is in use.
+func writeAllowances(w io.Writer, s adminapi.ClusterStatus) {
+	var held []string
+	for _, n := range s.Nodes {
+		if n.Allowances > 0 {
+			held = append(held, fmt.Sprintf("%d on %s", n.Allowances, cmp.Or(n.Name, n.ID)))
+		}
+	}
+	if len(held) > 0 {
+		fmt.Fprintf(w, "allowances of quotas: %s\n", strings.Join(held, ", "))
+	}
+	for _, lost := range s.LostAllowances {
+		fmt.Fprintf(w, "note: %s\n", lost.Detail)
+	}
 }
 
 type clusterAddCommand struct {
@@ -184,11 +201,14 @@ type clusterRemoveCommand struct {
 func (c *clusterRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.RemoveMember, adminapi.RemoveNode{Node: c.Node, Force: c.Force}, 3*time.Minute)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, removed adminapi.RemovedNode) error {
+		text := fmt.Sprintf("%s has left; %s has its share\n", removed.Node, removed.Heir)
 		if removed.Heir == "" {
-			_, err := fmt.Fprintf(w, "%s is removed; its share comes back in windows that begin from now on\n", removed.Node)
-			return err
+			text = removed.Node + " is removed; its share of each rate comes back in windows that begin from now on\n"
 		}
-		_, err := fmt.Fprintf(w, "%s has left; %s has its share\n", removed.Node, removed.Heir)
+		if removed.LostAllowances > 0 {
+			text += fmt.Sprintf("its allowances of quotas (%d) count as spent until their windows end; the rest of each quota stays available\n", removed.LostAllowances)
+		}
+		_, err := io.WriteString(w, text)
 		return err
 	})
 }

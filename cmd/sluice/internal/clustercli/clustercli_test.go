@@ -34,6 +34,15 @@ func TestClusterStatus_TextAndJSON(t *testing.T) {
 	if code != cli.ExitDone || !strings.Contains(stdout, "nod_a  one   leader  yes    3    yes     7         10.0.0.1:7100  1\n") || !strings.Contains(stdout, "nod_b  -     voter   no     -    no      -         -              -\n") {
 		t.Errorf("code %d, %s\n%s", code, stderr, stdout)
 	}
+	if strings.Contains(stdout, "allowances") {
+		t.Errorf("without quotas:\n%s", stdout)
+	}
+	// A loss is told, but nothing is wrong.
+	status.Nodes[0].Allowances, status.Nodes[1].Allowances, status.LostAllowances = 12, 3, []adminapi.LostAllowances{{Detail: "one lost its counts"}}
+	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address)
+	if code != cli.ExitDone || !strings.HasSuffix(stdout, "\nallowances of quotas: 12 on one, 3 on nod_b\nnote: one lost its counts\n") {
+		t.Errorf("code %d, %s\n%s", code, stderr, stdout)
+	}
 	status.Nodes[1].Problems = []string{"does not answer"}
 	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address, "--output", "json")
 	var got adminapi.ClusterStatus
@@ -87,7 +96,7 @@ func TestCluster_RemoveTransferAdd(t *testing.T) {
 			w.WriteHeader(http.StatusNotFound)
 			fmt.Fprint(w, `{"status":404,"code":"not_found","detail":"no member"}`)
 		case in.Force:
-			fmt.Fprintf(w, `{"node":%q,"heir":""}`, in.Node)
+			fmt.Fprintf(w, `{"node":%q,"heir":"","lost_allowances":4}`, in.Node)
 		default:
 			fmt.Fprintf(w, `{"node":%q,"heir":"nod_b"}`, in.Node)
 		}
@@ -99,7 +108,7 @@ func TestCluster_RemoveTransferAdd(t *testing.T) {
 		stderr string
 	}{
 		{[]string{"remove", "nod_a"}, cli.ExitDone, "nod_a has left; nod_b has its share\n", ""},
-		{[]string{"remove", "nod_a", "--force"}, cli.ExitDone, "nod_a is removed; its share comes back", ""},
+		{[]string{"remove", "nod_a", "--force"}, cli.ExitDone, "nod_a is removed; its share of each rate comes back in windows that begin from now on\nits allowances of quotas (4) count as spent", ""},
 		{[]string{"remove", "nod_a", "--output", "json"}, cli.ExitDone, `"heir": "nod_b"`, ""},
 		{[]string{"remove", "node9"}, cli.ExitFailed, "", "not_found: no member"},
 		{[]string{"remove"}, cli.ExitUsage, "", "expected"},

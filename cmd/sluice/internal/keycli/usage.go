@@ -92,7 +92,11 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 				return err
 			}
 			fmt.Fprintln(w)
-			return writeColumns(w, all.Quotas, []string{"policy", "route", "limit", "remaining", "reset_at"})
+			columns := []string{"policy", "route", "limit", "remaining", "reset_at"}
+			if slices.ContainsFunc(all.Quotas, func(q map[string]json.RawMessage) bool { return q["in_doubt"] != nil }) {
+				columns = append(columns, "in_doubt")
+			}
+			return writeColumns(w, all.Quotas, columns)
 		})
 	})
 }

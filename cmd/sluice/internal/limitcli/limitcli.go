@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/explain"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -21,7 +22,7 @@ import (
 
 // LimitsCommand is `sluice limits`.
 type LimitsCommand struct {
-	Explain limitsExplainCommand `cmd:"" help:"Show who holds which share of a limit, what each node spent, why the last request was refused, and when the next one passes."`
+	Explain limitsExplainCommand `cmd:"" help:"Show what is spent of a limit, what each node holds, what is in doubt, why the last request was refused, and when the next one passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
 }
 
@@ -150,6 +151,9 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		fmt.Fprintln(w, "no node could tell anything")
 	} else {
 		fmt.Fprintf(w, "window %s to %s: %v used, %d left", clockText(p.WindowBegin, p.WindowSeconds), clockText(p.WindowEnd, p.WindowSeconds), p.Used, p.Remaining)
+		if p.Quota != nil && p.Quota.InDoubt > 0 {
+			fmt.Fprintf(w, ", %d in doubt", p.Quota.InDoubt)
+		}
 		if p.Debt > 0 {
 			fmt.Fprintf(w, ", a debt of %d", p.Debt)
 		}
@@ -165,6 +169,8 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			fmt.Fprintln(w, "no request passes: the credential is not accepted")
 		case p.Limit == 0:
 			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
+		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
+			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
 		default:
 			fmt.Fprintln(w, nextText(p.NextPass, now))
 		}
@@ -177,22 +183,48 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		}
 		fmt.Fprintln(w)
 	}
-	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(table, "NODE\tNAME\tSHARE\tSPENT\tGIVEN\tRECEIVED\tCHARGE\tROOM")
-	for _, n := range p.Nodes {
-		if !n.Answered {
-			fmt.Fprintf(table, "%s\t%s\t?\t?\t?\t?\t?\t?\n", n.Node, shell.OrDash(n.Name))
-			continue
-		}
-		fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%v\t%v\t%v\t%v\n", n.Node, shell.OrDash(n.Name), n.Share, n.Used, n.Given, n.Received, n.Charge, n.Room)
+	writeTable := writeShares
+	if p.Quota != nil {
+		writeTable = writeAllowances
 	}
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	writeTable(table, p.Nodes)
 	if err := table.Flush(); err != nil {
 		return err
 	}
 	for _, n := range p.Nodes {
 		writeNodeNotes(w, &n, label)
 	}
+	if p.Quota != nil {
+		for _, d := range p.Quota.Doubts {
+			fmt.Fprintf(w, "! %d in doubt: %s (%s)\n", d.Units, d.Detail, d.Cause)
+		}
+	}
 	return nil
+}
+
+// writeAllowances writes the table of a quota.
+func writeAllowances(table io.Writer, nodes []adminapi.NodeExplained) {
+	fmt.Fprintln(table, "NODE\tNAME\tALLOWANCE\tUNREPORTED")
+	for _, n := range nodes {
+		if !n.Answered {
+			fmt.Fprintf(table, "%s\t%s\t?\t?\n", n.Node, shell.OrDash(n.Name))
+			continue
+		}
+		fmt.Fprintf(table, "%s\t%s\t%v\t%v\n", n.Node, shell.OrDash(n.Name), n.Room, n.Used)
+	}
+}
+
+// writeShares writes the table of a rate.
+func writeShares(table io.Writer, nodes []adminapi.NodeExplained) {
+	fmt.Fprintln(table, "NODE\tNAME\tSHARE\tSPENT\tGIVEN\tRECEIVED\tCHARGE\tROOM")
+	for _, n := range nodes {
+		if !n.Answered {
+			fmt.Fprintf(table, "%s\t%s\t?\t?\t?\t?\t?\t?\n", n.Node, shell.OrDash(n.Name))
+			continue
+		}
+		fmt.Fprintf(table, "%s\t%s\t%v\t%v\t%v\t%v\t%v\t%v\n", n.Node, shell.OrDash(n.Name), n.Share, n.Used, n.Given, n.Received, n.Charge, n.Room)
+	}
 }
 
 // nodeLabels calls nodes by their names where these are told apart by them, or else by their ids.

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/explain"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
@@ -85,6 +86,41 @@ also counted together with something else: by-both
 	var back adminapi.LimitsExplained
 	if err := json.Unmarshal([]byte(stdout), &back); err != nil || code != cli.ExitDone || back.Policies[0].Used != 9500 {
 		t.Errorf("code %d, %v\n%s", code, err, stdout)
+	}
+}
+
+func TestLimitsExplain_Quota(t *testing.T) {
+	t.Parallel()
+	begin := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	for rejected, next := range map[bool]string{
+		false: "no request passes now: nodes that do not answer hold the last units",
+		true:  "no request passes: the credential is not accepted",
+	} {
+		answer := adminapi.LimitsExplained{At: begin, Subject: adminapi.LimitsSubject{Kind: "api_key", ID: "key_1", Rejected: rejected}, Policies: []adminapi.PolicyExplained{{
+			Policy: "month", Bucket: "0a", Limit: 300, WindowSeconds: 31 * 86_400, Calendar: "month", WindowBegin: begin, WindowEnd: begin.AddDate(0, 1, 0), Used: 297_000,
+			Nodes: []adminapi.NodeExplained{{Node: "nod_a", Name: "one", Answered: true, Used: 2000, Share: 2000}, {Node: "nod_b", Name: "two", Error: "connection refused"}},
+			Quota: &explain.Quota{InDoubt: 3, Refusing: explain.Silent, Doubts: []explain.Doubt{{Node: "two", Units: 3, Cause: explain.Silent, Detail: "two does not answer"}}},
+		}}}
+		address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) {
+			if err := json.NewEncoder(w).Encode(answer); err != nil {
+				t.Error(err)
+			}
+		})
+		want := `api_key key_1
+
+policy month: 300 a month
+bucket 0a
+window 2030-01-01 00:00:00 to 2030-02-01 00:00:00: 297 used, 0 left, 3 in doubt, as far as those know that answered
+` + next + `
+NODE   NAME  ALLOWANCE  UNREPORTED
+nod_a  one   0          2
+nod_b  two   ?          ?
+! two does not answer: connection refused
+! 3 in doubt: two does not answer (nodes_silent)
+`
+		if stdout, stderr, code := clitest.Run(t, nil, "limits", "explain", "key_1", "--admin", address); code != cli.ExitDone || stdout != want {
+			t.Errorf("code %d, %s\n got:\n%s\nwant:\n%s", code, stderr, stdout, want)
+		}
 	}
 }
 

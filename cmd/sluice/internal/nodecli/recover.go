@@ -60,6 +60,10 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 		}
 		fmt.Fprintf(w, "  %s  %s  %s  %s\n", m.ID, role, m.Address, fate)
 	}
+	if r.Quotas {
+		fmt.Fprintln(w, "quotas go on from this node's log. The lost nodes' allowances count as spent: by default at most 1 % of a quota for each node")
+		fmt.Fprintln(w, "what follows about windows concerns only rates, such as limits of up to an hour, and days by address")
+	}
 	fmt.Fprintf(w, "windows that began before %s may have been spent in by the lost nodes: their shares stand idle until those end\n", r.SharesFrom.Format(time.RFC3339))
 	if len(r.Lost) > 0 && r.NoSharesFrom.Before(r.SharesFrom) {
 		fmt.Fprintf(w, "! windows that began since %s have no share on this node. Their clients get 429 for up to one window: until %s with a minute, %s with a day\n",

@@ -41,7 +41,8 @@ func TestCluster_Recover(t *testing.T) {
 	if _, stderr := run(cli.ExitUsage, "--dead-since", "yesterday"); !strings.Contains(stderr, "--dead-since: want a time") {
 		t.Errorf("a time that is none: %s", stderr)
 	}
-	if stdout, _ := run(cli.ExitDone); !strings.Contains(stdout, "node "+id) || !strings.Contains(stdout, "repeat the command with --yes") {
+	if stdout, _ := run(cli.ExitDone); !strings.Contains(stdout, "node "+id) || !strings.Contains(stdout, "repeat the command with --yes") ||
+		!strings.Contains(stdout, "quotas go on from this node's log") {
 		t.Errorf("what would be done: %s", stdout)
 	}
 	stdout, _ := run(cli.ExitDone, "--yes", "--output", "json")

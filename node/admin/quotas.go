@@ -1,0 +1,103 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"time"
+
+	"sluice/authapi/explain"
+	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/node/adminapi"
+)
+
+// quotaRefusalTexts replaces refusalTexts for quotas, which have no shares.
+var quotaRefusalTexts = map[limiter.Reason]string{
+	limiter.ReasonUsedUp: "the quota had less left than the request costs",
+	limiter.ReasonSilent: "other nodes held the last units, and did not return them in time",
+	limiter.ReasonQueue:  "the organization or policy began to use too many new quotas within a short time",
+	limiter.ReasonRoom:   "there was no room for another quota of this organization or policy",
+	limiter.ReasonDraw:   "the node needed more units, and the cluster's log did not answer in time",
+}
+
+// lossTexts completes a sentence that begins with a node's name, for each cause of a loss.
+var lossTexts = map[string]string{
+	quota.CauseFile:     "lost its counts, as in a power cut",
+	quota.CauseRemoved:  "was removed before it had reported its counts",
+	quota.CauseRestored: "had not reported its counts for the backup that was restored",
+}
+
+// causeUnknown is the cause of a loss that the log no longer remembers.
+const causeUnknown = "unknown"
+
+// lossText says in one sentence, without a full stop, what has happened to a lost holder.
+func lossText(h quota.LostHolder, names map[string]string) string {
+	if h.Node == "" {
+		return "a node was lost"
+	}
+	return fmt.Sprintf("at %s, %s %s", unixMillis(h.At).Format(time.RFC3339), cmp.Or(names[h.Node], h.Node), cmp.Or(lossTexts[h.Cause], "was lost"))
+}
+
+// explainQuota puts the sum of all nodes' views into p, which already lists the nodes.
+func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string]string) {
+	p.Used, p.Remaining, p.Debt = wholeUnits(sum.Used), sum.Remaining, sum.Debt
+	if sum.Next != 0 {
+		p.NextPass = unixMillis(sum.Next)
+	}
+	p.Quota = &explain.Quota{Doubts: []explain.Doubt{}}
+	if sum.Reason != 0 {
+		p.Quota.Refusing = sum.Reason.String()
+	}
+	for i := range p.Nodes {
+		n := &p.Nodes[i]
+		h := sum.Holdings[n.Node]
+		n.Known, n.Room, n.Used, n.Share = h != quota.Holding{}, wholeUnits(h.Left), wholeUnits(h.Unreported), wholeUnits(h.Left+h.Unreported)
+		p.Quota.Held = min(p.Quota.Held+h.Left, p.Remaining) // after the limit was lowered, the nodes may hold more
+	}
+	for _, d := range sum.Doubts {
+		doubt := explain.Doubt{Node: cmp.Or(names[d.Node], d.Node), Units: d.Units, Cause: cmp.Or(d.Cause, causeUnknown)}
+		if d.Cause == quota.CauseSilent {
+			doubt.Detail = cmp.Or(doubt.Node, "a node") + " does not answer. What it has not spent returns when it is back"
+		} else {
+			doubt.Detail = lossText(d.LostHolder, names) + ". Its allowance counts as spent in this window"
+		}
+		p.Quota.InDoubt, p.Quota.Doubts = p.Quota.InDoubt+d.Units, append(p.Quota.Doubts, doubt)
+	}
+}
+
+// wholeUnits converts a quota's count. Charges after the answer can make it too large for thousandths.
+func wholeUnits(n int64) adminapi.Units { return adminapi.Units(min(n, math.MaxInt64/1000) * 1000) }
+
+// lossShown is for how long the status lists a loss. The explanation of each quota shows it until the window ends.
+const lossShown = 24 * time.Hour
+
+// addAllowances tells s, which already lists the nodes, who holds allowances and who has lost some. q may be nil.
+func addAllowances(s *adminapi.ClusterStatus, q *quota.Node, names map[string]string, now time.Time) {
+	s.LostAllowances = []adminapi.LostAllowances{}
+	if q == nil {
+		return
+	}
+	book := q.Book()
+	for i := range s.Nodes {
+		if h := book.Holder(s.Nodes[i].ID); h != nil {
+			s.Nodes[i].Allowances = h.Allowances
+		}
+	}
+	for _, h := range book.LostSince(new(quota.Book)) {
+		if at := *unixMillis(h.At); now.Sub(at) < lossShown {
+			s.LostAllowances = append(s.LostAllowances, adminapi.LostAllowances{
+				Node: h.Node, Name: names[h.Node], At: at, Cause: h.Cause, Quotas: h.Allowances,
+				Detail: fmt.Sprintf("%s. Its allowances of %s count as spent until the windows end: at most %.3g %% of each quota",
+					lossText(h, names), quotasText(h.Allowances), 100*q.Allowance),
+			})
+		}
+	}
+}
+
+func quotasText(n int64) string {
+	if n == 1 {
+		return "1 quota"
+	}
+	return fmt.Sprintf("%d quotas", n)
+}
