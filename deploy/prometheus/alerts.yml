@@ -687,6 +687,17 @@ groups:
           action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
           runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
 
+      # Requests go on, and the node is ready, so nothing else shows the loss. The alert ends after an hour.
+      - alert: SluiceAllowancesLost
+        expr: time() - max by (job) (sluice_quota_last_loss_timestamp_seconds > 0) < 3600
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A node has lost its allowances of quotas"
+          description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
+          action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#allowances-are-lost"
+
       # Requests go on, so nothing else shows that invoices will be too low.
       - alert: SluiceUsageLost
         expr: increase(sluice_usage_lost_total[15m]) > 0

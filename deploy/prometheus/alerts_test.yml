@@ -900,3 +900,24 @@ tests:
         exp_samples:
           - labels: '{instance="failing"}'
             value: 1
+  - name: lost allowances ring for an hour
+    interval: 1m
+    input_series:
+      - series: 'sluice_quota_last_loss_timestamp_seconds{job="sluice",instance="a"}'
+        values: '0x9 600x80'
+      - series: 'sluice_quota_last_loss_timestamp_seconds{job="sluice",instance="b"}'
+        values: '0x9 600x80'
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: SluiceAllowancesLost
+      - eval_time: 30m
+        alertname: SluiceAllowancesLost
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "A node has lost its allowances of quotas"
+              description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
+              action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#allowances-are-lost"
+      - eval_time: 75m
+        alertname: SluiceAllowancesLost

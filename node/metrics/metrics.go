@@ -24,6 +24,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/meter"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 	"sluice/node/admin"
 	"sluice/node/backup"
 	"sluice/node/clustertime"
@@ -86,6 +87,8 @@ type scrape struct {
 	limit  *limiter.Limiter // nil before it is open; then stats and peers are zero
 	stats  limiter.Stats
 	peers  []limiter.PeerStats
+	quotas quota.Stats // zero until the log keeps the quotas
+	book   quota.Book  // likewise
 
 	cache     authapi.CacheCount
 	passwords authapi.PasswordCount
@@ -111,6 +114,11 @@ func (src *Sources) scrape() *scrape {
 	}
 	if s.limit != nil {
 		s.stats, s.peers = s.limit.Stats(), s.limit.Peers()
+	}
+	if q := src.Settings.Quotas(); q != nil {
+		s.quotas, s.book = q.Stats(), *q.Book()
+	} else {
+		s.quotas = new(quota.Node).Stats() // it lists every reason, so no sample appears later
 	}
 	return s
 }
@@ -158,7 +166,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

@@ -30,7 +30,7 @@ func metricsList(t *testing.T, e nodetest.Metrics) string {
 		{title: "Health and configuration", subjects: "build ready check degraded config settings"},
 		{title: "Requests", subjects: "http grpc admin gateway"},
 		{title: "Credentials", subjects: "credential issuer password"},
-		{title: "Limits", subjects: "limit roster horizon clock usage"},
+		{title: "Limits", subjects: "limit quota roster horizon clock usage"},
 		{title: "Consensus", subjects: "raft cluster proposal proposals"},
 		{title: "Between nodes", subjects: "gossip peer"},
 		{title: "Storage", subjects: "state storage backup secrets"},

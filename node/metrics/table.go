@@ -68,7 +68,7 @@ var metrics = []metric{
 	{"sluice_roster_index", kindGauge, "Log index of the newest roster; 0 for none.", one(func(s *scrape) float64 { return float64(s.roster().Index) })},
 	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares in the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
 	{"sluice_roster_member", kindGauge, "Whether this node is in the newest roster.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
-	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured limit that belongs to nodes which are gone. At 1, that limit refuses every request.", one(func(s *scrape) (most float64) {
+	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured rate that belongs to nodes which are gone. At 1, that rate refuses every request.", one(func(s *scrape) (most float64) {
 		for _, idle := range s.Settings.IdleShares(s.Clock()) {
 			most = max(most, float64(idle.Percent)/100)
 		}

@@ -1,0 +1,39 @@
+package metrics
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"sluice/limiter/quota"
+)
+
+var quotaMetrics = []metric{
+	{"sluice_quota_entries", kindGauge, "Quotas in this node's memory. limits.max_allowances bounds them.",
+		one(func(s *scrape) float64 { return float64(s.quotas.Quotas) })},
+	{"sluice_quota_allowances", kindGauge, "Quotas of which this node holds units. If the node is lost, those units are in doubt.", one(func(s *scrape) float64 {
+		if h := s.book.Holder(s.Self); h != nil {
+			return float64(h.Allowances)
+		}
+		return 0
+	})},
+	{"sluice_quota_waits_total", kindCounter, "Charges that waited for the log, because this node's allowance was too small.",
+		one(func(s *scrape) float64 { return float64(s.quotas.Waits) })},
+	{"sluice_quota_syncs_total", kindCounter, "Log entries with which this node has drawn, reported or returned units of quotas.",
+		one(func(s *scrape) float64 { return float64(s.quotas.Syncs) })},
+	{"sluice_quota_items_total", kindCounter, "Changes of quotas in this node's log entries. Each costs every node a read and a write.",
+		one(func(s *scrape) float64 { return float64(s.quotas.Items) })},
+	{"sluice_quota_commit_seconds", kindGauge, "How long this node's draws from quotas take, as a moving average.",
+		one(func(s *scrape) float64 { return s.quotas.Commit.Seconds() })},
+	{"sluice_quota_refusals_total", kindCounter, "Charges that a quota did not admit. The reasons are those of sluice limits explain.", func(s *scrape, out *samples) {
+		for _, reason := range slices.Sorted(maps.Keys(s.quotas.Refusals)) {
+			out.add("", fmt.Sprintf("reason=%q", reason), float64(s.quotas.Refusals[reason]))
+		}
+	}},
+	{"sluice_quota_last_loss_timestamp_seconds", kindGauge, "When any node last lost allowances, as in a power cut, in Unix time; 0 for never.", one(func(s *scrape) float64 {
+		if lost := s.book.LostSince(new(quota.Book)); len(lost) > 0 {
+			return float64(lost[0].At / 1000)
+		}
+		return 0
+	})},
+}
