@@ -32,9 +32,9 @@ type entry struct {
 	refunds, late []Units
 
 	// The last item.
-	sent     bool  // the item is under way
-	closing  bool  // the item under way has Close set
-	reported int64 // its Spent − Refunded
+	sent     bool                            // the item is under way
+	closing  bool                            // the item under way has Close set
+	reported struct{ spent, refunded int64 } // its totals
 	sentAt   int64
 	target   int64 // the size of the allowance that it aimed at
 	recent   int64 // the spending of about ten seconds
@@ -86,6 +86,11 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 		}
 		e.refunds = nil
 	}
+	if old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.lacks(ChargeNotAcrossReset) {
+		carry := e.carry
+		e.setCarry(0)
+		e.addLate(gridOf(e.id).At(book.Time), carry)
+	}
 	if mine.ID != e.mine.ID {
 		n.replaceAllowance(e, mine)
 	}
@@ -104,8 +109,10 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 
 // replaceAllowance makes the node count for another allowance, or for none. After a start, it continues the file's totals.
 func (n *Node) replaceAllowance(e *entry, a Allowance) {
-	e.addLate(e.mine.Part, e.spent-e.refunded-e.reported)
-	e.ceiling, e.untilMillis, e.spent, e.refunded, e.reported = 0, 0, a.Spent, a.Refunded, a.Spent-a.Refunded
+	e.addLate(e.mine.Part, e.spent-e.reported.spent)
+	e.addLate(e.slot.get(wordRefundPart), e.reported.refunded-e.refunded)
+	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
+	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
 	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.lacks(FileNamesAllowance)) {
 		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
 	}
@@ -119,9 +126,10 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 	return e.mine.ID != 0 && e.mine.Part >= e.record.Part && max(n.book.Load().Time, nowMillis) < e.untilMillis
 }
 
-// takesCharges reports whether a charge after the answer can go to the allowance. The rest of an ended part must not pay for it.
+// takesCharges reports whether a charge after the answer can go to the allowance. An ended part must not pay for it:
+// neither with the rest of the allowance, nor with units that an item under way still brings.
 func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
-	return e.mine.ID != 0 && (!e.closing || n.Off.lacks(CarryWhileClosing)) && (n.current(e, t.Millis) || e.spent >= e.mine.Spent+e.mine.Out)
+	return e.mine.ID != 0 && (!e.closing || n.Off.lacks(CarryWhileClosing)) && (n.current(e, t.Millis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
 }
 
 // spend raises the allowance's total.

@@ -83,14 +83,18 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 	if it.Need = max(wanted-kept, 0); wanted > 0 || refill {
 		it.Spare = size - max(kept-wanted, 0)
 	}
+	if t.Mono < e.tightUntil && n.Off.lacks(NoSpareWhenShort) {
+		it.Spare = int64(float64(limit) * n.Allowance)
+	}
 
 	refunds := e.refunded - e.mine.Refunded
 	surplus := e.room() > kept
 	switch {
 	case ask, refill,
-		t.Mono < e.tightUntil && (surplus || e.dirty()),       // another node waits
-		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0,      // other nodes must learn of an overage
-		len(e.refunds) > 0 || refunds > 0 && 8*refunds > free: // and of a refund that decides whether requests pass
+		t.Mono < e.tightUntil && (surplus || e.dirty()),  // another node waits
+		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of an overage
+		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
+		len(e.refunds)+len(e.late) > 0:                   // these are not in the file, and may need several items
 		return it, urgent, size, ask
 	case surplus, e.dirty(), it.Close && e.mine.ID != 0:
 		return it, routine, size, ask
@@ -151,8 +155,8 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 	if e.refunded > e.mine.Refunded {
 		it.RefundPart = e.slot.get(wordRefundPart)
 	}
-	if rise := e.unreported() - e.carry; rise != 0 && hasPeriods(e.id) {
-		it.Rise = Units{e.mine.Part, rise}
+	if rise := e.spent - e.mine.Spent; e.dirty() && hasPeriods(e.id) {
+		it.Rise, it.RefundRise = Units{e.mine.Part, rise}, e.refunded-e.mine.Refunded
 	}
 	if len(e.late) > 0 {
 		it.Late, e.late = e.late[0], e.late[1:]
@@ -160,7 +164,8 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 	if !n.Off.lacks(LowerFirst) {
 		e.ceiling = min(e.ceiling, e.spent+it.Keep)
 	}
-	e.sent, e.sentAt, e.closing, e.reported, e.target, e.low = true, t.Mono, it.Close, e.spent-e.refunded, size, false
+	e.sent, e.sentAt, e.closing, e.target, e.low = true, t.Mono, it.Close, size, false
+	e.reported.spent, e.reported.refunded = e.spent, e.refunded
 	for _, r := range e.waiters {
 		r.asked, r.askedAt = asks && r.Charge.Rule.Limit == it.Limit, t.Mono
 	}

@@ -15,9 +15,6 @@ const (
 	recallCommits = 12
 	// maxWaiters requests can wait for one quota.
 	maxWaiters = 4096
-	// isolated is the Ticket.Since of a request that passed without an allowance. No Record.Since is that low, because the Book's
-	// counter begins with the ID of a holder.
-	isolated = 1
 )
 
 // Request is one charge of a request while it is being decided. It can be reused afterwards.
@@ -76,12 +73,16 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		clock = 0
 	}
 	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.lacks(LoadChecked)) {
-		end := e.untilMillis
+		first, end := e.mine.Part, e.untilMillis
 		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
 			g := gridOf(e.id)
-			end = g.End(g.Last(e.mine.Part))
+			first, end = g.First(e.mine.Part), g.End(g.Last(e.mine.Part))
 		}
-		e.hold(r, e.record.Since, e.mine.Part, limit-e.used-e.unreported(), end)
+		remaining := limit - e.used - e.unreported()
+		if e.refunded > e.mine.Refunded && e.slot.get(wordRefundPart) < first { // that refund goes to an earlier window
+			remaining -= e.refunded - e.mine.Refunded
+		}
+		e.hold(r, e.mine.Part, remaining, end)
 		return true
 	}
 	// A node that is not ready may have an old record. So may a node whose record is from the future: an item moves it back.
@@ -95,7 +96,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	case w.used()+r.Total > limit:
 		r.Verdict = usedUp(t, &w, &r.Charge, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
-	case w.load()+cost > limit && t.Mono < e.refusedUntil:
+	case w.load()+cost > limit && t.Mono < e.refusedUntil && (r.answered || !n.Off.lacks(RepeatRefusal)):
 		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
 	default:
 		return false
@@ -104,11 +105,11 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 }
 
 // hold admits a request in a part. remaining is what was left before it, and endMillis is when the whole limit is free again.
-func (e *entry) hold(r *Request, since uint64, part, remaining, endMillis int64) {
+func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	e.held += r.Charge.Cost
 	r.entry, r.Verdict = e, rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
 	rule.SetReset(&r.Verdict, endMillis)
-	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: since}
+	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: e.record.Since}
 }
 
 // usedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
@@ -150,7 +151,8 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
 	if e.carry+e.held+r.Charge.Cost > free/int64(max(len(n.book.Load().Holders), 1)) {
 		return false
 	}
-	e.hold(r, isolated, w.part, limit-w.used(), g.End(g.Last(w.part)))
+	e.hold(r, w.part, limit-w.used(), g.End(g.Last(w.part)))
+	rule.TicketOf(&r.Charge).Isolated = true
 	return true
 }
 
@@ -162,7 +164,7 @@ func (n *Node) patience() int64 {
 // serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
-		drawn := applied && r.asked
+		drawn := applied && (r.asked || n.Off.lacks(ItemAfterRequest))
 		// If the item took long, the log was stuck and other nodes could not return anything. The request's wait then begins again.
 		if drawn && (!r.answered || t.Mono-r.askedAt > n.patience()) {
 			r.answered, r.answeredAt, r.lastTry = true, t.Mono, false
@@ -242,11 +244,12 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	if e == nil || ticket.Charged == 0 || sh.closed {
 		return false
 	}
+	n.refresh(t, e) // after Reload, the record may have been reset
 	e.held -= r.Charge.Cost
 	switch {
 	case cost == 0:
 		*ticket = rule.Ticket{}
-	case ticket.Since == isolated:
+	case ticket.Isolated:
 		e.setCarry(e.carry + cost)
 	case ticket.Since != e.record.Since || e.mine.ID == 0:
 		e.addLate(ticket.Charged-1, cost)
@@ -283,14 +286,14 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	}
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
 	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
-	renewed := ticket.Since > isolated && ticket.Since != e.record.Since
+	renewed := ticket.Charged != 0 && ticket.Since != e.record.Since && (!ticket.Isolated || e.record.Reset)
 	switch {
-	case renewed && (more > 0 && e.record.Reset || more < 0 && !n.Off.lacks(RefundNotAcrossReset)):
+	case renewed && (more > 0 && e.record.Reset && !n.Off.lacks(ChargeNotAcrossReset) || more < 0 && !n.Off.lacks(RefundNotAcrossReset)):
 		e.addLate(ticket.Charged-1, more)
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
-	case more > 0 || ticket.Since == isolated && e.carry+more >= 0:
+	case more > 0 || ticket.Isolated && e.carry+more >= 0:
 		e.setCarry(e.carry + more)
 	default:
 		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)

@@ -47,10 +47,11 @@ type Item struct {
 	// Close deletes the allowance, if it is empty.
 	Close bool `cbor:"12,keyasint,omitempty"`
 
-	// A reset deletes the allowances, but what nodes served from them still counts in the calendar period. Rise is what this item
-	// reports, in case its allowance is gone. Late was served from an allowance that the node knows to be gone.
-	Rise Units `cbor:"13,keyasint,omitempty"`
-	Late Units `cbor:"14,keyasint,omitempty"`
+	// A reset deletes the allowances, but what nodes served from them still counts in the calendar period. Rise and RefundRise are
+	// what this item reports, in case its allowance is gone. Late was served from an allowance that the node knows to be gone.
+	Rise       Units `cbor:"13,keyasint,omitempty"`
+	Late       Units `cbor:"14,keyasint,omitempty"`
+	RefundRise int64 `cbor:"15,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the end of that part. The proposer computes them, because the replicas' tables of
@@ -175,17 +176,23 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		a = r.allowanceOf(holder)
 	}
 	before := a.Out
-	if a.ID != 0 && (a.ID == it.Allowance || s.off.lacks(ItemNamesAllowance)) {
+	if a.ID != 0 && a.ID == it.Allowance {
 		s.report(r, &t, a, it)
 	} else {
 		t.allow(a.Part, -a.Out)
 		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.part}
 		s.serve(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
+		s.serve(id, r, it.RefundPart, Period{Served: -it.RefundRise})
+		if s.off.lacks(ItemNamesAllowance) {
+			s.report(r, &t, a, it)
+		}
 	}
 	s.serve(id, r, it.Late.Part, Period{Served: it.Late.Units})
 
 	t.allow(a.Part, -a.Out)
-	a.Out = min(a.Out, it.Keep)
+	if a.Out > it.Keep || s.off.lacks(KeepWithinOut) {
+		a.Out = it.Keep
+	}
 	if it.Keep == 0 || s.off.lacks(OnlyEmptyMoves) {
 		a.Part = t.part
 	}
@@ -224,14 +231,17 @@ func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
 //
 // If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance of such a part.
 func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tally {
-	t := r.tally(id, s.book, s.off)
+	t, misplaced := r.tally(id, s.book, s.off), int64(0)
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		lost := s.book.isLost(a.Holder)
 		if lost && a.Out > 0 {
 			r.Losses = append(r.Losses[max(len(r.Losses)+1-maxLost, 0):], Loss{a.Holder, a.Part, a.Out})
 			s.serve(id, r, a.Part, Period{InDoubt: a.Out})
-			if s.off.lacks(LostIsSpent) {
+			if s.off.lacks(LostIsSpent | LostInItsPart) {
 				t.book(a.Part, -a.Out)
+			}
+			if s.off.lacks(LostInItsPart) {
+				misplaced += a.Out
 			}
 		}
 		return lost
@@ -254,6 +264,7 @@ func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tall
 		t.roll(part, limit)
 		r.At, r.Part = now, t.part
 	}
+	t.book(t.part, misplaced)
 	r.Limit = limit
 	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inView(l.Part) })
 	return t
@@ -275,7 +286,10 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 	switch {
 	case p == Period{} || !hasPeriods(id):
 	case part == r.Part:
-		r.Period.add(p)
+		rest := r.Period.Served + p.Served
+		if r.Period.add(p); rest < 0 { // the advance of this refund has moved to the period's key, with a deleted record
+			s.addToPeriod(id, part, Period{Served: rest})
+		}
 	default:
 		s.addToPeriod(id, part, p)
 	}

@@ -12,6 +12,10 @@ const (
 	NewFileLoses
 	// LostIsSpent: a lost allowance counts as spent.
 	LostIsSpent
+	// LostInItsPart: it counts in its own part, and not in the present one.
+	LostInItsPart
+	// KeepWithinOut: Keep counts only up to what is left of the allowance.
+	KeepWithinOut
 	// ItemNamesAllowance: an item's totals count only for the allowance that it names.
 	ItemNamesAllowance
 	// HorizonCaps: the log's time does not pass the horizon.
@@ -41,6 +45,8 @@ const (
 	// RestoreLosesSilent: a restore counts the allowances of nodes that did not report for the backup as spent.
 	RestoreLosesSilent
 
+	// OneSyncAtATime: a node sends no other Sync until it has applied the last one.
+	OneSyncAtATime
 	// LowerFirst: a node lowers its ceiling before it sends a smaller Keep.
 	LowerFirst
 	// RaiseAfterSync: a node does not raise its ceiling while its item is under way.
@@ -55,6 +61,12 @@ const (
 	FirstSyncEmpty
 	// ReturnWhenShort: a node that sees a new Short returns what it does not use.
 	ReturnWhenShort
+	// NoSpareWhenShort: for a second, it then draws no more than its requests need.
+	NoSpareWhenShort
+	// ItemAfterRequest: only an item that was built after a request came answers the request.
+	ItemAfterRequest
+	// RepeatRefusal: for a second after a refusal for units that other nodes hold, a node does not ask the log again.
+	RepeatRefusal
 	// EndsByOwnClock: a node stops using an allowance when its part ends by the node's clock.
 	EndsByOwnClock
 	// LogDecides: for the requests that waited for a draw, only the log's time counts.
@@ -69,8 +81,13 @@ const (
 	RefillNeedsFree
 	// RefundNotAcrossReset: the refund of an advance from before a reset does not count after it.
 	RefundNotAcrossReset
+	// ChargeNotAcrossReset: neither does a charge that waits for an allowance, or one for such an advance.
+	ChargeNotAcrossReset
 	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
 	CarryWhileClosing
+
+	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
+	endOfSafeguards
 
 	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
 	SharesInDoubt

@@ -35,7 +35,7 @@ type syncer struct {
 func (n *Node) Next(t rule.Instant) *Sync {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	if n.pending {
+	if n.pending && (n.number == 1 || !n.Off.lacks(OneSyncAtATime)) {
 		return nil
 	}
 	s := &Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
@@ -114,10 +114,10 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 			sh.cursor = len(sh.all) - 1
 		}
 		switch e := sh.all[sh.cursor]; {
-		case e.epoch != n.epoch.Load():
+		case e.epoch != n.epoch.Load(), e.dirty(): // after a start, the file may have counts that no request has queued
 			sh.note(t, e)
 		case !n.idle(t, e):
-		case e.mine.ID != 0 || e.dirty():
+		case e.mine.ID != 0:
 			sh.note(t, e)
 		case !e.queued[urgent] && !e.queued[routine]:
 			n.remove(sh, e)

@@ -69,6 +69,8 @@ type Ticket struct {
 	// Since identifies the quota's record at the time of the charge, so that a late refund does not undo a reset. It is 0 if the
 	// ledger was charged.
 	Since uint64
+	// Isolated is true if a quota admitted the charge without an allowance, because the log did not answer.
+	Isolated bool
 }
 
 // Outcome is the result of a decision.
