@@ -1,0 +1,4 @@
+package quota
+
+// EndOfSafeguards is the bit after the last safeguard.
+const EndOfSafeguards = endOfSafeguards

@@ -1,0 +1,166 @@
+package quota_test
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// request is a client's request. It takes from all of its charges or from none, as in Limiter.Take.
+type request struct {
+	charges []*charge
+	wake    chan struct{}
+	pollAt  int64 // by the monotonic clock
+	// arrivedAt is the true time, and arrivedMono the monotonic clock.
+	arrivedAt, arrivedMono int64
+
+	// Once all charges hold their units, the request waits holdFor ticks for other limits. It then runs for runFor ticks.
+	holdFor, runFor int
+	refusedByRate   bool
+	since           int // the tick at which its present state began
+	state           int
+	outcome         rule.Outcome
+}
+
+// The states of a request.
+const (
+	waiting = iota
+	holding
+	running
+	ended
+)
+
+type charge struct {
+	quota.Request
+	subject *subject
+	cost    int64 // after the answer
+	waits   bool
+	advance *event // set once it is admitted
+}
+
+func (w *world) newCharge(q *subject, limit, advance, cost int64) *charge {
+	q.highest = max(q.highest, limit)
+	return &charge{Request: quota.Request{Charge: rule.Charge{Quota: q.id, Rule: q.id.Rule(limit), Cost: advance}}, subject: q, cost: cost}
+}
+
+// send gives a request to a node. Like the limiter, it draws only if no quota refuses at once.
+func (w *world) send(n *node, r *request) *request {
+	r.wake, r.arrivedAt, r.arrivedMono, r.outcome = make(chan struct{}, 1), w.now, w.mono, rule.Admitted
+	for _, c := range r.charges {
+		w.trace("%s gets a request for %d of %s, limit %d", n.name, c.Charge.Cost, c.subject.name, c.Charge.Rule.Limit)
+		c.Wake, c.waits = r.wake, true
+		for _, other := range r.charges {
+			c.Total += pick(other.subject == c.subject, other.Charge.Cost, 0)
+		}
+	}
+	for _, mayWait := range []bool{false, true} {
+		for _, c := range r.charges {
+			if c.waits && r.outcome == rule.Admitted {
+				if c.waits = n.Hold(w.clock(n), &c.Request, mayWait); !c.waits {
+					w.decided(n, r, c)
+				}
+			}
+		}
+	}
+	n.requests = append(n.requests, r)
+	w.poll(n)
+	return r
+}
+
+// poll moves a node's requests on as far as possible. One request's end can decide another.
+func (w *world) poll(n *node) {
+	for slices.ContainsFunc(n.requests, func(r *request) bool { return w.hear(n, r) }) ||
+		slices.ContainsFunc(n.requests, func(r *request) bool { return w.step(n, r) }) {
+	}
+	n.requests = slices.DeleteFunc(n.requests, func(r *request) bool { return r.state == ended })
+}
+
+// hear polls a waiting request if it has got a signal or its timer is due, and reports whether it has done so.
+func (w *world) hear(n *node, r *request) bool {
+	if r.state != waiting || r.outcome != rule.Admitted || len(r.wake) == 0 && w.mono < r.pollAt {
+		return false
+	}
+	if r.pollAt = rule.Forever; len(r.wake) > 0 {
+		<-r.wake
+	}
+	for _, c := range r.charges {
+		if !c.waits {
+			continue
+		}
+		var next int64
+		if c.waits, next = n.Poll(w.clock(n), &c.Request); c.waits {
+			w.check(next > w.mono && next <= r.arrivedMono+int64(quota.MaxWait), "a request waits for %d ns", next-r.arrivedMono)
+			r.pollAt = min(r.pollAt, next)
+		} else {
+			w.decided(n, r, c)
+		}
+	}
+	return true
+}
+
+// step takes a request to its next state, and reports whether that was due.
+func (w *world) step(n *node, r *request) bool {
+	t, next := w.clock(n), r.state+1
+	switch {
+	case r.state == ended:
+		return false
+	case r.outcome != rule.Admitted, r.state == holding && r.refusedByRate && w.ticks >= r.since+r.holdFor:
+		w.trace("%s releases a request", n.name)
+		r.forgetHolds()
+		for _, c := range r.charges {
+			n.Release(t, &c.Request)
+		}
+		next = ended
+	case r.state == waiting && !slices.ContainsFunc(r.charges, func(c *charge) bool { return c.waits }):
+	case r.state == holding && w.ticks >= r.since+r.holdFor:
+		for _, c := range r.charges {
+			w.trace("%s commits %d of %s", n.name, c.Charge.Cost, c.subject.name)
+			w.check(n.Commit(t, &c.Request), "charge lost: Commit has failed")
+			c.advance.committed = true
+		}
+	case r.state == running && w.ticks >= r.since+r.runFor:
+		for _, c := range r.charges {
+			w.settle(n, c)
+		}
+	default:
+		return false
+	}
+	r.state, r.since = next, w.ticks
+	return true
+}
+
+// open returns the units of a quota that the node's requests hold or wait for, or have just released.
+func (n *node) open(id quota.ID) (units int64) {
+	for _, r := range n.requests {
+		for _, c := range r.charges {
+			units += pick(r.state != running && c.Charge.Quota == id, c.Charge.Cost, 0)
+		}
+	}
+	return units
+}
+
+// forgetHolds takes the units out of the truth that a request only holds.
+func (r *request) forgetHolds() {
+	for _, c := range r.charges {
+		if c.advance != nil && r.state < running {
+			c.advance.units = 0
+		}
+	}
+}
+
+// settle charges the true cost, with or without an advance.
+func (w *world) settle(n *node, c *charge) {
+	more := c.cost - pick(c.advance != nil, c.Charge.Cost, 0)
+	if more == 0 {
+		return
+	}
+	w.trace("%s settles %+d of %s", n.name, more, c.subject.name)
+	before := slices.Concat(n.file.Pages...)
+	outcome, reason := n.Settle(w.clock(n), &c.Charge, c.cost)
+	if outcome != rule.Admitted {
+		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
+		return
+	}
+	w.settled(n, c, more, !slices.Equal(before, slices.Concat(n.file.Pages...)))
+}

@@ -1,0 +1,122 @@
+package quota_test
+
+// The simulator drives real Rules and Nodes through random schedules. A schedule has a phase with faults (sim_faults_test.go), and
+// then one on a calm cluster (sim_calm_test.go). The checks compare the product with what the clients have really been served
+// (sim_truth_test.go). To print one schedule:
+//
+//	go test ./limiter/quota -run Schedules -v -seed 17
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"sluice/limiter/quota"
+)
+
+var (
+	schedules = flag.Uint64("schedules", 500, "number of schedules for the simulator")
+	onlySeed  = flag.Uint64("seed", 0, "run this one schedule of the simulator; with -v, print it")
+	without   = flag.Int("without", -1, "switch off the safeguard with this bit number in TestSimulator_Schedules")
+)
+
+// features add to every schedule before its nodes start. They use the fields of hooks.
+var features []func(*world)
+
+// hooks let a file of its own extend a schedule.
+type hooks struct {
+	onStart []func(*node) // a process has started, and has read no state yet
+	onTick  []func()      // in the phase with faults
+	onCalm  []func()      // the faults have ended, and the cluster has come to rest
+}
+
+// violation is the panic that ends a schedule.
+type violation string
+
+func (w *world) check(ok bool, format string, args ...any) {
+	if !ok {
+		panic(violation(fmt.Sprintf(format, args...)))
+	}
+}
+
+// play runs one schedule, and returns the first promise that it breaks, or "".
+func play(seed uint64, off quota.Safeguards, logf func(string, ...any)) (broken violation) {
+	defer func() {
+		if p := recover(); p != nil {
+			var ok bool
+			if broken, ok = p.(violation); !ok {
+				panic(fmt.Sprintf("seed %d: %v\n%s", seed, p, debug.Stack()))
+			}
+		}
+	}()
+	w := newWorld(rand.New(rand.NewPCG(seed, 1)), off, logf)
+	w.runWithFaults()
+	w.runCalmly()
+	return ""
+}
+
+// search plays the seeds from 1 to last on all processors. It returns the lowest seed that breaks a promise, or 0.
+func search(last uint64, off quota.Safeguards) (seed uint64, broken violation) {
+	var (
+		next    atomic.Uint64
+		mu      sync.Mutex
+		workers sync.WaitGroup
+	)
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for s := next.Add(1); s <= last; s = next.Add(1) {
+				if v := play(s, off, nil); v != "" {
+					next.Add(last)
+					mu.Lock()
+					if seed == 0 || s < seed {
+						seed, broken = s, v
+					}
+					mu.Unlock()
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return seed, broken
+}
+
+func TestSimulator_Schedules(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // a schedule leaves nothing but garbage
+	var off quota.Safeguards
+	if *without >= 0 {
+		off = 1 << *without
+	}
+	seed, broken := *onlySeed, violation("")
+	switch {
+	case seed != 0:
+		broken = play(seed, off, t.Logf)
+	case testing.Short():
+		seed, broken = search(*schedules/10, off)
+	default:
+		seed, broken = search(*schedules, off)
+	}
+	if broken != "" {
+		t.Fatalf("-seed %d: %s", seed, broken)
+	}
+}
+
+// Without any one of the safeguards, some schedule breaks a promise. With it, the same schedule does not.
+func TestSimulator_NeedsEverySafeguard(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes minutes with the race detector")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {
+		seed, broken := search(20_000, 1<<bit)
+		if t.Logf("-without %d -seed %d: %s", bit, seed, broken); broken == "" {
+			t.Errorf("no schedule needs the safeguard with the bit number %d", bit)
+		} else if broken = play(seed, 0, nil); broken != "" {
+			t.Errorf("-seed %d fails with all safeguards too: %s", seed, broken)
+		}
+	}
+}

@@ -1,0 +1,277 @@
+package quota_test
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// subject is one quota, with the truth about it, which no node sees.
+type subject struct {
+	name     string
+	id       quota.ID
+	grid     rule.Grid
+	limit    int64
+	highest  int64 // of all its limits so far
+	invented bool  // by the tenant that goes beyond its bounds
+	events   []*event
+	resets   []int // their indexes in the log; each begins a new era
+	deleted  bool  // its record has been deleted at some time
+}
+
+// event is a change of what a quota has served or lost.
+type event struct {
+	kind        int
+	units, part int64 // units is negative for a refund
+	era         int
+	limit       int64 // of an advance
+	index       int   // an advance was admitted by the state after this entry, or an earlier one
+	committed   bool  // an advance is no longer only held
+	file        *file
+	process     *process
+	// volatile means that a refund is not in the file. forfeit means that it need not count at all.
+	volatile, forfeit bool
+	// blind means that the node could not tell whether a later reset came before or after the event.
+	blind bool
+}
+
+// The kinds of events.
+const (
+	advance = iota // admitted within the limit
+	overage        // charged after the answer, or admitted without the log; it counts in its part or in a later one
+	refund
+	doubt // the rest of a lost allowance
+)
+
+func (q *subject) era(index int) int {
+	n, _ := slices.BinarySearch(q.resets, index+1)
+	return n
+}
+
+func (q *subject) inWindow(part, last int64) bool { return part >= q.grid.First(last) && part <= last }
+
+// sum adds up the events for which counts is true.
+func (q *subject) sum(counts func(*event) bool) (units int64) {
+	for _, e := range q.events {
+		if counts(e) {
+			units += e.units
+		}
+	}
+	return units
+}
+
+// least returns what the log must know to be used in the window that ends with the part last, once the nodes have reported.
+//
+// An overage of an earlier window counts too, as far as the windows since then cannot have paid it.
+func (q *subject) least(era int, last int64) int64 {
+	since := func(first int64) int64 {
+		return q.sum(func(e *event) bool {
+			return e.era == era && e.part >= first && e.part <= last && e.kind != doubt && (e.kind != overage || !e.file.lost)
+		})
+	}
+	first := q.grid.First(last)
+	least := since(first)
+	for _, e := range q.events {
+		if e.kind == overage && e.part < first {
+			least = max(least, since(e.part)-rule.CeilDiv(first-e.part, q.grid.Subwindows)*q.highest)
+		}
+	}
+	return least
+}
+
+// most returns what can count as used in the windows that end with the part last or later. reported means that the nodes have reported.
+func (q *subject) most(era int, last int64, reported bool) int64 {
+	return q.sum(func(e *event) bool {
+		if e.kind == overage {
+			return e.era >= era || e.blind || e.process.killed || q.deleted
+		}
+		return e.era >= era && e.part >= q.grid.First(last) && (e.kind != refund || reported && e.arrives())
+	})
+}
+
+// arrives reports whether a refund must reach the log.
+func (e *event) arrives() bool {
+	return !e.forfeit && !e.file.lost && (!e.volatile || !e.process.killed)
+}
+
+// used returns what a record has booked as spent or owed.
+func used(r *quota.Record) int64 {
+	units := r.Owed
+	for _, spent := range r.Spent {
+		units += spent
+	}
+	return units
+}
+
+// decided checks a verdict.
+func (w *world) decided(n *node, r *request, c *charge) {
+	q, v, limit := c.subject, c.Verdict, c.Charge.Rule.Limit
+	w.trace("%s decides %d of %s: %+v %+v", n.name, c.Charge.Cost, q.name, v, *rule.TicketOf(&c.Charge))
+	r.outcome = max(r.outcome, v.Outcome)
+	if v.Outcome == rule.Admitted {
+		w.admitted(n, r, c)
+	}
+	most := q.most(q.era(n.applied), q.grid.At(n.Book().Time), false)
+	switch v.Reason {
+	case 0:
+		w.check(v.Outcome == rule.Admitted && v.RetryAfter == 0, "a verdict without a reason: %+v", v)
+		w.check(v.Remaining <= limit-c.Charge.Cost && v.Remaining >= limit-most-n.open(q.id), "wrong Remaining: %d of %d, at most %d used", v.Remaining, limit, most)
+	case rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost:
+		w.check(most+c.Total > limit, "false 429: %d of %s is refused, and at most %d of %d is used", c.Total, q.name, most, limit)
+		w.check(v.RetryAfter >= 1 && v.Remaining < c.Total, "wrong figures in a refusal of %d: %+v", c.Total, v)
+	case rule.ReasonSilent:
+		at, ok := n.heardAt[q.id]
+		w.check(ok && int64(w.ticks-at) <= (quota.MaxWait.Milliseconds()+1000)/tickMillis, "false 429: the log has not answered %s", n.name)
+	case rule.ReasonDraw:
+		w.check(v.Outcome == rule.Undecided, "false 429: %+v", v)
+	default:
+		w.check(q.invented, "false 429: the tenant of %s is within its bounds: %v", q.name, v.Reason)
+	}
+}
+
+// admitted adds an admission to the truth, and checks that the quota had room for it.
+func (w *world) admitted(n *node, r *request, c *charge) {
+	q, ticket, limit, record := c.subject, rule.TicketOf(&c.Charge), c.Charge.Rule.Limit, w.log.record(n.applied, c.subject)
+	e := &event{kind: advance, units: c.Charge.Cost, part: ticket.Charged - 1, limit: limit, index: n.visible, file: n.file, process: n.process}
+	e.era = q.era(pick(ticket.Since == record.Since, n.applied, n.visible))
+	c.advance, q.events = e, append(q.events, e)
+	if ticket.Isolated {
+		w.check(w.config.Available && (n.Pending() || w.mono >= r.arrivedMono+int64(quota.MaxWait)), "over: %s has admitted a request without the log", n.name)
+		e.kind, e.part, e.blind = overage, q.grid.At(n.Book().Time), true
+		return
+	}
+
+	w.check(w.fooled || e.part <= q.grid.At(w.now+maxSkew+pick[int64](w.wildLeader, horizonLead, 0)), "wrong window: part %d has not begun", e.part)
+	w.check(w.wild || e.part >= q.grid.At(r.arrivedAt-maxSkew), "wrong window: part %d has ended", e.part)
+	if n.visible == n.applied {
+		w.check(used(record)+e.units <= limit, "admitted in debt: %d of %d is used", used(record), limit)
+		known := q.admittedIn(e.era, e.part, e.index)
+		w.check(known <= limit, "over a lowered limit: %d of %d", known, limit)
+	}
+	// Until a node has applied a restore, it cannot know what the backup has added.
+	for last := e.part; last <= q.grid.Last(e.part) && n.applied >= w.log.restoredAt; last++ {
+		var highest int64
+		for _, other := range q.events {
+			highest = max(highest, pick(other.era == e.era && q.inWindow(other.part, last), other.limit, 0))
+		}
+		total := q.admittedIn(e.era, last, w.log.last())
+		w.check(total <= highest, "over: %d of %d in the window up to part %d", total, highest, last)
+	}
+}
+
+// admittedIn returns the advances of a window, less their refunds, that nodes have admitted by the states up to an entry.
+func (q *subject) admittedIn(era int, last int64, index int) int64 {
+	return q.sum(func(e *event) bool {
+		return (e.kind == advance || e.kind == refund) && e.era == era && q.inWindow(e.part, last) && e.index <= index
+	})
+}
+
+// settled adds a charge after the answer, or a refund, to the truth. inFile means that it has changed the node's file.
+func (w *world) settled(n *node, c *charge, more int64, inFile bool) {
+	q := c.subject
+	e := &event{kind: overage, units: more, part: q.grid.At(n.Book().Time), era: q.era(n.applied), file: n.file, process: n.process}
+	e.blind = !n.Stats().Ready || w.log.record(n.applied, q).Since == 0
+	switch a := c.advance; {
+	case more < 0 && a.kind == overage: // it counts only if the advance has not been reported yet
+		e.kind, e.part, e.era, e.index, e.forfeit = refund, a.part, a.era, int(rule.Forever), true
+	case more < 0:
+		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, !inFile
+	case a != nil:
+		e.era, e.blind = a.era, e.blind || a.blind
+	}
+	q.events = append(q.events, e)
+}
+
+// checkSizes checks that a node asks for no more than its share of the limit, and what its requests need. That bounds the doubt.
+func (w *world) checkSizes(n *node, s *quota.Sync) {
+	for _, it := range s.Items {
+		most := int64(float64(it.Limit)*w.config.Allowance) + n.open(it.Quota)
+		w.check(it.Keep+it.Need+it.Spare <= most, "large doubt: %s asks for %d, and may have %d", n.name, it.Keep+it.Need+it.Spare, most)
+	}
+}
+
+// checkGrants checks that a Sync has raised the allowances only with free units.
+func (w *world) checkGrants(s *quota.Sync) {
+	for _, it := range s.Items {
+		q := w.subject(it.Quota)
+		r, rises := w.log.record(w.log.last(), q), false
+		load := used(r)
+		for _, a := range r.Allowances {
+			load += pick(q.inWindow(a.Part, r.Part), a.Out, 0)
+			rises = rises || a.Out > outOf(w.log.record(w.log.last()-1, q), a.Holder)
+		}
+		w.check(!rises || load <= it.Limit, "over: the log has given out %d of %d of %s", load, it.Limit, q.name)
+	}
+}
+
+// noteLosses adds the allowances to the truth whose holders the last entry has ended.
+func (w *world) noteLosses() {
+	now := w.log.book(w.log.last())
+	for _, h := range w.log.book(w.log.last() - 1).Holders {
+		if still := now.Holder(h.Node); still == nil || still.ID != h.ID {
+			w.putInDoubt(w.log.last()-1, h.ID)
+		}
+	}
+}
+
+// putInDoubt adds the allowances to the truth that a holder has after an entry.
+func (w *world) putInDoubt(index int, holder uint64) {
+	for _, q := range w.subjects {
+		for _, a := range w.log.record(index, q).Allowances {
+			if a.Holder == holder {
+				q.events = append(q.events, &event{kind: doubt, units: a.Out, part: a.Part, era: q.era(index)})
+			}
+		}
+	}
+}
+
+// checkCounts compares the state with the truth. The nodes that run must have reported all that they know.
+func (w *world) checkCounts() {
+	index, records := w.log.last(), map[uint64]int64{}
+	for _, q := range w.subjects {
+		r := w.log.record(index, q)
+		last, era := pick(r.Since == 0, q.grid.At(w.log.book(index).Time), r.Part), q.era(index)
+		booked := used(r) + w.stuck(q, last)
+		least, most := q.least(era, last), q.most(era, last, true)
+		w.check(booked >= least, "charge lost: %s has booked %d, and served at least %d", q.name, booked, least)
+		w.check(booked <= most, "charged twice: %s has booked %d, and served or lost at most %d", q.name, booked, most)
+		if _, ok := q.id.Rule(0).Calendar(); ok {
+			w.checkPeriods(q)
+		}
+		records[q.id.Tenant()] += pick[int64](r.Since != 0, 1, 0)
+	}
+	for _, q := range w.subjects {
+		counted := decoded[quota.Tenant](w.log, index, quota.TenantKey(q.id.Tenant())).Records
+		w.check(counted == records[q.id.Tenant()], "the tenant of %s has %d records, and %d are counted", q.name, records[q.id.Tenant()], counted)
+	}
+}
+
+// stuck returns the allowances in a window that no running node has: their holders are lost or down.
+func (w *world) stuck(q *subject, last int64) (units int64) {
+	book := w.log.book(w.log.last())
+	for _, a := range w.log.record(w.log.last(), q).Allowances {
+		runs := slices.ContainsFunc(w.up(), func(n *node) bool { return book.Holder(n.name).ID == a.Holder })
+		units += pick(!runs && q.inWindow(a.Part, last), a.Out, 0)
+	}
+	return units
+}
+
+// checkPeriods checks what the calendar periods have served. A reset does not change that, but the counts of a deleted allowance
+// end with their process.
+func (w *world) checkPeriods(q *subject) {
+	r := w.log.record(w.log.last(), q)
+	served, total := map[int64]int64{r.Part: r.Period.Served}, r.Period.Served
+	for part := q.grid.At(epoch) - 1; part <= r.Part || part <= q.grid.At(w.log.book(w.log.last()).Time); part++ {
+		units := decoded[quota.Period](w.log, w.log.last(), quota.PeriodKey(q.id, part)).Served
+		served[part], total = served[part]+units, total+units
+	}
+	reported := func(e *event) bool { return !e.file.lost && (!e.process.killed || len(q.resets) == 0 && !q.deleted) }
+	least := q.sum(func(e *event) bool { return e.kind == refund || e.kind != doubt && reported(e) })
+	most := q.sum(func(e *event) bool { return e.kind != doubt && (e.kind != refund || e.arrives() && reported(e)) })
+	w.check(least <= total && total <= most, "wrong periods: %s has served %d to %d, not %v", q.name, least, most, served)
+	for _, a := range q.events {
+		least := q.sum(func(e *event) bool { return e.part == a.part && (e.kind == refund || e.kind == advance && reported(e)) })
+		w.check(served[a.part] >= least, "wrong periods: %s has served at least %d in period %d, not %v", q.name, least, a.part, served)
+	}
+}
