@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -82,5 +83,28 @@ func TestRecoverCluster(t *testing.T) {
 	f.Must(again)
 	if got := f.FSM.Limiter(); got.Horizon != 9000 || len(got.Rosters) != len(rosters) {
 		t.Errorf("shares after a recovery of one node: %+v", got)
+	}
+}
+
+func TestRecoverCluster_LosesOnlyAllowances(t *testing.T) {
+	t.Parallel()
+	f, id := fsmtest.Fresh(t), fsmtest.Month(1)
+	f.Must(fsmtest.InitCluster("one"))
+	f.Must(state.RaiseLevel{Level: 5})
+	f.SpendQuota(7, id, 30)
+	draw := func(node string, units int64) int64 {
+		item := quota.Item{Quota: id, Limit: 100, Dates: quota.DatesOf(id, f.Now), Need: units}
+		f.Must(state.SyncQuotas{Node: node, Sync: quota.Encode(quota.Sync{Incarnation: 1, Number: f.Index, File: 7, At: f.Now, Items: []quota.Item{item}})})
+		allowances := f.Quota(id).Allowances
+		return allowances[len(allowances)-1].Out
+	}
+	draw("node_b", 1)
+	f.Must(state.RecoverCluster{Previous: "one", ClusterID: "two", Node: "node_a", Lost: []string{"node_b"}})
+	if got := draw("node_a", 100); got != 69 || len(f.Quota(id).Losses) != 1 {
+		t.Errorf("after the recovery, got %d units, want 69: %+v", got, f.Quota(id))
+	}
+	f.Must(state.ResetBucket{Buckets: []state.ResetTarget{{Quota: id[:]}}})
+	if got := draw("node_a", 100); got != 100 {
+		t.Errorf("after a reset, got %d units, want all 100: %+v", got, f.Quota(id))
 	}
 }
