@@ -14,7 +14,7 @@ import (
 func TestRunbook_Restarts_Long(t *testing.T) {
 	t.Parallel()
 	r := &runbook{
-		cluster: startCluster(t, options{variables: []string{"SLUICE_HTTP__DRAIN_DELAY=0s"}}), t: t, work: t.TempDir(),
+		control: control{startCluster(t, options{variables: []string{"SLUICE_HTTP__DRAIN_DELAY=0s"}}), t}, work: t.TempDir(),
 		page: runbookCommands(t), ran: make(map[string]bool),
 	}
 	r.values = map[string]string{"FILE": filepath.Join(r.dir, "node1.toml")}

@@ -62,8 +62,7 @@ func runbookCommands(t *testing.T) (lines []string) {
 
 // runbook runs the lines of the runbook, with what stands for something replaced.
 type runbook struct {
-	*cluster
-	t      *testing.T
+	control
 	work   string // where commands run
 	page   []string
 	ran    map[string]bool
@@ -181,60 +180,6 @@ func (r *runbook) first(pattern, text string) string {
 	return m[1]
 }
 
-// signal sends one to nodes, wherever they run.
-func (r *runbook) signal(sig syscall.Signal, nodes ...int) {
-	r.t.Helper()
-	for _, node := range nodes {
-		var pid int
-		r.mu.Lock()
-		p, byHand := r.byHand[node]
-		r.mu.Unlock()
-		if byHand {
-			pid = p.cmd.Process.Pid
-		} else {
-			pid = r.pid(r.t, node)
-		}
-		if err := syscall.Kill(pid, sig); err != nil {
-			r.t.Fatalf("signal %v to node%d: %v", sig, node, err)
-		}
-	}
-}
-
-// ended waits until nodes have.
-func (r *runbook) ended(nodes ...int) {
-	r.t.Helper()
-	for _, node := range nodes {
-		r.mu.Lock()
-		p, byHand := r.byHand[node]
-		r.mu.Unlock()
-		if byHand {
-			select {
-			case <-p.done:
-			case <-time.After(stopWithin):
-				r.t.Fatalf("node%d did not end within %v", node, stopWithin)
-			}
-			continue
-		}
-		eventually(r.t, stopWithin, fmt.Sprintf("node%d has ended", node), func() error {
-			if !strings.Contains(r.stderr.String(), fmt.Sprintf("node%d (pid %d) ended", node, r.pid(r.t, node))) {
-				return errors.New("it runs")
-			}
-			return nil
-		})
-	}
-}
-
-// restart stops and starts nodes one after the other, and waits until each is ready.
-func (r *runbook) restart(nodes ...int) {
-	r.t.Helper()
-	for _, node := range nodes {
-		r.signal(syscall.SIGTERM, node)
-		r.ended(node)
-		r.startNode(r.t, node)
-		r.waitReadyz(r.t, node, readyWithin)
-	}
-}
-
 // leader makes the node that leads the one that looks are at.
 func (r *runbook) leader() {
 	r.t.Helper()
@@ -253,7 +198,7 @@ func TestRunbook_Long(t *testing.T) {
 	}
 	t.Parallel()
 	r := &runbook{
-		cluster: startCluster(t, options{}), t: t, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool),
+		control: control{startCluster(t, options{}), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool),
 	}
 	r.values = map[string]string{
 		"FILE": filepath.Join(r.dir, "node1.toml"), "ADMIN": nodeSetting(t, r.cluster, 1, "admin"), "PUBLIC": strings.TrimPrefix(r.urls[0], "http://"),
