@@ -112,6 +112,8 @@ func (s *Rules) bookOld(r *Record, t *tally, it *Item, counts, debts []Count) {
 		} else {
 			t.book(c.Part, c.Used)
 		}
+	}
+	for _, c := range slices.Concat(counts, debts) {
 		if t.inView(c.Part) {
 			s.serve(it.Quota, r, c.Part, Period{Served: c.Used})
 		}
