@@ -81,7 +81,7 @@ func (l *Limiter) QuotasApplied(changes []quota.Change) error {
 
 // ExplainQuota returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
 // if the node knows none, and while the ledger decides the quotas.
-func (l *Limiter) ExplainQuota(id QuotaID, rl Rule) *quota.View {
+func (l *Limiter) ExplainQuota(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	limit := rl.Limit
 	if rl.Window == 0 {
 		limit = -1
@@ -90,6 +90,7 @@ func (l *Limiter) ExplainQuota(id QuotaID, rl Rule) *quota.View {
 		return nil
 	}
 	if v, ok := l.quotas.Explain(l.instant(), id, limit); ok {
+		v.Record = *l.quotas.Preview(&v.Record, &Charge{Bucket: bucket, Quota: id, Rule: id.Rule(v.Limit)})
 		return &v
 	}
 	return nil

@@ -97,6 +97,11 @@ func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int6
 	}
 }
 
+func explained(l *Limiter, rl Rule, subject string) quota.Total {
+	c := quotaCharge(l, rl, subject, 1)
+	return quota.Sum([]quota.View{*l.ExplainQuota(c.Quota, c.Bucket, rl)})
+}
+
 func wantRest(t *testing.T, l *Limiter, rl Rule, subject string, want int64, reason Reason) {
 	t.Helper()
 	if n, v := takeUnits(l, rl, subject, rl.Limit+1); n != want || v.Reason != reason {
@@ -119,6 +124,9 @@ func TestUpgrade_RunningWindowsGoOn(t *testing.T) {
 	for _, rl := range rules {
 		if v := q.followers[2].Peek(quotaCharge(q.followers[2], rl, "a", 1)); v.Remaining != 150 {
 			t.Errorf("%+v before its first use: %+v, want 150 left", rl, v)
+		}
+		if total := explained(q.followers[2], rl, "a"); total.Used != 150 || total.Remaining != 150 {
+			t.Errorf("%+v is explained as %+v, want 150 used", rl, total)
 		}
 		wantRest(t, q.followers[2], rl, "a", 150, ReasonUsedUp)
 		wantRest(t, q.followers[1], rl, "new", 300, ReasonUsedUp)
@@ -159,6 +167,9 @@ func TestUpgrade_NodeThatLags(t *testing.T) {
 	q.rise()
 	q.report(0, 1)
 	wantRest(t, q.followers[0], perDay, "a", 190, ReasonSilent)
+	if total := explained(q.followers[0], perDay, "a"); total.Used != 200 || len(total.Doubts) != 1 || total.Doubts[0].Units != 100 {
+		t.Errorf("explained as %+v, want 200 used and 100 in doubt", total)
+	}
 	spendInLedger(t, q.followers[0], perDay, "b", 1)
 	if n, _ := takeUnits(q.followers[2], perDay, "b", 300); n != 100 {
 		t.Errorf("the ledger admitted %d, want its share of 100", n)

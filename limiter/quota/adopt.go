@@ -191,10 +191,14 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) int64 {
 	return min(units, it.Limit)
 }
 
-// preview returns the record that the first item would make for a quota without a record. It leaves out the pledges.
-func (n *Node) preview(c *rule.Charge) *Record {
+// Preview returns a quota's record r. If the quota has none yet but may have counts in the ledger, it returns the record that the
+// first item would make. It leaves out the pledges.
+func (n *Node) Preview(r *Record, c *rule.Charge) *Record {
+	if r.Since != 0 || !n.book.Load().upgrading() {
+		return r
+	}
 	book := *n.book.Load()
-	r := &Record{Part: DatesOf(c.Quota, book.Time).Part}
+	r = &Record{Part: DatesOf(c.Quota, book.Time).Part}
 	t := r.tally(c.Quota, &book, n.Off)
 	(&Rules{store: readOnly{n}, book: &book}).adopt(r, &t, &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: c.Rule.Limit})
 	r.store(&t)

@@ -147,6 +147,9 @@ func Sum(views []View) Total {
 			lost += l.Units * int64(rule.Bit(book.isLost(l.Holder)))
 		}
 	}
+	if a := r.Adoption; a.Reserved > 0 && inWindow(a.Part) {
+		total.Doubts = append(total.Doubts, Doubt{LostHolder{Cause: CauseSilent}, a.Reserved})
+	}
 
 	total.Debt = max(min(w.owed, w.used()-limit), 0)
 	total.Used, total.Remaining = max(w.used()-total.Debt-lost, 0), max(limit-w.load(), 0)

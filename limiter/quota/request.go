@@ -325,8 +325,8 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
-	if e.record.Since == 0 && n.book.Load().upgrading() {
-		e = &entry{id: c.Quota, record: n.preview(c)}
+	if r := n.Preview(e.record, c); r != e.record {
+		e = &entry{id: c.Quota, record: r}
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.used()+c.Cost > limit {
