@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/state"
 )
 
 // Summary says what a backup or a cluster holds, for people and programs. Fields may be added.
@@ -40,3 +41,6 @@ func Summarize(c raftfsm.Contents) Summary {
 	}
 	return s
 }
+
+// HasQuotas reports whether a backup is of a level at which the log keeps the quotas.
+func HasQuotas(c raftfsm.Contents) bool { return c.Level >= state.LevelOf(state.TypeSyncQuotas) }

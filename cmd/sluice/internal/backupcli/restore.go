@@ -14,7 +14,6 @@ import (
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
-	"sluice/raftfsm/state"
 )
 
 // RestoreCommand is `sluice restore`.
@@ -85,17 +84,17 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	return c.Print(env, restored, func(w io.Writer) error {
 		fmt.Fprintf(w, "%s now has what this backup holds: %s\n", restored.Cluster, describe(header))
-		fmt.Fprintln(w, quotasNote(contents.Level, header.ClusterID == restored.Cluster))
+		fmt.Fprintln(w, quotasNote(backupfile.HasQuotas(contents), header.ClusterID == restored.Cluster))
 		return writeSummary(w, restored.Holds)
 	})
 }
 
-// quotasNote says what a restore has done to quotas. level is the backup's, and own is true if the cluster has made the backup itself.
-func quotasNote(level uint64, own bool) string {
+// quotasNote says what a restore has done to quotas. own is true if the cluster has made the backup itself.
+func quotasNote(hasQuotas, own bool) string {
 	switch {
 	case own:
 		return "quotas keep their present counts"
-	case level < state.LevelOf(state.TypeSyncQuotas):
+	case !hasQuotas:
 		return "! this backup is too old to have the counts of quotas: what its cluster served can be spent again"
 	}
 	return "quotas include the backup's counts and debts: what its cluster served after the backup can be spent again"
