@@ -293,7 +293,8 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
-	case more > 0 || ticket.Isolated && e.carry+more >= 0:
+	case more > 0, // the refund of an isolated request takes its advance out of the carry, unless the carry is of a later part
+		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > gridOf(e.id).At(max(n.book.Load().Time, t.Millis)):
 		e.setCarry(e.carry + more)
 	default:
 		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)
