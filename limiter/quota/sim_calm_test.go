@@ -117,6 +117,7 @@ func (w *world) away(q *subject) (units int64) {
 
 // useUp checks that any nodes can spend all that is left and no more, that a flood writes next to nothing, and that Retry-After is true.
 func (w *world) useUp(q *subject) {
+	w.mono += int64(time.Second) // for that long, a node may repeat a refusal
 	// A charge brings the record to the present part.
 	w.commit(func(*quota.Rules) {})
 	w.tick()
@@ -199,7 +200,7 @@ func (w *world) idle(q *subject) {
 	for _, n := range w.up() {
 		w.check(n.Len() == 0, "stranded: %s keeps %d idle quotas", n.name, n.Len())
 		for _, q := range w.subjects {
-			kept := slices.ContainsFunc(w.log.record(w.log.last(), q).Allowances, func(a quota.Allowance) bool { return a.Holder == book.Holder(n.name).ID })
+			kept := allowanceOf(w.log.record(w.log.last(), q), book.Holder(n.name).ID).ID != 0
 			w.check(!kept, "stranded: %s keeps an idle allowance of %s", n.name, q.name)
 		}
 	}

@@ -155,7 +155,7 @@ func (w *world) leave(n *node) {
 		w.trace("%s has drained", n.name)
 		if self := n.Book().Holder(n.name); self != nil && self.File == n.file.ID {
 			for _, q := range w.subjects {
-				kept := outOf(w.log.record(w.log.last(), q), self.ID)
+				kept := allowanceOf(w.log.record(w.log.last(), q), self.ID).Out
 				w.check(kept == 0, "stranded: %s has drained, but keeps %d of %s", n.name, kept, q.name)
 			}
 		}
@@ -163,12 +163,12 @@ func (w *world) leave(n *node) {
 	}
 }
 
-// outOf returns what a holder may still spend.
-func outOf(r *quota.Record, holder uint64) int64 {
+// allowanceOf returns a holder's allowance, or a zero one.
+func allowanceOf(r *quota.Record, holder uint64) quota.Allowance {
 	if i := slices.IndexFunc(r.Allowances, func(a quota.Allowance) bool { return a.Holder == holder }); i >= 0 {
-		return r.Allowances[i].Out
+		return r.Allowances[i]
 	}
-	return 0
+	return quota.Allowance{}
 }
 
 // tick lets the log and each node do their work once.

@@ -67,7 +67,7 @@ func (q *subject) sum(counts func(*event) bool) (units int64) {
 func (q *subject) least(era int, last int64) int64 {
 	since := func(first int64) int64 {
 		return q.sum(func(e *event) bool {
-			return e.era == era && e.part >= first && e.part <= last && e.kind != doubt && (e.kind != overage || !e.file.lost)
+			return e.era == era && e.part >= first && (e.part <= last || e.kind == refund) && e.kind != doubt && (e.kind != overage || !e.file.lost)
 		})
 	}
 	first := q.grid.First(last)
@@ -167,16 +167,21 @@ func (q *subject) admittedIn(era int, last int64, index int) int64 {
 	})
 }
 
-// settled adds a charge after the answer, or a refund, to the truth. inFile means that it has changed the node's file.
-func (w *world) settled(n *node, c *charge, more int64, inFile bool) {
+// settled adds a charge after the answer, or a refund, to the truth. inFile means that it has changed the counts in the node's file.
+func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64, inFile bool) {
 	q := c.subject
 	e := &event{kind: overage, units: more, part: q.grid.At(n.Book().Time), era: q.era(n.applied), file: n.file, process: n.process}
 	e.blind = !n.Stats().Ready || w.log.record(n.applied, q).Since == 0
 	switch a := c.advance; {
-	case more < 0 && a.kind == overage: // it counts only if the advance has not been reported yet
-		e.kind, e.part, e.era, e.index, e.forfeit = refund, a.part, a.era, int(rule.Forever), true
+	case more < 0 && ticket.Isolated: // the advance may have been booked in another part
+		e.kind, e.part, e.era, e.index, e.forfeit = refund, ticket.Charged-1, a.era, int(rule.Forever), true
 	case more < 0:
 		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, !inFile
+		// The file has room for the refunds of one part, and only together with an allowance.
+		other := slices.ContainsFunc(q.events, func(o *event) bool { return o.kind == refund && o.file == n.file && o.part != e.part })
+		r, self := w.log.record(n.applied, q), n.Book().Holder(n.name)
+		fits := !other && !n.Pending() && self != nil && r.Since == ticket.Since && allowanceOf(r, self.ID).ID != 0
+		w.check(inFile || !fits, "charged twice: kill -9 would lose a refund of %s", q.name)
 	case a != nil:
 		e.era, e.blind = a.era, e.blind || a.blind
 	}
@@ -199,7 +204,7 @@ func (w *world) checkGrants(s *quota.Sync) {
 		load := used(r)
 		for _, a := range r.Allowances {
 			load += pick(q.inWindow(a.Part, r.Part), a.Out, 0)
-			rises = rises || a.Out > outOf(w.log.record(w.log.last()-1, q), a.Holder)
+			rises = rises || a.Out > allowanceOf(w.log.record(w.log.last()-1, q), a.Holder).Out
 		}
 		w.check(!rises || load <= it.Limit, "over: the log has given out %d of %d of %s", load, it.Limit, q.name)
 	}
