@@ -191,7 +191,6 @@ func (b *Book) describe(holder uint64) LostHolder {
 	return d
 }
 
-
 // LostSince returns the holders that were lost with allowances after the older Book, the newest first.
 func (b *Book) LostSince(older *Book) (list []LostHolder) {
 	for _, h := range slices.Backward(b.Lost) {

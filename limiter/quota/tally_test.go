@@ -1,0 +1,55 @@
+package quota
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+// rollNaively moves on one part at a time.
+func rollNaively(w tally, part, limit int64) tally {
+	for ; w.part < part; w.part++ {
+		paid := max(min(w.owed, limit-sum(w.spent[:])-sum(w.out[:])), 0)
+		w.spent[0], w.owed = w.spent[0]+paid, w.owed-paid
+		for age := w.parts - 1; age > 0; age-- {
+			w.spent[age], w.out[age] = w.spent[age-1], w.out[age-1]
+		}
+		w.spent[0], w.out[0] = 0, 0
+	}
+	return w
+}
+
+func TestTally_RollSkipsExactly(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 5000 {
+		w := tally{part: 1000, parts: 1 + 15*random.Int64N(2), owed: random.Int64N(1 + random.Int64N(500))}
+		for range random.IntN(6) {
+			w.spent[random.Int64N(w.parts)] = random.Int64N(15)
+			w.out[random.Int64N(w.parts)] = random.Int64N(2) * random.Int64N(4)
+		}
+		part, limit := w.part+random.Int64N(40*w.parts), random.Int64N(40)
+		got := w
+		got.roll(part, limit)
+		if want := rollNaively(w, part, limit); got != want {
+			t.Fatalf("%+v rolls to %+v at the limit %d, want %+v", w, got, limit, want)
+		}
+		if limit == 0 {
+			continue
+		}
+		cost, first := 1+random.Int64N(limit), w
+		for first.used()+cost > limit {
+			first = rollNaively(first, first.part+1, limit)
+		}
+		if got := w.nextPass(limit, cost); got != first.part {
+			t.Fatalf("%+v lets %d of %d pass in part %d, want %d", w, cost, limit, got, first.part)
+		}
+	}
+}
+
+// One part at a time, this would take years.
+func TestTally_RollSkipsALongDebt(t *testing.T) {
+	const windows = int64(1) << 50
+	w := tally{parts: 16, owed: 3*windows + 2}
+	if w.roll(16*windows, 3); w.used() != 2 {
+		t.Errorf("%d units are used, want 2: %+v", w.used(), w)
+	}
+}
