@@ -58,7 +58,7 @@ type Config struct {
 	// not counted. 0 means DefaultGossipBytes.
 	GossipBytes int
 	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
-	// keeps the quotas from State.Quotas on. The caller must then call [Limiter.QuotasApplied] and run [Limiter.SyncQuotas].
+	// keeps the quotas from State.Quotas on. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
 	ReadQuotas func(key []byte) ([]byte, error)
 	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in quota.Config. 0 means the default of package quota.
 	DrawWait                 time.Duration

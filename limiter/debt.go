@@ -27,12 +27,12 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		v.Outcome = Refused
 		return v
 	}
-	if *rule.TicketOf(&c) = (rule.Ticket{}); l.lockOldQuotas([]Charge{c}) {
+	if *rule.TicketOf(&c) = (rule.Ticket{}); l.quotas.lockLedger([]Charge{c}) {
 		l.collector.Spend(c)
-		l.upgrade.deciding.RUnlock()
-	} else if !l.isQuota(&c) {
+		l.quotas.upgrade.deciding.RUnlock()
+	} else if !l.quotas.keeps(&c) {
 		l.collector.Spend(c)
-	} else if outcome, reason := l.quotas.Settle(l.instant(), &c, c.Cost); outcome != Admitted {
+	} else if outcome, reason := l.quotas.node.Settle(l.instant(), &c, c.Cost); outcome != Admitted {
 		return Verdict{Outcome: outcome, Reason: reason, Limit: c.Rule.Limit, RetryAfter: 1}
 	}
 	c.Cost = 1
@@ -47,8 +47,8 @@ func (l *Limiter) Spend(c Charge) Verdict {
 // example because the tenant has too many quotas. Spend cannot be undone, so prepare all charges that must succeed together.
 func (l *Limiter) Prepare(c Charge) Verdict {
 	v := Verdict{Outcome: Admitted, Limit: c.Rule.Limit}
-	if l.isQuota(&c) && c.Rule.Limit > 0 {
-		if v.Outcome, v.Reason = l.quotas.Prepare(l.instant(), &c); v.Outcome != Admitted {
+	if l.quotas.keeps(&c) && c.Rule.Limit > 0 {
+		if v.Outcome, v.Reason = l.quotas.node.Prepare(l.instant(), &c); v.Outcome != Admitted {
 			v.RetryAfter = 1
 		}
 	}
@@ -60,13 +60,13 @@ func (l *Limiter) Prepare(c Charge) Verdict {
 func (l *Limiter) Settle(paid *Charge, cost int64) {
 	cost = min(max(cost, 0), rule.MaxCost)
 	if rule.TicketOf(paid).Since != 0 {
-		l.quotas.Settle(l.instant(), paid, cost)
+		l.quotas.node.Settle(l.instant(), paid, cost)
 		return
 	}
 	switch {
 	case cost >= paid.Cost:
 		cost -= paid.Cost
-	case rule.TicketOf(paid).Charged != 0 && l.isQuota(paid):
+	case rule.TicketOf(paid).Charged != 0 && l.quotas.keeps(paid):
 		return // the ledger took the advance, and has reported it to the log as spent
 	default:
 		l.Refund([]Charge{*paid})
@@ -79,9 +79,9 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 // debtLoop is the goroutine that pays debts as units become free. It sleeps while there are no debts, and runs until Close.
 func (l *Limiter) debtLoop() {
 	for {
-		l.upgrade.collecting.Lock()
+		l.quotas.upgrade.collecting.Lock()
 		sleep := l.collector.Collect()
-		l.upgrade.collecting.Unlock()
+		l.quotas.upgrade.collecting.Unlock()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
 			// Always sleep for MinCollectPause, even if a new debt arrives. Otherwise a flood of new debts would keep the loop

@@ -162,7 +162,7 @@ func (l *Limiter) wakeHighWater() {
 }
 
 func (l *Limiter) closeFiles() error {
-	errs := []error{l.collector.Debts.Close(), l.quotaFile.close()}
+	errs := []error{l.collector.Debts.Close(), l.quotas.file.close()}
 	if l.ledger.Records != nil {
 		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.TokenFile.Unmap())
 	}
@@ -179,7 +179,7 @@ func (l *Limiter) noteCleanShutdown() error {
 		return nil
 	}
 	l.ledger.Tokens.TokenFile.Stamp(l.instant(), clock.SinceBoot())
-	if err := errors.Join(mapped.Sync(l.ledger.Records.Words), mapped.Sync(l.ledger.Tokens.TokenFile.Words), l.quotaFile.sync()); err != nil {
+	if err := errors.Join(mapped.Sync(l.ledger.Records.Words), mapped.Sync(l.ledger.Tokens.TokenFile.Words), l.quotas.file.sync()); err != nil {
 		return fmt.Errorf("sync records: %w", err)
 	}
 	l.shutdown.Closed = true

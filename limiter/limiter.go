@@ -18,12 +18,11 @@
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
-//   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotasApplied], [Limiter.SyncQuotas], [Limiter.RecountQuotas],
-//     [Limiter.DrainQuotas], [Limiter.ReportLedger].
+//   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
 //     [Limiter.StorePledges].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
-//     [Total], [Limiter.ExplainQuota].
+//     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
 //   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrBequest].
 package limiter
@@ -41,7 +40,6 @@ import (
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
-	"sluice/limiter/quota"
 )
 
 const (
@@ -59,11 +57,7 @@ type Limiter struct {
 	collector debt.Collector
 	stop      chan struct{} // Close closes this channel to stop the goroutines
 
-	quotas    *quota.Node // nil without Config.ReadQuotas
-	quotaFile *quotaFile
-	useQuotas atomic.Bool   // true once the log keeps the quotas
-	syncWake  chan struct{} // wakes SyncQuotas
-	upgrade   upgrade
+	quotas QuotaLog
 
 	cfg       Config
 	clock     func() time.Time
@@ -131,8 +125,8 @@ func Open(cfg Config) (*Limiter, error) {
 		l.ledger.Depart()
 		l.left.Store(true)
 	}
-	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.openQuotas(),
-		l.loadReported(), l.raiseHighWater())
+	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.quotas.open(l),
+		l.quotas.loadReported(), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -170,14 +164,14 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 //
 // For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
-	if l.lockOldQuotas(charges) {
+	if l.quotas.lockLedger(charges) {
 		outcome := l.takeRates(charges, verdicts)
 		// If the log has taken over meanwhile, the request may have waited in vain for a loan or a pledge.
-		if l.upgrade.deciding.RUnlock(); outcome == Admitted || !l.useQuotas.Load() {
+		if l.quotas.upgrade.deciding.RUnlock(); outcome == Admitted || !l.quotas.active.Load() {
 			return outcome
 		}
 	}
-	if l.hasQuota(charges) {
+	if l.quotas.keepsAny(charges) {
 		outcome, _ := l.takeWithQuotas(charges, verdicts, true)
 		return outcome
 	}
@@ -232,11 +226,11 @@ var probe = table.Waiter{Probe: true}
 // enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
 // The same holds if a quota needs a draw. The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
-	if l.lockOldQuotas(charges) {
-		defer l.upgrade.deciding.RUnlock()
+	if l.quotas.lockLedger(charges) {
+		defer l.quotas.upgrade.deciding.RUnlock()
 		return l.tryRates(charges, verdicts)
 	}
-	if l.hasQuota(charges) {
+	if l.quotas.keepsAny(charges) {
 		return l.takeWithQuotas(charges, verdicts, false)
 	}
 	return l.tryRates(charges, verdicts)
@@ -281,8 +275,8 @@ func (l *Limiter) flush(out *wire.Outbox) {
 // outcome is Admitted.
 func (l *Limiter) Peek(charge Charge) Verdict {
 	t := l.instant()
-	if l.isQuota(&charge) {
-		return l.quotas.Peek(t, &charge)
+	if l.quotas.keeps(&charge) {
+		return l.quotas.node.Peek(t, &charge)
 	}
 	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
 }
@@ -292,7 +286,7 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 func (l *Limiter) Refund(charges []Charge) {
 	for i := range charges {
 		if rule.TicketOf(&charges[i]).Since != 0 {
-			l.quotas.Settle(l.instant(), &charges[i], 0)
+			l.quotas.node.Settle(l.instant(), &charges[i], 0)
 		}
 	}
 	l.ledger.Refund(charges)
@@ -304,8 +298,8 @@ func (l *Limiter) Refund(charges []Charge) {
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
-	if s.Quotas && l.quotas != nil {
-		l.upgrade.once.Do(l.beginQuotas)
+	if s.Quotas && l.quotas.node != nil {
+		l.quotas.upgrade.once.Do(l.quotas.begin)
 	}
 	if l.ledger.View.Load().Newest() != before {
 		l.ledger.ExpectPeers(l.instant().Mono)
@@ -339,8 +333,8 @@ func (l *Limiter) Close() error {
 		close(l.stop)
 		l.done.Wait()
 		l.ledger.Close()
-		if l.quotas != nil {
-			l.quotas.Close()
+		if l.quotas.node != nil {
+			l.quotas.node.Close()
 		}
 		if err := l.noteCleanShutdown(); err != nil {
 			l.log.Warn("records are not sealed: they will not outlive a reboot", "error", err)

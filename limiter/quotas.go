@@ -3,6 +3,7 @@ package limiter
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"sluice/limiter/internal/ledger"
@@ -27,104 +28,118 @@ func QuotaOf(tenant, policy string, rl Rule, subject []byte) QuotaID {
 	return rule.NewQuotaID(tenant, policy, rl, subject)
 }
 
-// openQuotas prepares the quotas, if the configuration has a log for them.
-func (l *Limiter) openQuotas() (err error) {
+// QuotaLog is the side of a limiter that exchanges quotas with the cluster's log. It is usable only if Config.ReadQuotas is set.
+type QuotaLog struct {
+	limiter *Limiter
+	node    *quota.Node
+	file    *quotaFile
+	active  atomic.Bool   // true once the log keeps the quotas
+	wake    chan struct{} // wakes Sync
+	upgrade upgrade
+}
+
+// QuotaLog returns the limiter's connection to the log that keeps the quotas.
+func (l *Limiter) QuotaLog() *QuotaLog { return &l.quotas }
+
+// open prepares the quotas, if the configuration has a log for them.
+func (q *QuotaLog) open(l *Limiter) (err error) {
+	q.limiter = l
 	c := &l.cfg
 	if c.ReadQuotas == nil {
 		return nil
 	}
-	if l.quotaFile, err = openQuotaFile(c.Dir, l.shutdown.Name); err != nil {
+	if q.file, err = openQuotaFile(c.Dir, q.limiter.shutdown.Name); err != nil {
 		return err
 	}
-	l.syncWake = make(chan struct{}, 1)
-	l.quotas = quota.NewNode(l.instant(), quota.Config{
-		Node: c.NodeID, Incarnation: l.ledger.Inc, File: l.quotaFile.counts(), Read: c.ReadQuotas, Wake: l.wakeSync,
+	q.wake = make(chan struct{}, 1)
+	q.node = quota.NewNode(q.limiter.instant(), quota.Config{
+		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
 	})
 	return nil
 }
 
-func (l *Limiter) wakeSync() {
+func (q *QuotaLog) wakeSync() {
 	select {
-	case l.syncWake <- struct{}{}:
+	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
 // Quotas returns the part of the limiter that decides quotas. It returns nil while the ledger decides them.
 func (l *Limiter) Quotas() *quota.Node {
-	if !l.useQuotas.Load() {
+	if !l.quotas.active.Load() {
 		return nil
 	}
-	return l.quotas
+	return l.quotas.node
 }
 
-// isQuota reports whether the log keeps the charge's limit.
-func (l *Limiter) isQuota(c *Charge) bool {
-	return !c.Quota.IsZero() && l.useQuotas.Load() && rule.ValidCharge(c)
+// keeps reports whether the log keeps the charge's limit.
+func (q *QuotaLog) keeps(c *Charge) bool {
+	return !c.Quota.IsZero() && q.active.Load() && rule.ValidCharge(c)
 }
 
-// QuotasApplied tells the limiter what log entries have changed among the keys of Config.ReadQuotas. Call it before the next entry
+// Applied tells the limiter what log entries have changed among the keys of Config.ReadQuotas. Call it before the next entry
 // is applied. If any key may have changed, call it with nil. Call it with nil after Open too. An error means that the state is damaged.
-func (l *Limiter) QuotasApplied(changes []quota.Change) error {
+func (q *QuotaLog) Applied(changes []quota.Change) error {
 	if changes == nil {
-		return l.quotas.Reload(l.instant())
+		return q.node.Reload(q.limiter.instant())
 	}
-	before := l.quotas.Book()
-	err := l.quotas.Applied(l.instant(), changes)
-	for _, h := range l.quotas.Book().LostSince(before) {
-		l.log.Warn("a node's allowances are lost: they count as spent until their quotas' windows end",
+	before := q.node.Book()
+	err := q.node.Applied(q.limiter.instant(), changes)
+	for _, h := range q.node.Book().LostSince(before) {
+		q.limiter.log.Warn("a node's allowances are lost: they count as spent until their quotas' windows end",
 			"holder", h.Node, "cause", h.Cause, "quotas", h.Allowances)
 	}
 	return err
 }
 
-// ExplainQuota returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
+// Explain returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
 // if the node knows none, and while the ledger decides the quotas.
-func (l *Limiter) ExplainQuota(id QuotaID, bucket BucketID, rl Rule) *quota.View {
+func (q *QuotaLog) Explain(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	limit := rl.Limit
 	if rl.Window == 0 {
 		limit = -1
 	}
-	if valid := id.Rule(max(limit, 0)); l.Quotas() == nil || !rule.ValidRule(&valid) || valid.Algorithm == TokenBucket {
+	if valid := id.Rule(max(limit, 0)); q.limiter.Quotas() == nil || !rule.ValidRule(&valid) || valid.Algorithm == TokenBucket {
 		return nil
 	}
-	if v, ok := l.quotas.Explain(l.instant(), id, limit); ok {
-		v.Record = *l.quotas.Preview(&v.Record, &Charge{Bucket: bucket, Quota: id, Rule: id.Rule(v.Limit)})
+	if v, ok := q.node.Explain(q.limiter.instant(), id, limit); ok {
+		v.Record = *q.node.Preview(&v.Record, &Charge{Bucket: bucket, Quota: id, Rule: id.Rule(v.Limit)})
 		return &v
 	}
 	return nil
 }
 
 // noteRefusal remembers for Explain why a quota did not admit a charge.
-func (l *Limiter) noteRefusal(t rule.Instant, c *Charge, why Reason) {
-	sh := &l.ledger.Shards[rule.ShardOf(&c.Bucket)]
+func (q *QuotaLog) noteRefusal(t rule.Instant, c *Charge, why Reason) {
+	sh := &q.limiter.ledger.Shards[rule.ShardOf(&c.Bucket)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	ledger.NoteRefusal(sh, c, t.Millis, why)
 }
 
-// SyncQuotas draws and reports this node's allowances until ctx ends. It begins once State.Quotas is true.
+// Sync draws and reports this node's allowances until ctx ends. It begins once State.Quotas is true.
 //
 // propose must hand an encoded quota.Sync to the log, and return when this node has applied it or the attempt has failed. It should
 // pause after a failure, because it is called with the same bytes until they are applied.
-func (l *Limiter) SyncQuotas(ctx context.Context, propose func(ctx context.Context, sync []byte)) {
+func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, sync []byte)) {
 	timer := stoppedTimer()
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		var s *quota.Sync
-		if q := l.Quotas(); q != nil {
-			s = q.Next(l.instant())
+		if node := q.limiter.Quotas(); node != nil {
+			s = node.Next(q.limiter.instant())
 		}
-		wake := l.syncWake
+		wake := q.wake
 		switch {
 		case s != nil:
 			timer.Reset(syncPause)
-			for data := quota.Encode(s); l.quotas.Pending() && ctx.Err() == nil; {
+			for data := quota.Encode(s); q.node.Pending() && ctx.Err() == nil; {
 				propose(ctx, data)
 			}
 			wake = nil
-		case l.quotas.Len() > 0:
+		case q.node.Len() > 0:
 			timer.Reset(untilMultiple(quota.TidyEvery))
 		}
 		select {
@@ -135,30 +150,30 @@ func (l *Limiter) SyncQuotas(ctx context.Context, propose func(ctx context.Conte
 	}
 }
 
-// RecountQuotas asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
+// Recount asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
 // answers. It returns the error of ctx if a node has not answered by then.
-func (l *Limiter) RecountQuotas(ctx context.Context) error {
-	q := l.Quotas()
-	if q == nil {
+func (q *QuotaLog) Recount(ctx context.Context) error {
+	node := q.limiter.Quotas()
+	if node == nil {
 		return nil
 	}
-	before := q.Book().Recount
-	q.Recount()
+	before := node.Book().Recount
+	node.Recount()
 	return pollUntil(ctx, func() bool {
-		book := q.Book()
+		book := node.Book()
 		return book.Recount > before && !slices.ContainsFunc(book.Holders, func(h quota.Holder) bool { return h.Counted < book.Recount })
 	})
 }
 
-// DrainQuotas returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
+// Drain returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
 // returns the error of ctx if some are left by then.
-func (l *Limiter) DrainQuotas(ctx context.Context) error {
-	q := l.Quotas()
-	if q == nil {
+func (q *QuotaLog) Drain(ctx context.Context) error {
+	node := q.limiter.Quotas()
+	if node == nil {
 		return nil
 	}
-	q.Drain()
-	return pollUntil(ctx, q.Drained)
+	node.Drain()
+	return pollUntil(ctx, node.Drained)
 }
 
 // pollUntil polls done until it is true or ctx ends.

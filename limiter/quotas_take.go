@@ -22,10 +22,10 @@ type split struct {
 
 var splits = sync.Pool{New: func() any { return &split{wake: make(chan struct{}, 1), timer: stoppedTimer()} }}
 
-// hasQuota reports whether the log keeps the limit of any charge.
-func (l *Limiter) hasQuota(charges []Charge) bool {
+// keepsAny reports whether the log keeps the limit of any charge.
+func (q *QuotaLog) keepsAny(charges []Charge) bool {
 	for i := range charges {
-		if l.isQuota(&charges[i]) {
+		if q.keeps(&charges[i]) {
 			return true
 		}
 	}
@@ -72,7 +72,7 @@ func (s *split) divide(l *Limiter, charges []Charge) {
 	for i := range charges {
 		c := &charges[i]
 		*rule.TicketOf(c) = rule.Ticket{}
-		if s.isQuota = append(s.isQuota, l.isQuota(c)); s.isQuota[i] {
+		if s.isQuota = append(s.isQuota, l.quotas.keeps(c)); s.isQuota[i] {
 			s.quotas = append(s.quotas, quota.Request{Charge: *c, Total: rule.TotalCost(charges, i), Wake: s.wake})
 			s.waits = append(s.waits, true)
 		} else {
@@ -101,7 +101,7 @@ func (s *split) join(charges []Charge, verdicts []Verdict, waited bool) {
 func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome, waits bool) {
 	outcome = Admitted
 	for i := range s.quotas {
-		if s.waits[i] = s.waits[i] && l.quotas.Hold(t, &s.quotas[i], mayWait); !s.waits[i] {
+		if s.waits[i] = s.waits[i] && l.quotas.node.Hold(t, &s.quotas[i], mayWait); !s.waits[i] {
 			outcome = max(outcome, s.quotas[i].Verdict.Outcome)
 		}
 	}
@@ -118,7 +118,7 @@ func (s *split) wait(l *Limiter) Outcome {
 				continue
 			}
 			var at int64
-			if s.waits[i], at = l.quotas.Poll(t, &s.quotas[i]); s.waits[i] {
+			if s.waits[i], at = l.quotas.node.Poll(t, &s.quotas[i]); s.waits[i] {
 				next = min(next, at)
 			} else {
 				outcome = max(outcome, s.quotas[i].Verdict.Outcome)
@@ -140,16 +140,16 @@ func (s *split) finish(l *Limiter, t rule.Instant, outcome Outcome, spend bool) 
 	for i := range s.quotas {
 		r := &s.quotas[i]
 		if spend {
-			if !l.quotas.Commit(t, r) {
+			if !l.quotas.node.Commit(t, r) {
 				outcome = Undecided // the limiter was closed
 			}
 			continue
 		}
 		if r.Verdict.Outcome > Admitted {
-			l.noteRefusal(t, &r.Charge, r.Verdict.Reason)
+			l.quotas.noteRefusal(t, &r.Charge, r.Verdict.Reason)
 		}
-		if l.quotas.Release(t, r); outcome != Admitted && r.Verdict.Outcome <= Admitted {
-			r.Verdict = l.quotas.Peek(t, &r.Charge)
+		if l.quotas.node.Release(t, r); outcome != Admitted && r.Verdict.Outcome <= Admitted {
+			r.Verdict = l.quotas.node.Peek(t, &r.Charge)
 		}
 	}
 	return outcome

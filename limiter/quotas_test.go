@@ -62,12 +62,12 @@ func (q *quotaLog) start(i int, change func(*Config)) *Limiter {
 	})
 	q.applying.Lock()
 	defer q.applying.Unlock()
-	if err := l.QuotasApplied(nil); err != nil {
+	if err := l.quotas.Applied(nil); err != nil {
 		q.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var loop sync.WaitGroup
-	loop.Go(func() { l.SyncQuotas(ctx, func(ctx context.Context, data []byte) { q.apply(ctx, i, data) }) })
+	loop.Go(func() { l.quotas.Sync(ctx, func(ctx context.Context, data []byte) { q.apply(ctx, i, data) }) })
 	q.followers[i], q.stops[i] = l, func() { cancel(); loop.Wait() }
 	q.t.Cleanup(q.stops[i])
 	return l
@@ -93,7 +93,7 @@ func (q *quotaLog) commit(command func(*quota.Rules) error) {
 		q.t.Error(err)
 	}
 	for _, l := range q.followers {
-		if err := l.QuotasApplied(q.changes); err != nil {
+		if err := l.quotas.Applied(q.changes); err != nil {
 			q.t.Error(err)
 		}
 	}
@@ -264,7 +264,7 @@ func TestQuota_DrainReturnsTheAllowances(t *testing.T) {
 	spendAll(q.followers[0], "a", 300, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	if err := errors.Join(q.followers[1].RecountQuotas(ctx), q.followers[0].DrainQuotas(ctx)); err != nil {
+	if err := errors.Join(q.followers[1].QuotaLog().Recount(ctx), q.followers[0].QuotaLog().Drain(ctx)); err != nil {
 		t.Fatal(err)
 	}
 	q.stop(0, true)

@@ -30,35 +30,35 @@ type upgrade struct {
 }
 
 // loadReported keeps a node that has reported from charging quotas to the ledger, and from lending what may be a quota's share.
-func (l *Limiter) loadReported() error {
-	l.upgrade.risen = make(chan struct{})
-	if l.cfg.Dir == "" || l.quotas == nil {
+func (q *QuotaLog) loadReported() error {
+	q.upgrade.risen = make(chan struct{})
+	if q.limiter.cfg.Dir == "" || q.node == nil {
 		return nil
 	}
-	_, err := os.Stat(filepath.Join(l.cfg.Dir, reportedName))
+	_, err := os.Stat(filepath.Join(q.limiter.cfg.Dir, reportedName))
 	if os.IsNotExist(err) {
 		return nil
 	}
-	l.useQuotas.Store(true)
-	l.ledger.Windows.Withhold(func(string) bool { return true })
+	q.active.Store(true)
+	q.limiter.ledger.Windows.Withhold(func(string) bool { return true })
 	return err
 }
 
-// beginQuotas makes the log keep the quotas from now on.
-func (l *Limiter) beginQuotas() {
-	l.useQuotas.Store(true)
-	close(l.upgrade.risen)
-	l.wakeSync()
+// begin makes the log keep the quotas from now on.
+func (q *QuotaLog) begin() {
+	q.active.Store(true)
+	close(q.upgrade.risen)
+	q.wakeSync()
 }
 
-// lockOldQuotas reports whether the ledger still decides a quota among the charges. If so, the caller must release
-// l.upgrade.deciding for reading, and the node's report waits for that.
-func (l *Limiter) lockOldQuotas(charges []Charge) bool {
-	if l.quotas == nil || l.useQuotas.Load() || !slices.ContainsFunc(charges, func(c Charge) bool { return !c.Quota.IsZero() }) {
+// lockLedger reports whether the ledger still decides a quota among the charges. If so, the caller must release
+// q.upgrade.deciding for reading, and the node's report waits for that.
+func (q *QuotaLog) lockLedger(charges []Charge) bool {
+	if q.node == nil || q.active.Load() || !slices.ContainsFunc(charges, func(c Charge) bool { return !c.Quota.IsZero() }) {
 		return false
 	}
-	if l.upgrade.deciding.RLock(); l.useQuotas.Load() {
-		l.upgrade.deciding.RUnlock()
+	if q.upgrade.deciding.RLock(); q.active.Load() {
+		q.upgrade.deciding.RUnlock()
 		return false
 	}
 	return true
@@ -69,22 +69,22 @@ func (l *Limiter) lockOldQuotas(charges []Charge) bool {
 //
 // propose must hand an encoded quota.Report to the log, and return nil once this node has applied it. After an error, the report
 // begins again.
-func (l *Limiter) ReportLedger(ctx context.Context, propose func(ctx context.Context, report []byte) error) {
+func (q *QuotaLog) ReportLedger(ctx context.Context, propose func(ctx context.Context, report []byte) error) {
 	select {
-	case <-l.upgrade.risen:
+	case <-q.upgrade.risen:
 	case <-ctx.Done():
 		return
 	}
 	var reports []quota.Report
 	for pause, warned := syncPause, false; ; pause = min(2*pause, time.Second) {
-		u, err := l.followUpgrade()
+		u, err := q.followUpgrade()
 		switch {
 		case err != nil:
 		case len(u.Awaited()) == 0:
 			return
-		case slices.Contains(u.Awaited(), l.cfg.NodeID):
+		case slices.Contains(u.Awaited(), q.limiter.cfg.NodeID):
 			if reports == nil {
-				reports, err = l.ledgerReports(u)
+				reports, err = q.ledgerReports(u)
 			}
 			for i := 0; err == nil && i < len(reports); i++ {
 				err = propose(ctx, quota.Encode(&reports[i]))
@@ -94,7 +94,7 @@ func (l *Limiter) ReportLedger(ctx context.Context, propose func(ctx context.Con
 		}
 		if err != nil && !warned && ctx.Err() == nil {
 			warned = true
-			l.log.Warn("cannot report the ledger's counts yet: this node's shares of quotas stay reserved", "error", err)
+			q.limiter.log.Warn("cannot report the ledger's counts yet: this node's shares of quotas stay reserved", "error", err)
 		}
 		select {
 		case <-time.After(pause):
@@ -105,8 +105,8 @@ func (l *Limiter) ReportLedger(ctx context.Context, propose func(ctx context.Con
 }
 
 // followUpgrade reads which nodes have reported, and lets the ledger act on that.
-func (l *Limiter) followUpgrade() (*quota.Upgrade, error) {
-	value, err := l.cfg.ReadQuotas(quota.UpgradeKey())
+func (q *QuotaLog) followUpgrade() (*quota.Upgrade, error) {
+	value, err := q.limiter.cfg.ReadQuotas(quota.UpgradeKey())
 	if err != nil {
 		return nil, err
 	}
@@ -115,29 +115,29 @@ func (l *Limiter) followUpgrade() (*quota.Upgrade, error) {
 		return nil, err
 	}
 	// A node that has not reported may have missed the rise. It must not borrow a share that the log has given out again.
-	l.ledger.Windows.Withhold(u.Unreported)
-	if !slices.Contains(u.Awaited(), l.cfg.NodeID) {
+	q.limiter.ledger.Windows.Withhold(u.Unreported)
+	if !slices.Contains(u.Awaited(), q.limiter.cfg.NodeID) {
 		// Weeks, months and years are always quotas, and the ledger cannot pay their debts without pledges.
-		l.collector.Debts.Drop(func(r *Rule) bool { return r.IsQuota(false) })
+		q.limiter.collector.Debts.Drop(func(r *Rule) bool { return r.IsQuota(false) })
 	}
 	return u, nil
 }
 
 // ledgerReports waits until the ledger charges no more quotas, and returns its counts and debts.
-func (l *Limiter) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
-	if l.cfg.Dir != "" {
-		if err := clock.ReplaceFile(l.cfg.Dir, reportedName, nil); err != nil {
+func (q *QuotaLog) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
+	if q.limiter.cfg.Dir != "" {
+		if err := clock.ReplaceFile(q.limiter.cfg.Dir, reportedName, nil); err != nil {
 			return nil, fmt.Errorf("write %s: %w", reportedName, err)
 		}
 	}
-	l.upgrade.deciding.Lock()
-	defer l.upgrade.deciding.Unlock()
-	l.upgrade.collecting.Lock() // a payment must not count both as used and as owed
-	defer l.upgrade.collecting.Unlock()
+	q.upgrade.deciding.Lock()
+	defer q.upgrade.deciding.Unlock()
+	q.upgrade.collecting.Lock() // a payment must not count both as used and as owed
+	defer q.upgrade.collecting.Unlock()
 
-	self, now, b := l.cfg.NodeID, l.instant().Millis, new(quota.ReportBuilder)
+	self, now, b := q.limiter.cfg.NodeID, q.limiter.instant().Millis, new(quota.ReportBuilder)
 	var counts []quota.Count
-	leavers, unknown := l.ledger.LongCounts(now, u.Leavers(self), func(list int, entries []roster.HandoffEntry) {
+	leavers, unknown := q.limiter.ledger.LongCounts(now, u.Leavers(self), func(list int, entries []roster.HandoffEntry) {
 		counts = counts[:0]
 		for _, e := range entries {
 			used := rule.CeilUnits(e.Used)
@@ -146,17 +146,17 @@ func (l *Limiter) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
 		b.Add(list, entries[0].ID, entries[0].Overflow, entries[0].Grid(), counts)
 	})
 	others := u.OtherDebtors(self)
-	for _, c := range l.collector.ListOf(func(origin uint64) bool {
-		return origin == l.ledger.SelfHash || slices.ContainsFunc(others, func(node string) bool { return rule.NodeHash(node) == origin })
+	for _, c := range q.limiter.collector.ListOf(func(origin uint64) bool {
+		return origin == q.limiter.ledger.SelfHash || slices.ContainsFunc(others, func(node string) bool { return rule.NodeHash(node) == origin })
 	}) {
 		if c.Rule.IsQuota(true) {
 			b.AddDebt(&c, now)
 		}
 	}
 	select {
-	case <-l.stop:
+	case <-q.limiter.stop:
 		return nil, os.ErrClosed // a closed ledger lists nothing
 	default:
-		return b.Reports(l.ledger.Inc, leavers, unknown), nil
+		return b.Reports(q.limiter.ledger.Inc, leavers, unknown), nil
 	}
 }

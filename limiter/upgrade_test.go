@@ -51,7 +51,7 @@ func (q *quotaLog) report(nodes ...int) {
 		var loop sync.WaitGroup
 		q.t.Cleanup(func() { cancel(); loop.Wait() })
 		loop.Go(func() {
-			l.ReportLedger(ctx, func(_ context.Context, data []byte) error {
+			l.quotas.ReportLedger(ctx, func(_ context.Context, data []byte) error {
 				r, err := quota.Decode[quota.Report](data)
 				if q.commit(func(rules *quota.Rules) error { return errors.Join(err, rules.Report(q.names[i], r)) }); r.Last {
 					done <- struct{}{}
@@ -99,7 +99,7 @@ func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int6
 
 func explained(l *Limiter, rl Rule, subject string) quota.Total {
 	c := quotaCharge(l, rl, subject, 1)
-	return quota.Sum([]quota.View{*l.ExplainQuota(c.Quota, c.Bucket, rl)})
+	return quota.Sum([]quota.View{*l.quotas.Explain(c.Quota, c.Bucket, rl)})
 }
 
 func wantRest(t *testing.T, l *Limiter, rl Rule, subject string, want int64, reason Reason) {

@@ -250,7 +250,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)
 	}
-	if err := n.fsm.FollowQuotas(l.QuotasApplied); err != nil {
+	if err := n.fsm.FollowQuotas(l.QuotaLog().Applied); err != nil {
 		return nil, errors.Join(fmt.Errorf("read quotas: %w", err), l.Close())
 	}
 	return l, nil

@@ -155,7 +155,7 @@ func (sv *Service) recount(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
 	defer cancel()
-	if lim.RecountQuotas(ctx) != nil {
+	if lim.QuotaLog().Recount(ctx) != nil {
 		sv.log.Warn("some nodes did not report their quotas: another cluster that restores this backup counts their allowances as spent",
 			"component", "backup")
 	}

@@ -18,7 +18,7 @@ const retryPause = 50 * time.Millisecond
 // Sync commits the draws and reports of the node self until ctx ends.
 func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica, log *slog.Logger) {
 	failing := false
-	lim.SyncQuotas(ctx, func(ctx context.Context, sync []byte) {
+	lim.QuotaLog().Sync(ctx, func(ctx context.Context, sync []byte) {
 		result, err := replica.Propose(ctx, [16]byte{}, state.SyncQuotas{Node: self, Sync: sync})
 		if err == nil && result.Refused != "" {
 			err = &state.Refusal{Code: result.Refused}
@@ -39,7 +39,7 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 // Report commits what the node self has counted of quotas in its ledger, when the cluster's level rises to the one that keeps them in
 // the log.
 func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica) {
-	lim.ReportLedger(ctx, func(ctx context.Context, report []byte) error {
+	lim.QuotaLog().ReportLedger(ctx, func(ctx context.Context, report []byte) error {
 		result, err := replica.Propose(ctx, [16]byte{}, state.ReportLedger{Node: self, Report: report})
 		if err == nil && result.Refused != "" {
 			return &state.Refusal{Code: result.Refused}
@@ -53,7 +53,7 @@ func Drain(ctx context.Context, lim *limiter.Limiter, log *slog.Logger) {
 	if lim == nil {
 		return
 	}
-	if err := lim.DrainQuotas(ctx); err != nil {
+	if err := lim.QuotaLog().Drain(ctx); err != nil {
 		log.Info("some allowances of quotas stay with this node", "error", err)
 	}
 }

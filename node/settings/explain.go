@@ -86,7 +86,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 			b.Quota = q.Find(limiter.BucketID(b.Bucket))
 		}
 		if !b.Quota.IsZero() && l.Quotas() != nil {
-			if reply.Quotas[i] = l.ExplainQuota(b.Quota, limiter.BucketID(b.Bucket), rule); reply.Quotas[i] == nil {
+			if reply.Quotas[i] = l.QuotaLog().Explain(b.Quota, limiter.BucketID(b.Bucket), rule); reply.Quotas[i] == nil {
 				continue
 			}
 			rule = b.Quota.Rule(reply.Quotas[i].Limit)
