@@ -79,8 +79,9 @@ func (d *Departure) pledgesOf(node string) (list []limiter.Pledge, horizon int64
 }
 
 // inheritLost makes this node the heir of the nodes that were removed without one. Any node may try; the log takes the first.
+// Once the log keeps the quotas, such an heir would get nothing, and would hide that the node's shares of rates are idle.
 func (d *Departure) inheritLost(ctx context.Context, lim *limiter.Limiter) error {
-	if !lim.MayInherit() || d.fsm.Level() < state.LevelOf(state.TypeRaisePledges) {
+	if !lim.MayInherit() || lim.Quotas() != nil || d.fsm.Level() < state.LevelOf(state.TypeRaisePledges) {
 		return nil
 	}
 	nodes, err := d.fsm.Nodes()
