@@ -39,9 +39,35 @@ async function refusedCheck(secret) {
   const call = { method: 'POST', headers: { 'X-API-Key': secret, 'Content-Type': 'application/json' }, body };
   await until('a refused check', async () => (await (await fetch(`${cluster.users[1]}/api/v1/limits/check`, call)).json()).allowed === false);
   await operator.ask('cart:7');
-  await operator.row('Refusals', 'node2', 'over the limit “check”').waitFor();
+  await operator.row('Refusals', 'node2', 'stopped by the limit “check”').waitFor();
   await operator.figure('Limit', '2');
   await operator.inspect('why-check');
+}
+
+async function post(node, path, body, credential) {
+  const headers = { 'Content-Type': 'application/json', ...(credential && { Authorization: `Bearer ${credential}` }) };
+  return (await fetch(`${cluster.users[node]}/api/v1/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })).json();
+}
+
+/** Lets node1 draw an allowance of 11 from a quota of 1,000. Returns a function that checks a cost against that quota. */
+async function quotaWithAllowance() {
+  const { organization, token } = await post(0, 'auth/register', { username: 'seller', email: 'seller@example.com', password });
+  const made = await post(0, 'api-keys', { name: 'checks', organization_id: organization.id, scopes: ['limits:check'] }, token);
+  const check = async (node, cost) => (await post(node, 'limits/check', { key: 'cart:9', limit: 1000, window: 'year', cost }, made.key)).allowed;
+  await until('a first check', () => check(0, 1));
+  return check;
+}
+
+/** node1 is dead, and the other nodes spend all of the quota but its allowance. */
+async function lastUnitsOnDeadNode(visitor, check) {
+  await until('the rest of the quota', () => check(1, 989));
+  await until('a refused check', async () => (await check(1, 1)) === false);
+  await visitor.ask('cart:9');
+  await visitor.see(/Refused because there is no answer from node1\. Up to 1[01] of the 1,000 units/);
+  await visitor.figure('Next request passes', 'unknown');
+  await visitor.row('Allowances of check', 'node1', 'no answer').waitFor();
+  await visitor.see('in doubt: node1 does not answer');
+  await visitor.inspect('why-quota');
 }
 
 async function exported(visitor) {
@@ -294,8 +320,10 @@ const steps = {
     const plots = () => operator.page.locator('.live').evaluate((e) => [e.offsetTop, e.offsetHeight]);
     const before = await plots();
 
+    const check = await quotaWithAllowance();
     cluster.kill(1);
     await reader.row('Nodes', 'node1', 'down').waitFor();
+    await lastUnitsOnDeadNode(reader, check);
     await reader.page.close();
     await operator.see('No answer since');
     await operator.row('Nodes', 'node3').waitFor();

@@ -105,7 +105,7 @@ const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request
 });
 
 /** @param {Explanation['refusals'][0]} r */
-const cause = (r) => (r.policy ? `over the limit “${r.policy}”` : r.detail || r.code);
+const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”` : r.detail || r.code);
 
 /** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
 const isCheck = (r) => r.status === 200;
@@ -120,7 +120,7 @@ function sender({ key_id, user_id }, e) {
 function silence({ policy, limit, quota }) {
   const silent = quota?.doubts.filter((d) => d.cause === 'nodes_silent') ?? [];
   const units = silent.reduce((sum, d) => sum + d.units, 0);
-  return `Refused because there is no answer from ${silent.map((d) => d.node).join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
+  return `Refused because there is no answer from ${silent.map((d) => d.node || 'some nodes').join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
 }
 
 /** Says why a limit has nothing left, after its name. @param {Limit} l */
