@@ -104,8 +104,7 @@ func (q *QuotaLog) Explain(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	if valid := id.Rule(max(limit, 0)); q.limiter.Quotas() == nil || !rule.ValidRule(&valid) || valid.Algorithm == TokenBucket {
 		return nil
 	}
-	if v, ok := q.node.Explain(q.limiter.instant(), id, limit); ok {
-		v.Record = *q.node.Preview(&v.Record, &Charge{Bucket: bucket, Quota: id, Rule: id.Rule(v.Limit)})
+	if v, ok := q.node.Explain(q.limiter.instant(), id, bucket, limit); ok {
 		return &v
 	}
 	return nil

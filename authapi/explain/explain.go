@@ -91,7 +91,7 @@ const Silent = "nodes_silent"
 
 // Doubt is an allowance of which nobody knows how much was spent. Its units cannot be spent.
 type Doubt struct {
-	Node   string `json:"node"` // its name, or its id; "" if that is no longer known
+	Node   string `json:"node"` // its name, or its id; "" if that is not known
 	Units  int64  `json:"units"`
 	Cause  string `json:"cause"`  // stable, snake case
 	Detail string `json:"detail"` // for people

@@ -191,18 +191,14 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) int64 {
 	return min(units, it.Limit)
 }
 
-// Preview returns a quota's record r. If the quota has none yet but may have counts in the ledger, it returns the record that the
-// first item would make. It leaves out the pledges.
-func (n *Node) Preview(r *Record, c *rule.Charge) *Record {
-	if r.Since != 0 || !n.book.Load().upgrading() {
-		return r
-	}
-	book := *n.book.Load()
-	r = &Record{Part: DatesOf(c.Quota, book.Time).Part}
-	t := r.tally(c.Quota, &book, n.Off)
-	(&Rules{store: readOnly{n}, book: &book}).adopt(r, &t, &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: c.Rule.Limit})
+// preview changes r as if an item had made it take over the ledger's counts. It leaves out the pledges. r must not be shared.
+func (n *Node) preview(r *Record, book Book, it *Item) {
+	t := r.tally(it.Quota, &book, n.Off)
+	r.dropLost(&book)
+	t.roll(DatesOf(it.Quota, book.Time).Part, it.Limit)
+	r.Part = t.part
+	(&Rules{store: readOnly{n}, book: &book}).adopt(r, &t, it)
 	r.store(&t)
-	return r
 }
 
 // readOnly is a node's state as a Store that forgets all changes. What it cannot read is missing.

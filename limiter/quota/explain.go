@@ -30,7 +30,7 @@ type View struct {
 
 // Explain returns the node's view of a quota, and changes nothing. A negative limit stands for the last one that the node knows.
 // ok is false if it knows none, or cannot read the state.
-func (n *Node) Explain(t rule.Instant, id ID, limit int64) (v View, ok bool) {
+func (n *Node) Explain(t rule.Instant, id ID, bucket rule.BucketID, limit int64) (v View, ok bool) {
 	v = View{Quota: id, Limit: limit, At: t.Millis, Node: n.Node, File: n.File.ID}
 	sh := n.shardOf(id)
 	sh.mu.Lock()
@@ -51,9 +51,13 @@ func (n *Node) Explain(t rule.Instant, id ID, limit int64) (v View, ok bool) {
 	if err != nil {
 		return v, false
 	}
-	if v.Book, v.Record = *book, *r; v.Limit < 0 && r.Since != 0 {
+	if v.Limit < 0 && r.Since != 0 {
 		v.Limit = r.Limit
 	}
+	if v.Limit >= 0 && book.upgrading() {
+		n.preview(r, *book, &Item{Quota: id, Bucket: bucket, Limit: v.Limit})
+	}
+	v.Book, v.Record = *book, *r
 	return v, v.Limit >= 0
 }
 
@@ -92,8 +96,11 @@ type Doubt struct {
 	Units int64
 }
 
-// CauseSilent is the cause of a Doubt about a node that has sent no View.
-const CauseSilent = "nodes_silent"
+// The causes that only a Doubt has. If its ID is 0, the Doubt is about what nodes have spent in their ledgers before the upgrade.
+const (
+	CauseSilent  = "nodes_silent" // the node has sent no View, or no report of its ledger so far
+	CauseUpgrade = "upgrade"      // the reports of some ledgers will never come
+)
 
 // Sum returns a quota as it is. It needs at least one view, and takes the limit and the time from the first.
 //
@@ -116,6 +123,9 @@ func Sum(views []View) Total {
 		}
 		if i := slices.IndexFunc(open, func(a Allowance) bool { return a.Holder == h.ID }); i >= 0 {
 			a = &open[i]
+		}
+		if r.Reset && v.Record.Since != r.Since { // the node has not applied the reset yet
+			v.Carry, v.Refunds = 0, nil
 		}
 		var spent, refunded int64
 		if a.ID != 0 && a.ID == v.Allowance {
@@ -182,7 +192,9 @@ func (b *Book) describe(holder uint64) LostHolder {
 		return b.Lost[i]
 	}
 	d := LostHolder{ID: holder}
-	if !b.isLost(holder) {
+	if holder == 0 {
+		d.Cause = CauseUpgrade
+	} else if !b.isLost(holder) {
 		d.Cause = CauseSilent
 	}
 	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.ID == holder }); i >= 0 {

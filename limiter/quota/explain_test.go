@@ -111,7 +111,7 @@ func (x *explained) take(name string, cost int64) *rule.Charge {
 
 func (x *explained) view(name string) View {
 	x.t.Helper()
-	v, ok := x.nodes[name].Explain(x.now, x.charge.Quota, x.charge.Rule.Limit)
+	v, ok := x.nodes[name].Explain(x.now, x.charge.Quota, x.charge.Bucket, x.charge.Rule.Limit)
 	if !ok {
 		x.t.Fatalf("%s has no view", name)
 	}
@@ -161,8 +161,11 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	x.catchUp("a")
 	x.want(4, 996, 0, "b", "a")
 
+	after := x.charge
+	x.nodes["c"].Settle(x.now, &after, 5) // without an allowance
+	x.want(9, 991, 0, "a", "b", "c")
 	x.commit(func(rules *Rules) { rules.Reset(x.charge.Quota) })
-	x.catchUp("c")
+	x.catchUp("a")
 	x.want(0, 1000, 0, "a", "b", "c")
 }
 
@@ -240,6 +243,37 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 	x.want(0, 1000, 0, "a", "b")
 }
 
+// The ledgers of a and b have counted 100 and 50 before the upgrade. c's report comes late, or never.
+func TestSum_DuringTheUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, drawn := range []bool{false, true} {
+		x := newExplained(t, rule.FixedWindow)
+		nodes, g := []string{"a", "b", "c"}, gridOf(x.charge.Quota)
+		report := func(name string, used int64) {
+			var b ReportBuilder
+			b.Add(0, x.charge.Bucket, false, g, []Count{{Part: g.At(x.now.Millis), Used: used}})
+			x.commit(func(rules *Rules) { x.must(rules.Report(name, &b.Reports(1, nil, 0)[0])) })
+			x.catchUp("a")
+		}
+		x.commit(func(rules *Rules) { rules.BeginUpgrade(x.now.Millis+5000, []Roster{{Nodes: nodes}}, nodes, nil) })
+		report("a", 100)
+		used := int64(150)
+		if drawn { // the record takes b's report only with its next item
+			x.take("a", 1)
+			used++
+		}
+		report("b", 50)
+		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != CauseSilent || d.ID != 0 {
+			t.Errorf("while c is silent: %+v", d)
+		}
+		x.commit(func(rules *Rules) { rules.Remove("c") })
+		x.catchUp("a")
+		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != CauseUpgrade {
+			t.Errorf("after c was removed: %+v", d)
+		}
+	}
+}
+
 // A node that has returned its allowances, or whose quota was reset, takes nothing with it.
 func TestHolder_CountsAllowances(t *testing.T) {
 	t.Parallel()
@@ -276,11 +310,11 @@ func TestExplain_WithoutTheLimit(t *testing.T) {
 	if a, b := x.nodes["a"].Find(x.charge.Bucket), x.nodes["b"].Find(x.charge.Bucket); a != x.charge.Quota || !b.IsZero() {
 		t.Errorf("a finds %x, and b finds %x", a, b)
 	}
-	if v, ok := x.nodes["b"].Explain(x.now, x.charge.Quota, -1); ok {
+	if v, ok := x.nodes["b"].Explain(x.now, x.charge.Quota, x.charge.Bucket, -1); ok {
 		t.Errorf("without a record: %+v", v)
 	}
 	x.catchUp("b")
-	if v, ok := x.nodes["b"].Explain(x.now, x.charge.Quota, -1); !ok || v.Limit != 1000 {
+	if v, ok := x.nodes["b"].Explain(x.now, x.charge.Quota, x.charge.Bucket, -1); !ok || v.Limit != 1000 {
 		t.Errorf("with a record: %+v, %t", v, ok)
 	}
 }

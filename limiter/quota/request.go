@@ -326,8 +326,9 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
-	if r := n.Preview(e.record, c); r != e.record {
-		e = &entry{id: c.Quota, record: r}
+	if e.record.Since == 0 && n.book.Load().upgrading() {
+		e = &entry{id: c.Quota, record: new(Record)}
+		n.preview(e.record, *n.book.Load(), &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.used()+c.Cost > limit {

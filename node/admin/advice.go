@@ -15,6 +15,8 @@ import (
 type observed struct {
 	membership.Report
 	heard bool // the member does not answer, but its gossip still arrives
+	// awaited means that the member has not yet reported what it spent of quotas before the upgrade.
+	awaited bool
 }
 
 // survey is a status with the observations behind it, by node id.
@@ -183,6 +185,9 @@ func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 
 // returned says what a dead node's return or removal gives back of long limits, or returns "".
 func (v survey) returned(n *adminapi.NodeStatus) string {
+	if v.seen[n.ID].awaited {
+		return ". It has not reported what it spent before the upgrade, so its old share of each quota is in doubt. Its return gives back what it has not spent"
+	}
 	if n.Allowances > 0 {
 		return ". Its allowances of " + quotasText(n.Allowances) + " are in doubt. Its return gives back what it has not spent; after its removal they count as spent"
 	}

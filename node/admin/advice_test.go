@@ -78,6 +78,10 @@ func TestClusterStatus_Advice(t *testing.T) {
 		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
 		{"down with allowances", 3, func(v survey) { v.silence("c", dead, false); v.node("c").Allowances = 12 }, 0,
 			[]string{"Its allowances of 12 quotas are in doubt. Its return gives back what it has not spent; after its removal they count as spent"}},
+		{"down during the upgrade of quotas", 3, func(v survey) {
+			v.silence("c", dead, false)
+			v.observe("c", func(o *observed) { o.awaited = true })
+		}, 0, []string{"its old share of each quota is in doubt"}},
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,

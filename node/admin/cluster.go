@@ -57,13 +57,19 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	for _, l := range limits.Leaves {
 		s.Leaves = append(s.Leaves, adminapi.LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
+	awaited, err := a.awaitedLedgers()
+	if err != nil {
+		return s, fmt.Errorf("read quotas: %w", err)
+	}
 	began := time.Now()
 	reports := a.membership.Survey(ctx, members)
 	hellos, seen := make([]membership.MemberHello, len(members)), map[string]observed{}
 	newest := s.CommitIndex
 	for i, h := range reports {
 		hellos[i] = h.MemberHello
-		seen[members[i].ID] = observed{Report: h, heard: h.Err != nil && a.settings.HeardSince(ctx, members[i].ID, began)}
+		seen[members[i].ID] = observed{
+			Report: h, heard: h.Err != nil && a.settings.HeardSince(ctx, members[i].ID, began), awaited: slices.Contains(awaited, members[i].ID),
+		}
 		if h.Err == nil {
 			newest = max(newest, h.Reply.Applied)
 		}

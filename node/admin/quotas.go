@@ -57,9 +57,14 @@ func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string
 	}
 	for _, d := range sum.Doubts {
 		doubt := explain.Doubt{Node: cmp.Or(names[d.Node], d.Node), Units: d.Units, Cause: cmp.Or(d.Cause, causeUnknown)}
-		if d.Cause == quota.CauseSilent {
+		switch {
+		case d.Cause == quota.CauseUpgrade:
+			doubt.Detail = "it is not known what some nodes spent before the upgrade. Their old shares count as spent in this window"
+		case d.Cause == quota.CauseSilent && d.ID == 0:
+			doubt.Detail = "some nodes have not yet reported what they spent before the upgrade. The rest of their old shares returns when they do"
+		case d.Cause == quota.CauseSilent:
 			doubt.Detail = cmp.Or(doubt.Node, "a node") + " does not answer. What it has not spent returns when it is back"
-		} else {
+		default:
 			doubt.Detail = lossText(d.LostHolder, names) + ". Its allowance counts as spent in this window"
 		}
 		p.Quota.InDoubt, p.Quota.Doubts = p.Quota.InDoubt+d.Units, append(p.Quota.Doubts, doubt)
@@ -100,4 +105,14 @@ func quotasText(n int64) string {
 		return "1 quota"
 	}
 	return fmt.Sprintf("%d quotas", n)
+}
+
+// awaitedLedgers returns the members that have not yet reported what they spent of quotas before the upgrade.
+func (a *Server) awaitedLedgers() ([]string, error) {
+	value, err := a.fsm.View().Quota(quota.UpgradeKey())
+	if err != nil {
+		return nil, err
+	}
+	u, err := quota.Decode[quota.Upgrade](value)
+	return u.Awaited(), err
 }
