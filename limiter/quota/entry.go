@@ -17,6 +17,7 @@ type entry struct {
 	// The node's copy of the replicated state.
 	epoch       uint64    // Node.epoch when the record was read
 	record      *Record   // never nil, and never changed
+	caughtUp    bool      // the record was read after the process had applied its first Sync
 	mine        Allowance // this node's allowance in the record; zero if there is none
 	used, load  int64     // of the record's window
 	untilMillis int64     // the end of mine.Part
@@ -86,11 +87,13 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 		}
 		e.refunds = nil
 	}
-	if old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.lacks(ChargeNotAcrossReset) {
+	// A reset that a new process only replays may be older than the carry in its file.
+	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.lacks(ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
 		e.addLate(gridOf(e.id).At(book.Time), carry)
 	}
+	e.caughtUp = true
 	if mine.ID != e.mine.ID {
 		n.replaceAllowance(e, mine)
 	}
