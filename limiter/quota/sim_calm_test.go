@@ -16,6 +16,7 @@ func (w *world) runCalmly() {
 	for _, f := range w.onCalm {
 		f()
 	}
+	w.mono += int64(time.Second) // for that long, a node may repeat a refusal
 	oneOf(w, w.useUp, w.useUp, w.payDebts, w.idle)(w.subjects[0])
 }
 
@@ -117,7 +118,6 @@ func (w *world) away(q *subject) (units int64) {
 
 // useUp checks that any nodes can spend all that is left and no more, that a flood writes next to nothing, and that Retry-After is true.
 func (w *world) useUp(q *subject) {
-	w.mono += int64(time.Second) // for that long, a node may repeat a refusal
 	// A charge brings the record to the present part.
 	w.commit(func(*quota.Rules) {})
 	w.tick()

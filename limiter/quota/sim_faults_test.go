@@ -163,7 +163,6 @@ func (w *world) randomRequest(n *node) {
 		w.poll(n)
 		return
 	}
-	r.holdFor += pick(n.visible != n.applied, 1, 0) // the truth knows the era of an overage only from what the node has applied
 	w.send(n, r)
 }
 

@@ -119,7 +119,7 @@ func (w *world) step(n *node, r *request) bool {
 			w.check(n.Commit(t, &c.Request), "charge lost: Commit has failed")
 			c.advance.committed = true
 		}
-	case r.state == running && w.ticks >= r.since+r.runFor:
+	case r.state == running && w.ticks >= r.since+r.runFor && n.visible == n.applied: // the truth must know the era
 		for _, c := range r.charges {
 			w.settle(n, c)
 		}
@@ -130,11 +130,12 @@ func (w *world) step(n *node, r *request) bool {
 	return true
 }
 
-// open returns the units of a quota that the node's requests hold or wait for, or have just released.
-func (n *node) open(id quota.ID) (units int64) {
+// open returns the units of a quota that the node's requests hold or wait for, or have just released. Requests that have begun to run at the
+// tick since count too.
+func (n *node) open(id quota.ID, since int) (units int64) {
 	for _, r := range n.requests {
 		for _, c := range r.charges {
-			units += pick(r.state != running && c.Charge.Quota == id, c.Charge.Cost, 0)
+			units += pick((r.state != running || r.since >= since) && c.Charge.Quota == id, c.Charge.Cost, 0)
 		}
 	}
 	return units

@@ -91,7 +91,8 @@ func TestSimulator_Schedules(t *testing.T) {
 	if *without >= 0 {
 		off = 1 << *without
 	}
-	seed, broken := *onlySeed, violation("")
+	var broken violation
+	seed := *onlySeed
 	switch {
 	case seed != 0:
 		broken = play(seed, off, t.Logf)

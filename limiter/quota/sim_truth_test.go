@@ -116,7 +116,7 @@ func (w *world) decided(n *node, r *request, c *charge) {
 	switch v.Reason {
 	case 0:
 		w.check(v.Outcome == rule.Admitted && v.RetryAfter == 0, "a verdict without a reason: %+v", v)
-		w.check(v.Remaining <= limit-c.Charge.Cost && v.Remaining >= limit-most-n.open(q.id), "wrong Remaining: %d of %d, at most %d used", v.Remaining, limit, most)
+		w.check(v.Remaining <= limit-c.Charge.Cost && v.Remaining >= limit-most-n.open(q.id, w.ticks), "wrong Remaining: %d of %d, at most %d used", v.Remaining, limit, most)
 	case rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost:
 		w.check(most+c.Total > limit, "false 429: %d of %s is refused, and at most %d of %d is used", c.Total, q.name, most, limit)
 		w.check(v.RetryAfter >= 1 && v.Remaining < c.Total, "wrong figures in a refusal of %d: %+v", c.Total, v)
@@ -191,7 +191,7 @@ func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64, inFi
 // checkSizes checks that a node asks for no more than its share of the limit, and what its requests need. That bounds the doubt.
 func (w *world) checkSizes(n *node, s *quota.Sync) {
 	for _, it := range s.Items {
-		most := int64(float64(it.Limit)*w.config.Allowance) + n.open(it.Quota)
+		most := int64(float64(it.Limit)*w.config.Allowance) + n.open(it.Quota, w.ticks+1)
 		w.check(it.Keep+it.Need+it.Spare <= most, "large doubt: %s asks for %d, and may have %d", n.name, it.Keep+it.Need+it.Spare, most)
 	}
 }
