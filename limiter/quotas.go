@@ -143,6 +143,10 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 		}
 		select {
 		case <-wake:
+			// Let the requests of a burst share one Sync. Over regions, all but the first would otherwise wait for two commits.
+			if gather := q.node.CommitTime() / 8; gather > syncPause {
+				time.Sleep(gather)
+			}
 		case <-timer.C:
 		case <-ctx.Done():
 		}

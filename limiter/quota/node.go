@@ -186,6 +186,9 @@ func (n *Node) Book() *Book { return n.book.Load() }
 // Len returns the number of quotas in memory.
 func (n *Node) Len() int { return int(n.tenants.entries.Load()) }
 
+// CommitTime returns the usual time that a Sync takes.
+func (n *Node) CommitTime() time.Duration { return time.Duration(n.commit.Load()) }
+
 // Stats are a node's figures since its start.
 type Stats struct {
 	Ready        bool // the process has applied its first Sync
@@ -201,7 +204,7 @@ type Stats struct {
 func (n *Node) Stats() Stats {
 	s := Stats{
 		Ready: n.holder.Load() != 0, Quotas: n.Len(), Waits: n.waits.Load(), Syncs: n.syncs.Load(),
-		Items: n.items.Load(), Commit: time.Duration(n.commit.Load()), Refusals: map[string]uint64{},
+		Items: n.items.Load(), Commit: n.CommitTime(), Refusals: map[string]uint64{},
 	}
 	for _, reason := range []rule.Reason{
 		rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost, rule.ReasonSilent, rule.ReasonQueue, rule.ReasonRoom, rule.ReasonDraw,
