@@ -71,7 +71,7 @@ type Limit struct {
 	Reason        string     `json:"reason"`
 	Nodes         []Share    `json:"nodes"`
 	Debt          int64      `json:"debt"`
-	Quota         *Quota     `json:"quota,omitempty"` // nil for a rate
+	Quota         *Quota     `json:"quota"` // nil for a rate
 }
 
 // Quota is what an explanation adds for a quota. Unless the limit is exceeded, it is the sum of what is used, remaining and in

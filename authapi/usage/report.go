@@ -28,7 +28,7 @@ type Quota struct {
 	Route     *string `json:"route"` // nil unless the policy counts each route separately
 	Limit     int64   `json:"limit"`
 	Remaining int64   `json:"remaining"`
-	InDoubt   int64   `json:"in_doubt,omitempty"` // not part of Remaining
+	InDoubt   int64   `json:"in_doubt"` // not part of Remaining
 	ResetAt   string  `json:"reset_at"`
 }
 

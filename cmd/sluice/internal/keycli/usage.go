@@ -93,7 +93,8 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 			}
 			fmt.Fprintln(w)
 			columns := []string{"policy", "route", "limit", "remaining", "reset_at"}
-			if slices.ContainsFunc(all.Quotas, func(q map[string]json.RawMessage) bool { return q["in_doubt"] != nil }) {
+			inDoubt := func(q map[string]json.RawMessage) bool { return q["in_doubt"] != nil && string(q["in_doubt"]) != "0" }
+			if slices.ContainsFunc(all.Quotas, inDoubt) {
 				columns = append(columns, "in_doubt")
 			}
 			return writeColumns(w, all.Quotas, columns)
