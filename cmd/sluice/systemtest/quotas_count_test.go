@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -46,19 +47,22 @@ type seller struct {
 	account account
 }
 
-// startSeller starts a cluster with the routes and policies of soldQuotas. It has no account yet.
-func startSeller(t *testing.T, nodes int, variables ...string) *seller {
-	t.Helper()
-	var routes, policies []string
+// soldVariables returns the variables that configure the routes and policies of soldQuotas, and any further routes.
+func soldVariables(routes ...string) []string {
+	var policies []string
 	for _, q := range soldQuotas {
 		routes = append(routes, fmt.Sprintf(`{ name = %q, path = "/%[1]s", rules = [{ methods = ["*"] }] }`, q.name))
 		policies = append(policies, "{ "+strings.Join(q.policy(), ", ")+" }")
 	}
+	return []string{"SLUICE_ROUTES=[" + strings.Join(routes, ",") + "]", "SLUICE_LIMITS__POLICIES=[" + strings.Join(policies, ",") + "]"}
+}
+
+// startSeller starts a cluster with soldVariables. It has no account yet.
+func startSeller(t *testing.T, nodes int, variables ...string) *seller {
+	t.Helper()
 	// A power cut costs rates their open windows. These are short, so that only the quotas refuse.
-	return &seller{control: control{startCluster(t, options{nodes: nodes, variables: append([]string{
-		"SLUICE_ROUTES=[" + strings.Join(routes, ",") + "]", "SLUICE_LIMITS__POLICIES=[" + strings.Join(policies, ",") + "]",
-		"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__USER__WINDOW=1s",
-	}, variables...)}), t}}
+	variables = slices.Concat(soldVariables(), []string{"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__USER__WINDOW=1s"}, variables)
+	return &seller{control: control{startCluster(t, options{nodes: nodes, variables: variables}), t}}
 }
 
 // newKey makes a test key at a node, and waits until the node can do that. Test keys have no ceiling.

@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -193,17 +195,20 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 	}
 }
 
-// newestSettings returns a file of live settings that need the newest level.
-func newestSettings(t *testing.T) string {
+// newestSettings returns a file of live settings that need the newest level. They also have the policies of the given quotas.
+func newestSettings(t *testing.T, quotas ...soldQuota) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "newest.toml")
-	const text = `[[limits.policies]]
+	text := `[[limits.policies]]
 name = 'sold'
 by = ['owner']
 environments = ['live']
 limit = 9000
 window = 'month'
 `
+	for _, q := range quotas {
+		text += "[[limits.policies]]\n" + strings.Join(q.policy(), "\n") + "\n"
+	}
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -257,12 +262,23 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 }
 
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
-// the first one back in between.
+// the first one back in between. Rates and quotas go on where they were.
 func TestUpgrade_Rolling_Long(t *testing.T) {
 	t.Parallel()
 	before := previousBinary(t)
 	dir := t.TempDir()
-	c := startCluster(t, options{binary: before, dir: dir, variables: append([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}, wide...)})
+	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(upstream.Close)
+	triggers := fmt.Sprintf(`{ name = "triggers", path = "/api/v1/triggers", upstream = %q, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }] }`,
+		upstream.URL)
+	variables := slices.Concat([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}, wide, soldVariables(triggers))
+	c := startCluster(t, options{binary: before, dir: dir, variables: variables})
+	s, all := &seller{control: control{c, t}}, []int{1, 2, 3}
+	// One customer spends only before the upgrade, and at one node, which borrows for that. The other one spends all the time.
+	early, busy := s.newCustomer(1), s.newCustomer(1)
+	s.offer(t.Context(), early, 60, 0, 1)
+	checker := s.newKey(1, "", ampleQuota)
+	debt, percent := s.runIntoDebt(1, checker), 0
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
 	everywhere(t, c, request{path: "/api/v1/triggers", key: key.secret, address: a.address}, http.StatusOK)
@@ -280,6 +296,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 			everywhere(t, c, request{path: "/api/v1/triggers", key: fresh.secret, address: newAddress()}, http.StatusUnauthorized)
 			leakChain(t, c, url, a)
 		}
+		percent += 10
+		s.offer(t.Context(), busy, percent, 0, all...)
 		if passes(t, c.urls[len(made)%3], spent) {
 			admitted++
 		}
@@ -318,8 +336,23 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	check("two are new")
 	roll(3, binary)
 	check("all are new")
-	c.operate(t, 2, "policy", "apply", newestSettings(t), "--yes")
+	rising, risen := context.WithCancel(t.Context())
+	var raise sync.WaitGroup
+	defer raise.Wait()
+	newest := newestSettings(t, soldQuotas...)
+	raise.Go(func() {
+		defer risen()
+		if stdout, stderr, err := c.command(t, 2, "policy", "apply", newest, "--yes"); err != nil {
+			t.Errorf("apply settings of level 5: %v\n%s%s", err, stdout, stderr)
+		}
+	})
+	s.offer(rising, busy, 95, 5*time.Millisecond, all...)
+	raise.Wait()
 	check("the level has risen")
+	s.count("a customer who spent during the upgrade", busy, 0, all...)
+	s.count("a customer who spent before it", early, 0, all...)
+	s.count("a new customer", s.newCustomer(3), 0, all...)
+	s.wantDebt(2, checker, debt)
 	for _, id := range made {
 		must(t, c.urls[len(id)%3], request{path: "/api/v1/organizations/" + id, token: a.token, address: a.address}, http.StatusOK)
 	}
@@ -331,6 +364,22 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	if admitted != 10 {
 		t.Errorf("%d passed over the whole upgrade, want 10", admitted)
 	}
+}
+
+// offer sends requests until each quota has reached so many percent of its limit, or until ctx ends. It pauses between two requests.
+// Unlike spend, it goes on after a 429, because the ledger refuses if a loan is slow.
+func (s *seller) offer(ctx context.Context, c customer, percent int, pause time.Duration, nodes ...int) {
+	s.t.Helper()
+	s.each(c, func(m *meter) error {
+		tick := time.NewTicker(max(pause, time.Microsecond))
+		defer tick.Stop()
+		for begun := time.Now(); m.passed < m.limit*percent/100 && ctx.Err() == nil; <-tick.C {
+			if res, err := s.ask(m, m.usualCost(), nodes); err != nil || time.Since(begun) > countWithin {
+				return fmt.Errorf("got %v, %v", res, err)
+			}
+		}
+		return nil
+	})
 }
 
 // leakChain makes a backend's key, a customer's key with it, and another with that one. It then reports the first as leaked. The
