@@ -138,14 +138,18 @@ func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (
 	u, g := s.upgrade(), gridOf(it.Quota)
 	first := g.First(t.part)
 	var unknown []string
-	var pledged int64
+	var pledged, assumed int64
 	part = first
 	for i := range u.Sources {
 		src := &u.Sources[i]
 		if !u.unknown(src, g, first) || s.off.lacks(SharesInDoubt) {
 			continue
 		}
-		unknown, pledged = append(unknown, src.Node), pledged+s.pledge(src, it, t.part)
+		pledge, ok := s.pledge(src, it, t.part)
+		unknown, pledged, assumed = append(unknown, src.Node), pledged+pledge, assumed+max(pledge, rule.Unpledged)
+		if !ok {
+			assumed += it.Limit
+		}
 		for part < t.part+g.Subwindows-1 && u.unknown(src, g, part+1) {
 			part++
 		}
@@ -166,15 +170,16 @@ func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (
 		loans += x
 		most = max(most, loans)
 	}
-	return min(max(min(units, pledged)+most, 0), it.Limit), part
+	// A pledge is above the share only if the limit has been lowered since.
+	return max(min(min(units, assumed)+most, it.Limit), pledged+most, 0), part
 }
 
-// pledge returns the most that a source can have taken from the shares in a window, by its pledges.
-func (s *Rules) pledge(src *Source, it *Item, number int64) int64 {
+// pledge returns what a source has pledged in a window. ok is false if pledges do not bound its spending there.
+func (s *Rules) pledge(src *Source, it *Item, number int64) (units int64, ok bool) {
 	span := gridOf(it.Quota).Span
 	state, ok := s.store.(Pledges)
 	if !ok || !src.Pledged || !span.Pledged() {
-		return it.Limit
+		return 0, false
 	}
 	ids := []rule.BucketID{rule.OverflowID(&it.Bucket, span, rule.FixedWindow)}
 	generation, returns := state.LastReset(it.Bucket)
@@ -184,11 +189,10 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) int64 {
 	if generation == 0 || returns {
 		ids = append(ids, it.Bucket)
 	}
-	units := int64(rule.Unpledged)
 	for _, id := range ids {
 		units = max(units, state.Pledge(src.Node, id, number, rule.PledgedUntil(span, number)))
 	}
-	return min(units, it.Limit)
+	return min(units, rule.MaxLimit), true
 }
 
 // preview changes r as if an item had made it take over the ledger's counts. It leaves out the pledges. r must not be shared.
