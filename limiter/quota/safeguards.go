@@ -86,9 +86,6 @@ const (
 	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
 	CarryWhileClosing
 
-	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
-	endOfSafeguards
-
 	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
 	SharesInDoubt
 	// DoubtToHorizon: that holds for all parts up to the horizon at the rise of the level.
@@ -99,6 +96,9 @@ const (
 	ReportOnce
 	// ResetEndsOldCounts: a record takes no report after a reset.
 	ResetEndsOldCounts
+
+	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
+	endOfSafeguards
 )
 
 // lacks reports whether a safeguard is switched off. The receiver is the set of those that are.

@@ -12,6 +12,9 @@ import (
 // where the code says so.
 func (w *world) runCalmly() {
 	w.heal()
+	for _, f := range w.onHealed {
+		f()
+	}
 	w.checkCounts()
 	for _, f := range w.onCalm {
 		f()
@@ -113,7 +116,7 @@ func (w *world) away(q *subject) (units int64) {
 		})
 		units += pick(down && q.inWindow(a.Part, q.grid.At(w.now)), a.Out, 0)
 	}
-	return units
+	return units + q.reserved(w.log.record(w.log.last(), q), q.grid.At(w.now))
 }
 
 // useUp checks that any nodes can spend all that is left and no more, that a flood writes next to nothing, and that Retry-After is true.

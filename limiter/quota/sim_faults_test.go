@@ -48,6 +48,7 @@ type world struct {
 	leaderSkew      int64
 	noMajorityUntil int
 	calm            bool
+	upgrading       bool // the ledgers have counted before, and not all records have their reports
 }
 
 func pick[T any](first bool, a, b T) T {
@@ -124,7 +125,7 @@ func (w *world) customers() []*subject {
 }
 
 func (w *world) runWithFaults() {
-	harmEvery, requestEvery, inventor, quiet := 2+w.IntN(8), 1+w.IntN(4), w.one(16), false
+	harmEvery, requestEvery, inventor, quiet := 2+w.IntN(8), 1+w.IntN(4), w.one(16) && !w.upgrading, false
 	for ; w.ticks < faultyTicks; w.tick() {
 		w.now += w.Int64N(2 * tickMillis)
 		if w.one(6) {

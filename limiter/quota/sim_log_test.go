@@ -39,7 +39,12 @@ func (h *history) at(index int, key []byte) *version {
 }
 
 func (h *history) Get(key []byte) []byte { return h.at(h.last(), key).value }
-func (h *history) Delete(key []byte)     { h.Put(key, nil) }
+
+func (h *history) Delete(key []byte) {
+	if h.versions[string(key)] != nil {
+		h.Put(key, nil)
+	}
+}
 
 func (h *history) Put(key, value []byte) {
 	k := string(key)

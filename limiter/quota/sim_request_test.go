@@ -41,7 +41,8 @@ type charge struct {
 
 func (w *world) newCharge(q *subject, limit, advance, cost int64) *charge {
 	q.highest = max(q.highest, limit)
-	return &charge{Request: quota.Request{Charge: rule.Charge{Quota: q.id, Rule: q.id.Rule(limit), Cost: advance}}, subject: q, cost: cost}
+	c := rule.Charge{Bucket: q.bucket(), Quota: q.id, Rule: q.id.Rule(limit), Cost: advance}
+	return &charge{Request: quota.Request{Charge: c}, subject: q, cost: cost}
 }
 
 // send gives a request to a node. Like the limiter, it draws only if no quota refuses at once.

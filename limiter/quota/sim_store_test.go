@@ -55,7 +55,7 @@ type backup struct {
 
 // withBackups takes a backup and restores it later. In between, all machines may be replaced by a new cluster.
 func withBackups(w *world) {
-	if !w.one(4) {
+	if !w.one(4) || w.upgrading { // another cluster cannot use the ledgers' reports
 		return
 	}
 	var b *backup

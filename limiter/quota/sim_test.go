@@ -30,9 +30,10 @@ var features []func(*world)
 
 // hooks let a file of its own extend a schedule.
 type hooks struct {
-	onStart []func(*node) // a process has started, and has read no state yet
-	onTick  []func()      // in the phase with faults
-	onCalm  []func()      // the faults have ended, and the cluster has come to rest
+	onStart  []func(*node) // a process has started, and has read no state yet
+	onTick   []func()      // in the phase with faults
+	onHealed []func()      // the faults have ended, and the counts have not been checked yet
+	onCalm   []func()      // the faults have ended, and the cluster has come to rest
 }
 
 // violation is the panic that ends a schedule.

@@ -147,7 +147,7 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 	if n.visible == n.applied {
 		w.check(used(record)+e.units <= limit, "admitted in debt: %d of %d is used", used(record), limit)
 		known := q.admittedIn(e.era, e.part, e.index)
-		w.check(known <= limit, "over a lowered limit: %d of %d", known, limit)
+		w.check(known <= limit || w.upgrading, "over a lowered limit: %d of %d", known, limit)
 	}
 	// Until a node has applied a restore, it cannot know what the backup has added.
 	for last := e.part; last <= q.grid.Last(e.part) && n.applied >= w.log.restoredAt; last++ {
@@ -259,7 +259,7 @@ func (w *world) stuck(q *subject, last int64) (units int64) {
 		runs := slices.ContainsFunc(w.up(), func(n *node) bool { return book.Holder(n.name).ID == a.Holder })
 		units += pick(!runs && q.inWindow(a.Part, last), a.Out, 0)
 	}
-	return units
+	return units + q.reserved(w.log.record(w.log.last(), q), last)
 }
 
 // checkPeriods checks what the calendar periods have served. A reset does not change that, but the counts of a deleted allowance
