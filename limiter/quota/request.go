@@ -206,7 +206,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 		return true, next
 	}
 	e.stopWaiting(r)
-	if sh.closed {
+	if sh.closed || !n.refresh(t, e) {
 		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
 		return false, 0
 	}
