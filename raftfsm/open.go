@@ -248,15 +248,16 @@ func (f *FSM) adopt(h *handle) error {
 	filling := h.db.NewTransaction(false) // before anything is committed that the index has to follow
 	f.at = at
 	f.requests = rules.Requests{}
+	if old := f.current.Swap(h); old != nil {
+		f.retire(old)
+	}
+	// The order is that of a commit. Whoever reads the new level reads the new state, and whoever reads the new horizon reads the new level.
 	f.resets.Store(&resets)
 	f.settings.Store(&settings)
 	f.level.Store(level)
 	f.keyring.Store(keyring)
 	f.nodes.Store(&nodes)
 	f.limiter.Store(limiter)
-	if old := f.current.Swap(h); old != nil {
-		f.retire(old)
-	}
 	// After the swap: whoever reads the new epoch reads the new state.
 	f.epochs.Raise(state.OnEverything)
 	f.time.Store(at.Time)
