@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"sluice/limiter/quota"
@@ -13,7 +14,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The leader reads pageKeys keys of quotas after each pagePause, and waits for passPause when it has read them all.
+// The leader reads pageKeys records after each pagePause, and waits for passPause when it has read them all. It does the same
+// with the periods.
 const (
 	pageKeys  = 1024
 	pagePause = time.Second
@@ -30,40 +32,47 @@ type Pruner struct {
 	Clock     func() time.Time
 	Retention time.Duration
 	Log       *slog.Logger
-
-	next []byte // the first key of the next page
 }
 
-// Run prunes slowly while the node is active, until ctx ends.
+// Run prunes slowly while the node is active, until ctx ends. There can be many more periods than records, so each have their own passes.
 func (p *Pruner) Run(ctx context.Context) {
+	var periods sync.WaitGroup
+	periods.Go(func() { p.passes(ctx, quota.PeriodPrefix) })
+	p.passes(ctx, quota.RecordPrefix)
+	periods.Wait()
+}
+
+func (p *Pruner) passes(ctx context.Context, prefix byte) {
+	var from []byte
 	for pause := passPause; wait.Pause(ctx, pause); {
 		if pause = passPause; !p.Active() {
 			continue
 		}
-		more, err := p.Page(ctx)
-		if err != nil && ctx.Err() == nil {
+		next, err := p.Page(ctx, prefix, from)
+		if err == nil {
+			if from = next; next != nil {
+				pause = pagePause
+			}
+		} else if ctx.Err() == nil {
 			p.Log.Warn("unused quotas not deleted", "error", err)
-		}
-		if more {
-			pause = pagePause
 		}
 	}
 }
 
-// Page reads the next keys, and proposes to delete those that it can. It reports whether the pass over all keys has more pages.
-func (p *Pruner) Page(ctx context.Context) (more bool, err error) {
+// Page reads some keys with a prefix, starting at the key from, and proposes to delete those that it can. It returns the first key of
+// the next page, or nil after the last page.
+func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byte, err error) {
 	value, err := p.View.Quota(quota.BookKey())
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	book, err := quota.Decode[quota.Book](value)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	now := p.Clock()
 	c, keepFrom, read := quota.Prune{At: now.UnixMilli()}, now.Add(-p.Retention).UnixMilli(), 0
-	var next []byte
-	err = p.View.EachQuota(nil, p.next, func(key, value []byte) (bool, error) {
+	err = p.View.EachQuota([]byte{prefix}, from, func(key, value []byte) (bool, error) {
 		if read++; read > pageKeys || c.Len() == quota.MaxItems {
 			next = bytes.Clone(key)
 			return false, nil
@@ -78,9 +87,5 @@ func (p *Pruner) Page(ctx context.Context) (more bool, err error) {
 			err = &state.Refusal{Code: result.Refused}
 		}
 	}
-	if err != nil {
-		return false, err
-	}
-	p.next = next
-	return next != nil, nil
+	return next, err
 }

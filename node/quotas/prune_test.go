@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/limiter/quota"
@@ -38,8 +40,10 @@ func TestPruner_DeletesRecordsAndThenPeriods(t *testing.T) {
 		t.Helper()
 		f.Now, deleted = f.Now+days*day, nil
 		f.Must(state.Horizon{Until: f.Now + 5000})
-		for more := true; more; {
-			more = fsmtest.Get[bool](t)(p.Page(t.Context()))
+		for _, prefix := range []byte{quota.RecordPrefix, quota.PeriodPrefix} {
+			for from := []byte{prefix}; from != nil; {
+				from = fsmtest.Get[[]byte](t)(p.Page(t.Context(), prefix, from))
+			}
 		}
 		if !slices.Equal(deleted, want) {
 			t.Errorf("after %d more days, the commands deleted %v, want %v", days, deleted, want)
@@ -47,9 +51,8 @@ func TestPruner_DeletesRecordsAndThenPeriods(t *testing.T) {
 	}
 	pass(0)
 
-	// A page that fails is read again.
 	f.Now, failure = f.Now+31*day, state.ErrUnavailable
-	if _, err := p.Page(t.Context()); !errors.Is(err, failure) {
+	if _, err := p.Page(t.Context(), quota.RecordPrefix, nil); !errors.Is(err, failure) {
 		t.Errorf("without a leader: %v", err)
 	}
 	failure = nil
@@ -63,4 +66,44 @@ func TestPruner_DeletesRecordsAndThenPeriods(t *testing.T) {
 		t.Errorf("served %v after the retention", served)
 	}
 	f.Refused(state.CodeInvalid, state.PruneQuotas{Prune: []byte("no command")})
+}
+
+// The proposals change nothing here, so each pass finds the same two pages. The first proposal of each kind fails.
+func TestPruner_RecordsAndPeriodsDoNotWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: 5})
+	for range 2 {
+		for i := range quota.MaxItems + 1 {
+			f.SpendQuota(7, fsmtest.Month(i), 1)
+		}
+		f.Now += 31 * 86_400_000
+		f.Must(state.Horizon{Until: f.Now + 5000})
+	}
+	f.Quota(fsmtest.Month(0)) // this waits for Badger's goroutines, which the bubble must not do
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		begun, proposed := time.Now(), map[bool][]time.Duration{}
+		p := quotas.Pruner{
+			View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) }, Retention: time.Hour, Log: fsmtest.Quiet(),
+			Active: func() bool { return time.Since(begun) > 15*time.Minute },
+			Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
+				mu.Lock()
+				defer mu.Unlock()
+				prune, err := quota.Decode[quota.Prune](c.(state.PruneQuotas).Prune)
+				records := len(prune.Records) > 0
+				if proposed[records] = append(proposed[records], time.Since(begun)); len(proposed[records]) == 1 {
+					err = state.ErrUnavailable
+				}
+				return state.Result{}, err
+			},
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 35*time.Minute)
+		defer cancel()
+		p.Run(ctx)
+		want := []time.Duration{20 * time.Minute, 30 * time.Minute, 30*time.Minute + time.Second}
+		if !slices.Equal(proposed[true], want) || !slices.Equal(proposed[false], want) {
+			t.Errorf("proposed records after %v and periods after %v, want %v", proposed[true], proposed[false], want)
+		}
+	})
 }
