@@ -157,6 +157,8 @@ func (q *QuotaLog) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
 	case <-q.limiter.stop:
 		return nil, os.ErrClosed // a closed ledger lists nothing
 	default:
-		return b.Reports(q.limiter.ledger.Inc, leavers, unknown), nil
+		reports := b.Reports(q.limiter.ledger.Inc, leavers, unknown[0])
+		reports[len(reports)-1].LeaversUnknown = unknown[1]
+		return reports, nil
 	}
 }

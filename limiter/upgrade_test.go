@@ -226,9 +226,24 @@ func (l *Limiter) ledgerNet(t *testing.T, rl Rule, subject string) int64 {
 
 func TestUpgrade_HeirReportsForTheNodeThatLeft(t *testing.T) {
 	t.Parallel()
+	wantRest(t, afterLeave(t, "boot"), in24h, "a", 255, ReasonUsedUp)
+}
+
+// The share of the node that left is in doubt, but the heir's counts are exact.
+func TestUpgrade_PowerCutOfTheNodeThatLeft(t *testing.T) {
+	t.Parallel()
+	wantRest(t, afterLeave(t, "next"), in24h, "a", 195, ReasonUsedUp)
+}
+
+// afterLeave returns a limiter after the upgrade. Before it, one node has spent 40 units, has started again with this boot ID, and has
+// left. Its heir has spent 5 units.
+func afterLeave(t *testing.T, boot string) *Limiter {
+	t.Helper()
 	q := beforeUpgrade(t)
 	spendInLedger(t, q.followers[2], in24h, "a", 40)
 	spendInLedger(t, q.followers[0], in24h, "a", 5)
+	q.stop(2, false)
+	q.start(2, func(c *Config) { c.BootID = boot })
 	var list bytes.Buffer
 	err := q.followers[2].Leave()
 	bequest, err2 := q.followers[2].WriteBequest(&list)
@@ -238,7 +253,7 @@ func TestUpgrade_HeirReportsForTheNodeThatLeft(t *testing.T) {
 	q.state.Leaves = []Leave{{Index: 2, Leaver: q.names[2], Heir: q.names[0], MarkMillis: bequest.MarkMillis, List: bequest.List}}
 	q.rise()
 	q.report(0, 1)
-	wantRest(t, q.followers[1], in24h, "a", 255, ReasonUsedUp)
+	return q.followers[1]
 }
 
 func TestUpgrade_DebtCountsOnce(t *testing.T) {

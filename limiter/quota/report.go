@@ -46,6 +46,8 @@ type Report struct {
 	Unknown     int64    `cbor:"6,keyasint,omitempty"`
 	CountsUntil int64    `cbor:"7,keyasint,omitempty"`
 	DebtsUntil  int64    `cbor:"8,keyasint,omitempty"`
+	// LeaversUnknown is like Unknown, but only for the Leavers. Unknown holds for them too, because the node has spent their shares.
+	LeaversUnknown int64 `cbor:"9,keyasint,omitempty"`
 }
 
 // Piece holds groups that are appended to a page.

@@ -215,7 +215,7 @@ func (s *Rules) Report(node string, c *Report) error {
 		src.Awaited, src.Done, src.Unknown = false, s.book.next(), min(src.Unknown, c.Unknown)
 		for k := range u.Sources {
 			if leaver := &u.Sources[k]; leaver.Heir == node && slices.Contains(c.Leavers, leaver.Node) {
-				leaver.Unknown = min(leaver.Unknown, c.Unknown)
+				leaver.Unknown = min(leaver.Unknown, max(c.Unknown, c.LeaversUnknown))
 			}
 		}
 		most := s.book.Time + longestWindow

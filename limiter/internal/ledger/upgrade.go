@@ -17,10 +17,10 @@ const clockMargin = 3_600_000
 // one call of visit belong to one bucket, and have its original ID. What a reset has ended is left out.
 //
 // The result covered holds the leavers whose lists this node has. The counters of a subwindow are incomplete if it began at or
-// before lost, rounded down to a whole window.
+// before a time in lost, rounded down to a whole window. The first time is for this node's list, and the second for the others.
 func (l *Ledger) LongCounts(
 	ms int64, leavers []string, visit func(list int, entries []roster.HandoffEntry),
-) (covered []string, lost int64) {
+) (covered []string, lost [2]int64) {
 	v := l.View.Load()
 	originals := map[rule.BucketID]rule.BucketID{}
 	if v.Generations != nil {
@@ -30,8 +30,9 @@ func (l *Ledger) LongCounts(
 	}
 	var group []roster.HandoffEntry
 	add := func(number int, list *roster.HandoffList, entries []roster.HandoffEntry) {
-		if lost = max(lost, list.LostThrough); list.Ended > ms+list.Slack {
-			lost = max(lost, list.Ended) // the clock was ahead, so counters may have been dropped early
+		through := &lost[min(number, 1)]
+		if *through = max(*through, list.LostThrough); list.Ended > ms+list.Slack {
+			*through = max(*through, list.Ended) // the clock was ahead, so counters may have been dropped early
 		}
 		for i, e := range entries {
 			g := rule.NewGrid(e.Span, e.Alg)
@@ -39,8 +40,10 @@ func (l *Ledger) LongCounts(
 				e.N, e.WholeWindow = g.Nearest(e.N, ms), false
 			}
 			if g.MayBeQuota() && e.N >= g.First(g.At(ms-clockMargin)) && inForce(v, originals, &e) {
-				if group = append(group, e); e.Lost {
-					lost = max(lost, g.Begin(e.N))
+				if e.Lost {
+					*through = max(*through, g.Begin(e.N))
+				} else {
+					group = append(group, e)
 				}
 			}
 			if len(group) > 0 && (i+1 == len(entries) || entries[i+1].ID != entries[i].ID) {
