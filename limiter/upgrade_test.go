@@ -166,6 +166,7 @@ func TestUpgrade_NodeThatLags(t *testing.T) {
 	spendInLedger(t, q.followers[0], perDay, "a", 10)
 	q.rise()
 	q.report(0, 1)
+	q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
 	wantRest(t, q.followers[0], perDay, "a", 190, ReasonSilent)
 	if total := explained(q.followers[0], perDay, "a"); total.Used != 200 || len(total.Doubts) != 1 || total.Doubts[0].Units != 100 {
 		t.Errorf("explained as %+v, want 200 used and 100 in doubt", total)
@@ -324,6 +325,7 @@ func TestUpgrade_OlderStateAfterARestartDoesNotSwitchBack(t *testing.T) {
 	q := beforeUpgrade(t)
 	q.rise()
 	q.report(0, 1)
+	q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
 	wantRest(t, q.followers[1], perDay, "a", 200, ReasonSilent)
 	q.stop(0, false)
 	wantRest(t, q.start(0, nil), perDay, "a", 0, ReasonSilent)

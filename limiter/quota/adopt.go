@@ -32,6 +32,22 @@ func (r *Record) keptForUpgrade(book *Book) bool {
 	return book.upgrading() && (r.Reset || r.Adoption.Debt)
 }
 
+// outdated reports whether the record reserves units although a report has ended since its last item.
+func (r *Record) outdated(book *Book) bool {
+	return r.Adoption.Reserved > 0 && r.Adoption.Taken < book.Reported
+}
+
+// canAdopt reports whether an item would bring the entry's record up to date with the reports.
+func (n *Node) canAdopt(e *entry) bool {
+	return e.record.outdated(n.book.Load()) && e.bucket != rule.BucketID{}
+}
+
+// awaitsReports reports whether the entry's record reserves units that a report may soon release. A request must not be refused then.
+func (n *Node) awaitsReports(e *entry) bool {
+	book := n.book.Load()
+	return e.record.Adoption.Reserved > 0 && book.Time < book.ReportsDue || n.canAdopt(e)
+}
+
 // adopt adds to a record what the ledger has counted and the record lacks, and reserves what is unknown. t is the record's window.
 func (s *Rules) adopt(r *Record, t *tally, it *Item) {
 	a := &r.Adoption

@@ -54,7 +54,7 @@ func (n *Node) Explain(t rule.Instant, id ID, bucket rule.BucketID, limit int64)
 	if v.Limit < 0 && r.Since != 0 {
 		v.Limit = r.Limit
 	}
-	if v.Limit >= 0 && book.upgrading() {
+	if v.Limit >= 0 && (book.upgrading() || r.outdated(book)) {
 		n.preview(r, *book, &Item{Quota: id, Bucket: bucket, Limit: v.Limit})
 	}
 	v.Book, v.Record = *book, *r

@@ -71,7 +71,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 		if r.Charge.Rule.Limit == limit {
 			wanted = min(wanted+r.Charge.Cost, maxUnits)
 			// While a recall is under way, further requests need no items of their own.
-			ask = ask || r.lastTry || r.Charge.Cost <= free || !r.answered && !recalling
+			ask = ask || r.lastTry && !n.awaitsReports(e) || r.Charge.Cost <= free || !r.answered && !recalling || n.canAdopt(e)
 		}
 	}
 	// An allowance of an ended part cannot grow until its holds have ended.
@@ -96,7 +96,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
 		len(e.refunds)+len(e.late) > 0:                   // these are not in the file, and may need several items
 		return it, urgent, size, ask
-	case surplus, e.dirty(), it.Close && e.mine.ID != 0:
+	case surplus, e.dirty(), it.Close && e.mine.ID != 0, n.canAdopt(e):
 		return it, routine, size, ask
 	}
 	return it, never, size, ask

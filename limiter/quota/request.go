@@ -96,7 +96,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	case w.used()+r.Total > limit:
 		r.Verdict = usedUp(t, &w, &r.Charge, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
-	case w.load()+cost > limit && t.Mono < e.refusedUntil && (r.answered || !n.Off.lacks(RepeatRefusal)):
+	case w.load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.lacks(RepeatRefusal)):
 		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
 	default:
 		return false
@@ -186,7 +186,8 @@ func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 
 // Poll reports whether a request still waits. If so, call it again after a signal on r.Wake, and at the monotonic time next.
 //
-// A request is refused only if the log works and other nodes keep the units. If the log does not answer, it is Undecided.
+// A request is refused only if the log works and other nodes keep the units. If the log does not answer, or if a
+// report of a ledger is still on its way, the request is Undecided.
 func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	sh := n.shardOf(r.Charge.Quota)
 	sh.mu.Lock()
@@ -212,7 +213,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	}
 	limit := r.Charge.Rule.Limit
 	switch w := n.view(e, limit, 0); {
-	case r.answered && w.load()+r.Charge.Cost > limit && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
+	case r.answered && w.load()+r.Charge.Cost > limit && !n.awaitsReports(e) && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
 		e.refusedUntil = t.Mono + tightFor
 		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
 	case !n.passIsolated(t, e, r):
@@ -326,9 +327,11 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
-	if e.record.Since == 0 && n.book.Load().upgrading() {
-		e = &entry{id: c.Quota, record: new(Record)}
-		n.preview(e.record, *n.book.Load(), &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
+	if book := n.book.Load(); e.record.Since == 0 && book.upgrading() || e.record.outdated(book) {
+		copied, r := *e, *e.record
+		r.Spent, r.Allowances, r.Losses = slices.Clone(r.Spent), slices.Clone(r.Allowances), slices.Clone(r.Losses)
+		n.preview(&r, *book, &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
+		e, copied.record = &copied, &r
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.used()+c.Cost > limit {

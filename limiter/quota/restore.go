@@ -139,9 +139,11 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	}
 	r, from := records[own], records[backup]
 	part, first := max(r.Part, from.Part), len(m.periods)
-	if a := from.Adoption; a.Reserved > 0 { // the missing reports will not come here, so this is like a lost holder's allowance
-		from.Allowances, from.Adoption = append(from.Allowances, Allowance{Part: a.Part, Out: a.Reserved}), Adoption{}
+	// The missing reports will not come here, so what is reserved for them is like a lost holder's allowance.
+	if a := from.Adoption; a.Reserved > 0 && !from.outdated(m.books[backup]) {
+		from.Allowances = append(from.Allowances, Allowance{Part: a.Part, Out: a.Reserved})
 	}
+	from.Adoption = Adoption{}
 	var windows [2]tally
 	for side, r := range records {
 		book := m.books[side]

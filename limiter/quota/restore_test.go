@@ -140,6 +140,19 @@ func TestMerge_LosesWhatAnUpgradeHasReserved(t *testing.T) {
 	s.wantFree(id, storedLimit)
 }
 
+func TestMerge_IgnoresWhatWasReservedForFinishedReports(t *testing.T) {
+	t.Parallel()
+	from, s, id := upgraded(t), newStoredQuotas(t, 8), monthOf("o", "s")
+	if r := from.adopt(id, rule.BucketID{1}); r.Adoption.Reserved != storedLimit {
+		t.Fatalf("before the reports: %+v", r)
+	}
+	for _, node := range []string{"a", "b"} {
+		from.report(node, new(quota.ReportBuilder).Reports(1, nil, 0)...)
+	}
+	s.restore(from.backUp("a"))
+	s.wantFree(id, storedLimit)
+}
+
 func TestMerge_AlignsWindows(t *testing.T) {
 	t.Parallel()
 	from, s := newStoredQuotas(t, 7), newStoredQuotas(t, 8)

@@ -28,6 +28,10 @@ type Book struct {
 	Origins []uint64 `cbor:"12,keyasint,omitempty"`
 	// UpgradeUntil is the time until which the Upgrade matters, or 0 if there is none.
 	UpgradeUntil int64 `cbor:"15,keyasint,omitempty"`
+	// ReportsDue is the time until which missing reports of ledgers count as being on their way, or 0 if none is awaited.
+	ReportsDue int64 `cbor:"16,keyasint,omitempty"`
+	// Reported is the counter when such a report was last finished or given up.
+	Reported uint64 `cbor:"17,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.

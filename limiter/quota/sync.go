@@ -24,9 +24,11 @@ type syncer struct {
 
 	tidiedAt int64
 	budget   int64 // of routine items
-	// flushing means that routine items go out without delay, until none is left. A recount and Drain each start a flush.
+	// flushing means that routine items go out without delay, until none is left. A recount, Drain and the end of a
+	// ledger's report each start a flush.
 	flushing bool
 	counting uint64 // the Book.Recount that the end of the flush answers
+	reported uint64 // Book.Reported at the last flush, or at the first Sync
 	drained  bool   // the flush for Drain has begun
 }
 
@@ -83,12 +85,13 @@ func (n *Node) fill(t rule.Instant, s *Sync) {
 func (n *Node) tidy(t rule.Instant) {
 	book, elapsed := n.book.Load(), min(t.Mono-n.tidiedAt, scanEvery)
 	self := book.Holder(n.Node)
-	flush := self != nil && book.Recount > max(self.Counted, n.counting) || n.draining.Load() && !n.drained
+	flush := self != nil && book.Recount > max(self.Counted, n.counting) || n.draining.Load() && !n.drained || book.Reported > n.reported
 	if !flush && (n.flushing || elapsed < int64(TidyEvery)/2) {
 		return
 	}
 	if n.tidiedAt = t.Mono; flush {
 		n.flushing, n.drained, n.counting, elapsed = true, n.draining.Load(), book.Recount, scanEvery
+		n.reported = book.Reported
 	}
 	n.budget = min(n.budget+elapsed*routinePerSecond/int64(time.Second), routinePerSecond)
 	for i := range n.shards {
@@ -114,7 +117,7 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 			sh.cursor = len(sh.all) - 1
 		}
 		switch e := sh.all[sh.cursor]; {
-		case e.epoch != n.epoch.Load(), e.dirty(): // after a start, the file may have counts that no request has queued
+		case e.epoch != n.epoch.Load(), n.canAdopt(e), e.dirty(): // after a start, the file may have counts that no request has queued
 			sh.note(t, e)
 		case !n.idle(t, e):
 		case e.mine.ID != 0:
@@ -195,7 +198,7 @@ func (n *Node) confirm(t rule.Instant) {
 	if self == nil {
 		return
 	}
-	if self.Counted < n.book.Load().Recount {
+	if self.Counted < n.book.Load().Recount || n.reported < n.book.Load().Reported {
 		n.Wake()
 	}
 	if !n.pending || self.Incarnation != n.Incarnation || self.Number != n.number {
@@ -204,6 +207,7 @@ func (n *Node) confirm(t rule.Instant) {
 	if took := min(t.Mono-n.sentAt.Swap(rule.Forever), int64(MaxWait)); n.number == 1 {
 		n.holder.Store(self.ID)
 		n.epoch.Add(1)
+		n.reported = n.book.Load().Reported
 	} else {
 		n.commit.Add((took - n.commit.Load()) / 4)
 	}

@@ -53,6 +53,9 @@ type Source struct {
 // longestWindow is the time after which no window that was open can matter, in milliseconds.
 const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
 
+// reportWait is how long after the rise, or after a part of a report, requests wait for the missing reports, in milliseconds.
+const reportWait = 60_000
+
 // UpgradeKey returns the key of the Upgrade.
 func UpgradeKey() []byte { return []byte{UpgradePrefix} }
 
@@ -136,6 +139,7 @@ func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, 
 		}
 	}
 	s.book.next() // a Book is stored only if its counter has begun
+	s.book.ReportsDue = s.book.Time + reportWait
 	s.storeUpgrade(u)
 }
 
@@ -154,6 +158,9 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 		if src.Unknown > 0 {
 			until = max(until, src.Unknown+longestWindow)
 		}
+	}
+	if len(u.Awaited()) == 0 {
+		s.book.ReportsDue = 0
 	}
 	s.upgrading, s.book.UpgradeUntil = u, until
 	s.store.Put(UpgradeKey(), Encode(u))
@@ -207,6 +214,7 @@ func (s *Rules) Report(node string, c *Report) error {
 		return nil
 	}
 	src.Next++
+	s.book.ReportsDue = s.book.Time + reportWait
 	for _, p := range c.Pieces {
 		s.store.Put(pageKey(i, p.Page), slices.Concat(binary.BigEndian.AppendUint64(nil, src.Incarnation), s.page(i, p.Page), p.Data))
 		src.Paged = true
@@ -219,7 +227,7 @@ func (s *Rules) Report(node string, c *Report) error {
 			}
 		}
 		most := s.book.Time + longestWindow
-		u.Reported = s.book.Time
+		u.Reported, s.book.Reported = s.book.Time, src.Done
 		u.CountsUntil, u.DebtsUntil = max(u.CountsUntil, min(c.CountsUntil, most)), max(u.DebtsUntil, min(c.DebtsUntil, most))
 	}
 	s.storeUpgrade(u)
@@ -242,7 +250,7 @@ func (s *Rules) giveUpReport(node string) {
 	}
 	u := s.upgrade()
 	if i := u.indexOf(node); i >= 0 && u.Sources[i].Awaited {
-		u.Sources[i].Awaited = false
+		u.Sources[i].Awaited, s.book.Reported = false, s.book.next()
 		s.storeUpgrade(u)
 	}
 }
