@@ -170,25 +170,31 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 // upgrading reports whether counts of the ledger may still matter.
 func (b *Book) upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
 
-// tidyUpgrade deletes an Upgrade that no longer matters. Each call deletes the pages of one source, to keep the change small.
+// tidyUpgrade deletes the pages that no longer matter, and at last the Upgrade. Each call deletes the pages of one source, to keep the
+// change small.
 func (s *Rules) tidyUpgrade() {
-	if s.book.UpgradeUntil == 0 || s.book.upgrading() {
+	if s.book.UpgradeUntil == 0 {
 		return
 	}
-	u := s.upgrade()
-	i := slices.IndexFunc(u.Sources, func(src Source) bool { return src.Paged })
+	u, over := s.upgrade(), !s.book.upgrading()
+	expired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
+	i := slices.IndexFunc(u.Sources, func(src Source) bool { return src.Paged && (over || expired && !src.Awaited) })
 	if i < 0 {
-		s.upgrading, s.book.UpgradeUntil = new(Upgrade), 0
-		s.store.Delete(UpgradeKey())
+		if over {
+			s.upgrading, s.book.UpgradeUntil = new(Upgrade), 0
+			s.store.Delete(UpgradeKey())
+		}
 		return
 	}
 	for page := range pageCount {
 		s.store.Delete(pageKey(i, page))
 	}
-	for k := range u.Sources {
-		u.Sources[k].Awaited = false
+	if u.Sources[i].Paged = false; over {
+		for k := range u.Sources {
+			u.Sources[k].Awaited = false
+		}
+		s.book.UpgradeUntil = 1 // even if the log's time falls again
 	}
-	u.Sources[i].Paged, s.book.UpgradeUntil = false, 1 // even if the log's time falls again
 	s.store.Put(UpgradeKey(), Encode(u))
 }
 

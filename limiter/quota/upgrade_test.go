@@ -119,6 +119,27 @@ func TestAdopt_RecordOfAPaidDebtStaysUntilTheUpgradeEnds(t *testing.T) {
 	}
 }
 
+// The share of the removed node matters for a year, but the other node's counts end with the month.
+func TestReport_PagesEndWithTheirCounts(t *testing.T) {
+	t.Parallel()
+	s, id, b := upgraded(t), monthOf("o", "s"), new(quota.ReportBuilder)
+	g, part := s.month(id)
+	b.Add(0, rule.BucketID{1}, false, g, []quota.Count{{Part: part, Used: 10}})
+	s.report("a", b.Reports(1, nil, 0)...)
+	s.apply(func(rules *quota.Rules) { rules.Remove("b") })
+	for _, want := range []int{1, 0} {
+		s.sync("a", quota.Sync{})
+		pages := 0
+		for key := range s.values {
+			pages += pick(key[0] == quota.PagePrefix, 1, 0)
+		}
+		if pages != want || s.Get(quota.UpgradeKey()) == nil {
+			t.Errorf("%d pages, want %d; book %+v", pages, want, s.book())
+		}
+		s.nextMonth()
+	}
+}
+
 func FuzzReport(f *testing.F) {
 	id, bucket, b := monthOf("o", "s"), rule.BucketID{1}, new(quota.ReportBuilder)
 	rl := id.Rule(storedLimit)
