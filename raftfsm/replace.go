@@ -120,6 +120,9 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if _, err := ours.writeUpTo(nil, nil, time); err != nil {
 		return err
 	}
+	if ours.quotas.DroppedReports {
+		m.fsm.logger.Warn("the backup is from another cluster after its upgrade: quotas that were not used since that upgrade begin again")
+	}
 	return out.end()
 }
 

@@ -28,6 +28,8 @@ type Merge struct {
 	TakenAt int64
 	// Off are the safeguards that a test has switched off.
 	Off Safeguards
+	// DroppedReports is a result. It is true if the backup's records may lack counts of its ledgers, which this cluster cannot use.
+	DroppedReports bool
 
 	// books is nil if the cluster keeps what it has. Of the backup's holders, only those that answered its recount are left.
 	books   []*Book
@@ -116,6 +118,7 @@ func (m *Merge) book(values [2][]byte) error {
 			b.Origins = append(b.Origins[max(len(b.Origins)+1-maxLost, 0):], id)
 		}
 	}
+	m.DroppedReports = from.upgrading()
 	stale := from.Recount == 0 || max(from.Time, m.TakenAt)-from.RecountAt > recountValid
 	for _, h := range slices.Clone(from.Holders) {
 		if (stale || h.Counted < from.Recount) && !m.Off.lacks(RestoreLosesSilent) {
