@@ -59,7 +59,7 @@ func (l *Limiter) Prepare(c Charge) Verdict {
 // back, and a higher one is charged as by Spend. Call Settle at most once, and do not refund paid afterwards.
 func (l *Limiter) Settle(paid *Charge, cost int64) {
 	cost = min(max(cost, 0), rule.MaxCost)
-	if rule.TicketOf(paid).Since != 0 {
+	if rule.TicketOf(paid).OfQuota() {
 		l.quotas.node.Settle(l.instant(), paid, cost)
 		return
 	}

@@ -285,7 +285,7 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 // slice as to Take, or a copy made after Take has returned. A second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	for i := range charges {
-		if rule.TicketOf(&charges[i]).Since != 0 {
+		if rule.TicketOf(&charges[i]).OfQuota() {
 			l.quotas.node.Settle(l.instant(), &charges[i], 0)
 		}
 	}

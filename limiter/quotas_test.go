@@ -258,6 +258,21 @@ func TestQuota_WithoutTheLog(t *testing.T) {
 	}
 }
 
+func TestQuota_IsolatedRequestIsRefunded(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, func(c *Config) { c.Isolation = Available })
+	l := q.followers[0]
+	spendAll(l, "other", 300, 1)
+	q.down.Store(true)
+	paid, verdicts := []Charge{monthly(l, "without a record", 300, 200)}, make([]Verdict, 1)
+	if l.Take(paid, verdicts) != Admitted {
+		t.Fatalf("%+v", verdicts[0])
+	}
+	if l.Refund(paid); l.Peek(paid[0]).Remaining != 300 {
+		t.Errorf("after the refund: %+v", l.Peek(paid[0]))
+	}
+}
+
 func TestQuota_DrainReturnsTheAllowances(t *testing.T) {
 	t.Parallel()
 	q := openQuotaLog(t, 2, nil)

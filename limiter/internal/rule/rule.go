@@ -73,6 +73,9 @@ type Ticket struct {
 	Isolated bool
 }
 
+// OfQuota reports whether the charge went to a quota in the log, and not to the ledger.
+func (t *Ticket) OfQuota() bool { return t.Since != 0 || t.Isolated }
+
 // Outcome is the result of a decision.
 type Outcome uint8
 
