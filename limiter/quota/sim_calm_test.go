@@ -134,6 +134,12 @@ func (w *world) useUp(q *subject) {
 
 	first := w.Int64N(max(left-away, 0) + 1)
 	w.mustPass(q, "stranded", first, left-away-first)
+	if book := w.log.book(w.log.last()); left > 0 && book.Time < book.ReportsDue && w.log.record(w.log.last(), q).Adoption.Reserved > 0 {
+		v := w.take(q, 1)
+		w.check(v.Outcome == rule.Undecided, "false 429: a report is on its way, and %s gets %+v", q.name, v)
+		w.rest(0)
+		return
+	}
 	w.check(w.take(q, 1).Outcome == rule.Refused, "over: %s passes after its last unit", q.name)
 	w.rest(0)
 	if left > 0 && away > 0 {
