@@ -43,6 +43,15 @@ var errAdmitted = errors.New("admitted")
 
 type admittedKey struct{}
 
+// waitingCall is an admitted call that waits for its body.
+type waitingCall Call
+
+// Close implements io.Closer. fasthttp calls it if the connection ends before handle has taken the call.
+func (c *waitingCall) Close() error {
+	c.decision.ReturnHolds()
+	return nil
+}
+
 // admit checks a request to a gateway route before the client sends its body. If the request passes, status is 100 and the call
 // waits for handle. Otherwise status is that of the answer.
 func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
@@ -61,7 +70,7 @@ func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	switch err := e.serve(c); {
 	case errors.Is(err, errAdmitted):
 		c.waiting = true
-		ctx.SetUserValue(admittedKey{}, c)
+		ctx.SetUserValue(admittedKey{}, (*waitingCall)(c))
 	case err != nil:
 		c.fail(err)
 	}
@@ -69,12 +78,12 @@ func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 
 // admitted returns the call that admit has stored in ctx, or nil.
 func admitted(ctx *fasthttp.RequestCtx) *Call {
-	c, _ := ctx.UserValue(admittedKey{}).(*Call)
+	c, _ := ctx.UserValue(admittedKey{}).(*waitingCall)
 	if c != nil {
-		ctx.RemoveUserValue(admittedKey{})
+		ctx.RemoveUserValue(admittedKey{}) // does not call Close
 		c.asking, c.waiting = false, false
 	}
-	return c
+	return (*Call)(c)
 }
 
 // headerReceived is the HTTP library's HeaderReceived.

@@ -22,10 +22,12 @@ type billing struct {
 	status int           // of the answer
 	src    *streamedBody // nil if the answer has no body
 
-	mu    sync.Mutex
+	mu    sync.Mutex // held while bills are settled, so that SettleBills waits for that
 	open  []policy.Bill
 	body  *price.Body // nil before the answer and after settle
 	drain *time.Timer // runs once the client has gone
+	// returned means that SettleBills has returned the holds. It does not change after the exchange has ended.
+	returned bool
 }
 
 // clientGone ends the exchange: at once if no cost is awaited, otherwise after maxDrain. It reports whether one is awaited.
@@ -45,11 +47,12 @@ func (x *exchange) clientGone() (awaited bool) {
 
 // answered settles the bills whose cost is in the header, and puts b between the answer and its body for the others.
 func (b *billing) answered(c *edge.Call, a *answer) {
-	defer edge.DecisionOf(c).Answered()
+	defer edge.DecisionOf(c).Billed()
 	header := a.header.clone()
 	src, _ := a.body.(*streamedBody)
 	var open []policy.Bill
 	var finders []*price.Finder
+	b.mu.Lock()
 	for _, bill := range b.open {
 		if cost, ok := bill.Finder.Stated(header); ok {
 			bill.Settle(cost)
@@ -57,7 +60,6 @@ func (b *billing) answered(c *edge.Call, a *answer) {
 			open, finders = append(open, bill), append(finders, bill.Finder)
 		}
 	}
-	b.mu.Lock()
 	b.status, b.src, b.open, b.body = a.status, src, open, price.NewBody(header, finders)
 	b.mu.Unlock()
 	if len(open) == 0 || src == nil {
@@ -65,7 +67,6 @@ func (b *billing) answered(c *edge.Call, a *answer) {
 		return
 	}
 	a.body = b
-	b.x.gateway.billings.Store(b, nil)
 }
 
 // Read implements io.Reader. The bills are settled before the client sees the end, so its next request finds them.
@@ -85,20 +86,21 @@ func (b *billing) Read(p []byte) (int, error) {
 // Close implements io.Closer.
 func (b *billing) Close() error { return b.src.Close() }
 
-// settle charges the open bills. complete means that the answer was read to its end. Later calls do nothing.
+// settle charges the open bills. complete means that the answer was read to its end. Later calls do nothing. Before the answer,
+// settle charges nothing, and leaves the advances to the request's decision.
 func (b *billing) settle(complete bool) {
+	g := b.x.gateway
 	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer g.billings.Delete(b)
 	open, body := b.open, b.body
 	b.open, b.body = nil, nil
 	if b.drain != nil {
 		b.drain.Reset(0)
 	}
-	b.mu.Unlock()
 	if body == nil {
 		return
 	}
-	g := b.x.gateway
-	defer g.billings.Delete(b)
 	body.Close()
 	for _, bill := range open {
 		cost, stated := bill.Finder.Cost(body)
@@ -118,6 +120,19 @@ func (b *billing) settle(complete bool) {
 	}
 }
 
+// returnHolds lowers the advances to the route's cost if the request still awaits its answer. A later answer costs no more.
+func (b *billing) returnHolds() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.body != nil || len(b.open) == 0 {
+		return
+	}
+	for _, bill := range b.open {
+		bill.ReturnHold()
+	}
+	b.open, b.returned = nil, true
+}
+
 // readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
 func (d *downloadReader) readForCost() {
 	if d.x.billing != nil && !d.over && d.x.clientGone() {
@@ -126,9 +141,11 @@ func (d *downloadReader) readForCost() {
 	}
 }
 
-// SettleBills charges the answers that are still running as if they had broken off. Call it before the limiter closes.
+// SettleBills charges the requests that are still running as if they had broken off. Call it before the node returns its
+// allowances.
 func (g *Gateway) SettleBills() {
 	for b := range g.billings.Range {
+		b.(*billing).returnHolds()
 		b.(*billing).settle(false)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -54,10 +55,11 @@ type exchange struct {
 }
 
 // newExchange begins an exchange. The caller must call end.
-func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
+func (g *Gateway) newExchange(c *edge.Call, r *proxy, bills []policy.Bill) *exchange {
 	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
-	if bills := edge.DecisionOf(c).Bills(); bills != nil {
+	if bills != nil {
 		x.billing = &billing{x: x, open: bills}
+		g.billings.Store(x.billing, nil)
 	}
 	return x
 }

@@ -78,7 +78,7 @@ type Gateway struct {
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
-	billings sync.Map // the set of *billing whose answers are being read
+	billings sync.Map // the set of *billing that are not yet settled
 	unpriced atomic.Uint64
 }
 

@@ -1,8 +1,14 @@
 package gateway_test
 
 import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"sluice/authapi"
@@ -91,5 +97,86 @@ func TestHold_ShadowQuotaThatWouldWaitPaysOnlyTheCost(t *testing.T) {
 	e.Want(e.Send("GET", "/llm", key, nil), 200, "")
 	if counts := e.Server.ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 || quotas.Refunded() != 0 {
 		t.Errorf("%d spent, %d refunded, %+v; want 70 for one request", spent(), quotas.Refunded(), counts)
+	}
+}
+
+func TestHold_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
+	t.Parallel()
+	e, _, spent := newHeld(t, false, nil, costing("70"))
+	conn, err := e.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprintf(conn, "POST /llm HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n", e.PutKey(nil, "events:write"))
+	if line, err := bufio.NewReader(conn).ReadString('\n'); !strings.HasPrefix(line, "HTTP/1.1 100") || spent() != 600 {
+		t.Fatalf("got %q, %v and %d spent; want 100 Continue and the hold", line, err, spent())
+	}
+	conn.Close()
+	apitest.Eventually(t, "the return of the hold", func() bool { return spent() == 5 })
+}
+
+func TestHold_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
+	t.Parallel()
+	for name, late := range map[string]http.HandlerFunc{
+		"answer":    costing("70"),
+		"no answer": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+	} {
+		var e *apitest.API
+		var key string
+		var spent func() int64
+		ready, stopped := make(chan struct{}), make(chan int64, 1)
+		e, key, spent = newHeld(t, false, nil, func(w http.ResponseWriter, r *http.Request) {
+			<-ready
+			over, cancel := context.WithCancel(r.Context())
+			cancel()
+			if err := e.Server.Shutdown(over); !errors.Is(err, context.Canceled) {
+				t.Errorf("%s: Shutdown returned %v while a request was running", name, err)
+			}
+			stopped <- spent()
+			late(w, r)
+		})
+		close(ready)
+		e.Send("GET", "/llm", key, nil)
+		if len(stopped) == 0 {
+			t.Fatalf("%s: the upstream was not called", name)
+		}
+		if atStop := <-stopped; atStop != 5 || spent() != 5 {
+			t.Errorf("%s: %d spent at the stop and %d in the end, want the route's 5", name, atStop, spent())
+		}
+	}
+}
+
+// wavering is a limiter at which every second Peek is refused.
+type wavering struct {
+	*authtest.Quotas
+	peeks atomic.Int64
+}
+
+func (w *wavering) Peek(c limiter.Charge) limiter.Verdict {
+	v := w.Quotas.Peek(c)
+	if c.Cost == 600 && w.peeks.Add(1)%2 == 0 {
+		v.Outcome = limiter.Refused
+	}
+	return v
+}
+
+func TestHold_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
+	t.Parallel()
+	limits := new(wavering)
+	up := httptest.NewServer(costing("70"))
+	defer up.Close()
+	e := apitest.Start(t, func(c *authapi.Config) {
+		limits.Quotas = apitest.UseQuotas(c)
+		c.Limits = limits
+		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 5}}}}
+		c.Limit.Policies = []authapi.Policy{{
+			Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"llm"}, Rule: apitest.Window(1000, 86400), Shadow: true,
+			Cost: authapi.CostSource{Fields: []string{"usage.total_tokens"}}, Hold: 600,
+		}}
+	})
+	e.Want(e.Send("GET", "/llm", e.PutKey(nil, "events:read"), nil), 200, "")
+	if n := limits.peeks.Load(); n != 2 {
+		t.Errorf("%d peeks, want one for the policy's counter and one for its bill", n)
 	}
 }

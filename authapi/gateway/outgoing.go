@@ -57,6 +57,7 @@ func (out *outgoing) scheme() string {
 
 // prepare builds the upstream's request in out. It copies the client's headers, except hop-by-hop headers, credentials and those
 // that only this node may set, and adds this node's headers. It checks everything that could end a line of the request.
+// The caller sets out.billed first.
 func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	in := &c.HTTP.Request
 	out.method, out.path, out.query = in.Header.Method(), upstreamPath(r.CompiledRoute, in.URI().PathOriginal()), in.URI().QueryString()
@@ -66,7 +67,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if !plainName(out.method) || !plainWord(out.path) || !plainWord(out.query) || !httpguts.ValidHostHeader(string(out.host)) {
 		return errMalformed("the method, the target or the host has a character that is not allowed")
 	}
-	if out.billed = edge.DecisionOf(c).Bills() != nil; out.billed || c.Traced() != nil {
+	if out.billed || c.Traced() != nil {
 		out.changing = http.Header{}
 	}
 	g.edge.Introduce(c, &out.own)

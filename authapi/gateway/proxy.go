@@ -42,15 +42,20 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
+	bills := edge.DecisionOf(c).Bills()
+	out.billed = bills != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
 	}
-	x := g.newExchange(c, r)
+	x := g.newExchange(c, r, bills)
 	x.scheme = out.scheme()
 	kept := false
 	defer func() {
 		if !kept {
 			x.end()
+			if x.billing != nil && x.billing.returned {
+				edge.DecisionOf(c).Billed()
+			}
 		}
 	}()
 	if err := x.takeBody(c, out); err != nil {
@@ -68,10 +73,8 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 			}
 		}()
 	}
-	if x.billing != nil {
-		for _, bill := range x.billing.open {
-			bill.Finder.Prepare(out.changing)
-		}
+	for _, bill := range bills {
+		bill.Finder.Prepare(out.changing)
 	}
 	if err := x.send(out); err != nil {
 		return g.upstreamError(c, x, err)

@@ -124,7 +124,8 @@ type Bill struct {
 	unpaid    bool // a shadow policy has not taken its advance
 }
 
-// Bills returns the bills of an admitted request. It allocates only if there are any.
+// Bills returns the bills of an admitted request. It allocates only if there are any. Call it once, because the result for a
+// shadow policy can change.
 func (d *Decision) Bills() (bills []Bill) {
 	if d.set == nil || !d.charged {
 		return nil
@@ -160,8 +161,14 @@ func (b *Bill) Settle(cost int64) {
 	}
 }
 
-// ReturnHolds lowers each hold to the route's cost, unless the request has got an upstream's answer. Call it once, when the
-// request ends.
+// ReturnHold lowers the advance to the route's cost. Call it instead of Settle if the request gets no answer from an upstream.
+func (b *Bill) ReturnHold() {
+	if !b.unpaid && b.advance.Cost != b.RouteCost {
+		b.Settle(b.RouteCost)
+	}
+}
+
+// ReturnHolds lowers each hold to the route's cost, unless Billed was called. Call it once, when the request ends.
 func (d *Decision) ReturnHolds() {
 	if !d.Proxied || !d.charged || d.billed {
 		return
@@ -174,9 +181,9 @@ func (d *Decision) ReturnHolds() {
 	}
 }
 
-// Answered notes that the upstream has answered, so that from now on only the bills change what their policies have taken. It
-// updates the limit headers for the bills that have been settled.
-func (d *Decision) Answered() {
+// Billed notes that the caller settles the bills, so that ReturnHolds does nothing. It updates the limit headers for the bills
+// that have been settled.
+func (d *Decision) Billed() {
 	d.billed = true
 	for i, p := range d.policies[:d.n] {
 		if p.finder != nil {
