@@ -99,7 +99,7 @@ func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int6
 
 func explained(l *Limiter, rl Rule, subject string) quota.Total {
 	c := quotaCharge(l, rl, subject, 1)
-	return quota.Sum([]quota.View{*l.quotas.Explain(c.Quota, c.Bucket, rl)})
+	return quota.Sum([]quota.View{*l.quotas.Explain(c.Quota, c.Bucket, rl)}, 1)
 }
 
 func wantRest(t *testing.T, l *Limiter, rl Rule, subject string, want int64, reason Reason) {

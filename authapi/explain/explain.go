@@ -71,6 +71,7 @@ type Limit struct {
 	Reason        string     `json:"reason"`
 	Nodes         []Share    `json:"nodes"`
 	Debt          int64      `json:"debt"`
+	Hold          int64      `json:"hold"`
 	Quota         *Quota     `json:"quota"` // nil for a rate
 }
 
@@ -82,12 +83,16 @@ type Quota struct {
 	// InDoubt is the sum of Doubts.
 	InDoubt int64   `json:"in_doubt"`
 	Doubts  []Doubt `json:"doubts"`
-	// Refusing is why a request of one unit is refused now: "used_up", "in_debt" or "nodes_silent". It is "" if the request passes.
+	// Refusing is why the next request is refused: "used_up", "in_debt", "cost_above_limit", "nodes_silent" or "no_room". It is ""
+	// if the request passes.
 	Refusing string `json:"refusing"`
 }
 
 // Silent is the value of Quota.Refusing and of Doubt.Cause if nodes hold units and do not answer.
 const Silent = "nodes_silent"
+
+// NoRoom is the value of Quota.Refusing if the quota has just been refused because too many quotas are in use.
+const NoRoom = "no_room"
 
 // Doubt is an allowance of which nobody knows how much was spent. Its units cannot be spent.
 type Doubt struct {

@@ -31,6 +31,7 @@ type SubjectBucket struct {
 	Rule   limiter.Rule
 	Bucket limiter.BucketID
 	Quota  limiter.QuotaID // zero if the limit is a rate
+	Hold   int64           // see Policy.Hold
 	Route  string          // set if the policy also counts by route
 	Source string          // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
 	Shadow bool
@@ -93,7 +94,7 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 			subject.route = f.route
 			c := f.p.charge(limits, &subject, 1)
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Route: f.route,
+				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Hold: f.p.hold, Route: f.route,
 				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}

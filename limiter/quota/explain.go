@@ -81,7 +81,7 @@ type Total struct {
 	Debt      int64 // what is owed beyond the limit
 	Holdings  map[string]Holding
 	Doubts    []Doubt
-	// Reason is why a request of one unit is refused, or 0. Next is when it passes, in Unix milliseconds; 0 means never or unknown.
+	// Reason is why the request is refused, or 0. Next is when it passes, in Unix milliseconds; 0 means never or unknown.
 	Reason rule.Reason
 	Next   int64
 }
@@ -102,11 +102,12 @@ const (
 	CauseUpgrade = "upgrade"      // the reports of some ledgers will never come
 )
 
-// Sum returns a quota as it is. It needs at least one view, and takes the limit and the time from the first.
+// Sum returns a quota as it is, and what happens to a request of this cost. It needs at least one view, and takes the limit and the
+// time from the first.
 //
 // The nodes may have applied different entries of the log. Sum takes the newest record, and adds what each node's totals have beyond
 // that record. So no unit counts twice, and none is missed.
-func Sum(views []View) Total {
+func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
 	book, r, g := &newest.Book, &newest.Record, gridOf(id)
@@ -164,13 +165,13 @@ func Sum(views []View) Total {
 	total.Debt = max(min(w.owed, w.used()-limit), 0)
 	total.Used, total.Remaining = max(w.used()-total.Debt-lost, 0), max(limit-w.load(), 0)
 	switch {
-	case total.Remaining > 0:
+	case total.Remaining >= cost:
 		total.Next = views[0].At
-	case w.used() < limit:
+	case w.used()+cost <= limit:
 		total.Reason = rule.ReasonSilent
 	default:
-		v := usedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, 1)
-		if total.Reason = v.Reason; limit > 0 {
+		v := usedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, cost)
+		if total.Reason = v.Reason; cost <= limit {
 			total.Next = v.ResetAtMillis
 		}
 	}

@@ -125,7 +125,7 @@ func (x *explained) want(used, remaining, inDoubt int64, names ...string) Total 
 	for _, name := range names {
 		views = append(views, x.view(name))
 	}
-	total, doubts := Sum(views), int64(0)
+	total, doubts := Sum(views, 1), int64(0)
 	for _, d := range total.Doubts {
 		doubts += d.Units
 	}
@@ -154,7 +154,7 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	x.send("a")
 	x.catchUp("c")
 	x.want(4, 996, 0, "a", "b", "c")
-	if got := Sum([]View{early, x.view("b"), x.view("c")}); got.Used != 4 {
+	if got := Sum([]View{early, x.view("b"), x.view("c")}, 1); got.Used != 4 {
 		t.Errorf("with a view from before the report: %+v", got)
 	}
 	// Now only a has applied it, and no longer has the totals. b's older record lacks them too.
@@ -316,5 +316,19 @@ func TestExplain_WithoutTheLimit(t *testing.T) {
 	x.catchUp("b")
 	if v, ok := x.nodes["b"].Explain(x.now, x.charge.Quota, x.charge.Bucket, -1); !ok || v.Limit != 1000 {
 		t.Errorf("with a record: %+v, %t", v, ok)
+	}
+}
+
+func TestSum_ForACost(t *testing.T) {
+	t.Parallel()
+	x := newExplained(t, rule.FixedWindow)
+	x.take("a", 1)
+	x.take("b", 1)
+	views := []View{x.view("b")} // a is silent, and has drawn 11
+	for cost, want := range map[int64]rule.Reason{988: 0, 989: rule.ReasonSilent, 999: rule.ReasonSilent, 1000: rule.ReasonUsedUp, 1001: rule.ReasonCost} {
+		got := Sum(views, cost)
+		if got.Reason != want || (got.Next == x.now.Millis) != (want == 0) || (got.Next > x.now.Millis) != (want == rule.ReasonUsedUp) {
+			t.Errorf("a cost of %d: got %+v, want the reason %v", cost, got, want)
+		}
 	}
 }

@@ -108,7 +108,7 @@ func summary(p adminapi.PolicyExplained) explain.Limit {
 	l := explain.Limit{
 		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
 		Algorithm: p.Algorithm, Burst: p.Burst, Used: inUnits(p.Used), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
-		Complete: p.Complete, Window: p.Calendar, Debt: p.Debt, Quota: p.Quota,
+		Complete: p.Complete, Window: p.Calendar, Debt: p.Debt, Hold: p.Hold, Quota: p.Quota,
 	}
 	if p.LastRefusal != nil {
 		l.Reason = p.LastRefusal.Detail

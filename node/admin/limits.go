@@ -224,7 +224,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	p := adminapi.PolicyExplained{
 		Policy: b.Policy, Route: b.Route, Source: b.Source, Shadow: b.Shadow, Shared: b.Shared, Bucket: hex.EncodeToString(b.Bucket[:]),
 		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
-		Calendar: calendarText(b.Rule), Nodes: []adminapi.NodeExplained{},
+		Calendar: calendarText(b.Rule), Hold: b.Hold, Nodes: []adminapi.NodeExplained{},
 	}
 	var parts []limiter.Explanation
 	var views []quota.View
@@ -262,11 +262,13 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	}
 	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
+	cost := max(b.Hold, 1)
 	if isQuota {
-		explainQuota(&p, quota.Sum(views), names)
+		explainQuota(&p, quota.Sum(views, cost), names)
+		noteNoRoom(&p, *unixMillis(views[0].At))
 		return p
 	}
-	sum := limiter.Sum(parts, 1)
+	sum := limiter.Sum(parts, cost)
 	p.Used, p.UsedBefore, p.Remaining = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining
 	p.Debt = sum.Debt
 	if sum.NextMillis != 0 {
@@ -329,6 +331,9 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 		// The reset needs the bucket's rule, which only a node with its counters knows.
 		if _, err := a.inquiry.askBuckets(r.Context(), &s); err != nil {
 			return adminapi.LimitsReset{}, err
+		}
+		if q := a.settings.Quotas(); q != nil && missesQuota(s.Buckets[0], q.Book().UpgradeUntil != 0) {
+			return adminapi.LimitsReset{}, errQuotaNotFound
 		}
 	}
 	if len(s.Buckets) == 0 {

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"net/http"
 	"time"
 
+	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/node/adminapi"
@@ -69,6 +72,28 @@ func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string
 		}
 		p.Quota.InDoubt, p.Quota.Doubts = p.Quota.InDoubt+d.Units, append(p.Quota.Doubts, doubt)
 	}
+}
+
+// noRoomShown is for how long a refusal for lack of room is assumed to repeat. The views do not tell whether there is room.
+const noRoomShown = time.Minute
+
+// noteNoRoom marks a quota as refusing if it has units, but has just found no room and got no allowance since.
+func noteNoRoom(p *adminapi.PolicyExplained, now time.Time) {
+	r := p.LastRefusal
+	if r != nil && r.Reason == explain.NoRoom && now.Sub(r.At) < noRoomShown && p.Quota.Refusing == "" && p.Quota.Held == 0 {
+		p.Quota.Refusing, p.NextPass = r.Reason, nil
+	}
+}
+
+var errQuotaNotFound = web.NewAdminProblem(http.StatusNotFound, "not_found",
+	"this bucket has the window of a quota, but no node knows a quota by this name, so nothing was reset: "+
+		"name the client instead, or try again after its next request")
+
+// missesQuota reports whether a reset of a bucket that was given by name could leave a quota spent. A node knows a quota's bucket
+// only after a request, but its ledger may still have counters of that name from before the upgrade. A window that both rates and
+// quotas can have, such as a day, is suspect only while the upgrade matters.
+func missesQuota(b authapi.SubjectBucket, upgrading bool) bool {
+	return b.Quota.IsZero() && b.Rule.IsQuota(upgrading)
 }
 
 // wholeUnits converts a quota's count. Charges after the answer can make it too large for thousandths.

@@ -2,11 +2,14 @@ package admin_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi/explain"
 	"sluice/authapi/usage"
@@ -24,12 +27,15 @@ type customer struct {
 	key  struct{ ID, Key string }
 }
 
-func newCustomer(t *testing.T, nodes int) *customer {
+func newCustomer(t *testing.T, nodes int, changes ...func(*node.Config)) *customer {
 	c := &customer{t: t, Cluster: nodetest.Start(t, nodes, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.Limits.APIKey.Limit = 1_000_000
 		cfg.Limits.Policies = []node.PolicyConfig{
 			{Name: "year", By: []string{"owner"}, RuleConfig: node.RuleConfig{Limit: 1000, Window: node.WindowYear, Algorithm: "fixed_window"}},
+		}
+		for _, change := range changes {
+			change(cfg)
 		}
 	}))}
 	c.user = nodetest.SignUp(t, c.Members[0], "seller")
@@ -165,4 +171,61 @@ func TestQuota_OfACheck(t *testing.T) {
 	if len(why.Limits) != 1 || why.Limits[0].Quota == nil || why.Limits[0].Limit != 5 || why.Limits[0].Remaining != 2 {
 		t.Errorf("why: %+v", why.Limits)
 	}
+}
+
+func TestQuota_ExplainedWithItsHold(t *testing.T) {
+	t.Parallel()
+	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "950") }))
+	defer up.Close()
+	c := newCustomer(t, 1, func(cfg *node.Config) {
+		const long = node.Duration(nodetest.Timeout)
+		cfg.Routes = []node.RouteConfig{{
+			Name: "llm", Path: "/llm", Upstream: up.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long, WebSocketIdle: long,
+			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"GET"}, Cost: 1}},
+		}}
+		p := &cfg.Limits.Policies[0]
+		p.Routes, p.CostHeader, p.Hold = []string{"llm"}, "x-cost", 600
+	})
+	m := c.Members[0]
+	for _, status := range []int{200, 429} {
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/llm", c.key.Key, nil, nil, status)
+	}
+	if _, why := c.want(m, 950, 50, 0); why.Hold != 600 || why.Quota.Refusing != "used_up" || why.NextPass == nil || !why.NextPass.Equal(why.WindowEnd) {
+		t.Errorf("got %+v, %+v; want no request before the window ends", why, why.Quota)
+	}
+}
+
+func TestQuota_ExplainedWithoutRoom(t *testing.T) {
+	t.Parallel()
+	c := newCustomer(t, 1, func(cfg *node.Config) { cfg.Limits.MaxQuotas = 1 })
+	m := c.Members[0]
+	c.spend(m, 1, 200)
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/api-keys", c.user.Token,
+		map[string]any{"name": "k2", "organization_id": c.user.Org, "scopes": []string{"events:read"}, "owner": "cus_2"}, &c.key, 201)
+	c.spend(m, 1, 429)
+	if p := c.explain(m, node.LimitsQuery{Subject: c.key.ID, Policy: "year"}); p.Remaining != 1000 || p.Quota.Refusing != explain.NoRoom || p.NextPass != nil {
+		t.Errorf("got %+v, %+v", p, p.Quota)
+	}
+}
+
+// A reset by name finds a quota that is in use, and still works for a rate whose window a quota could have.
+func TestQuota_ResetByName(t *testing.T) {
+	t.Parallel()
+	c := newCustomer(t, 1, func(cfg *node.Config) {
+		cfg.Limits.Policies = append(cfg.Limits.Policies, node.PolicyConfig{
+			Name: "day", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 500, Window: node.Duration(24 * time.Hour), Algorithm: "sliding_window"},
+		})
+	})
+	m := c.Members[0]
+	c.spend(m, 1, 200)
+	var rate node.LimitsExplained
+	if p := nodetest.AdminCall(t, m, "/v1/limits/explain", node.LimitsQuery{Subject: "127.0.0.1", Policy: "day"}, &rate); p.Code != "" {
+		t.Fatal(p.Error())
+	}
+	for _, bucket := range []string{rate.Policies[0].Bucket, c.explain(m, node.LimitsQuery{Subject: c.key.ID, Policy: "year"}).Bucket} {
+		if p := nodetest.AdminCall(t, m, "/v1/limits/reset", node.LimitsQuery{Subject: bucket}, new(node.LimitsReset)); p.Code != "" {
+			t.Fatalf("reset %s: %s", bucket, p.Error())
+		}
+	}
+	c.want(m, 0, 1000, 0)
 }

@@ -58,6 +58,7 @@ type PolicyExplained struct {
 	Calendar      string `json:"calendar,omitempty"` // a calendar window in words; WindowSeconds is the length of the present one
 	Algorithm     string `json:"algorithm"`
 	Burst         int64  `json:"burst,omitempty"` // of a token bucket
+	Hold          int64  `json:"hold,omitempty"`  // what the gateway takes when it admits a request
 
 	WindowBegin time.Time `json:"window_begin"`
 	WindowEnd   time.Time `json:"window_end"`
@@ -67,7 +68,8 @@ type PolicyExplained struct {
 	Debt        int64     `json:"debt,omitempty"` // units below zero, from charges after the answer
 	// Complete is true if every member answered for the same window. Otherwise the sums lack some members' parts.
 	Complete bool `json:"complete"`
-	// NextPass is when a request of one unit would pass if nothing else is spent. It is null if that is never or unknown.
+	// NextPass is when a request would pass if nothing else is spent. It is null if that is never or unknown. The request costs
+	// Hold, or one unit if there is no hold.
 	NextPass    *time.Time        `json:"next_pass"`
 	LastRefusal *RefusalExplained `json:"last_refusal"` // the newest that a node remembers
 	Nodes       []NodeExplained   `json:"nodes"`        // by id

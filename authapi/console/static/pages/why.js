@@ -123,9 +123,10 @@ function silence({ policy, limit, quota }) {
   return `Refused because there is no answer from ${silent.map((d) => d.node || 'some nodes').join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
 }
 
-/** Says why a limit has nothing left, after its name. @param {Limit} l */
-function exhaustion({ debt, quota }) {
+/** Says why a limit has too little left, after its name. @param {Limit} l */
+function exhaustion({ debt, hold, remaining, quota }) {
   if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the answer`;
+  if (hold && remaining) return `has ${count(remaining, 'unit')} left, but a request needs an advance of ${number(hold)}`;
   return quota?.in_doubt ? `is used up, but for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
 }
 
@@ -140,6 +141,7 @@ function verdict(e, wait) {
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
+    if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
     return [worst.limit ? `The limit “${worst.policy}” lets nothing pass now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
   }
@@ -170,7 +172,7 @@ function limitCard(l, e, wait) {
       ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : incomplete, next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
-        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : 'if it costs one unit'],
+        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.hold, 'unit')}` : 'if it costs one unit'],
     ]),
     l.quota ? allowances(l, l.quota) : shares(l),
     small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),

@@ -171,6 +171,10 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
 		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
 			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
+		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:
+			fmt.Fprintln(w, "units are left, but there was just no room for this quota")
+		case p.Hold > 0:
+			fmt.Fprintf(w, "with a hold of %d, %s\n", p.Hold, nextText(p.NextPass, now))
 		default:
 			fmt.Fprintln(w, nextText(p.NextPass, now))
 		}
@@ -277,7 +281,7 @@ func writeNodeNotes(w io.Writer, n *adminapi.NodeExplained, label func(id string
 func nextText(next *time.Time, now time.Time) string {
 	switch {
 	case next == nil:
-		return "no request passes: the limit is below one, or no node can decide"
+		return "no request passes: the limit is below the cost, or no node can decide"
 	case !next.After(now):
 		return "the next request passes now"
 	case next.Sub(now) >= 24*time.Hour:
