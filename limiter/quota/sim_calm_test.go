@@ -157,7 +157,9 @@ func (w *world) useUp(q *subject) {
 	v := w.take(q, cost, cost, cost)
 	w.check(v.Outcome == rule.Refused && w.log.last() == before, "a flood writes %d entries, and gets %+v", w.log.last()-before, v)
 	w.check(v.RetryAfter == rule.CeilDiv(v.ResetAtMillis-w.now, 1000), "wrong Retry-After at %d: %+v", w.now, v)
-	if away == 0 {
+	// Units that a node still holds can delay the payment of a debt, so Retry-After is exact only without them.
+	r := w.log.record(w.log.last(), q)
+	if away == 0 && (r.Owed == 0 || !slices.ContainsFunc(r.Allowances, func(a quota.Allowance) bool { return a.Out > 0 })) {
 		w.now = v.ResetAtMillis - 1
 		w.check(w.take(q, cost).Outcome == rule.Refused, "wrong Retry-After: %d of %s passes earlier", cost, q.name)
 		w.now++

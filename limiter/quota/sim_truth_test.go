@@ -239,6 +239,9 @@ func (w *world) checkCounts() {
 		last, era := pick(r.Since == 0, q.grid.At(w.log.book(index).Time), r.Part), q.era(index)
 		booked := used(r) + w.stuck(q, last)
 		least, most := q.least(era, last), q.most(era, last, true)
+		if q.deleted { // a restore may have brought back a record that is older than the deletion
+			least = min(least, q.least(era, max(last, q.grid.At(w.log.book(index).Time))))
+		}
 		w.check(booked >= least, "charge lost: %s has booked %d, and served at least %d", q.name, booked, least)
 		w.check(booked <= most, "charged twice: %s has booked %d, and served or lost at most %d", q.name, booked, most)
 		if _, ok := q.id.Rule(0).Calendar(); ok {
