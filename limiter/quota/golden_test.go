@@ -36,10 +36,10 @@ func checkGolden[T any](t *testing.T, value *T, want string) {
 
 func TestEncode_Golden(t *testing.T) {
 	checkGolden(t, &quota.Book{
-		ID: 1, Counter: 2, Time: 3, Recount: 4, RecountAt: 5, Origins: []uint64{6}, UpgradeUntil: 7,
+		ID: 1, Counter: 2, Time: 3, Recount: 4, RecountAt: 5, Origins: []uint64{6}, UpgradeUntil: 7, ReportsDue: 17, Reported: 18,
 		Holders: []quota.Holder{{ID: 8, Node: "a", File: 9, Incarnation: 10, Number: 11, Counted: 12, Allowances: 13}},
 		Lost:    []quota.LostHolder{{ID: 14, Node: "b", Cause: quota.CauseFile, At: 15, Allowances: 16}},
-	}, "a90101020203030481a701080261610309040a050b060c140d0581a5010e026162036b636f756e74735f6c6f7374040f0510060407050c81060f07")
+	}, "ab0101020203030481a701080261610309040a050b060c140d0581a5010e026162036b636f756e74735f6c6f7374040f0510060407050c81060f0710111112")
 	checkGolden(t, &quota.Record{
 		Since: 1, Reset: true, Short: 2, At: 3, Part: 4, Limit: 5, Spent: []int64{6, 7}, Owed: 8,
 		Allowances: []quota.Allowance{{ID: 9, Holder: 10, Part: 11, Spent: 12, Refunded: 13, Out: 14}},
