@@ -57,7 +57,6 @@ func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []Descri
 	return list
 }
 
-
 // QuotaFinder is an optional part of Limits.
 type QuotaFinder interface {
 	// QuotaRules returns the rules of the quotas in use that differ from like only in their window or algorithm.

@@ -118,7 +118,7 @@ func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
 		n.Wake()
 	case routine:
 		sh.note(t, e)
-	default:
+	case never:
 	}
 }
 
