@@ -17,12 +17,12 @@ type QuotaID = rule.QuotaID
 // ReasonDraw is a reason for Undecided: the node needs units of a quota, and the log has not answered in time.
 const ReasonDraw = rule.ReasonDraw
 
-// syncPause is the least time between the starts of two Syncs. It keeps a node below 200 log entries a second.
+// syncPause is the minimum time between the starts of two Syncs. It limits a node to 200 Syncs a second.
 const syncPause = 5 * time.Millisecond
 
 // QuotaOf returns the value for Charge.Quota, if Rule.IsQuota is true. policy and subject are the same as for [Limiter.Bucket].
 //
-// tenant is the organization or user that the subject belongs to, or the policy if strangers choose the subjects. It must always
+// tenant is the organization or user that the subject belongs to, or the policy if clients can invent subjects. It must always
 // be the same for one subject. The number of quotas and of draws is bounded for each tenant.
 func QuotaOf(tenant, policy string, rl Rule, subject []byte) QuotaID {
 	return rule.NewQuotaID(tenant, policy, rl, subject)
@@ -95,7 +95,7 @@ func (q *QuotaLog) Applied(changes []quota.Change) error {
 }
 
 // Explain returns this node's view of a quota. If rl.Window is 0, it uses the last limit that the node knows. The result is nil
-// if the node knows none, and while the ledger decides the quotas.
+// if the node knows no limit, and while the ledger decides the quotas.
 func (q *QuotaLog) Explain(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	limit := rl.Limit
 	if rl.Window == 0 {
@@ -143,7 +143,7 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 		}
 		select {
 		case <-wake:
-			// Let the requests of a burst share one Sync. Over regions, all but the first would otherwise wait for two commits.
+			// Let the requests of a burst share one Sync. Otherwise all but the first would wait for two slow commits.
 			if gather := q.node.CommitTime() / 8; gather > syncPause {
 				time.Sleep(gather)
 			}
@@ -154,7 +154,7 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 }
 
 // Recount asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
-// answers. It returns the error of ctx if a node has not answered by then.
+// answers. It returns the error of ctx if ctx ends first.
 func (q *QuotaLog) Recount(ctx context.Context) error {
 	node := q.limiter.Quotas()
 	if node == nil {
@@ -169,7 +169,7 @@ func (q *QuotaLog) Recount(ctx context.Context) error {
 }
 
 // Drain returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
-// returns the error of ctx if some are left by then.
+// returns the error of ctx if ctx ends first.
 func (q *QuotaLog) Drain(ctx context.Context) error {
 	node := q.limiter.Quotas()
 	if node == nil {

@@ -47,7 +47,7 @@ func openQuotaFile(dir, boot string) (*quotaFile, error) {
 		if err = errors.Join(err, f.close()); err != nil {
 			return nil, fmt.Errorf("open the counts of quotas: %w", err)
 		}
-		old, _ := filepath.Glob(filepath.Join(dir, quotaPrefix+"*")) // a page that stays is removed when its number is needed
+		old, _ := filepath.Glob(filepath.Join(dir, quotaPrefix+"*")) // if Glob misses a page, grow removes it later
 		for _, path := range old {
 			if err := clock.RemoveFile(path); err != nil {
 				return nil, fmt.Errorf("replace the counts of quotas: %w", err)

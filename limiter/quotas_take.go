@@ -97,7 +97,7 @@ func (s *split) join(charges []Charge, verdicts []Verdict, waited bool) {
 	}
 }
 
-// hold asks each quota that is not decided yet. It returns the worst outcome so far, and whether any quota needs a draw.
+// hold calls Hold for each quota that is not decided yet. It returns the worst outcome so far, and whether any quota needs a draw.
 func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome, waits bool) {
 	outcome = Admitted
 	for i := range s.quotas {

@@ -15,8 +15,8 @@ import (
 	"sluice/limiter/quota"
 )
 
-// reportedName is an empty file. It exists once the node may have reported its ledger's counts. After a restart, the node can see
-// an older state of the log, but must not count quotas in the ledger again.
+// reportedName is the name of an empty file that the node creates before it reports its ledger's counts. After a restart, the node
+// can see an older state of the log. The file then keeps it from counting quotas in the ledger again.
 const reportedName = "limits.reported"
 
 // upgrade is the state of the change from the ledger to the log for quotas. quota/upgrade.go explains that change.
@@ -24,7 +24,7 @@ type upgrade struct {
 	// risen is closed when the replicated state says that the log keeps the quotas.
 	risen chan struct{}
 	once  sync.Once
-	// deciding is held for reading while the ledger charges a quota, and collecting while it pays debts.
+	// deciding is held for reading while the ledger charges a quota. collecting is held while the ledger pays debts.
 	deciding   sync.RWMutex
 	collecting sync.Mutex
 }
@@ -51,8 +51,8 @@ func (q *QuotaLog) begin() {
 	q.wakeSync()
 }
 
-// lockLedger reports whether the ledger still decides a quota among the charges. If so, the caller must release
-// q.upgrade.deciding for reading, and the node's report waits for that.
+// lockLedger reports whether the ledger still decides a quota among the charges. If so, the caller must call
+// q.upgrade.deciding.RUnlock when it is done. The node's report waits until then.
 func (q *QuotaLog) lockLedger(charges []Charge) bool {
 	if q.node == nil || q.active.Load() || !slices.ContainsFunc(charges, func(c Charge) bool { return !c.Quota.IsZero() }) {
 		return false
@@ -64,8 +64,8 @@ func (q *QuotaLog) lockLedger(charges []Charge) bool {
 	return true
 }
 
-// ReportLedger hands the ledger's counts of quotas over to the log, once State.Quotas is true. It returns when no member owes such a
-// report any more, or when ctx ends.
+// ReportLedger hands the ledger's counts of quotas over to the log, once State.Quotas is true. It returns when no member's report
+// is awaited any more, or when ctx ends.
 //
 // propose must hand an encoded quota.Report to the log, and return nil once this node has applied it. After an error, the report
 // begins again.

@@ -13,7 +13,7 @@ func (f *FSM) FollowQuotas(fn func([]quota.Change) error) error {
 	return fn(nil)
 }
 
-// tellQuotas passes the changes of quotas on. changes is nil after a restore.
+// tellQuotas passes the changes of quotas to the function that FollowQuotas has registered. changes is nil after a restore.
 func (f *FSM) tellQuotas(changes map[string][]byte) error {
 	fn := f.quotaFollower.Load()
 	if fn == nil {

@@ -7,19 +7,19 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Adoption says how far a record has taken over the ledger's counts.
+// Adoption tracks which of the ledger's counts a record has adopted.
 type Adoption struct {
 	// The record has the counts of the parts up to Part, from the reports that were finished when the Book's counter was Taken.
 	Taken uint64 `cbor:"1,keyasint,omitempty"`
 	Part  int64  `cbor:"2,keyasint,omitempty"`
 	// Reserved is what the nodes whose reports are missing may have spent. It is in the load, like an allowance of Part.
 	Reserved int64 `cbor:"3,keyasint,omitempty"`
-	// Debt is true if the record has taken over a debt. Done is true if nothing more can come.
+	// Debt is true if the record has adopted a debt. Done is true if nothing is left to adopt.
 	Debt bool `cbor:"4,keyasint,omitempty"`
 	Done bool `cbor:"5,keyasint,omitempty"`
 }
 
-// Pledges is what a Store may know about the ledger's pledges. Without it, a node's whole share is in doubt if its counts are unknown.
+// Pledges is an optional interface of a Store. Without it, a node's whole share is in doubt if the node's counts are unknown.
 type Pledges interface {
 	// Pledge returns the units that a node has pledged for the window with this number, or 0. until is when that pledge expires.
 	Pledge(node string, bucket [16]byte, number, until int64) int64
@@ -27,12 +27,13 @@ type Pledges interface {
 	LastReset(bucket [16]byte) (generation uint64, returns bool)
 }
 
-// keptForUpgrade reports whether an empty record must stay, because a new record would take over what it has paid or was forgiven.
+// keptForUpgrade reports whether an empty record must stay. A new record would adopt again a debt that was paid, or counts that
+// were reset.
 func (r *Record) keptForUpgrade(book *Book) bool {
 	return book.upgrading() && (r.Reset || r.Adoption.Debt)
 }
 
-// outdated reports whether the record reserves units although a report has ended since its last item.
+// outdated reports whether the record reserves units although a report was completed or given up since its last item.
 func (r *Record) outdated(book *Book) bool {
 	return r.Adoption.Reserved > 0 && r.Adoption.Taken < book.Reported
 }
@@ -116,7 +117,7 @@ func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
 	}
 }
 
-// bookOld books counts and debts of the ledger. The parts that have ended since the debts were reported pay what they can.
+// bookOld adds the ledger's counts and debts to t. The parts that have ended since the debts were reported pay what they can.
 func (s *Rules) bookOld(r *Record, t *tally, it *Item, counts, debts []Count) {
 	old := tally{part: t.part, parts: t.parts}
 	for _, c := range debts {
@@ -147,9 +148,10 @@ func (u *Upgrade) unknown(src *Source, g rule.Grid, part int64) bool {
 }
 
 // doubt returns the most that the sources with unknown counts can have spent in the window t, and the last part in which they can
-// have done so. That is their shares, or their pledges if those are lower, plus what the other sources have lent.
+// have done so. The units are their shares, or their pledges if those are lower, plus what the other sources have lent.
 //
-// The result is negative if all counts are known, and more was borrowed than lent. Records of level 1 count a loan as used by its lender.
+// The result is negative if all counts are known, and more was borrowed than lent. That happens because the ledger's records of
+// level 1 count a loan as used by its lender.
 func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
 	u, g := s.upgrade(), gridOf(it.Quota)
 	first := g.First(t.part)
@@ -211,7 +213,7 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) (units int64, ok boo
 	return min(units, rule.MaxLimit), true
 }
 
-// preview changes r as if an item had made it take over the ledger's counts. It leaves out the pledges. r must not be shared.
+// preview changes r as if an item had adopted the ledger's counts. It assumes that all pledges are 0. r must not be shared.
 func (n *Node) preview(r *Record, book Book, it *Item) {
 	t := r.tally(it.Quota, &book, n.Off)
 	r.dropLost(&book)
@@ -221,7 +223,7 @@ func (n *Node) preview(r *Record, book Book, it *Item) {
 	r.store(&t)
 }
 
-// readOnly is a node's state as a Store that forgets all changes. What it cannot read is missing.
+// readOnly is a node's state as a Store that discards all writes. A key that cannot be read counts as missing.
 type readOnly struct{ node *Node }
 
 func (r readOnly) Get(key []byte) []byte {

@@ -28,8 +28,8 @@ type entry struct {
 	held            int64 // by requests that other limits may still refuse
 	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
 	carry int64
-	// refunds are those that the total refunded cannot take yet; see moveRefunds. late waits to be sent as Item.Late. Both are rare,
-	// and end with the process.
+	// refunds wait to be added to the total refunded; see moveRefunds. late waits to be sent as Item.Late. Both are rare, and are
+	// lost when the process ends.
 	refunds, late []Units
 
 	// The last item.
@@ -55,7 +55,7 @@ type entry struct {
 // room returns what requests can take without a draw.
 func (e *entry) room() int64 { return max(e.ceiling-e.spent-e.carry-e.held, 0) }
 
-// unreported returns what this node has spent beyond the record's knowledge, less its refunds.
+// unreported returns this node's spending that the record does not include yet, minus such refunds.
 func (e *entry) unreported() int64 {
 	return e.spent - e.mine.Spent + e.carry - (e.refunded - e.mine.Refunded)
 }
@@ -65,7 +65,7 @@ func (e *entry) dirty() bool {
 	return e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.carry > 0 || len(e.refunds)+len(e.late) > 0
 }
 
-// follow takes a new version of the record. epoch is Node.epoch from before the record was read.
+// follow updates the entry from a new version of the record. epoch is Node.epoch from before the record was read.
 func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 	book, old := n.book.Load(), e.record
 	window := r.tally(e.id, book, n.Off)
@@ -87,7 +87,7 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 		}
 		e.refunds = nil
 	}
-	// A reset that a new process only replays may be older than the carry in its file.
+	// A reset drops the carry, but not while a new process replays the log: that reset may be older than the carry in the file.
 	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.lacks(ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
@@ -110,7 +110,8 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 	n.moveRefunds(e)
 }
 
-// replaceAllowance makes the node count for another allowance, or for none. After a start, it continues the file's totals.
+// replaceAllowance switches the entry to the allowance a, which may be zero. If the file has totals for a, as after a restart,
+// the entry continues from them.
 func (n *Node) replaceAllowance(e *entry, a Allowance) {
 	e.addLate(e.mine.Part, e.spent-e.reported.spent)
 	e.addLate(e.slot.get(wordRefundPart), e.reported.refunded-e.refunded)
@@ -124,13 +125,13 @@ func (n *Node) replaceAllowance(e *entry, a Allowance) {
 	e.slot.set(wordAllowance, int64(a.ID))
 }
 
-// current reports whether the allowance's part has not ended, neither in the log nor at the time nowMillis.
+// current reports whether the entry has an allowance whose part is still open, both at the log's time and at nowMillis.
 func (n *Node) current(e *entry, nowMillis int64) bool {
 	return e.mine.ID != 0 && e.mine.Part >= e.record.Part && max(n.book.Load().Time, nowMillis) < e.untilMillis
 }
 
-// takesCharges reports whether a charge after the answer can go to the allowance. An ended part must not pay for it:
-// neither with the rest of the allowance, nor with units that an item under way still brings.
+// takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
+// So the allowance of such a part qualifies only if it is used up, and no item under way can refill it.
 func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
 	return e.mine.ID != 0 && (!e.closing || n.Off.lacks(CarryWhileClosing)) && (n.current(e, t.Millis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
 }
@@ -160,7 +161,7 @@ func (n *Node) moveRefunds(e *entry) {
 	}
 }
 
-// addLate notes units that count only for a calendar period.
+// addLate queues units that count in what a calendar period has served, but not against the limit.
 func (e *entry) addLate(part, units int64) {
 	if units != 0 && hasPeriods(e.id) {
 		e.late = addUnits(e.late, part, units)

@@ -7,7 +7,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// View is what one node knows of a quota. [Sum] adds up the views of all nodes. Nodes send views to each other: never reuse a number.
+// View is what one node knows of a quota. [Sum] adds up the views of all nodes. Nodes send views to each other, so
+// never reuse a field's number.
 type View struct {
 	Quota ID     `cbor:"1,keyasint"`
 	Limit int64  `cbor:"2,keyasint"`
@@ -29,7 +30,7 @@ type View struct {
 }
 
 // Explain returns the node's view of a quota, and changes nothing. A negative limit stands for the last one that the node knows.
-// ok is false if it knows none, or cannot read the state.
+// ok is false if the node knows no limit, or cannot read the state.
 func (n *Node) Explain(t rule.Instant, id ID, bucket rule.BucketID, limit int64) (v View, ok bool) {
 	v = View{Quota: id, Limit: limit, At: t.Millis, Node: n.Node, File: n.File.ID}
 	sh := n.shardOf(id)
@@ -74,7 +75,7 @@ func (n *Node) Find(bucket rule.BucketID) (id ID) {
 	return id
 }
 
-// Total is a quota in the whole cluster. Unless the limit is exceeded, it is the sum of Used, Remaining and the Doubts.
+// Total is a quota in the whole cluster. Used, Remaining and the Doubts add up to the limit, unless the limit is exceeded.
 type Total struct {
 	Used      int64
 	Remaining int64 // includes the Holdings
@@ -86,11 +87,11 @@ type Total struct {
 	Next   int64
 }
 
-// Holding is what a node has left of its allowance, and what it has spent beyond the record's knowledge.
+// Holding is what a node has left of its allowance, and what it has spent but not reported.
 type Holding struct{ Left, Unreported int64 }
 
-// Doubt is the rest of an allowance of which nobody knows how much was spent. If the holder is only silent, Cause is CauseSilent and
-// At is 0. If the Book no longer lists a lost holder, only its ID is set.
+// Doubt is the rest of an allowance that may or may not have been spent. If the holder has only sent no View, Cause is CauseSilent
+// and At is 0. If the Book no longer lists a lost holder, only its ID is set.
 type Doubt struct {
 	LostHolder
 	Units int64
@@ -102,8 +103,8 @@ const (
 	CauseUpgrade = "upgrade"      // the reports of some ledgers will never come
 )
 
-// Sum returns a quota as it is, and what happens to a request of this cost. It needs at least one view, and takes the limit and the
-// time from the first.
+// Sum returns a quota's state in the whole cluster, and the verdict for a request of this cost. It needs at least one view, and
+// takes the limit and the time from the first.
 //
 // The nodes may have applied different entries of the log. Sum takes the newest record, and adds what each node's totals have beyond
 // that record. So no unit counts twice, and none is missed.

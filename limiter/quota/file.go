@@ -50,7 +50,7 @@ func (s *slot) assign(id ID) {
 	}
 }
 
-// slotsOf divides a page.
+// slotsOf divides a page into slots.
 func slotsOf(page []uint64) (slots []*slot) {
 	for ; len(page) >= SlotWords; page = page[SlotWords:] {
 		slots = append(slots, (*slot)(page))

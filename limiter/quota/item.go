@@ -7,8 +7,8 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The size of an allowance is leastRequests requests or the spending of aheadFor, whichever is more. Sizes affect only how often
-// requests wait and how much a lost node takes with it.
+// An allowance should cover leastRequests requests or the spending during aheadFor, whichever is more. Its size affects only how
+// often requests wait, and how many units are lost with a node.
 const (
 	leastRequests = 32
 	aheadFor      = int64(10 * time.Second)
@@ -16,8 +16,8 @@ const (
 	shortestSample = int64(100 * time.Millisecond)
 )
 
-// An unused allowance is returned after idleFor. If its tenant has more entries than the node still has room for, that is done after
-// crowdedFor.
+// The node gives up an unused quota after idleFor. It does so after crowdedFor if the entry has no allowance, or if the tenant has
+// more entries than the node still has room for.
 const (
 	idleFor    = int64(time.Hour)
 	crowdedFor = int64(time.Minute)
@@ -92,7 +92,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 	switch {
 	case ask, refill,
 		t.Mono < e.tightUntil && (surplus || e.dirty()),  // another node waits
-		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of an overage
+		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of spending beyond the allowance
 		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
 		len(e.refunds)+len(e.late) > 0:                   // these are not in the file, and may need several items
 		return it, urgent, size, ask
@@ -107,7 +107,7 @@ func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
 	if e.queued[urgent] || e.sent { // it is reviewed again when its item is built or applied
 		return
 	}
-	due := urgent // a node that is not ready cannot plan
+	due := urgent // plan needs the first Sync applied, and a current copy of the record
 	if n.holder.Load() != 0 && e.epoch == n.epoch.Load() {
 		_, due, _, _ = n.plan(t, e)
 	}
@@ -129,7 +129,7 @@ func (sh *shard) note(t rule.Instant, e *entry) {
 	}
 }
 
-// build takes an entry from the queue p. If the entry still needs an item, build adds it to s and acts as if it were sent.
+// build handles an entry that was taken from the queue p. If the entry still needs an item, build adds one to s and marks it as sent.
 func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 	sh := n.shardOf(e.id)
 	sh.mu.Lock()

@@ -29,13 +29,15 @@ type Config struct {
 	// Wake is called when [Node.Next] has work that it did not have before. It must not block.
 	Wake func()
 
-	// DrawWait is the least time for which a request waits for units that other nodes hold.
+	// DrawWait is how long a request waits for other nodes to return units before it is refused. Slow commits extend this time,
+	// up to MaxWait.
 	DrawWait time.Duration
 	// Allowance is the fraction of a limit that a node may draw ahead.
 	Allowance float64
 	// MaxAllowances bounds the quotas in this node's memory, and MaxQuotas the records of one tenant.
 	MaxAllowances, MaxQuotas int
-	// Available lets requests pass while the log does not answer, within this node's part of what was last known to be free.
+	// Available lets requests pass while the log does not answer. The node then divides the last known free units by the number
+	// of holders, and spends at most that much.
 	Available bool
 	// Off are the safeguards that a test has switched off.
 	Off Safeguards
@@ -43,7 +45,7 @@ type Config struct {
 
 // Node decides the requests for quotas on one node. All methods are safe for concurrent use.
 //
-// Locks are taken in this order: syncMu, a shard's, tenants.mu. A request for a quota that has an allowance takes only its shard's.
+// Locks are taken in this order: syncMu, shard.mu, tenants.mu. A request that the allowance covers usually takes only shard.mu.
 type Node struct {
 	Config
 	shards  [rule.ShardCount]shard
@@ -69,8 +71,8 @@ type shard struct {
 	mu      sync.Mutex
 	byID    map[ID]*entry
 	all     []*entry
-	cursor  int      // in all: where the search for idle entries goes on
-	changed []*entry // those that need a routine item, the oldest first
+	cursor  int      // the index in all at which scan continues
+	changed []*entry // the entries that need a routine item, the oldest first
 	closed  bool
 }
 
@@ -95,7 +97,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 	return n
 }
 
-// noRecord is the copy of an entry whose record has not been read.
+// noRecord is the value of entry.record until the record has been read.
 var noRecord = new(Record)
 
 // Close makes all later requests Undecided. After it has returned, the node no longer touches its file.
@@ -135,8 +137,8 @@ func lookUp[T any](n *Node, key []byte) (*T, error) {
 	return Decode[T](value)
 }
 
-// refresh reads the entry's record if the copy is out of date, and reports whether the copy is good. The shard's lock is held during
-// the read, so that Applied cannot overtake it.
+// refresh reads the entry's record if the copy is out of date, and reports whether the copy is now current. The shard's lock is held
+// during the read, so that the result cannot overwrite a newer record from Applied.
 func (n *Node) refresh(t rule.Instant, e *entry) bool {
 	if e.epoch == n.epoch.Load() {
 		return true
@@ -149,7 +151,7 @@ func (n *Node) refresh(t rule.Instant, e *entry) bool {
 	return err == nil
 }
 
-// obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil and the answer.
+// obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil, an outcome and a reason.
 func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.Outcome, rule.Reason) {
 	e := sh.byID[c.Quota]
 	switch {
@@ -189,7 +191,7 @@ func (n *Node) Len() int { return int(n.tenants.entries.Load()) }
 // CommitTime returns the usual time that a Sync takes.
 func (n *Node) CommitTime() time.Duration { return time.Duration(n.commit.Load()) }
 
-// Stats are a node's figures since its start.
+// Stats are a node's statistics since its start.
 type Stats struct {
 	Ready        bool // the process has applied its first Sync
 	Quotas       int  // in memory; nearly all of them have an allowance
@@ -200,7 +202,7 @@ type Stats struct {
 	Refusals map[string]uint64
 }
 
-// Stats returns the node's figures.
+// Stats returns the node's statistics.
 func (n *Node) Stats() Stats {
 	s := Stats{
 		Ready: n.holder.Load() != 0, Quotas: n.Len(), Waits: n.waits.Load(), Syncs: n.syncs.Load(),

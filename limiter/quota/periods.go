@@ -12,7 +12,7 @@ type PeriodID struct {
 	Part  int64 `cbor:"2,keyasint"`
 }
 
-// PeriodsOf returns what the keys of a quota's periods begin with.
+// PeriodsOf returns the key prefix of a quota's periods.
 func PeriodsOf(id ID) []byte { return append([]byte{PeriodPrefix}, id[:]...) }
 
 // parsePeriodKey is the inverse of PeriodKey.
@@ -38,8 +38,8 @@ func DecodeStatement(key, value []byte) (Statement, error) {
 	return Statement{parsePeriodKey(key), *p}, err
 }
 
-// Statements adds what only the record knows to a quota's stored periods, and returns all periods, the oldest first. The record has
-// the period of its last item, and the allowances that were lost since.
+// Statements returns all periods of a quota, the oldest first. To the stored periods it adds what only the record has: the period
+// of its last item, and the allowances that were lost since that item.
 func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 	add := func(part int64, p Period) {
 		i, found := slices.BinarySearchFunc(stored, part, func(s Statement, part int64) int { return cmp.Compare(s.Part, part) })

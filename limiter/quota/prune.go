@@ -6,7 +6,7 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Prune is the leader's command to delete records that hold nothing, and old periods. It has at most MaxItems of them in all.
+// Prune is the leader's command to delete records that hold nothing, and old periods. It names at most MaxItems in total.
 type Prune struct {
 	// At is the proposer's time, from which it computed the dates.
 	At      int64      `cbor:"1,keyasint"`
@@ -77,7 +77,7 @@ func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 		if r.Since == 0 || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.lacks(PruneChecksAgain) {
 			continue
 		}
-		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the periods
+		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods
 		s.closePeriod(id, r)
 		s.store.Delete(RecordKey(id))
 		s.countRecords(id, -1)

@@ -1,11 +1,11 @@
 // Package quota keeps limits with long windows in the cluster's log, so that they survive the loss of a node.
 //
 // A quota is one replicated [Record]. A node draws a small allowance from the record, spends the allowance locally, and counts in
-// a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. A lost node takes
-// at most its allowance with it.
+// a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. If a node is
+// lost, the quota loses at most that node's allowance.
 //
-// There are two sides. [Rules] are the state machine, and [Node] decides requests. The only message between them is [Sync]. Neither
-// side reads a clock, draws a random number or depends on the order of a map. DESIGN.md explains the protocol.
+// There are two sides. [Rules] are the state machine, and [Node] decides requests. A Node changes the state only with [Sync]. Neither
+// side reads a clock, draws a random number or depends on the order of a map. DESIGN.md explains the protocol and has a glossary.
 package quota
 
 import (
@@ -40,7 +40,7 @@ func BookKey() []byte { return []byte{BookPrefix} }
 // RecordKey returns the key of a quota's Record.
 func RecordKey(id ID) []byte { return append([]byte{RecordPrefix}, id[:]...) }
 
-// SubjectKey returns what the keys of a subject's Records begin with, whatever their window and algorithm.
+// SubjectKey returns the key prefix of a subject's Records under one policy, for all windows and algorithms.
 func SubjectKey(id ID) []byte { return RecordKey(id)[:1+20] }
 
 // PeriodKey returns the key of what a quota served in a calendar period.
@@ -53,7 +53,7 @@ func TenantKey(tenant uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte{TenantPrefix}, tenant)
 }
 
-// ErrInvalid means that a command has impossible values. Only a mistake in the proposer makes such a command.
+// ErrInvalid means that a command has impossible values. Only a bug in the proposer causes it.
 var ErrInvalid = errors.New("invalid command for quotas")
 
 var encoder, decoder = codec()

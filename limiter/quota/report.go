@@ -13,13 +13,13 @@ import (
 //	group  bucket ID (16) · list · length of the counts in bytes · counts
 //	count  part · used · lent
 //
-// The numbers are varints. List 0 has the node's own counts, and the next lists have those that it has inherited.
+// The numbers are varints. List 0 has the node's own counts, and the next lists have the counts inherited from leavers.
 
 const (
 	pageCount = 4096
-	// debtList is the list of debts. A debt is one count: the part in which it was reported, and the units as used.
+	// debtList is the list of debts. A debt is one count: Part is when it was reported, and Used is what is owed.
 	debtList = -1
-	// maxReport is the size in bytes above which a report goes on in another entry of the log.
+	// maxReport is the size in bytes above which a report continues in another entry of the log.
 	maxReport = 32 << 10
 )
 
@@ -33,20 +33,20 @@ type Count struct {
 	Lent int64
 }
 
-// Report is a part of what a node tells the log about its ledger.
+// Report is one message of a node's report of its ledger.
 type Report struct {
-	// Incarnation and Number order the parts. A node that is restarted begins again at the number 0.
+	// Incarnation and Number order the messages. After a restart, the node begins again at the number 0.
 	Incarnation uint64  `cbor:"1,keyasint"`
 	Number      int     `cbor:"2,keyasint,omitempty"`
 	Pieces      []Piece `cbor:"3,keyasint,omitempty"`
-	// Last marks the last part, which has the following fields. Leavers are the nodes whose counts the report includes. Source and
-	// Upgrade explain the others.
+	// Last marks the last message, and only that one has the following fields. Leavers are the other nodes whose counts the report
+	// includes. Unknown is as in Source. CountsUntil and DebtsUntil are as in Upgrade.
 	Last        bool     `cbor:"4,keyasint,omitempty"`
 	Leavers     []string `cbor:"5,keyasint,omitempty"`
 	Unknown     int64    `cbor:"6,keyasint,omitempty"`
 	CountsUntil int64    `cbor:"7,keyasint,omitempty"`
 	DebtsUntil  int64    `cbor:"8,keyasint,omitempty"`
-	// LeaversUnknown is like Unknown, but only for the Leavers. Unknown holds for them too, because the node has spent their shares.
+	// LeaversUnknown is like Unknown, but only for the Leavers. Unknown applies to them too, because the node has spent their shares.
 	LeaversUnknown int64 `cbor:"9,keyasint,omitempty"`
 }
 
@@ -97,7 +97,7 @@ func (b *ReportBuilder) put(page, list int, id rule.BucketID, counts []Count) {
 	*piece = append(*piece, body...)
 }
 
-// Reports returns the parts of the report, which the node must commit in this order.
+// Reports returns the messages of the report, which the node must commit in this order.
 func (b *ReportBuilder) Reports(incarnation uint64, leavers []string, unknown int64) []Report {
 	list, size := []Report{{Incarnation: incarnation}}, 0
 	for page := range b.pages {

@@ -13,13 +13,13 @@ const (
 	tightFor = int64(time.Second)
 	// recallCommits is how many commits a request waits for other nodes to return their units. A recall takes about three.
 	recallCommits = 12
-	// maxWaiters requests can wait for one quota.
+	// maxWaiters is the maximum number of requests that wait for one quota.
 	maxWaiters = 4096
 )
 
 // Request is one charge of a request while it is being decided. It can be reused afterwards.
 //
-// The caller sets the exported fields but Verdict, and calls [Node.Hold]. If the request has to wait, the caller calls [Node.Poll]
+// The caller sets all exported fields except Verdict, and calls [Node.Hold]. If the request has to wait, the caller calls [Node.Poll]
 // until it is decided. An admitted request only holds its units, because other limits may still refuse it. [Node.Commit] or
 // [Node.Release] must follow.
 type Request struct {
@@ -34,11 +34,11 @@ type Request struct {
 	waiting           bool
 	arrived, askedAt  int64
 	asked             bool // the item under way covers the request
-	answered, lastTry bool // an item has not brought enough; the next such item refuses the request
+	answered, lastTry bool // answered: a draw got too little; lastTry: if the next one does too, refuse the request
 	answeredAt        int64
 }
 
-// Hold decides a request, or reports that it needs a draw. If mayWait is true, the request then waits. Otherwise Hold has done nothing.
+// Hold decides a request, or returns true if the request needs a draw. Such a request is queued only if mayWait is true.
 func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{}
@@ -85,7 +85,8 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		e.hold(r, e.mine.Part, remaining, end)
 		return true
 	}
-	// A node that is not ready may have an old record. So may a node whose record is from the future: an item moves it back.
+	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old. If it is ahead of the
+	// log's time, an item must move it back first.
 	if r.Total <= limit && (n.holder.Load() == 0 || e.record.At > n.book.Load().Time || !r.answered && n.Off.lacks(LocalRefusal)) {
 		return false
 	}
@@ -130,7 +131,7 @@ func usedUp(t rule.Instant, w *tally, c *rule.Charge, cost int64) rule.Verdict {
 	return v
 }
 
-// refuse ends a request for a reason that may be gone in a moment.
+// refuse ends a request for a temporary reason, with a RetryAfter of one second.
 func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason rule.Reason, remaining int64) {
 	n.refusals[reason].Add(1)
 	r.Verdict = rule.Verdict{Outcome: outcome, Reason: reason, Limit: r.Charge.Rule.Limit, Remaining: max(remaining, 0), RetryAfter: 1}
@@ -140,7 +141,7 @@ func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason r
 // overdue reports whether the Sync under way has taken longer than the given nanoseconds.
 func (n *Node) overdue(t rule.Instant, after int64) bool { return t.Mono-after >= n.sentAt.Load() }
 
-// passIsolated admits a request without the log, if the settings allow that.
+// passIsolated admits a request without asking the log, if the settings allow that.
 func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
 	if !n.Available {
 		return false
@@ -267,8 +268,8 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	return true
 }
 
-// Settle makes cost what a request has spent in all, and may do so beyond the limit. If c was committed, that was the advance, and a
-// cost of 0 refunds it. c then counts as never charged. The result is Admitted unless the node could not note the cost.
+// Settle sets a request's final cost, even beyond the limit. If c was committed, c.Cost was the advance, and Settle charges or refunds
+// the difference. Afterwards c counts as never charged. The result is Admitted unless the node could not record the cost.
 func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
 	ticket, more := *rule.TicketOf(c), cost
 	defer func() { *rule.TicketOf(c) = rule.Ticket{} }()
@@ -294,7 +295,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
-	case more > 0, // the refund of an isolated request takes its advance out of the carry, unless the carry is of a later part
+	case more > 0, // an isolated request's refund comes out of the carry, unless the part of its advance has ended
 		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > gridOf(e.id).At(max(n.book.Load().Time, t.Millis)):
 		e.setCarry(e.carry + more)
 	default:
@@ -306,7 +307,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	return rule.Admitted, 0
 }
 
-// Prepare makes room for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can note a cost.
+// Prepare makes room for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can record a cost.
 func (n *Node) Prepare(t rule.Instant, c *rule.Charge) (rule.Outcome, rule.Reason) {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()

@@ -28,7 +28,8 @@ type Merge struct {
 	TakenAt int64
 	// Off are the safeguards that a test has switched off.
 	Off Safeguards
-	// DroppedReports is a result. It is true if the backup's records may lack counts of its ledgers, which this cluster cannot use.
+	// DroppedReports is set by Add. It is true if the backup has reports of ledgers that its records may not have adopted yet. This
+	// cluster cannot use those reports.
 	DroppedReports bool
 
 	// books is nil if the cluster keeps what it has. Of the backup's holders, only those that answered its recount are left.
@@ -37,7 +38,7 @@ type Merge struct {
 	since   uint64            // the Record.Since of the records that only the backup has
 	holders map[uint64]uint64 // the new IDs of the backup's lost holders
 
-	// What the records have added to later keys.
+	// Values that were computed from the records, and wait for their turn in the order of the keys.
 	periods []mergedPeriod
 	tenants []mergedTenant
 }
@@ -189,7 +190,8 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 
 // addPeriod notes a period of one side's record. r is the merged record, part its present part, and first the index of its periods.
 //
-// Related sides are compared by a period's total, and its key may have a part of that. So even their present period moves to its key.
+// If the sides are related, Merge compares the totals of a period. Some of a total may already be under the period's key, so even
+// the present period moves there.
 func (m *Merge) addPeriod(r *Record, part int64, first, side int, s Statement) {
 	if s.Part == part && !m.related {
 		r.Period.add(Period{Served: s.Served, InDoubt: s.InDoubt})
@@ -241,8 +243,8 @@ func (t *tally) add(u *tally) {
 	t.owed = min(t.owed+u.owed, maxUnits)
 }
 
-// raiseTo takes the higher count of each part from t and u, which have the same present part. One of them may already have paid
-// what the other still owes, so the debt is only what the higher total has beyond those counts.
+// raiseTo takes the higher count of each part from t and u, which have the same present part. One side may already have paid
+// what the other still owes. So the new debt is the higher total, debts included, minus the merged counts.
 func (t *tally) raiseTo(u *tally) {
 	total := max(sum(t.spent[:])+t.owed, sum(u.spent[:])+u.owed)
 	for age, units := range u.spent {

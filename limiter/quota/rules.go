@@ -7,15 +7,15 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// MaxItems is the most items in a Sync. Even the largest items then fit into one entry of the log.
+// MaxItems is the maximum number of items in a Sync. Even the largest items then fit into one entry of the log.
 const MaxItems = 256
 
-// Sync is a node's report and request to the log. A node has one Sync under way, and repeats it until it has applied it.
+// Sync is a node's report and request to the log. A node has at most one Sync under way, and retries it until it is applied.
 type Sync struct {
-	// Incarnation and Number order a node's Syncs. The state machine ignores a Sync that is not above the last one.
+	// Incarnation and Number order a node's Syncs. The state machine ignores a Sync that is not newer than the last one.
 	Incarnation uint64 `cbor:"1,keyasint"`
 	Number      uint64 `cbor:"2,keyasint"`
-	// File is the ID of the file in which the node counts. Every Sync names it, because the first one can be lost in another crash.
+	// File is the ID of the file in which the node counts. Every Sync names it, because the first Sync can be lost in another crash.
 	File uint64 `cbor:"3,keyasint"`
 	// At is the Book's time from which the node computed the items' dates.
 	At    int64  `cbor:"4,keyasint,omitempty"`
@@ -25,7 +25,7 @@ type Sync struct {
 	Counted uint64 `cbor:"7,keyasint,omitempty"`
 }
 
-// Item concerns the node's allowance of one quota.
+// Item reports on the node's allowance of one quota, and resizes it.
 type Item struct {
 	Quota ID `cbor:"1,keyasint"`
 	// Bucket is the ID under which the ledger would count the quota. It is zero if no request has named it since the node's start.
@@ -33,14 +33,15 @@ type Item struct {
 	Limit  int64         `cbor:"3,keyasint,omitempty"`
 	Dates  Dates         `cbor:"4,keyasint"`
 
-	// Allowance is the ID of the allowance that the totals Spent and Refunded belong to, or 0. The rise of Refunded goes to the part
-	// RefundPart.
+	// Allowance is the ID of the allowance that the totals Spent and Refunded belong to, or 0. The increase in Refunded is
+	// credited to the part RefundPart.
 	Allowance  uint64 `cbor:"5,keyasint,omitempty"`
 	Spent      int64  `cbor:"6,keyasint,omitempty"`
 	Refunded   int64  `cbor:"7,keyasint,omitempty"`
 	RefundPart int64  `cbor:"8,keyasint,omitempty"`
 
-	// The node returns all of the allowance but Keep. It lacks Need for waiting requests, and would like Spare for later ones.
+	// The node keeps Keep units of the allowance, and returns the rest. It asks for Need units for waiting requests, and for Spare
+	// units for later ones.
 	Keep  int64 `cbor:"9,keyasint,omitempty"`
 	Need  int64 `cbor:"10,keyasint,omitempty"`
 	Spare int64 `cbor:"11,keyasint,omitempty"`
@@ -48,7 +49,8 @@ type Item struct {
 	Close bool `cbor:"12,keyasint,omitempty"`
 
 	// A reset deletes the allowances, but what nodes served from them still counts in the calendar period. Rise and RefundRise are
-	// what this item reports, in case its allowance is gone. Late was served from an allowance that the node knows to be gone.
+	// the increases in Spent and Refunded, and are used only if the allowance is gone. Late was served from an allowance that the
+	// node already knows to be gone.
 	Rise       Units `cbor:"13,keyasint,omitempty"`
 	Late       Units `cbor:"14,keyasint,omitempty"`
 	RefundRise int64 `cbor:"15,keyasint,omitempty"`
@@ -118,14 +120,14 @@ func read[T any](s *Rules, key []byte) *T {
 	return v
 }
 
-// maxPause is how long the log's time stands still for clocks that are behind it, in milliseconds.
+// maxPause is the longest that the log's time waits for a leader's clock to catch up, in milliseconds.
 const maxPause = 10 * 60 * 1000
 
-// Advance sets the log's time from the leader's stamp on the entry. The horizon caps it, because only a leader with a checked clock
-// raises the horizon.
+// Advance sets the log's time from the leader's timestamp on the log entry. The horizon caps the time, because only a leader with a
+// checked clock raises the horizon.
 //
-// The time does not fall when a leader with a slower clock takes over. It follows only a stamp that is more than maxPause behind.
-// Otherwise no window would end for years after a whole cluster has run with a wrong date.
+// The time does not fall when a leader with a slower clock takes over. It falls only if stamp is more than maxPause behind.
+// Without that exception, no window would end for years after a whole cluster has run with a date in the future.
 func (s *Rules) Advance(stamp, horizon int64) {
 	if !s.off.lacks(HorizonCaps) {
 		stamp = min(stamp, horizon)
@@ -161,7 +163,7 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	return nil
 }
 
-// item books what a node has spent, and resizes its allowance.
+// item counts what a node has spent, and resizes its allowance.
 func (s *Rules) item(holder uint64, at int64, it *Item) {
 	id, r := it.Quota, read[Record](s, RecordKey(it.Quota))
 	if r.Since == 0 {
@@ -212,7 +214,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.store.Put(RecordKey(id), Encode(r))
 }
 
-// report books the rise of an allowance's totals.
+// report counts the increase in an allowance's totals.
 func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
 	spent, refunded, refundPart := max(it.Spent-a.Spent, 0), max(it.Refunded-a.Refunded, 0), it.RefundPart
 	covered := t.spend(a, spent)
@@ -226,10 +228,11 @@ func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
 	s.serve(it.Quota, r, refundPart, Period{Served: -refunded})
 }
 
-// touch books the lost allowances of a record, moves it on to the log's time, and returns its window. The caller stores the window
-// in the record when it is done. dates were computed at the time at.
+// touch counts a record's lost allowances as spent, advances the record to the log's time, and returns its window. The caller must
+// store the window in the record afterwards. The parameter at is the time for which dates were computed.
 //
-// If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance of such a part.
+// If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance
+// of such a part.
 func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tally {
 	t, misplaced := r.tally(id, s.book, s.off), int64(0)
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
@@ -270,7 +273,7 @@ func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tall
 	return t
 }
 
-// moveBack makes a record from the future one of the present. What was spent stays spent.
+// moveBack shifts a record to an earlier part after the log's time has fallen. What was spent stays spent.
 func (r *Record) moveBack(parts int64) {
 	r.Part -= parts
 	for i := range r.Allowances {
@@ -287,7 +290,7 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 	case p == Period{} || !hasPeriods(id):
 	case part == r.Part:
 		rest := r.Period.Served + p.Served
-		if r.Period.add(p); rest < 0 { // the advance of this refund has moved to the period's key, with a deleted record
+		if r.Period.add(p); rest < 0 { // the refunded advance moved to the period's key when an earlier record was deleted
 			s.addToPeriod(id, part, Period{Served: rest})
 		}
 	default:
@@ -327,9 +330,9 @@ func (s *Rules) Reset(id ID) {
 		if !s.book.upgrading() {
 			return
 		}
-		s.countRecords(id, 1) // the record keeps the ledger's counts out
+		s.countRecords(id, 1) // a reset record is stored, so that the quota adopts no counts of the ledger
 	}
-	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only the losses, for the period
+	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the period
 	for _, a := range r.Allowances {
 		s.book.countAllowance(a.Holder, a.Out, 0)
 	}

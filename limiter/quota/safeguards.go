@@ -1,18 +1,18 @@
 package quota
 
 // Safeguards is a bit set of precautions. Without any one of them, a quota can be exceeded, a charge lost or a client refused
-// wrongly. Only the simulator switches them off, to prove that each is needed and that it would notice.
+// wrongly. Only the simulator switches them off, to prove that each is needed and that its checks notice the lack.
 type Safeguards uint64
 
 // The comment of each safeguard says what holds while the safeguard is on.
 const (
-	// IgnoreRepeats: the state machine ignores a Sync that is not above the node's last one.
+	// IgnoreRepeats: the state machine ignores a Sync that is not newer than the node's last one.
 	IgnoreRepeats Safeguards = 1 << iota
 	// NewFileLoses: a node that names another file loses its allowances.
 	NewFileLoses
 	// LostIsSpent: a lost allowance counts as spent.
 	LostIsSpent
-	// LostInItsPart: it counts in its own part, and not in the present one.
+	// LostInItsPart: a lost allowance counts in its own part, and not in the present one.
 	LostInItsPart
 	// KeepWithinOut: Keep counts only up to what is left of the allowance.
 	KeepWithinOut
@@ -30,7 +30,7 @@ const (
 	OwedCounts
 	// IdlePartsPay: parts without any item pay debts too.
 	IdlePartsPay
-	// PayAtNewLimit: those parts pay at the limit of the next item.
+	// PayAtNewLimit: parts without any item pay at the limit of the next item.
 	PayAtNewLimit
 	// RefundToItsPart: a refund goes to the part of its advance.
 	RefundToItsPart
@@ -61,7 +61,7 @@ const (
 	FirstSyncEmpty
 	// ReturnWhenShort: a node that sees a new Short returns what it does not use.
 	ReturnWhenShort
-	// NoSpareWhenShort: for a second, it then draws no more than its requests need.
+	// NoSpareWhenShort: for a second after a new Short, a node draws no more than its requests need.
 	NoSpareWhenShort
 	// ItemAfterRequest: only an item that was built after a request came answers the request.
 	ItemAfterRequest
@@ -73,28 +73,28 @@ const (
 	LogDecides
 	// LoadChecked: a node admits only while the load is within the request's limit.
 	LoadChecked
-	// LocalRefusal: a node refuses a used-up quota without the log.
+	// LocalRefusal: a node refuses a used-up quota without asking the log.
 	LocalRefusal
-	// RefusalByOwnClock: before it does so, it moves its copy of the record on to its own clock.
+	// RefusalByOwnClock: before such a refusal, the node advances its copy of the record to the time of its own clock.
 	RefusalByOwnClock
 	// RefillNeedsFree: a node refills in the background only if units are free.
 	RefillNeedsFree
 	// RefundNotAcrossReset: the refund of an advance from before a reset does not count after it.
 	RefundNotAcrossReset
-	// ChargeNotAcrossReset: neither does a charge that waits for an allowance, or one for such an advance.
+	// ChargeNotAcrossReset: a carry from before a reset does not count after it. Nor does the rest of an earlier request's cost.
 	ChargeNotAcrossReset
 	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
 	CarryWhileClosing
 
 	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
 	SharesInDoubt
-	// DoubtToHorizon: that holds for all parts up to the horizon at the rise of the level.
+	// DoubtToHorizon: that share is in the load in all parts up to Upgrade.Horizon.
 	DoubtToHorizon
 	// LoansReported: what the other nodes have lent is in the load too.
 	LoansReported
-	// ReportOnce: a record takes each node's report once.
+	// ReportOnce: a record adopts each node's report once.
 	ReportOnce
-	// ResetEndsOldCounts: a record takes no report after a reset.
+	// ResetEndsOldCounts: a record adopts no report after a reset.
 	ResetEndsOldCounts
 
 	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.

@@ -9,28 +9,28 @@ import (
 // The replicated state. Times are Unix milliseconds. A fixed window has one part, and a sliding window has 16. Parts are numbered
 // by Unix time. Fields are on disk under their numbers: never reuse one.
 
-// Book is what all quotas have in common.
+// Book is the state that all quotas share.
 type Book struct {
 	// ID is the ID of the first file that the log has seen. It tells a cluster's own backups from those of other clusters.
 	ID uint64 `cbor:"1,keyasint,omitempty"`
-	// Counter numbers holders, records, allowances and marks. There is one counter for all quotas, so a number does not repeat when
-	// a record is deleted and made again. Log indexes cannot serve, because a backup goes into another log.
+	// Counter numbers holders, records, allowances, shortages and recounts. All quotas share it, so a number does not repeat when a
+	// record is deleted and made again. Log indexes would not work, because a backup can be restored into another log.
 	Counter uint64 `cbor:"2,keyasint,omitempty"`
 	// Time is the log's time, which selects the present part. See [Rules.Advance].
 	Time    int64    `cbor:"3,keyasint,omitempty"`
 	Holders []Holder `cbor:"4,keyasint,omitempty"`
-	// Lost lists the holders that were lost last, the oldest first.
+	// Lost lists the most recently lost holders, the oldest first.
 	Lost []LostHolder `cbor:"5,keyasint,omitempty"`
 	// Recount is a mark that asks all nodes to report their counts. RecountAt is when it was set.
 	Recount   uint64 `cbor:"6,keyasint,omitempty"`
 	RecountAt int64  `cbor:"7,keyasint,omitempty"`
-	// Origins are the IDs of the Books whose counts have come in with backups.
+	// Origins are the IDs of the Books whose counts were merged from backups.
 	Origins []uint64 `cbor:"12,keyasint,omitempty"`
 	// UpgradeUntil is the time until which the Upgrade matters, or 0 if there is none.
 	UpgradeUntil int64 `cbor:"15,keyasint,omitempty"`
-	// ReportsDue is the time until which missing reports of ledgers count as being on their way, or 0 if none is awaited.
+	// ReportsDue is the time until which requests wait for the missing reports of ledgers, or 0 if no report is awaited.
 	ReportsDue int64 `cbor:"16,keyasint,omitempty"`
-	// Reported is the counter when such a report was last finished or given up.
+	// Reported is the value of Counter when the last such report was completed or given up.
 	Reported uint64 `cbor:"17,keyasint,omitempty"`
 }
 
@@ -44,7 +44,7 @@ type Holder struct {
 	Number      uint64 `cbor:"5,keyasint"`
 	// Counted is the last Book.Recount that the node has answered.
 	Counted uint64 `cbor:"6,keyasint,omitempty"`
-	// Allowances counts the holder's allowances that are not empty. It only explains.
+	// Allowances counts the holder's allowances that are not empty. No decision depends on it.
 	Allowances int64 `cbor:"20,keyasint,omitempty"`
 }
 
@@ -66,10 +66,10 @@ const (
 	CauseRestored = "restored"
 )
 
-// maxLost bounds Book.Lost and Record.Losses, which only explain. It bounds Book.Origins too.
+// maxLost bounds the lengths of Book.Lost, Record.Losses and Book.Origins. The first two are only for diagnostics.
 const maxLost = 32
 
-// Holder returns the holder that a node is now, or nil.
+// Holder returns a node's current holder, or nil.
 func (b *Book) Holder(node string) *Holder {
 	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.Node == node }); i >= 0 {
 		return &b.Holders[i]
@@ -77,7 +77,7 @@ func (b *Book) Holder(node string) *Holder {
 	return nil
 }
 
-// isLost reports whether the holder with this ID is lost. A holder that is newer than b is not.
+// isLost reports whether the holder with this ID is lost. A holder that is newer than b does not count as lost.
 func (b *Book) isLost(holder uint64) bool {
 	return holder <= b.Counter && !slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.ID == holder })
 }
@@ -94,7 +94,7 @@ func (b *Book) countAllowance(holder uint64, before, after int64) {
 	}
 }
 
-// lose ends a node's holder. Each record books the loss at its next change.
+// lose marks a node's holder as lost. Each record counts the loss at its next change.
 func (b *Book) lose(node, cause string) {
 	if h := b.Holder(node); h != nil {
 		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], LostHolder{h.ID, node, cause, b.Time, h.Allowances})
@@ -104,7 +104,7 @@ func (b *Book) lose(node, cause string) {
 
 // Record is one quota. The zero value stands for a quota without a record.
 type Record struct {
-	// Since is the Book's counter when the record was made or reset. Reset tells which.
+	// Since is the Book's counter when the record was made or last reset. Reset is true if it was reset.
 	Since uint64 `cbor:"1,keyasint,omitempty"`
 	Reset bool   `cbor:"2,keyasint,omitempty"`
 	// Short is the Book's counter when a node last got less than it needed. It asks all nodes to return what they do not use.
@@ -113,7 +113,7 @@ type Record struct {
 	At    int64 `cbor:"4,keyasint,omitempty"`
 	Part  int64 `cbor:"5,keyasint,omitempty"`
 	Limit int64 `cbor:"6,keyasint,omitempty"`
-	// Spent holds the units that were booked in Part, in the part before it, and so on. It includes the Losses.
+	// Spent holds the units that were counted in Part, in the part before it, and so on. It includes the Losses.
 	Spent []int64 `cbor:"7,keyasint,omitempty"`
 	// Owed is what charges after the answer have cost beyond the limit. Later parts pay it.
 	Owed       int64       `cbor:"8,keyasint,omitempty"`
@@ -145,8 +145,8 @@ type Loss struct {
 	Units  int64  `cbor:"3,keyasint"`
 }
 
-// Period is what a quota served in one calendar period. Neither a reset nor the deletion of the record changes it. An overage
-// counts in the period that served it, and not in those that pay for it.
+// Period is what a quota served in one calendar period. Neither a reset nor the deletion of the record changes it. Units
+// beyond the limit count in the period that served them, and not in the periods that pay the debt.
 type Period struct {
 	Limit   int64 `cbor:"1,keyasint,omitempty"`
 	Served  int64 `cbor:"2,keyasint,omitempty"`
@@ -161,7 +161,7 @@ func (p *Period) add(q Period) {
 	}
 }
 
-// Tenant is what is kept about all quotas of one tenant.
+// Tenant holds the number of a tenant's records.
 type Tenant struct {
 	Records int64 `cbor:"1,keyasint"`
 }

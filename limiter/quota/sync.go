@@ -9,7 +9,7 @@ import (
 const (
 	// TidyEvery is how often [Node.Next] should be called while the node has quotas in memory.
 	TidyEvery = 250 * time.Millisecond
-	// reportAfter is how old a change is before a routine item reports it. At most routinePerSecond such items are sent.
+	// reportAfter is how long a change waits for a routine item. Except in a flush, at most routinePerSecond of these go out a second.
 	reportAfter      = int64(time.Second)
 	routinePerSecond = 500
 	// scanEvery is how often each entry is checked for idleness.
@@ -20,10 +20,10 @@ const (
 type syncer struct {
 	number  uint64   // of the last Sync
 	pending bool     // that Sync is under way
-	entries []*entry // those with an item in it
+	entries []*entry // the entries with an item in that Sync
 
 	tidiedAt int64
-	budget   int64 // of routine items
+	budget   int64 // how many routine items may be sent now
 	// flushing means that routine items go out without delay, until none is left. A recount, Drain and the end of a
 	// ledger's report each start a flush.
 	flushing bool
@@ -155,7 +155,7 @@ func (n *Node) Applied(t rule.Instant, changes []Change) error {
 	return nil
 }
 
-// changed takes a new version of a record, if the node has an entry for it.
+// changed passes a new version of a record to its entry, if the node has one.
 func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
 	sh := n.shardOf(id)
 	sh.mu.Lock()
@@ -175,7 +175,7 @@ func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
 	return nil
 }
 
-// Reload tells the node that the whole state may have changed, as after a snapshot. It reads each record again when it needs it.
+// Reload tells the node that the whole state may have changed, as after a snapshot. The node rereads each record on demand.
 func (n *Node) Reload(t rule.Instant) error {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
@@ -239,7 +239,7 @@ func (n *Node) Drain() {
 	n.Wake()
 }
 
-// Drained reports whether the log has applied all that Drain has caused.
+// Drained reports whether all items that Drain has caused are applied.
 func (n *Node) Drained() bool {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()

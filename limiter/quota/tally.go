@@ -2,10 +2,10 @@ package quota
 
 import "sluice/limiter/internal/rule"
 
-// tally is the arithmetic of one quota's window. It is a value without pointers, so a node can move a copy on to its own clock.
+// tally is the arithmetic of one quota's window. It is a value without pointers, so a node can advance a copy to its own time.
 type tally struct {
 	part  int64 // the present part
-	parts int64 // in a window
+	parts int64 // the number of parts in a window
 	// spent and out are indexed by age: 0 is the present part. out is what the allowances of that part may still spend.
 	spent, out [rule.SlidingSubwindows]int64
 	owed       int64
@@ -53,7 +53,7 @@ func (t *tally) allow(part, units int64) {
 	}
 }
 
-// spend books units that were spent of the allowance a, and returns how many of them a covers. The rest is owed.
+// spend counts units that were spent from the allowance a, and returns how many of them a covers. The rest is owed.
 func (t *tally) spend(a *Allowance, units int64) (covered int64) {
 	covered = min(units, a.Out)
 	t.allow(a.Part, -covered)
@@ -78,14 +78,14 @@ func (t *tally) load() int64 {
 	return t.used() + sum(t.out[:t.parts])
 }
 
-// pay books as much of the debt in the present part as the limit allows.
+// pay moves as much of the debt into the present part as the limit allows.
 func (t *tally) pay(limit int64) {
 	units := max(min(t.owed, limit-t.load()+t.owed), 0)
 	t.spent[0] += units
 	t.owed -= units
 }
 
-// roll moves on to a later part. Each part that ends pays what it can of the debt.
+// roll advances to a later part. Each part that ends pays what it can of the debt.
 func (t *tally) roll(part, limit int64) {
 	for t.part < part && t.owed > 0 && limit > 0 {
 		t.pay(limit)
@@ -104,7 +104,7 @@ func (t *tally) roll(part, limit int64) {
 	}
 }
 
-// shift moves on by n parts without paying.
+// shift advances by n parts without paying the debt.
 func (t *tally) shift(n int64) {
 	t.part += n
 	n = min(n, t.parts)

@@ -8,12 +8,12 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// The bounds of one tenant on one node. Beyond them, only that tenant's new subjects are refused.
+// The bounds of one tenant on one node. If a tenant exceeds them, only its requests that need a new entry are refused.
 const (
-	// A tenant may cause itemsPerSecond new entries and urgent items on average, and saves up for savedSeconds.
+	// A tenant may cause itemsPerSecond new entries and urgent items on average. A burst may use savedSeconds of that rate.
 	itemsPerSecond = 4000
 	savedSeconds   = 120
-	// maxQueued urgent items of a tenant can wait for a Sync.
+	// If maxQueued urgent items of a tenant wait for a Sync, the tenant can start no new quota.
 	maxQueued = 16 * MaxItems
 	// A tenant may have fairShare times as many entries as there is still room for. So room remains for others.
 	fairShare = 3
@@ -36,7 +36,7 @@ type tenants struct {
 	mu    sync.Mutex
 	byID  map[uint64]*tenant
 	free  []*slot
-	turns [priorities][]*tenant // those with queued entries; each gets one item in turn
+	turns [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
 }
 
 // tenant is one tenant on this node. It changes only under tenants.mu.
@@ -47,7 +47,7 @@ type tenant struct {
 	paidUntil int64
 }
 
-// join counts a new entry for the quota's tenant. The caller holds ts.mu, or is alone.
+// join counts a new entry for the quota's tenant. The caller holds ts.mu, unless the node is not shared yet.
 func (ts *tenants) join(t rule.Instant, id ID) *tenant {
 	owner := ts.byID[id.Tenant()]
 	if owner == nil {
@@ -94,7 +94,7 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 	return 0, 0
 }
 
-// leave frees what admit has given.
+// leave frees an entry's slot, and no longer counts the entry for its tenant.
 func (ts *tenants) leave(e *entry) {
 	e.slot.set(wordInUse, 0)
 	ts.mu.Lock()

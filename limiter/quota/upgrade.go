@@ -10,9 +10,10 @@ import (
 
 // Below level 5 of a cluster, the ledger counts the quotas. When the level rises, each member stops using its ledger for quotas,
 // and reports what it has counted (report.go). The ledger knows only bucket IDs, so a record adopts these counts when an item first
-// names its bucket (adopt.go). This file has the state in between.
+// names its bucket (adopt.go). This file stores the reports until then.
 
-// Upgrade is the state of that change. It exists from the rise of the level until none of the ledger's counts matters any more.
+// Upgrade is the state of the move from the ledger to the log. It exists from the rise of the level until none of the ledger's
+// counts matters any more.
 type Upgrade struct {
 	// Horizon is the horizon at the rise. A node that has missed the rise acts only in parts that begin before it.
 	Horizon int64    `cbor:"1,keyasint"`
@@ -50,10 +51,10 @@ type Source struct {
 	Done uint64 `cbor:"9,keyasint,omitempty"`
 }
 
-// longestWindow is the time after which no window that was open can matter, in milliseconds.
+// longestWindow is an upper bound on the length of any window, in milliseconds.
 const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
 
-// reportWait is how long after the rise, or after a part of a report, requests wait for the missing reports, in milliseconds.
+// reportWait is how long after the rise, or after a message of a report, requests wait for the missing reports, in milliseconds.
 const reportWait = 60_000
 
 // UpgradeKey returns the key of the Upgrade.
@@ -170,7 +171,7 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 // upgrading reports whether counts of the ledger may still matter.
 func (b *Book) upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
 
-// tidyUpgrade deletes the pages that no longer matter, and at last the Upgrade. Each call deletes the pages of one source, to keep the
+// tidyUpgrade deletes the pages that no longer matter, and finally the Upgrade. Each call deletes the pages of one source, to keep the
 // change small.
 func (s *Rules) tidyUpgrade() {
 	if s.book.UpgradeUntil == 0 {
@@ -198,7 +199,7 @@ func (s *Rules) tidyUpgrade() {
 	s.store.Put(UpgradeKey(), Encode(u))
 }
 
-// Report applies a part of a member's report. It ignores a part that is not the next one, so the member may repeat each part. If
+// Report applies one message of a member's report. It ignores any message except the next one, so the member can safely retry. If
 // it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Report(node string, c *Report) error {
 	if slices.ContainsFunc(c.Pieces, func(p Piece) bool { return p.Page < 0 || p.Page >= pageCount || !walk(p.Data, nil, nil) }) {
@@ -240,7 +241,8 @@ func (s *Rules) Report(node string, c *Report) error {
 	return nil
 }
 
-// page returns a page of a source's report. A stored page begins with the incarnation that has sent it, and only the last one counts.
+// page returns a page of a source's report. A stored page begins with the incarnation that sent it. Pages from earlier
+// incarnations are ignored.
 func (s *Rules) page(source, page int) []byte {
 	value := s.store.Get(pageKey(source, page))
 	if len(value) < 8 || binary.BigEndian.Uint64(value) != s.upgrade().Sources[source].Incarnation {

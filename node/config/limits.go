@@ -30,7 +30,7 @@ type LimitsConfig struct {
 	MaxBuckets   int                `toml:"max_buckets"`
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
 
-	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // the least time that a request waits for units of a quota
+	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // how long a request waits for other nodes to return units of a quota
 	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
 	MaxAllowances int               `toml:"max_allowances"` // for each node
 	MaxQuotas     int               `toml:"max_quotas"`     // records for each organization

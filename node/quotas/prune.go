@@ -14,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The leader reads pageKeys records after each pagePause, and waits for passPause when it has read them all. It does the same
+// The leader reads up to pageKeys records after each pagePause, and waits for passPause when it has read them all. It does the same
 // with the periods.
 const (
 	pageKeys  = 1024
@@ -34,7 +34,8 @@ type Pruner struct {
 	Log       *slog.Logger
 }
 
-// Run prunes slowly while the node is active, until ctx ends. There can be many more periods than records, so each have their own passes.
+// Run prunes slowly while the node is active, until ctx ends. It scans periods and records separately, because there can be many
+// more periods than records.
 func (p *Pruner) Run(ctx context.Context) {
 	var periods sync.WaitGroup
 	periods.Go(func() { p.passes(ctx, quota.PeriodPrefix) })
@@ -59,7 +60,7 @@ func (p *Pruner) passes(ctx context.Context, prefix byte) {
 	}
 }
 
-// Page reads some keys with a prefix, starting at the key from, and proposes to delete those that it can. It returns the first key of
+// Page reads some keys with a prefix, starting at the key from, and proposes to delete the obsolete ones. It returns the first key of
 // the next page, or nil after the last page.
 func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byte, err error) {
 	value, err := p.View.Quota(quota.BookKey())

@@ -12,7 +12,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// retryPause is the pause after a Sync that the log did not take.
+// retryPause is the pause before a Sync is proposed again.
 const retryPause = 50 * time.Millisecond
 
 // Sync commits the draws and reports of the node self until ctx ends.
@@ -36,8 +36,8 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 	})
 }
 
-// Report commits what the node self has counted of quotas in its ledger, when the cluster's level rises to the one that keeps them in
-// the log.
+// Report waits until the cluster reaches level 5, from which the log keeps the quotas. It then commits the counts of quotas that the
+// node self has in its ledger.
 func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *consensus.Replica) {
 	lim.QuotaLog().ReportLedger(ctx, func(ctx context.Context, report []byte) error {
 		result, err := replica.Propose(ctx, [16]byte{}, state.ReportLedger{Node: self, Report: report})
@@ -48,7 +48,7 @@ func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *con
 	})
 }
 
-// Drain returns the allowances of a node that has stopped serving, as far as ctx permits.
+// Drain returns the allowances of a node that has stopped serving. It gives up when ctx ends.
 func Drain(ctx context.Context, lim *limiter.Limiter, log *slog.Logger) {
 	if lim == nil {
 		return

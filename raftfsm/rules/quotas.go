@@ -8,14 +8,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// quotaStore is a batch as the store of package quota.
+// quotaStore adapts a Batch to quota.Store.
 type quotaStore struct{ *Batch }
 
 func (s quotaStore) Get(key []byte) []byte { return s.get(record.QuotaKey(key)) }
 func (s quotaStore) Put(key, value []byte) { s.put(record.QuotaKey(key), value) }
 func (s quotaStore) Delete(key []byte)     { s.delete(record.QuotaKey(key)) }
 
-// withQuotas lets change apply the rules of quotas at the log's time.
+// withQuotas opens the rules of quotas, advances their time to that of the log entry, and calls change.
 func withQuotas(b *Batch, change func(*quota.Rules)) {
 	rules := quota.Open(quotaStore{b}, 0)
 	horizon := record.TimeOf(b.get(record.AtHorizon))
