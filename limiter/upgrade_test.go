@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/limiter/calendar"
+	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
 
@@ -199,8 +200,8 @@ func TestUpgrade_NodeWithoutCounts(t *testing.T) {
 			t.Parallel()
 			q := beforeUpgrade(t)
 			spendInLedger(t, q.followers[2], perDay, "a", 150)
+			q.stop(2, false) // first, so that it returns no loan any more
 			lent := q.followers[0].ledgerNet(t, perDay, "a") + q.followers[1].ledgerNet(t, perDay, "a")
-			q.stop(2, false)
 			q.rise()
 			q.report(0, 1)
 			lose(q)
@@ -216,7 +217,7 @@ func TestUpgrade_NodeWithoutCounts(t *testing.T) {
 func (l *Limiter) ledgerNet(t *testing.T, rl Rule, subject string) int64 {
 	t.Helper()
 	c := quotaCharge(l, rl, subject, 1)
-	sh, _ := l.ledger.BucketOf(&c)
+	sh := &l.ledger.Shards[rule.ShardOf(&c.Bucket)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	if b := sh.Get(&c.Bucket); b != nil && len(b.Subwindows) > 0 {
