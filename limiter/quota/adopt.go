@@ -17,6 +17,8 @@ type Adoption struct {
 	// Debt is true if the record has adopted a debt. Done is true if nothing is left to adopt.
 	Debt bool `cbor:"4,keyasint,omitempty"`
 	Done bool `cbor:"5,keyasint,omitempty"`
+	// Limit is the highest limit of the record's items. The ledger's own limit is unknown, so missing shares are computed from this one.
+	Limit int64 `cbor:"6,keyasint,omitempty"`
 }
 
 // Pledges is an optional interface of a Store. Without it, a node's whole share is in doubt if the node's counts are unknown.
@@ -61,7 +63,8 @@ func (s *Rules) adopt(r *Record, t *tally, it *Item) {
 		return
 	}
 	t.allow(a.Part, -a.Reserved)
-	a.Reserved = it.Limit // without the bucket's ID, nothing is known
+	a.Limit = max(a.Limit, it.Limit)
+	a.Reserved = a.Limit // without the bucket's ID, nothing is known
 	if it.Bucket != (rule.BucketID{}) {
 		s.adoptReports(r, t, it)
 	}
@@ -105,7 +108,7 @@ func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
 		}
 	}
 	s.bookOld(r, t, it, taken, debts)
-	units, part := s.doubt(it, t, &lent)
+	units, part := s.doubt(it, a.Limit, t, &lent)
 	switch a.Taken, a.Reserved = s.book.Counter, max(units, 0)+ahead; {
 	case a.Done && units > 0:
 		t.book(part, units)
@@ -152,7 +155,7 @@ func (u *Upgrade) unknown(src *Source, g rule.Grid, part int64) bool {
 //
 // The result is negative if all counts are known, and more was borrowed than lent. That happens because the ledger's records of
 // level 1 count a loan as used by its lender.
-func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
+func (s *Rules) doubt(it *Item, limit int64, t *tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
 	u, g := s.upgrade(), gridOf(it.Quota)
 	first := g.First(t.part)
 	var unknown []string
@@ -166,7 +169,7 @@ func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (
 		pledge, ok := s.pledge(src, it, t.part)
 		unknown, pledged, assumed = append(unknown, src.Node), pledged+pledge, assumed+max(pledge, rule.Unpledged)
 		if !ok {
-			assumed += it.Limit
+			assumed += limit
 		}
 		for part < t.part+g.Subwindows-1 && u.unknown(src, g, part+1) {
 			part++
@@ -178,7 +181,7 @@ func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (
 	for i, r := range u.Rosters {
 		if r.From <= g.Begin(part) && (i+1 == len(u.Rosters) || u.Rosters[i+1].From > g.Begin(first)) {
 			nodes := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return !slices.Contains(unknown, node) })
-			units = max(units, int64(len(nodes))*rule.CeilDiv(it.Limit, int64(len(r.Nodes))))
+			units = max(units, int64(len(nodes))*rule.CeilDiv(limit, int64(len(r.Nodes))))
 		}
 	}
 	// The older parts leave a sliding window first. What was borrowed in them must not offset what was lent later.
@@ -189,7 +192,7 @@ func (s *Rules) doubt(it *Item, t *tally, lent *[rule.SlidingSubwindows]int64) (
 		most = max(most, loans)
 	}
 	// A pledge is above the share only if the limit has been lowered since.
-	return max(min(min(units, assumed)+most, it.Limit), pledged+most, 0), part
+	return max(min(min(units, assumed)+most, limit), pledged+most, 0), part
 }
 
 // pledge returns what a source has pledged in a window. ok is false if pledges do not bound its spending there.

@@ -69,8 +69,8 @@ func withUpgrade(w *world) {
 	w.onTick, w.onHealed = append(w.onTick, u.step), append(w.onHealed, u.finish)
 }
 
-// mayLower reports whether a limit may fall below the ledgers' limit. The log does not know that limit, so it reckons a missing share at
-// the present one. If the limit then rises again, a lost share counts too little, and a debt is paid too early.
+// mayLower reports whether a limit may fall below the ledgers' limit. The log does not know that limit, so it may reckon a missing share at
+// a lower one. If the limit then rises again, a lost share counts too little, and a debt is paid too early.
 func (u *upgrade) mayLower() bool { return !u.lossy && !u.overages && !u.config.Available }
 
 // oldEvent returns an event from before the upgrade. Its period need not count it, because its record may never be used in that period.
