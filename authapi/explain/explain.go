@@ -94,7 +94,7 @@ const Silent = "nodes_silent"
 // NoRoom is the value of Quota.Refusing if the quota has just been refused because too many quotas are in use.
 const NoRoom = "no_room"
 
-// Doubt is an allowance of which nobody knows how much was spent. Its units cannot be spent.
+// Doubt is an allowance whose node has not reported how much of it was spent. Its units cannot be spent.
 type Doubt struct {
 	Node   string `json:"node"` // its name, or its id; "" if that is not known
 	Units  int64  `json:"units"`

@@ -9,7 +9,7 @@ import (
 )
 
 // Tenant says whose subject a bucket counts. The cluster bounds the quotas of each tenant, and the tenant is part of a quota's ID.
-// So a subject must always have the same Tenant. The zero value is for subjects that belong to nobody, such as addresses.
+// So a subject must always have the same Tenant. The zero value is for subjects without an account, such as addresses.
 type Tenant struct {
 	// ID names an organization or a user. If it is "", the policy is the tenant.
 	ID string

@@ -27,7 +27,7 @@ type event struct {
 	era         int
 	limit       int64 // of an advance
 	index       int   // an advance was admitted by the state after this entry, or an earlier one
-	committed   bool  // an advance is no longer only held
+	committed   bool  // the request has spent the advance that it held
 	file        *file
 	process     *process
 	// volatile means that a refund is not in the file. forfeit means that it need not count at all.
