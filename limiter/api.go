@@ -19,6 +19,8 @@ type (
 	BucketID = rule.BucketID
 	// Charge is the cost of one request under one policy. It names a Bucket, the bucket's Rule, and the Cost in units.
 	Charge = rule.Charge
+	// Tenant identifies the customer on whose account a bucket or a debt takes up memory.
+	Tenant = rule.Tenant
 	// Outcome is the result of a decision.
 	Outcome = rule.Outcome
 	// Verdict is the result of a decision for one policy. It has the values for the response's headers.

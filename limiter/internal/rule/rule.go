@@ -41,9 +41,15 @@ type Charge struct {
 	Cost   int64 // in units, at least 1
 	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
 	Quota QuotaID
+	// Tenant is the customer whose request this is. It decides who yields if memory is full.
+	Tenant Tenant
 
 	ticket Ticket
 }
+
+// Tenant identifies the customer on whose account a bucket or a debt takes up memory. All organizations of one user have the same
+// Tenant. It is 0 if no customer is behind the bucket, as for a limit by address. Such buckets are counted by their policy.
+type Tenant uint32
 
 // TicketOf returns a pointer to c's ticket. It is not a method, so that it stays out of the public API.
 func TicketOf(c *Charge) *Ticket { return &c.ticket }
