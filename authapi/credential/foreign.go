@@ -93,7 +93,8 @@ func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, no
 	made.principal = Principal{Method: MethodJWT, ExpiresAt: t.ExpiresAt, Foreign: t}
 	cred := &made.credential
 	cred.Principal, cred.ValidTo, cred.Scopes = &made.principal, t.ValidTo, t.ScopeText
-	cred.Payer = set.ForeignPayer(t.Issuer, t.Subject, t.Organization, t.Plans)
+	payer := set.ForeignPayer(t.Issuer, t.Subject, t.Organization, t.Plans)
+	cred.Payer = payer.WithCustomer(s.limits, payer.Organization())
 	return cred, nil
 }
 

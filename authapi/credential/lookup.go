@@ -131,7 +131,8 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if err != nil {
 		return nil, err
 	}
-	return packKey(auth, &hash, validTo, fields).unpack(new(Buffer), set), nil
+	tenant := policy.TenantOf(s.limits, policy.CustomerOf(org))
+	return packKey(auth, &hash, validTo, tenant, fields).unpack(new(Buffer), set), nil
 }
 
 // lookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is

@@ -10,7 +10,8 @@ import (
 func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth) (policy.Payer, error) {
 	switch {
 	case !auth.Chosen:
-		return set.UserPayer(s.state, cl.UserID, auth.OrganizationID)
+		payer, err := set.UserPayer(s.state, cl.UserID, auth.OrganizationID)
+		return payer.WithCustomer(s.limits, cl.UserID), err
 	case auth.Role == "" && auth.Session.OrganizationID != auth.OrganizationID:
 		return policy.Payer{}, ErrUnknown // this node may be behind both the membership and the refresh that chose it
 	case auth.Role == "":
@@ -24,5 +25,5 @@ func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth)
 	if org == nil {
 		return policy.Payer{}, ErrUnknown
 	}
-	return set.MemberPayer(cl.UserID, org), nil
+	return set.MemberPayer(cl.UserID, org).WithCustomer(s.limits, policy.CustomerOf(org)), nil
 }

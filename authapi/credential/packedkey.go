@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -18,7 +19,7 @@ type packedKey struct {
 	//
 	//	Entry.ValidTo, or 0 for Never; the key's id; its organization; the dependencies of its makers, 8 bytes each
 	//	owner, environment, the organization's plan, scopes with spaces between them
-	//	expiry, own limit, its window, and 1 if it is capped
+	//	its tenant, expiry, own limit, its window, and 1 if it is capped
 	text   packed
 	fields *keyFields // nil for most keys
 }
@@ -34,7 +35,7 @@ type Buffer struct {
 const bufferScopes = 8
 
 // packKey packs a key that is valid with the secret of this hash until validTo.
-func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, fields *keyFields) packedKey {
+func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, tenant limiter.Tenant, fields *keyFields) packedKey {
 	k := &auth.Key
 	var room [256]byte
 	b := append(room[:0], hash[:]...)
@@ -54,6 +55,7 @@ func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, fields *keyFiel
 	text(k.Environment)
 	text(auth.Organization.Plan)
 	text(strings.Join(k.Scopes, " "))
+	number(int64(tenant))
 	number(k.ExpiresAt)
 	number(k.RateLimit)
 	number(k.RateWindow)
@@ -75,6 +77,7 @@ func (k packedKey) unpack(buf *Buffer, set *policy.Set) *Entry {
 	key := policy.Key{ID: rest.text(), Organization: rest.text()}
 	rest.text() // the makers
 	key.Owner, key.Environment, key.Plan, e.Scopes = rest.text(), rest.text(), rest.text(), rest.text()
+	key.Tenant = limiter.Tenant(rest.number())
 	*p = Principal{Method: MethodAPIKey, KeyID: key.ID, OrganizationID: key.Organization, Owner: key.Owner, ExpiresAt: rest.number()}
 	p.Environment = (&state.APIKey{Environment: key.Environment}).Env()
 	key.First = state.KeyLimit{

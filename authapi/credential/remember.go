@@ -9,7 +9,7 @@ import (
 
 // Sizes for the cache's accounts, in bytes.
 const (
-	usualKeyBytes = 144
+	usualKeyBytes = 150
 	// tokenBytes is a token's Entry and Principal with their ids.
 	tokenBytes = 768
 	// foreignBytes is the issuer.Token that an Entry keeps alive, without its scopes.
@@ -50,6 +50,7 @@ func (s *Store) Remembered(buf *Buffer, hash *[32]byte, set *policy.Set, now tim
 func (s *Store) Remember(e *Entry, now time.Time) {
 	switch {
 	case s.cfg.Auth.NoCredentialCache:
+	case e.Payer.OrganizationTenant().Customer == 0: // it was looked up before the limiter had started
 	case e.IsKey():
 		s.keys.put(e.key, e.key.bytes(), e.Epoch, now.UnixMilli())
 	default:

@@ -14,7 +14,6 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
-	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -30,7 +29,7 @@ var (
 // "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
-		return callersSubject(s.settings.Live(), s.limits, parts[0], parts[1], parts[2])
+		return s.callersSubject(parts[0], parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -59,10 +58,15 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 }
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
-func callersSubject(set *policy.Set, limits policy.Limits, kind, owner, key string) (policy.Subject, error) {
+func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
+	set, limits := s.settings.Live(), s.limits
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
-		out.Buckets = set.CheckBuckets(limits, owner, key)
+		of, err := policy.ReadTenant(limits, s.state, owner)
+		if err != nil {
+			return out, err
+		}
+		out.Buckets = set.CheckBuckets(limits, of, key)
 	} else {
 		var entries []policy.DescriptorEntry
 		for entry := range strings.SplitSeq(key, ",") {
@@ -181,7 +185,7 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		cmd := state.ResetBucket{At: now.UnixMilli()}
 		var names []string
 		for _, b := range buckets {
-			c := limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule}
+			c := b.Charge()
 			cmd.Buckets = append(cmd.Buckets, policy.ResetTarget(b.Policy, &c, s.state.Level()))
 			if !slices.Contains(names, b.Policy) {
 				names = append(names, b.Policy)

@@ -69,7 +69,7 @@ func settle(limits Limits, paid *limiter.Charge, cost int64) {
 		s.Settle(paid, cost)
 		return
 	}
-	rest := limiter.Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Cost: cost}
+	rest := limiter.Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Tenant: paid.Tenant, Cost: cost}
 	if cost < paid.Cost {
 		limits.Refund([]limiter.Charge{*paid})
 	} else {

@@ -25,6 +25,7 @@ const nameCeiling = policyAPIKey + ".ceiling"
 // customer could get a fresh limit by changing the window.
 func (set *Set) KeyPayer(k *Key) Payer {
 	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
+	p.organizationTenant = k.Tenant
 	p.policy, p.group = set.keyPlan(k.Plan)
 	if k.Environment == state.EnvTest {
 		p.group = p.group.test

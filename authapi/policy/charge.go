@@ -15,12 +15,14 @@ type Tenant struct {
 	ID string
 	// Account is true if the subject is a key, owner, user or organization, and has no part that strangers can choose.
 	Account bool
+	// Customer is the result of [TenantOf] for the customer on whose account the bucket takes up memory, or 0 for none.
+	Customer limiter.Tenant
 }
 
 // NewCharge returns a charge for a subject under the policy with this namespace. It names the bucket and, if the limit is a quota,
 // the quota. Every charge is made here, so that the two names always mean the same subject. NewCharge allocates nothing.
 func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, of Tenant, cost int64) limiter.Charge {
-	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost}
+	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer}
 	if rule.IsQuota(of.Account) {
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)
 	}
@@ -34,26 +36,4 @@ func ResetTarget(policy string, c *limiter.Charge, level uint64) state.ResetTarg
 		t.Quota = slices.Clone(c.Quota[:])
 	}
 	return t
-}
-
-// tenant returns the Tenant of a subject under a configured policy. It uses only what is part of the subject, or follows from it:
-// a key never changes its organization, but a user can act for several.
-func (p *Limit) tenant(s *subjectOf) Tenant {
-	var t Tenant
-	switch first := p.by[0]; { // they are in the order of dimensions
-	case first == ByOrganization, first == ByOwner, first == ByKey, first == ByAddress && s.claimed:
-		t.ID = s.organization
-	case first == ByUser:
-		t.ID = s.user
-	}
-	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress)
-	return t
-}
-
-// tenant returns the Tenant of the payer's own limit, and of its makers' limits.
-func (p *Payer) tenant() Tenant {
-	if p.key == "" {
-		return Tenant{ID: p.user, Account: true}
-	}
-	return Tenant{ID: p.organization, Account: true}
 }

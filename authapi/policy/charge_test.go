@@ -94,6 +94,46 @@ func TestCharge_WhichLimitsAreQuotas(t *testing.T) {
 	}
 }
 
+func TestCharge_NamesItsCustomer(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		by       string
+		claimed  bool
+		customer string
+	}{
+		{"key", false, "usr_maker"}, {"owner", false, "usr_maker"}, {"organization route", false, "usr_maker"}, {"key address", false, "usr_maker"},
+		{"user", false, "usr_1"}, {"user address", false, "usr_1"}, {"user organization", false, "usr_maker"}, {"address", true, "usr_maker"},
+		{"address", false, ""}, {"route", false, ""}, {"address route", true, ""},
+	} {
+		p := policy.Policy{Name: "p", Rule: apitest.Rule(9)}
+		for by := range strings.FieldsSeq(tt.by) {
+			p.By = append(p.By, policy.Dimension(by))
+		}
+		g := newGathering(t, policy.LimitConfig{Policies: []policy.Policy{p}})
+		org := &state.Organization{ID: "org_1", CreatedBy: "usr_maker"}
+		key := policy.KeyOf(keyOne, org)
+		key.Tenant = policy.TenantOf(g.limits, policy.CustomerOf(org))
+		payer, own := g.set.KeyPayer(key), key.Tenant
+		explained, _ := g.set.ExplainKey(g.limits, policy.Subject{}, keyOne, org)
+		if slices.Contains(p.By, policy.ByUser) { // the user's own limit must not suffer from what the user's keys do
+			payer, own = g.set.MemberPayer("usr_1", org).WithCustomer(g.limits, policy.CustomerOf(org)), 0
+		}
+		var want limiter.Tenant
+		if tt.customer != "" {
+			want = policy.TenantOf(g.limits, tt.customer)
+		}
+		last := g.last(&payer, tt.claimed)
+		if _, first, _ := g.At(0); last.Tenant != want || first.Tenant != own {
+			t.Errorf("%+v: the tenants are %x and %x, want %x and %x", tt, first.Tenant, last.Tenant, own, want)
+		}
+		for _, b := range explained.Buckets {
+			if b.Bucket == last.Bucket && b.Tenant != want {
+				t.Errorf("%+v: explained with the tenant %x, want %x", tt, b.Tenant, want)
+			}
+		}
+	}
+}
+
 func TestCharge_ExplanationsNameTheSameQuotas(t *testing.T) {
 	t.Parallel()
 	month := apitest.Monthly(9)

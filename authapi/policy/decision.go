@@ -92,6 +92,7 @@ func (d *Decision) counted() subjectOf {
 	}
 	if p := d.payer; p != nil {
 		s.key, s.user, s.organization, s.owner = p.key, p.user, p.organization, p.owner
+		s.userTenant, s.organizationTenant = p.userTenant, p.organizationTenant
 	}
 	return s
 }

@@ -40,7 +40,7 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	}
 	var of Tenant
 	if d.Claimed {
-		of.ID = service.organization
+		of = service.OrganizationTenant()
 	}
 	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.from, &d.address)...)
 	p := d.live.policies.failedAddress

@@ -6,9 +6,14 @@ import (
 	"sluice/limiter"
 )
 
+// Charge returns a charge of one unit for the bucket.
+func (b *SubjectBucket) Charge() limiter.Charge {
+	return limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Tenant: b.Tenant, Cost: 1}
+}
+
 // Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.
 func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) {
-	verdict := limits.Peek(limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Cost: 1})
+	verdict := limits.Peek(b.Charge())
 	remaining, reset, _ = (&Limit{Rule: b.Rule}).Shown(&verdict, now)
 	return remaining, reset
 }

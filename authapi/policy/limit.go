@@ -200,11 +200,12 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 
 // subjectOf is what a bucket's subject is made of.
 type subjectOf struct {
-	address                 []byte
-	claimed                 bool // as Decision.Claimed
-	key, user, organization string
-	owner, route            string
-	buf                     []byte // the subject is built here
+	address                        []byte
+	claimed                        bool // as Decision.Claimed
+	key, user, organization        string
+	owner, route                   string
+	userTenant, organizationTenant limiter.Tenant // as in Payer
+	buf                            []byte         // the subject is built here
 }
 
 // charge returns p's charge for a subject. A subject of several parts has each part's length before it.

@@ -72,7 +72,7 @@ func (d *Decision) GatherManaging(p *Payer) {
 	if !p.shared && ceiling != nil && isRate(ceiling.Rule) {
 		d.addID(ceiling, subject, p.tenant(), 1)
 	}
-	d.addStandIn(limit, ceiling, p.shared, subject)
+	d.addStandIn(limit, ceiling, p.shared, subject, p.tenant().Customer)
 	d.gatherSet(p.group.managing, 1)
 }
 
@@ -82,7 +82,7 @@ func (d *Decision) GatherRenewal(session string) {
 	if isRate(p.Rule) {
 		d.addID(p, session, Tenant{}, 1)
 	}
-	d.addStandIn(p, nil, false, session)
+	d.addStandIn(p, nil, false, session, 0)
 	d.gatherSet(d.live.policies.open.managing, 1)
 }
 
@@ -95,19 +95,19 @@ func (d *Decision) GatherManagingAddress() {
 }
 
 // addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
-func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string) {
+func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) {
 	if name, rule := standIn(p, ceiling, shared); name != "" {
-		d.addID(d.made.set(name, p.index, rule), subject, Tenant{}, 1)
+		d.addID(d.made.set(name, p.index, rule), subject, Tenant{Customer: customer}, 1)
 	}
 }
 
 // appendStandIn appends the bucket of standIn, if there is one.
-func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, shared bool, subject string) []SubjectBucket {
+func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) []SubjectBucket {
 	name, rule := standIn(p, ceiling, shared)
 	if name == "" {
 		return list
 	}
-	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject), Tenant{})
+	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject), Tenant{Customer: customer})
 	b.Managing = true
 	return append(list, b)
 }

@@ -35,8 +35,8 @@ func AppendText(b []byte, text string) []byte {
 }
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those that ownLimits finds.
-func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
-	subject, of := AppendCheck(nil, organization, []byte(key)), Tenant{ID: organization}
+func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBucket {
+	subject := AppendCheck(nil, of.ID, []byte(key))
 	list := ownLimits(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
 		if slices.Contains(p.by, ByCheck) {
@@ -68,7 +68,7 @@ func ownLimits(limits Limits, p *Limit, subject []byte, of Tenant) (list []Subje
 	add := func(rule limiter.Rule) {
 		c := NewCharge(limits, p.Space, rule, subject, of, 1)
 		if !slices.ContainsFunc(list, func(b SubjectBucket) bool { return b.Bucket == c.Bucket }) {
-			list = append(list, SubjectBucket{Policy: p.Name, Rule: rule, Bucket: c.Bucket, Quota: c.Quota, Source: "the caller's own limit"})
+			list = append(list, SubjectBucket{Policy: p.Name, Rule: rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Source: "the caller's own limit"})
 		}
 	}
 	if f, ok := limits.(QuotaFinder); ok {

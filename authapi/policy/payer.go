@@ -21,20 +21,23 @@ type Payer struct {
 	narrower []state.KeyLimit // see [state.APIKey.Limits]
 	// The ids that requests are counted by.
 	key, user, organization, owner string
+	// The customers for whom the buckets of the user and of the organization count; see [TenantOf].
+	userTenant, organizationTenant limiter.Tenant
 }
 
 // Key holds what decides the limits of an API key. Nothing in it depends on the settings.
 type Key struct {
 	ID, Organization, Owner string
 	Environment             string
-	Plan                    string // of the organization
+	Plan                    string         // of the organization
+	Tenant                  limiter.Tenant // of the organization; see [TenantOf]
 	// First and Narrower are the results of [state.APIKey.Limits], and Shared is that of [state.APIKey.SharesItsLimit].
 	First    state.KeyLimit
 	Narrower []state.KeyLimit
 	Shared   bool
 }
 
-// KeyOf returns what decides the limits of k, which belongs to org.
+// KeyOf returns what decides the limits of k, which belongs to org. It leaves out the Tenant.
 func KeyOf(k *state.APIKey, org *state.Organization) *Key {
 	key := &Key{ID: k.ID, Organization: k.OrganizationID, Owner: k.Owner, Environment: k.Environment, Plan: org.Plan, Shared: k.SharesItsLimit()}
 	key.First, key.Narrower = k.Limits()

@@ -31,6 +31,7 @@ type SubjectBucket struct {
 	Rule   limiter.Rule
 	Bucket limiter.BucketID
 	Quota  limiter.QuotaID // zero if the limit is a rate
+	Tenant limiter.Tenant  // 0 if no customer is behind the bucket
 	Hold   int64           // see Policy.Hold
 	Route  string          // set if the policy also counts by route
 	Source string          // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
@@ -43,7 +44,7 @@ type SubjectBucket struct {
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {
 	c := NewCharge(limits, p.Space, p.Rule, subject, of, 1)
-	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: c.Bucket, Quota: c.Quota, Source: source}
+	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Source: source}
 }
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
@@ -94,7 +95,7 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 			subject.route = f.route
 			c := f.p.charge(limits, &subject, 1)
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Hold: f.p.hold, Route: f.route,
+				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.hold, Route: f.route,
 				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}
@@ -114,7 +115,9 @@ func (s Subject) named() (Subject, error) {
 // ExplainKey returns out with the buckets that count the requests of an API key.
 func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
 	var made keyLimits
-	payer := set.KeyPayer(KeyOf(k, org))
+	key := KeyOf(k, org)
+	key.Tenant = TenantOf(limits, CustomerOf(org))
+	payer := set.KeyPayer(key)
 	p, ceiling := made.of(&payer)
 	group := payer.group
 	planSource := ""
@@ -138,8 +141,9 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *sta
 	for i, l := range payer.narrower {
 		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
-	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID)
+	of := subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
+	set.countedBy(limits, &out, []*policyGroup{group}, of, ByKey, ByOrganization, ByOwner)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()
 }
 
@@ -161,7 +165,7 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
+	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -178,8 +182,10 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 		}
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
-	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID)
+	tenant := TenantOf(limits, user.ID)
+	of := subjectOf{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
+	set.countedBy(limits, &out, []*policyGroup{group}, of, ByUser, ByOrganization)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID, 0)
 	return out.named()
 }
 
@@ -189,7 +195,7 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organ
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
+	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOrganization)
 	return out.named()
 }
 

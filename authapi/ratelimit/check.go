@@ -150,14 +150,11 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 	if err := web.InvalidFields(fields); err != nil {
 		return false, err
 	}
-	organization := c.Principal.OrganizationID
-	if c.Principal.Foreign != nil {
-		organization = c.Credential.Payer.Organization()
-	}
+	of := c.Credential.Payer.OrganizationTenant()
 	for i := range slots {
 		slot := &slots[i]
-		buf.subject = policy.AppendCheck(buf.subject[:0], organization, list[i].key)
-		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, policy.Tenant{ID: organization}, max(slot.cost, 1))
+		buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, list[i].key)
+		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
 	}
 	if buf.reader.atomic {
 		return s.decideTogether(set, buf, slots)

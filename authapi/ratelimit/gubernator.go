@@ -53,11 +53,11 @@ func (s *Service) handleGubernator(c *edge.Call) error {
 	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
-	return s.answerGubernator(c, codec, body, c.Principal.OrganizationID)
+	return s.answerGubernator(c, codec, body, c.Credential.Payer.OrganizationTenant())
 }
 
 // answerGubernator decides what a body asks.
-func (s *Service) answerGubernator(c *edge.Call, codec *gubernatorCodec, body []byte, organization string) error {
+func (s *Service) answerGubernator(c *edge.Call, codec *gubernatorCodec, body []byte, of policy.Tenant) error {
 	body = web.TrimBOM(body)
 	req := &codec.req
 	if !codec.read(body) {
@@ -73,7 +73,7 @@ func (s *Service) answerGubernator(c *edge.Call, codec *gubernatorCodec, body []
 		ctx, cancel = c.Context()
 		defer cancel()
 	}
-	resp, err := s.getRateLimits(ctx, c, organization, req, &codec.batch)
+	resp, err := s.getRateLimits(ctx, c, of, req, &codec.batch)
 	if errors.Is(err, ErrGubernator) {
 		return web.Invalid("requests", "must have at most 1000 elements")
 	}
@@ -169,11 +169,18 @@ func zeros[T any](s []T, n int) []T {
 //
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
-	return s.getRateLimits(ctx, nil, organization, req, new(rateLimitBatch))
+	var of policy.Tenant
+	if organization != "" {
+		var err error
+		if of, err = policy.ReadTenant(s.limits, s.state, organization); err != nil {
+			return nil, fmt.Errorf("%w: %w", state.ErrUnavailable, err)
+		}
+	}
+	return s.getRateLimits(ctx, nil, of, req, new(rateLimitBatch))
 }
 
 // getRateLimits is GetRateLimits with the HTTP request, if there is one. The answer is part of b.
-func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization string, req *gubernatorpb.GetRateLimitsReq, b *rateLimitBatch) (*gubernatorpb.GetRateLimitsResp, error) {
+func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Tenant, req *gubernatorpb.GetRateLimitsReq, b *rateLimitBatch) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
@@ -196,8 +203,8 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization 
 			out.Responses[i] = &gubernatorpb.RateLimitResp{Error: detail}
 			continue
 		}
-		b.subject = appendGubernator(b.subject[:0], organization, r.GetName(), r.GetUniqueKey())
-		l.charge = policy.NewCharge(s.limits, policy.NameGubernator, rule, b.subject, policy.Tenant{ID: organization}, max(r.GetHits(), 1))
+		b.subject = appendGubernator(b.subject[:0], of.ID, r.GetName(), r.GetUniqueKey())
+		l.charge = policy.NewCharge(s.limits, policy.NameGubernator, rule, b.subject, of, max(r.GetHits(), 1))
 		if has(r, gubernatorpb.Behavior_RESET_REMAINING) {
 			resets = append(resets, l)
 		}
@@ -207,7 +214,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization 
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
-	s.resetRateLimits(ctx, cmp.Or(organization, noOrganization), resets)
+	s.resetRateLimits(ctx, cmp.Or(of.ID, noOrganization), resets)
 	return out, nil
 }
 

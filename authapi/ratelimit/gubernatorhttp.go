@@ -6,6 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -48,5 +49,5 @@ func (s *Service) gubernatorCall(c *edge.Call) error {
 	}
 	codec := gubernatorCodecs.Get().(*gubernatorCodec)
 	defer gubernatorCodecs.Put(codec)
-	return s.answerGubernator(c, codec, c.HTTP.Request.Body(), "")
+	return s.answerGubernator(c, codec, c.HTTP.Request.Body(), policy.Tenant{})
 }

@@ -1,0 +1,82 @@
+package policy
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// All customers share the limiter's memory, and whoever holds most of it yields first. The limiter knows a customer by a number,
+// which is the same on all nodes. A credential gets its numbers when it is looked up, so that a request computes no further hash.
+
+// CustomerOf returns the id of the customer for whom an organization's buckets count: the user who made it. So making more
+// organizations gains nothing. The owner would not do, because anybody can hand an organization to another user without asking.
+// An organization that no user made counts for itself.
+func CustomerOf(org *state.Organization) string { return cmp.Or(org.CreatedBy, org.ID) }
+
+// TenantOf returns the number by which the limiter knows a customer. The hash is keyed, so nobody can aim at another customer's
+// number. The result is 0 only if the limiter has not started.
+func TenantOf(limits Limits, customer string) limiter.Tenant {
+	id := limits.Bucket("tenant", limiter.Rule{}, []byte(customer))
+	if id == (limiter.BucketID{}) {
+		return 0
+	}
+	return limiter.Tenant(max(binary.LittleEndian.Uint32(id[4:]), 1)) // the first byte depends only on the policy
+}
+
+// WithCustomer returns the payer of a token with its numbers. customer is the one for whom the payer's organization counts.
+func (p Payer) WithCustomer(limits Limits, customer string) Payer {
+	p.organizationTenant = TenantOf(limits, customer)
+	if p.userTenant = p.organizationTenant; p.user != customer {
+		p.userTenant = TenantOf(limits, p.user)
+	}
+	return p
+}
+
+// OrganizationTenant returns the Tenant of subjects that the payer's organization chooses, such as the keys of its checks.
+func (p *Payer) OrganizationTenant() Tenant {
+	return Tenant{ID: p.organization, Customer: p.organizationTenant}
+}
+
+// tenant returns the Tenant of the payer's own limit, and of its makers' limits.
+//
+// A user's own limit has no Customer, because a user cannot multiply its bucket. So if a thief fills the room with a stolen key,
+// the owner can still sign in and revoke the key.
+func (p *Payer) tenant() Tenant {
+	if p.key == "" {
+		return Tenant{ID: p.user, Account: true}
+	}
+	return Tenant{ID: p.organization, Account: true, Customer: p.organizationTenant}
+}
+
+// tenant returns the Tenant of a subject under a configured policy. It uses only what is part of the subject, or follows from it:
+// a key never changes its organization, but a user can act for several.
+func (p *Limit) tenant(s *subjectOf) Tenant {
+	var t Tenant
+	switch first := p.by[0]; { // they are in the order of dimensions
+	case first == ByOrganization, first == ByOwner, first == ByKey, first == ByAddress && s.claimed:
+		t.ID, t.Customer = s.organization, s.organizationTenant
+	case first == ByUser:
+		t.ID, t.Customer = s.user, s.userTenant
+	}
+	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress)
+	return t
+}
+
+// OrganizationState is the part of the replicated state that has the organizations.
+type OrganizationState interface {
+	// Organization returns nil if there is none with this id.
+	Organization(id string) (*state.Organization, error)
+}
+
+// ReadTenant is [Payer.OrganizationTenant] without a credential. An organization that the state does not have counts for itself.
+func ReadTenant(limits Limits, from OrganizationState, organization string) (Tenant, error) {
+	org, err := from.Organization(organization)
+	if org == nil {
+		org = &state.Organization{ID: organization}
+	}
+	return Tenant{ID: organization, Customer: TenantOf(limits, CustomerOf(org))}, err
+}
