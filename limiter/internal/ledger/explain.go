@@ -132,6 +132,12 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 	case !decided || cost > rule.MaxAtOnce(&first.Rule):
 	case windows:
 		total.NextMillis = forecast.When(g, g.At(now), cost*rule.Unit, now)
+		if total.Remaining < cost && total.NextMillis == now {
+			// The limit was lowered. Some nodes have free shares, but others have spent more than theirs.
+			for i := range explanations {
+				total.NextMillis = max(total.NextMillis, explanations[i].NextMillis)
+			}
+		}
 	case available >= cost*rule.Unit:
 		total.NextMillis = now
 	default:

@@ -57,6 +57,8 @@ const (
 	// InvalidateHeadroom: a bucket caches how many units it can still admit (its headroom). Every lookup that may change the
 	// bucket clears this cache.
 	InvalidateHeadroom
+	// CountOverdrawn: after a limit was lowered, a node admits nothing beyond it once the peers have reported their usage.
+	CountOverdrawn
 	// LeaverStops: a node that is leaving stops spending and lending.
 	LeaverStops
 	// InheritCovered: an heir gets a departed node's share of a window only if the handoff is complete for that window.

@@ -44,7 +44,7 @@ func (s *Sim) Put(from *SimNode, to string, data []byte) {
 	}
 	for range 1 + Btoi(s.Rng.IntN(100) < s.repeat) {
 		if s.Rng.IntN(100) >= s.loss {
-			s.post(p, s.Rng.Int64N(s.delay+1))
+			s.post(p, s.lag+s.Rng.Int64N(s.delay+1))
 		}
 	}
 }

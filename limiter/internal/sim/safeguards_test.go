@@ -29,6 +29,7 @@ var without = map[rule.Safeguards]string{
 	rule.NoHandBackToOverflow:  "handed back to a cell",
 	rule.PackTransfers:         "packed without its gifts",
 	rule.InvalidateHeadroom:    "headroom after a gift",
+	rule.CountOverdrawn:        "own share of a lowered limit",
 	rule.LeaverStops:           "a leaver that goes on",
 	rule.InheritCovered:        "more than a list covers",
 	rule.InheritWithCounters:   "heir without counters",
@@ -106,6 +107,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 					seen, _ := BusyBuckets(seed, SwitchOff(s))
 					return seen[len(seen)-1]
 				})
+				return
+			}
+			if s == rule.CountOverdrawn {
+				wantFailure(t, "ideal", func(seed uint64) string { return idealSchedule(seed, s) })
 				return
 			}
 			if s == rule.MoveOvertaken {

@@ -152,6 +152,7 @@ type Sim struct {
 	loss    int
 	repeat  int
 	delay   int64
+	lag     int64 // the milliseconds that every packet takes in addition to its random delay
 	net     packetHeap
 	Bytes   int64       // the total length of all packets sent
 	old     []simPacket // a sample of the packets sent so far, for replays

@@ -33,6 +33,8 @@ type allowance struct {
 	undecidedBy rule.Reason
 	// lost is true if base is 0 because the node cannot prove what it has spent in the window.
 	lost bool
+	// overdrawn is true if the other subwindows have taken more than the node's share (see lowered.go).
+	overdrawn bool
 }
 
 func undecided(why rule.Reason) allowance { return allowance{undecided: true, undecidedBy: why} }
@@ -92,7 +94,7 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 			free -= w.Net()
 		}
 	}
-	s.available += max(free, 0)
+	s.available, s.overdrawn = s.available+max(free, 0), free < 0
 	return s
 }
 
@@ -118,7 +120,7 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 			s.wait = i
 		}
 	}
-	s.available = max(least, 0) - usage.net[g.Subwindows-1]
+	s.available, s.overdrawn = max(least, 0)-usage.net[g.Subwindows-1], least < 0
 	for _, net := range usage.net[:g.Subwindows-1] {
 		least += max(net, 0)
 	}

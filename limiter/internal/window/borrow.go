@@ -32,6 +32,9 @@ func (ws *Windows) MayBorrow(
 	if s.undecided {
 		return false
 	}
+	if ws.exceedsLowered(sh, v, b, &s, n, limit, cost) {
+		return ws.awaitsRecheck(b, n, t, w)
+	}
 	r := v.Governing(b.Grid().Begin(n))
 	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) ||
 		ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
@@ -62,9 +65,14 @@ func (ws *Windows) Borrow(
 	}
 	g, limit := b.Grid(), c.Rule.Limit
 	n := g.At(t.Millis)
+	s := ws.evaluate(sh, v, b, n, limit, t)
+	if ws.exceedsLowered(sh, v, b, &s, n, limit, cost) {
+		ws.recheck(sh, v, b, n, limit, t, out)
+		return
+	}
 	r := v.Governing(g.Begin(n))
 	m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit}
-	need := cost + b.Ask.BySubwindow[n&1] - ws.evaluate(sh, v, b, n, limit, t).available - ws.awaited(sh, b, n, t)
+	need := cost + b.Ask.BySubwindow[n&1] - s.available - ws.awaited(sh, b, n, t)
 	for need > 0 {
 		pos, spare := ws.chooseDonor(v, b, r, n, limit, t)
 		if pos < 0 {
@@ -280,6 +288,9 @@ func (ws *Windows) lend(
 	// An earlier answer may have been lost, so the borrower may not know of all that it was lent. Subtract that part from the
 	// wanted amount. This answer delivers it anyway, because every answer carries the total of all loans.
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
+	if ws.exceedsLowered(sh, v, b, &s, m.N, m.Limit, rule.Unit) {
+		s.available = 0
+	}
 	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
 		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
 		s.available = min(s.available, pledged)
@@ -355,6 +366,8 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	r := v.Governing(b.Grid().Begin(m.N))
 	// Ignore a denial that was overtaken by a newer packet from the peer, because the peer may have gained units in between.
 	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Disabled&rule.NewestDenial != 0)
+	// Also ignore the denial of a loan in advance (see askAhead). A request that needs the units must still be able to ask.
+	denied = denied && b.Ask.BackoffUntil != k.AskSent+table.AheadNanos
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
 		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
 		k.Denied = min(k.Denied+1, 8)

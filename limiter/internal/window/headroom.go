@@ -42,8 +42,8 @@ func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.
 	}
 	b.Headroom = table.Headroom{
 		View: v, History: history, From: t.Millis, To: min(g.End(n), history.HighWater+1), Subwindow: n,
-		Available: available / rule.Unit, Remaining: verdict.Remaining, ResetAt: verdict.ResetAtMillis, DirtyKind: uint8(kind),
-		Minor: minor >= 0,
+		Available: min(available/rule.Unit, verdict.Remaining), Remaining: verdict.Remaining, ResetAt: verdict.ResetAtMillis,
+		DirtyKind: uint8(kind), Minor: minor >= 0,
 	}
 }
 
@@ -87,7 +87,8 @@ func (ws *Windows) TakeHeadroom(
 }
 
 // mergeUpdate stores a peer's gossiped counters without invalidating b's headroom (its cached spare units). That is safe because
-// gossip moves no units. It changes only the number of remaining units that is reported to clients.
+// gossip moves no units. It changes only the cluster's remaining units. The cache never admits more than those, because the limit
+// may have been lowered (see lowered.go).
 //
 // The caller's lookup of b has already invalidated b.Headroom. So the parameter headroom must be a copy from before that lookup.
 func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) {
@@ -98,6 +99,7 @@ func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer ui
 	before, _, _ := EnsurePeer(b, peer).SumWindow(b.Grid(), headroom.Subwindow)
 	after, _, _ := ws.mergePeer(b, peer, h, m, t).SumWindow(b.Grid(), headroom.Subwindow)
 	headroom.Remaining = max(headroom.Remaining-(after-before)/rule.Unit, 0)
+	headroom.Available = min(headroom.Available, headroom.Remaining)
 	b.Headroom = headroom
 }
 

@@ -66,8 +66,10 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	}
 	if shift := m.N - k.N; shift >= 0 && shift <= g.Subwindows {
 		m.Inexact |= k.Inexact << shift & (2<<g.Subwindows - 1)
-		// A peer that has restarted may report less than before. Admitted requests stay admitted, so keep the higher count.
-		for age := shift; age < min(int64(k.Ages)+shift, g.Subwindows+1); age++ {
+		// A peer that has restarted may have forgotten what it admitted, so keep the higher count. The same holds if it reports
+		// no limit, and so does not know the bucket. Otherwise a lower count comes from a refund, and is true.
+		forgot := h.Inc != k.Inc || m.Lost || m.Limit == 0
+		for age := shift; forgot && age < min(int64(k.Ages)+shift, g.Subwindows+1); age++ {
 			if used := k.Subwindows[age-shift].Used; used > m.Subwindows[age].Used {
 				m.Set(age, used, m.Subwindows[age].Net)
 				m.Inexact |= 1 << age
@@ -307,5 +309,5 @@ func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket,
 			}
 		}
 	}
-	return f.When(g, n, cost, t.Millis)
+	return max(f.When(g, n, cost, t.Millis), ws.loweredRetryMillis(sh, v, b, s, n, limit, cost))
 }

@@ -55,7 +55,7 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	if s.undecided {
 		return rule.Undecided
 	}
-	if c.Cost*rule.Unit > s.available {
+	if c.Cost*rule.Unit > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, c.Cost*rule.Unit) {
 		return rule.Refused
 	}
 	if ws.needsPledge(b) {
