@@ -51,6 +51,14 @@ type (
 	Reset = rule.Reset
 	// Leave records that a node has left the cluster permanently, and which node has inherited its shares.
 	Leave = rule.Leave
+	// Loss says which counters of a node are missing.
+	Loss = rule.Loss
+	// Mark stands for an ended process of a node, in a Loss.
+	Mark = rule.Mark
+	// Shortfall is a part of a limit that clients cannot use now.
+	Shortfall = rule.Shortfall
+	// Holding is the part of a limit that one node holds.
+	Holding = rule.Holding
 	// Bequest describes a handoff: the list that tells a leaving node's heir what the node has spent.
 	Bequest = roster.Bequest
 	// Pledge is a node's promise, in the cluster's log, to use at most Pledge.Units of its share of a bucket in one window.
@@ -107,10 +115,10 @@ func Sum(parts []Explanation, cost int64) Total { return ledger.Sum(parts, cost)
 
 // The reasons for Refused.
 const (
-	ReasonUsedUp   = rule.ReasonUsedUp   // this node's share is used up, and the peers reported nothing to spare
+	ReasonUsedUp   = rule.ReasonUsedUp   // the cluster has used so much of the limit that the request does not fit
 	ReasonWait     = rule.ReasonWait     // the peers reported units to spare, but none arrived in time
 	ReasonCost     = rule.ReasonCost     // the request costs more than the limit
-	ReasonLost     = rule.ReasonLost     // this node does not know what it spent before its start, so it has no share
+	ReasonLost     = rule.ReasonLost     // the rest of the limit belongs to shares whose counters are missing
 	ReasonOverflow = rule.ReasonOverflow // memory is full, and the overflow bucket that counts this client is exhausted
 	ReasonQueue    = rule.ReasonQueue    // too many requests wait for this bucket
 	ReasonSilent   = rule.ReasonSilent   // this node's share is used up, and some peers do not answer
@@ -128,6 +136,8 @@ const (
 	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
 	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently
 	ReasonPledge   = rule.ReasonPledge   // the node has used what it pledged, and the log has not committed a higher pledge
+
+	ReasonUnreachable = rule.ReasonUnreachable // this node reaches none of the nodes that hold the remaining units
 )
 
 var (

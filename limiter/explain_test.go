@@ -135,7 +135,7 @@ func TestExplain_Reasons(t *testing.T) {
 	for range 3 {
 		take(c.node(0), rl, "cut", 1)
 	}
-	if got := reason(0, "cut"); got != ReasonWait && got != ReasonSilent {
+	if got := reason(0, "cut"); got != ReasonUnreachable {
 		t.Errorf("waited in vain: %s", got)
 	}
 	e := explain(t, c.node(0), rl, "cut")

@@ -17,6 +17,7 @@
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
+//   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
@@ -278,7 +279,11 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 	if l.quotas.keeps(&charge) {
 		return l.quotas.node.Peek(t, &charge)
 	}
-	return l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
+	v := l.collector.PeekOwing(t, charge, l.collector.Owed(t, &charge))
+	if v.Reason == ReasonUnreachable && v.Debt == 0 {
+		v.Outcome = Undecided
+	}
+	return v
 }
 
 // Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. Pass the same

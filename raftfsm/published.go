@@ -28,6 +28,10 @@ func (f *FSM) Limiter() state.LimiterState {
 	for i := range l.Leaves {
 		l.Leaves[i].List = slices.Clone(l.Leaves[i].List)
 	}
+	l.Losses = slices.Clone(l.Losses)
+	for i := range l.Losses {
+		l.Losses[i].Marks = slices.Clone(l.Losses[i].Marks)
+	}
 	return l
 }
 

@@ -30,7 +30,7 @@ var layers = []area{
 	},
 	{
 		folder:   "node",
-		uses:     "authapi/... limiter limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/state",
+		uses:     "authapi/... limiter limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
 		testsUse: "docs/docstest raftfsm/fsmtest",
 		rows: []string{
 			"nodetest tracing/tracingtest",
@@ -89,7 +89,7 @@ var layers = []area{
 			"fsmtest",
 			". recordtest",
 			"rules",
-			"record",
+			"record shares",
 			"logstore state state/flatgen",
 		},
 	},

@@ -27,13 +27,8 @@ const (
 // KeepShares gets back what nodes that come and go would cost: the content of token buckets, and the shares of lost nodes in
 // long windows. It returns when ctx ends.
 func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
-	changed := make(chan struct{}, 1) // the horizon rises every second
-	defer d.fsm.Subscribe(func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})()
+	changed, cancel := d.changes()
+	defer cancel()
 	var next, nextLost time.Time
 	for rest := time.Second; ; {
 		if time.Now().After(next) && lim.TakeCensus(func(add func(string, []byte)) {
@@ -44,7 +39,7 @@ func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 		}
 		if time.Now().After(nextLost) {
 			nextLost = time.Now().Add(lostEvery)
-			if err := d.inheritLost(ctx, lim); err != nil && ctx.Err() == nil {
+			if err := d.inheritPledged(ctx, lim); err != nil && ctx.Err() == nil {
 				d.log.Warn("a removed node's shares are not taken over", "error", err)
 				nextLost = time.Now().Add(censusRest)
 			}

@@ -18,7 +18,7 @@
 //
 // The list travels from file to file in parts of 1 MiB, so neither end holds its bytes in memory. Several nodes may have stored
 // it, and only the log entry makes one of them the heir. If no heir is found within 30 seconds, the node leaves anyway. Its
-// share then stays unused until the windows end, as after a crash.
+// share is then lost, like that of a node that was removed while it was down (see losses.go).
 //
 // If another voter dies meanwhile, the leader may refuse step 5. The node then stays as a voter without a share, and retries.
 //
@@ -45,6 +45,7 @@ import (
 	"sluice/node/peer"
 	"sluice/node/wait"
 	"sluice/raftfsm"
+	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
@@ -253,7 +254,7 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 		if heir := d.membership.HeirOf(d.self); heir != "" {
 			return heir, nil
 		}
-		for _, candidate := range d.heirs() {
+		for _, candidate := range d.heirs(d.self) {
 			if last = d.bequeathTo(ctx, lim, candidate, by); last == nil {
 				return candidate, nil
 			}
@@ -271,30 +272,25 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 	}
 }
 
-// heirs returns the candidates for heir, best first. The roster comes first, starting after this node's id, so that shares
-// spread when several nodes leave. The other members follow.
-func (d *Departure) heirs() []string {
+// heirs returns the candidates for a node's shares, best first. The members in the newest roster come first, and of those the
+// one that holds least, so that shares stay spread.
+func (d *Departure) heirs(leaver string) []string {
 	limits := d.fsm.Limiter()
 	var roster []string
 	if l := len(limits.Rosters); l > 0 {
 		roster = limits.Rosters[l-1].Nodes
 	}
-	next := func(ids []string) []string {
-		slices.Sort(ids)
-		at, _ := slices.BinarySearch(ids, d.self)
-		return append(slices.Clone(ids[at:]), ids[:at]...)
-	}
 	var in, out []string
 	for _, m := range d.membership.Members() {
 		switch {
-		case m.ID == d.self || d.membership.HeirOf(m.ID) != "":
+		case m.ID == leaver || shares.HasLeft(&limits, m.ID):
 		case slices.Contains(roster, m.ID):
 			in = append(in, m.ID)
 		default:
 			out = append(out, m.ID)
 		}
 	}
-	return append(next(in), next(out)...)
+	return append(shares.Heirs(&limits, leaver, in), shares.Heirs(&limits, leaver, out)...)
 }
 
 // bequeathTo hands the list to one heir and commits the leave.

@@ -78,9 +78,9 @@ func (d *Departure) pledgesOf(node string) (list []limiter.Pledge, horizon int64
 	return list, d.fsm.Limiter().Horizon, err
 }
 
-// inheritLost makes this node the heir of the nodes that were removed without one. Any node may try; the log takes the first.
-// Once the log keeps the quotas, such an heir would get nothing, and would hide that the node's shares of rates are idle.
-func (d *Departure) inheritLost(ctx context.Context, lim *limiter.Limiter) error {
+// inheritPledged makes this node the heir of the nodes that were removed without one, as long as the ledger decides quotas. Any
+// node may try; the log takes the first.
+func (d *Departure) inheritPledged(ctx context.Context, lim *limiter.Limiter) error {
 	if !lim.MayInherit() || lim.Quotas() != nil || d.fsm.Level() < state.LevelOf(state.TypeRaisePledges) {
 		return nil
 	}

@@ -166,12 +166,21 @@ func (lv *Live) LimiterNow() limiter.State {
 
 // limiterState maps the replicated state of shares. resets must have been read after l.
 func limiterState(l state.LimiterState, resets []state.Reset) limiter.State {
-	out := limiter.State{HorizonMillis: l.Horizon, Rosters: make([]limiter.Roster, len(l.Rosters))}
+	out := limiter.State{HorizonMillis: l.Horizon, Refill: l.Refill, Rosters: make([]limiter.Roster, len(l.Rosters))}
 	for i, r := range l.Rosters {
 		out.Rosters[i] = limiter.Roster{Index: r.Index, FromMillis: r.From, Nodes: r.Nodes}
 	}
 	for _, f := range l.Leaves {
 		out.Leaves = append(out.Leaves, limiter.Leave{Index: f.Index, Leaver: f.Leaver, Heir: f.Heir, MarkMillis: f.Mark, List: [32]byte(f.List)})
+	}
+	for _, loss := range l.Losses {
+		marks := make([]limiter.Mark, len(loss.Marks))
+		for i, m := range loss.Marks {
+			marks[i] = limiter.Mark(m)
+		}
+		out.Losses = append(out.Losses, limiter.Loss{
+			Node: loss.Node, RecordedMillis: loss.Recorded, ShortMillis: loss.Short, EmptyMillis: loss.Empty, Marks: marks,
+		})
 	}
 	if len(resets) > 0 {
 		out.Resets = make([]limiter.Reset, len(resets))

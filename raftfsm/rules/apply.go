@@ -91,6 +91,10 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return pruneQuotas(b, c)
 	case state.ReportLedger:
 		return reportLedger(b, c)
+	case state.ReportLosses:
+		return reportLosses(b, c)
+	case state.RestoreShares:
+		return restoreShares(b, c)
 	case state.ResetBucket:
 		return resetBucket(b, c)
 	case state.Leave:

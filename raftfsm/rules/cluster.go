@@ -3,9 +3,9 @@ package rules
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
@@ -81,7 +81,7 @@ func setRoster(b *Batch, c state.SetRoster) state.Result {
 	}
 	limiter := loadLimiter(b)
 	for _, node := range c.Nodes {
-		if hasLeft(limiter, node) {
+		if shares.HasLeft(&limiter, node) {
 			return refuse(state.CodeConflict)
 		}
 	}
@@ -92,40 +92,14 @@ func setRoster(b *Batch, c state.SetRoster) state.Result {
 	if newest != c.PreviousIndex {
 		return refuse(state.CodeConflict)
 	}
-	addRoster(b, &limiter, c.Nodes)
-	// A roster is superseded at the From of the next one; the newest never is.
-	for len(limiter.Rosters) > 1 && limiter.Rosters[1].From < c.KeepFrom {
-		limiter.Rosters = limiter.Rosters[1:]
-	}
-	limiter.Leaves = neededLeaves(b, limiter)
+	shares.AddRoster(&limiter, c.Nodes, b.at.Index, b.level())
+	shares.Prune(&limiter, c.KeepFrom, func(id string) bool {
+		node := load[state.NodeInfo](b, record.Node.Key(id))
+		return node != nil && node.RemovedAt == 0
+	})
 	storeLimiter(b, limiter)
 	audit(b, c.Audit)
 	return state.Result{}
-}
-
-func hasLeft(limiter state.LimiterState, node string) bool {
-	return slices.ContainsFunc(limiter.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == node })
-}
-
-// neededLeaves are those whose leaver a roster names, and those of their heirs: a share's present holder is found by going from
-// one to the next. A leaver that is still a member might come into a roster yet.
-func neededLeaves(b *Batch, limiter state.LimiterState) []state.LeaveInfo {
-	needed := make(map[string]bool)
-	for _, roster := range limiter.Rosters {
-		for _, node := range roster.Nodes {
-			needed[node] = true
-		}
-	}
-	// An heir has not left before it inherits, so its own leave comes later in the list.
-	var kept []state.LeaveInfo
-	for _, l := range limiter.Leaves {
-		node := load[state.NodeInfo](b, record.Node.Key(l.Leaver))
-		if needed[l.Leaver] || node != nil && node.RemovedAt == 0 {
-			needed[l.Heir] = true
-			kept = append(kept, l)
-		}
-	}
-	return kept
 }
 
 func leave(b *Batch, c state.Leave) state.Result {
@@ -133,7 +107,7 @@ func leave(b *Batch, c state.Leave) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	limiter := loadLimiter(b)
-	if hasLeft(limiter, c.Leaver) || hasLeft(limiter, c.Heir) || len(limiter.Leaves) >= maxLeaves {
+	if shares.HasLeft(&limiter, c.Leaver) || shares.HasLeft(&limiter, c.Heir) || len(limiter.Leaves) >= maxLeaves {
 		return refuse(state.CodeConflict)
 	}
 	if node := load[state.NodeInfo](b, record.Node.Key(c.Heir)); node != nil && node.RemovedAt != 0 || b.has(record.Gone.Key(c.Heir)) {
@@ -172,25 +146,11 @@ func putNode(b *Batch, c state.PutNode) state.Result {
 	if node.RemovedAt != 0 {
 		loseAllowances(b, node.ID)
 	}
-	if node.RemovedAt != 0 && b.level() >= 3 && !namedNodes(loadLimiter(b))[node.ID] {
+	if node.RemovedAt != 0 && b.level() >= 3 && !shares.Named(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}
 	b.effects |= ChangedCluster
 	return state.Result{}
-}
-
-// namedNodes are those of which a roster or a leave tells.
-func namedNodes(limiter state.LimiterState) map[string]bool {
-	named := make(map[string]bool)
-	for _, roster := range limiter.Rosters {
-		for _, node := range roster.Nodes {
-			named[node] = true
-		}
-	}
-	for _, l := range limiter.Leaves {
-		named[l.Leaver], named[l.Heir] = true, true
-	}
-	return named
 }
 
 // forgetNode keeps nothing of a node that was removed but its id, which must never come back.
@@ -209,7 +169,7 @@ func pruneNodes(b *Batch, limit int) int {
 			continue
 		}
 		if named == nil {
-			named = namedNodes(loadLimiter(b))
+			named = shares.Named(loadLimiter(b))
 		}
 		if named[node.ID] {
 			continue

@@ -7,6 +7,7 @@ import (
 
 	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
@@ -23,7 +24,7 @@ func beginUpgrade(b *Batch) {
 	for _, r := range b.scan(record.Node.Prefix(), nil, math.MaxInt) {
 		members = append(members, string(r.key[1:]))
 	}
-	members = slices.AppendSeq(members, maps.Keys(namedNodes(limiter))) // these may not have described themselves yet
+	members = slices.AppendSeq(members, maps.Keys(shares.Named(limiter))) // these may not have described themselves yet
 	slices.Sort(members)
 	members = slices.DeleteFunc(slices.Compact(members), func(id string) bool { return wasRemoved(b, id) })
 	rosters, heirs := record.QuotaShares(limiter)

@@ -79,6 +79,9 @@ const (
 	TypePruneQuotas  uint16 = 151
 	TypeReportLedger uint16 = 152
 
+	TypeReportLosses  uint16 = 160
+	TypeRestoreShares uint16 = 161
+
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64
@@ -169,6 +172,8 @@ var commands = table(
 	define[SyncQuotas](5, essential),
 	define[PruneQuotas](5, essential),
 	define[ReportLedger](5, essential),
+	define[ReportLosses](5, essential),
+	define[RestoreShares](5, essential),
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.

@@ -280,6 +280,9 @@ type LimiterState struct {
 	// Leaves lists the leaves, oldest first. A leave is kept while a roster names the leaver, or while the leaver is the heir
 	// in a kept leave.
 	Leaves []LeaveInfo `cbor:"3,keyasint,omitempty"`
+	// Losses has at most one element for each node. It is kept while the node is a member, or a roster or a leave names it.
+	Losses []Loss `cbor:"4,keyasint,omitempty" level:"5"`
+	Refill uint64 `cbor:"5,keyasint,omitempty" level:"5"` // index of the last RestoreShares that filled the token buckets
 }
 
 // Reset is the present generation of one bucket of the limiter.

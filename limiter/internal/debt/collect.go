@@ -57,7 +57,7 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 			v = co.TakeOne(c)
 		}
 		switch {
-		case v.Outcome == rule.Undecided:
+		case v.Outcome == rule.Undecided && v.Reason != rule.ReasonUnreachable:
 			return paid
 		case v.Outcome == rule.Admitted:
 			paid += step

@@ -74,31 +74,21 @@ func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) 
 	}
 }
 
-// report fills all fields of the verdict except its outcome, and counts the decision in the statistics. It returns the reason why
-// the charge is not admitted, or 0 if it is admitted.
+// report fills all fields of the verdict except its outcome and reason. It returns the reason why the charge is not admitted, or 0
+// if it is admitted.
 //
-// The parameter overall is the outcome of the whole request, or 0 for a Peek, which the statistics do not count. The parameter
-// last is true on a request's last try, after it has waited for a loan without success.
+// The parameter counted is false for a Peek, which the statistics do not count. The parameter last is true on a request's last try, after it has waited for a loan without success.
 func (l *Ledger) report(
-	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, overall rule.Outcome, last bool,
+	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool,
 ) rule.Reason {
-	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 	verdict.Limit = c.Rule.Limit
 	verdict.Remaining, verdict.RetryAfter, verdict.Waited = 0, 0, false
-	switch overall {
-	case rule.Admitted:
-		sh.Stats.Admitted++
-	case rule.Refused:
-		sh.Stats.Refused++
-	case rule.Undecided:
-		sh.Stats.Undecided++
-	}
 	if rule.ValidCharge(c) {
 		switch c.Rule.Algorithm {
 		case rule.FixedWindow, rule.SlidingWindow:
-			return l.Windows.Report(v, c, verdict, t, overall != 0, last)
+			return l.Windows.Report(v, c, verdict, t, counted, last)
 		case rule.TokenBucket:
-			return l.Tokens.Report(v, c, verdict, t, overall != 0, last)
+			return l.Tokens.Report(v, c, verdict, t, counted, last)
 		}
 	}
 	rule.SetReset(verdict, t.Millis+1)

@@ -28,20 +28,18 @@ func (l *Ledger) Depart() {
 // handoffLists returns the parts of this node's handoff, each of which lists what one node has spent. The result own is this
 // node's list, still without its entries. The result others holds the lists that this node has inherited from nodes that left
 // earlier. The result applied is the log index of the latest removal of a node that the lists take into account.
-func (l *Ledger) handoffLists() (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
+// The parameter waived is this node's loss in the replicated state, or nil if its restored shares are to count as lost.
+func (l *Ledger) handoffLists(waived *rule.Loss) (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
 	for _, epoch := range list {
-		switch {
-		case epoch.EarlierProcess && epoch.Boot != l.Boot:
-			own.LostThrough = max(own.LostThrough, epoch.To)
-		case epoch.EarlierProcess:
-			own.LostThrough = max(own.LostThrough, min(epoch.To, l.LostThrough))
+		if epoch.EarlierProcess && !waived.Waives(epoch.To, 0) {
+			own.LostThrough = max(own.LostThrough, l.UnprovenThrough(&epoch))
 		}
 		// Tell the heir how far this node's clock has advanced. The heir needs that time to know which old windows this node may
 		// have dropped. Each epoch is a period in which the wall clock did not jump. An epoch of up to a minute is skipped,
 		// because no window of a minute or more can have expired in it. A handoff has no shorter windows.
-		if epoch.Ended-epoch.From > roster.RecordedMillis {
+		if epoch.Ended-epoch.From > rule.RecordedMillis {
 			own.Ended = max(own.Ended, epoch.Ended)
 		}
 	}
@@ -73,8 +71,9 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 {
 				continue
 			}
+			lost := w.Lost && l.LostFor(l.View.Load(), b, w.N) > 0
 			out = append(out, roster.HandoffEntry{
-				ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: w.Lost,
+				ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: lost,
 			})
 		}
 	}
@@ -138,11 +137,12 @@ func (l *Ledger) ExpireHandoffs() {
 }
 
 // announce queues buckets for gossip if a change of the replicated state leaves the peers without counters that they need. The
-// parameter old is the previous state, and v is the new one. There are three cases:
+// parameter old is the previous state, and v is the new one. There are four cases:
 //   - This node has become an heir. The buckets in the handoff are queued, so that the peers learn that they can now borrow the
 //     departed node's spare units from this node.
 //   - This node has become the heir of a lost node, and knows only that node's pledges. All buckets are queued.
 //   - The roster has a new node. All buckets are queued, because the new node has received no updates yet.
+//   - An operator has restored lost shares. All buckets are queued, because the peers believe that those shares are missing.
 func (l *Ledger) announce(old, v *roster.View) {
 	for k := range v.InheritedLeaves {
 		list := v.InheritedLeaves[k].List
@@ -168,7 +168,8 @@ func (l *Ledger) announce(old, v *roster.View) {
 			sh.Mu.Unlock()
 		}
 	}
-	if n := len(v.InheritedLeaves); v.AddsNode(old) || n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges() {
+	restored := len(old.Rosters) > 0 && (v.State.Refill > old.State.Refill || v.RestoredMarks > old.RestoredMarks)
+	if n := len(v.InheritedLeaves); restored || v.AddsNode(old) || n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges() {
 		l.MarkAllDirty()
 	}
 }
@@ -177,7 +178,7 @@ func (l *Ledger) announce(old, v *roster.View) {
 // lists that l has inherited. The caller must have called l.Depart.
 func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	out := roster.ListWriter{W: bufio.NewWriterSize(w, 64<<10), Digest: sha256.New()}
-	own, others, applied := l.handoffLists()
+	own, others, applied := l.handoffLists(l.View.Load().OwnLoss)
 	if len(others) >= roster.MaxLists {
 		// A handoff holds the spending of at most roster.MaxLists nodes, so leave out the nodes that left first. This is safe,
 		// because the heir does not use a node's share unless it knows what that node has spent.

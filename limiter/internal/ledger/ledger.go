@@ -150,9 +150,18 @@ func (l *Ledger) decide(
 	}
 	if !pending {
 		for i := range charges {
-			if why := l.report(v, &charges[i], &verdicts[i], t, outcome, w == nil); why != 0 {
-				NoteRefusal(&l.Shards[rule.ShardOf(&charges[i].Bucket)], &charges[i], t.Millis, why)
+			c, verdict := charges[i], &verdicts[i]
+			refused := verdict.Outcome == rule.Refused && rule.ValidCharge(&c)
+			if refused {
+				c.Cost = min(rule.TotalCost(charges, i), rule.MaxCost) // the reason depends on all that the request needs of the bucket
 			}
+			if verdict.Reason = l.report(v, &c, verdict, t, true, w == nil); refused {
+				verdict.Remaining = min(verdict.Remaining, charges[i].Cost-1)
+			}
+		}
+		outcome = leaveToOthers(outcome, verdicts[:len(charges)])
+		for i := range charges {
+			l.count(&charges[i], outcome, verdicts[i].Reason, t)
 		}
 	}
 	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if
@@ -163,8 +172,48 @@ func (l *Ledger) decide(
 	return outcome, pending
 }
 
+// leaveToOthers returns the final outcome of a request. A refusal becomes Undecided if this node only failed to reach the units
+// of each refused charge, because another node may admit the request.
+func leaveToOthers(outcome rule.Outcome, verdicts []rule.Verdict) rule.Outcome {
+	if outcome != rule.Refused {
+		return outcome
+	}
+	for i := range verdicts {
+		if verdicts[i].Outcome == rule.Refused && verdicts[i].Reason != rule.ReasonUnreachable {
+			for j := range verdicts {
+				if verdicts[j].Reason == rule.ReasonUnreachable {
+					verdicts[j].Reason = rule.ReasonSilent
+				}
+			}
+			return rule.Refused
+		}
+	}
+	for i := range verdicts {
+		if verdicts[i].Outcome == rule.Refused {
+			verdicts[i].Outcome, outcome = rule.Undecided, rule.Undecided
+		}
+	}
+	return outcome
+}
+
+// count adds a charge of a request with this outcome to the statistics, and remembers why it was not admitted.
+func (l *Ledger) count(c *rule.Charge, outcome rule.Outcome, why rule.Reason, t rule.Instant) {
+	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
+	switch outcome {
+	case rule.Admitted:
+		sh.Stats.Admitted++
+	case rule.Refused:
+		sh.Stats.Refused++
+	case rule.Undecided:
+		sh.Stats.Undecided++
+	}
+	if why != 0 {
+		NoteRefusal(sh, c, t.Millis, why)
+	}
+}
+
 // Peek returns the verdict that Take would give for one charge, but does not charge, wait or borrow. If the peers have reported
-// enough spare units for a loan, the outcome is Admitted.
+// enough spare units for a loan, the outcome is Admitted. With rule.ReasonUnreachable, the outcome is Refused and not Undecided.
 func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	var verdict rule.Verdict
 	charges := [1]rule.Charge{charge}
@@ -186,7 +235,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	case verdict.Outcome == rule.Refused && l.mayBorrow(v, charges[:], 0, t, nil):
 		verdict.Outcome = rule.Admitted
 	}
-	l.report(v, c, &verdict, t, 0, false)
+	verdict.Reason = l.report(v, c, &verdict, t, false, false)
 	return verdict
 }
 

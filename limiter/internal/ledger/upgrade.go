@@ -52,7 +52,7 @@ func (l *Ledger) LongCounts(
 			}
 		}
 	}
-	own, others, _ := l.handoffLists()
+	own, others, _ := l.handoffLists(nil)
 	var block []roster.HandoffEntry
 	for shard := range l.Shards {
 		block = l.handoffEntries(shard, own, block[:0])

@@ -24,6 +24,8 @@ type generations struct {
 	newest uint64       // the log index of the newest of these resets
 	// Names maps the original ID of each reset bucket to the result of its latest reset.
 	Names map[rule.BucketID]generation
+	// numbers maps the temporary ID of each reset bucket to the log index of the reset.
+	numbers map[rule.BucketID]uint64
 	// OtherIDs maps a bucket's original ID to the temporary ID that a reset gave it, and the other way round. A bucket is listed
 	// only after the cluster has scheduled its return to the original ID.
 	OtherIDs map[rule.BucketID]rule.BucketID
@@ -52,11 +54,13 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 	g := &generations{
 		list:     slices.Clone(resets),
 		Names:    make(map[rule.BucketID]generation, len(resets)),
+		numbers:  make(map[rule.BucketID]uint64, len(resets)),
 		OtherIDs: map[rule.BucketID]rule.BucketID{},
 	}
 	for _, r := range resets {
 		g.newest = max(g.newest, r.Generation)
 		id := GenerationID(r.Bucket, r.Generation)
+		g.numbers[id] = r.Generation
 		g.Names[r.Bucket] = generation{
 			ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis,
 		}
@@ -110,4 +114,12 @@ func (v *View) HandedBack(id *rule.BucketID, begin int64) bool {
 	}
 	g, ok := v.Generations.Names[*id]
 	return ok && begin < g.ended
+}
+
+// Generation returns the log index of the reset that gave a bucket the temporary ID id. It returns 0 for any other ID.
+func (v *View) Generation(id *rule.BucketID) uint64 {
+	if v.Generations == nil {
+		return 0
+	}
+	return v.Generations.numbers[*id]
 }

@@ -26,11 +26,6 @@ import (
 // that contains subwindow 20. These windows span the subwindows 5 to 35. Windows shorter than a minute are not listed, because
 // they end before the list arrives.
 
-// RecordedMillis is one minute. Windows of this length or longer keep their counters in the records file, so they survive a
-// restart. In shorter windows, a restarted node has no share until a window begins after its old high-water mark. That takes some
-// seconds.
-const RecordedMillis = int64(60_000)
-
 // HandoffList is the heir's copy of what one removed node (the leaver) has spent. All fields but Entries are immutable. Times are
 // Unix milliseconds.
 type HandoffList struct {
@@ -110,7 +105,7 @@ func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
 	if l.OfPledges() && !g.Span.Pledged() {
 		return false
 	}
-	return g.Length() >= RecordedMillis && g.Aligned(n) > l.LostThrough && g.End(n)+g.Length()+l.Slack > l.Ended &&
+	return g.Length() >= rule.RecordedMillis && g.Aligned(n) > l.LostThrough && g.End(n)+g.Length()+l.Slack > l.Ended &&
 		(g.End(n)+g.Length() > l.Until || l.Entries.Load() != nil)
 }
 
@@ -134,6 +129,8 @@ type InheritedLeave struct {
 	Leaver       uint16       // the leaver's index in the PeerTable
 	LatestWindow int64        // in Unix milliseconds; the leaver did not act in any window that begins later
 	List         *HandoffList // what the leaver spent, or nil if this node does not have the list
+	// Loss is what the replicated state says about the leaver's missing counters, or nil.
+	Loss *rule.Loss
 	// Next is -1 if the leaver handed its shares directly to this node. Otherwise they went to another heir that has left too,
 	// and Next is the index of that heir in View.InheritedLeaves.
 	Next int

@@ -20,6 +20,9 @@ const (
 	// AliveNanos is how long after its last packet a peer is still assumed to be running.
 	AliveNanos = int64(3e9)
 
+	// unheardNanos is how long a peer may send nothing before its share counts as out of reach. Heartbeats come at least every
+	// second.
+	unheardNanos = int64(1500e6)
 	// heardStep is the resolution of Peer.HeardAt in nanoseconds. It avoids a write to HeardAt for every packet of a busy peer.
 	heardStep = int64(10e6)
 	// suspectAfter is the number of unanswered loan requests after which a peer is suspected to be down.
@@ -115,6 +118,17 @@ func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 func (p *Peer) Suspect(mono int64) bool {
 	u := p.suspectUntil.Load()
 	return u != 0 && mono < u
+}
+
+// Unheard reports whether the peer has sent nothing for some heartbeats before the monotonic time mono.
+func (p *Peer) Unheard(mono int64) bool {
+	since := max(p.HeardAt.Load(), p.AwaitedAt.Load())
+	return since == 0 || mono-since > unheardNanos
+}
+
+// Silent reports whether the peer is unheard at the monotonic time mono, or leaves this node's loan requests unanswered.
+func (p *Peer) Silent(mono int64) bool {
+	return p.Unheard(mono) || p.Suspect(mono) || p.silence.Load() >= LongWait
 }
 
 // PeerTable assigns a small index to each node ID. An index never changes. Reads take no lock.

@@ -22,6 +22,7 @@ type Version struct {
 	Size   int      // the number of nodes that divide each limit
 	Peers  []uint16 // the nodes' indexes in the PeerTable, in the roster's order
 	Hashes []uint64 // the rule.NodeHash of each node in Peers
+	IDs    []string // the IDs of the first Size nodes
 	Self   int      // this node's position, or -1 if it holds no share
 	// Holds lists the shares that each node holds after removed nodes have left theirs to heirs. It is indexed by the node's
 	// position in Peers. A share is named by the position of its first owner, and a node's own share comes first. For example, if
@@ -42,9 +43,22 @@ type View struct {
 	InheritedLeaves []InheritedLeave
 	// Leavers holds the PeerTable indexes of all nodes that have left their shares to an heir.
 	Leavers []uint16
-	// InheritedTo tells the auditor which windows may include usage that this node took over from a removed node: those that
-	// begin before this time, in Unix milliseconds. It is 0 if this node is not known to be, or to have been, an heir.
+	// InheritedTo tells the auditor which windows may include usage that this node took over from a removed node, or a restored
+	// share: those that begin before this time, in Unix milliseconds. It is 0 if there are none.
 	InheritedTo int64
+	// InheritedUntil is a time in Unix milliseconds. InheritedLeaves matters only in windows that begin before it.
+	InheritedUntil int64
+	// UnlistedUntil is a time in Unix milliseconds. Until then, a node that was removed without a handoff may still act.
+	UnlistedUntil int64
+
+	// State is the state from which the view was built. Do not modify it.
+	State rule.State
+	// OwnLoss is what State says about this node's missing counters, or nil.
+	OwnLoss *rule.Loss
+	// RestoredMarks is the number of marks in State whose shares an operator has restored.
+	RestoredMarks int
+	// recordedLost and shortLost are the latest Loss.RecordedMillis and Loss.ShortMillis in State.
+	recordedLost, shortLost int64
 }
 
 // Governing returns the roster for a window that starts at the given time (Unix milliseconds). It returns nil if all known
@@ -115,7 +129,7 @@ func (r *Version) Position(peer uint16) int {
 // The callback "lists" takes the SHA-256 of a handoff (a removed node's counts). It returns this node's copy of that handoff, or
 // nil if there is none.
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
-	v := &View{Horizon: s.HorizonMillis}
+	v := &View{Horizon: s.HorizonMillis, State: s}
 	for _, r := range s.Rosters {
 		rv := Version{Index: r.Index, From: r.FromMillis, Self: -1}
 		for _, id := range r.Nodes {
@@ -133,7 +147,7 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 				rv.Self = len(rv.Peers)
 			}
 			rv.Peers = append(rv.Peers, p)
-			rv.Hashes = append(rv.Hashes, peers.At(p).Hash)
+			rv.Hashes, rv.IDs = append(rv.Hashes, peers.At(p).Hash), append(rv.IDs, id)
 		}
 		rv.Size = len(rv.Peers)
 		v.Rosters = append(v.Rosters, rv)
@@ -148,6 +162,7 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 		return 0
 	})
 	v.applyLeaves(s.Leaves, peers, self, lists)
+	v.applyLosses(peers, self)
 	return v
 }
 
@@ -183,8 +198,8 @@ func (v *View) Newest() uint64 {
 type Phase struct {
 	// Mono is when the phase began, in monotonic nanoseconds.
 	Mono int64
-	// Full is true if all token buckets were full when this period began. That happens only in the first period of a node that
-	// has never run before.
+	// Full is true if this node's share of all token buckets was full when this period began. That is so in the first period of
+	// a node that has never run before, and after an operator's order (rule.State.Refill).
 	Full bool
 	// Rosters holds the rosters in force. Shortly after a roster change, these are both the old and the new one. The node gets
 	// the smallest share that any of them gives it, or no share if Rosters is empty.
@@ -219,6 +234,9 @@ type Phases struct {
 	// HeirMono is the monotonic time from which this node may use inherited shares. After each handover it waits until the
 	// removed node's leases have ended.
 	HeirMono int64
+	// Refill is the highest rule.State.Refill that the node has seen, and Refilled is true if this process has obeyed one.
+	Refill   uint64
+	Refilled bool
 	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
 	Wall int64
 }

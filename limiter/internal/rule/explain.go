@@ -5,13 +5,13 @@ type Reason uint8
 
 // The reasons below 16 tell why a request was [Refused]. The others tell why it was [Undecided], which clients see as a 503.
 const (
-	// ReasonUsedUp means that this node's share is used up, and the other nodes have reported nothing to spare.
+	// ReasonUsedUp means that the cluster has used so much of the limit that the request does not fit.
 	ReasonUsedUp Reason = 1
-	// ReasonWait means that other nodes reported spare units, but no loan arrived in time.
+	// ReasonWait means that the cluster has enough units and its nodes answer, but no loan arrived in time.
 	ReasonWait Reason = 2
 	// ReasonCost means that the request costs more than the limit.
 	ReasonCost Reason = 3
-	// ReasonLost means that this node has restarted and lost the window's counters, so it has no share in the window.
+	// ReasonLost means that the limit is not used up, but its rest belongs to shares whose counters are missing (see [Loss]).
 	ReasonLost Reason = 4
 	// ReasonOverflow means that the memory for counters is full. The bucket therefore shares one counter with other buckets,
 	// and that counter has reached the limit.
@@ -47,7 +47,15 @@ const (
 	ReasonPledge Reason = 24
 	// ReasonDraw means that the node needs units of a quota, and that the log has not answered in time.
 	ReasonDraw Reason = 25
+	// ReasonUnreachable means that the cluster may have enough units, but this node reaches none of the nodes that hold them.
+	// Another node may reach them.
+	ReasonUnreachable Reason = 26
 )
+
+// Passing reports whether the reason may end at any moment, because the units that the request needs are only out of reach.
+func (r Reason) Passing() bool {
+	return r == ReasonWait || r == ReasonQueue || r == ReasonSilent || r == ReasonUnreachable
+}
 
 // Milli is an amount in milliunits (thousandths of a unit). Token buckets need fractions, because they refill gradually.
 type Milli int64
@@ -64,8 +72,8 @@ type Explanation struct {
 	Known bool
 	// Shared is true if the counters belong to an overflow bucket, which many buckets share while memory is full.
 	Shared bool
-	// Idle is true if part of the limit cannot be used. That part belongs to nodes that are missing from the newest roster and do
-	// not answer.
+	// Idle is true if part of the limit cannot be used. That part is lost, or belongs to nodes that are missing from the newest
+	// roster and do not answer.
 	Idle bool
 
 	Window        int64  // the number of the current window: Unix time divided by the window's length
@@ -165,6 +173,8 @@ var ReasonTexts = map[Reason]string{
 	ReasonRoom:     "no_room",
 	ReasonOpenNext: "next_window_open",
 	ReasonClosed:   "closed",
+
+	ReasonUnreachable: "nodes_unreachable",
 }
 
 // String returns the reason's name in snake case. It returns "unknown" for a reason without a name, such as one from a later

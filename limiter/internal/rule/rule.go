@@ -114,7 +114,7 @@ type Verdict struct {
 	Debt int64
 	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
 	ResetAtMillis int64
-	// Reason is why a quota did not admit the request. It is 0 for the limits that the ledger keeps.
+	// Reason is why the request was not admitted, or 0.
 	Reason Reason
 }
 

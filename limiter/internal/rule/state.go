@@ -53,6 +53,7 @@ type Leave struct {
 	// MarkMillis is the leaver's high-water mark in Unix milliseconds. The leaver did not act in any window that begins later.
 	MarkMillis int64
 	// List is the SHA-256 of the leaver's handoff (its counts), which the heir has stored. It is the same value as Bequest.List.
+	// It is zero if the leaver was removed without a handoff. Its shares are then lost in all windows that begin by MarkMillis.
 	List [32]byte
 }
 
@@ -74,6 +75,11 @@ type State struct {
 	// Leaves holds the departures that still matter, oldest first. A departure matters while the departed node is in one of the
 	// Rosters. If that node's heir has left too, the heir's departure also matters, and so on.
 	Leaves []Leave
+	// Losses holds the missing counters that nodes have reported, at most one element for each node.
+	Losses []Loss
+	// Refill is the log index of the latest order to fill all token buckets, or 0. A process obeys an order only if it has seen an
+	// earlier state. So the first state after a start must hold all that was committed before the start.
+	Refill uint64
 	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
 	Quotas bool
 }

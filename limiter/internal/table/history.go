@@ -101,9 +101,9 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 
 // lastLost returns the latest lost subwindow in the inclusive range [first, last], or first-1 if there is none. A subwindow is
 // lost if the node may have spent or lent in it but has no counters. This happens if an earlier process left no valid record, or
-// if the counters were dropped because of their age.
-func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
-	found := first - 1
+// if the counters were dropped because of their age. An earlier process does not count if the replicated state waives its loss.
+func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
+	g, found := b.Grid(), first-1
 	epochs := tb.History.Load().Epochs
 	goneAt := g.End(first) + g.Length() + tb.SlackMillis
 	for i := 0; i < len(epochs) && tb.Disabled&rule.RememberPastStarts == 0; i++ {
@@ -113,7 +113,8 @@ func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 		}
 		for n := first; n <= last; n++ {
 			unproven := epoch.EarlierProcess &&
-				(g.Length() < roster.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough)
+				(g.Length() < rule.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough) &&
+				!v.OwnLoss.Waives(epoch.To, v.Generation(&b.ID))
 			if !unproven && epoch.Ended < g.End(n)+g.Length()+tb.SlackMillis {
 				break
 			}
@@ -125,10 +126,21 @@ func (tb *Table) lastLost(g rule.Grid, first, last int64) int64 {
 	return found
 }
 
+// UnprovenThrough returns up to which time the records of an earlier process may be incomplete, in Unix milliseconds.
+func (tb *Table) UnprovenThrough(epoch *clock.Epoch) int64 {
+	if epoch.Boot != tb.Boot {
+		return epoch.To
+	}
+	return min(epoch.To, tb.LostThrough)
+}
+
+// noView is a view that waives no loss.
+var noView roster.View
+
 // lostWindow reports whether the node may have spent in the fixed window n, although b has no counters for that window. It
 // returns false for a sliding window.
 func (tb *Table) lostWindow(b *Bucket, n int64) bool {
-	return b.Alg != rule.SlidingWindow && tb.lastLost(b.Grid(), n, n) == n
+	return b.Alg != rule.SlidingWindow && tb.lastLost(&noView, b, n, n) == n
 }
 
 // LostFor returns the number of subwindows for which this node has no share of b, because it cannot prove what it spent. They are
@@ -137,7 +149,11 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
 		w := b.Find(n)
-		return int64(rule.Bit(w != nil && w.Lost || w == nil && tb.lostWindow(b, n)))
+		lost := w != nil && w.Lost || w == nil && tb.lostWindow(b, n)
+		if lost && v.OwnLoss != nil && tb.lostWindow(b, n) {
+			lost = tb.lastLost(v, b, n, n) == n
+		}
+		return int64(rule.Bit(lost))
 	}
 	first := g.First(n)
 	if v.Generations != nil && g.Aligned(first) < v.Generations.Names[b.ID].Earlier {
@@ -148,7 +164,7 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	if tb.Disabled&rule.LostForAWindow != 0 {
 		first = n
 	}
-	return tb.lastLost(g, first, g.Last(n)) + 1 - first
+	return tb.lastLost(v, b, first, g.Last(n)) + 1 - first
 }
 
 // ComesBack reports whether the wall clock has jumped out of subwindow n, and would be in it again if the jump were corrected.

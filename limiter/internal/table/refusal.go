@@ -1,9 +1,6 @@
 package table
 
-import (
-	"sluice/limiter/internal/roster"
-	"sluice/limiter/internal/rule"
-)
+import "sluice/limiter/internal/rule"
 
 // refusalSlots is the number of refusals that a shard remembers.
 const refusalSlots = 32
@@ -21,29 +18,17 @@ type RefusalNote struct {
 // place, so the note there may be another bucket's.
 func (sh *Shard) RefusalSlot(id *rule.BucketID) *RefusalNote { return &sh.refusals[id[9]%refusalSlots] }
 
-// WhyRefused returns the reason why the charge c was refused. The parameter lost is true if this node has no share because it
-// cannot prove what it spent. The parameter waited is true if the request has waited in vain for a loan.
-func (tb *Table) WhyRefused(v *roster.View, b *Bucket, c *rule.Charge, lost bool, t rule.Instant, waited bool) rule.Reason {
+// WhyRefused returns the reason why the charge c was refused. The parameter why is the reason that the counters give.
+func WhyRefused(b *Bucket, c *rule.Charge, why rule.Reason) rule.Reason {
 	switch {
 	case c.Cost > rule.MaxAtOnce(&c.Rule):
 		return rule.ReasonCost
 	case b.Overflow:
 		return rule.ReasonOverflow
-	case waited:
-		return rule.ReasonWait
-	case lost:
-		return rule.ReasonLost
-	case b.Ask.Queued >= MaxWaiters:
+	case why == rule.ReasonWait && b.Ask.Queued >= MaxWaiters:
 		return rule.ReasonQueue
 	}
-	if r := v.Governing(b.Grid().Begin(b.Grid().At(t.Millis))); r != nil {
-		for pos, p := range r.Peers {
-			if pos != r.Self && tb.Peers.At(p).Suspect(t.Mono) {
-				return rule.ReasonSilent
-			}
-		}
-	}
-	return rule.ReasonUsedUp
+	return why
 }
 
 // WithinLimit reports whether b's client seems to stay within its limit: this node has not refused it in the last second.

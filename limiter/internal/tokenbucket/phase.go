@@ -99,13 +99,17 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	was := p.List[len(p.List)-1].Inherits
 	q.Leave, q.HeirMono, q.UntilMono = p.Leave, p.HeirMono, rule.Forever
 	if v.Leave != p.Leave {
-		q.Leave, q.HeirMono, was = v.Leave, t.Mono+rule.LeaseNanos+rule.GraceNanos, false
+		// A node that was removed without a handoff may still run, and refill its share until its last roster has ended.
+		running := max(v.UnlistedUntil+bs.SlackMillis-t.Millis, 0) * 1e6
+		q.Leave, q.HeirMono, was = v.Leave, t.Mono+running+rule.LeaseNanos+rule.GraceNanos, false
 	}
 	heir := inherits(rosters) && t.Mono >= q.HeirMono
 	if inherits(rosters) && !heir {
 		q.UntilMono = q.HeirMono
 	}
-	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Inherits {
+	refill := p.View != nil && v.State.Refill > p.Refill
+	q.Refill, q.Refilled = max(p.Refill, v.State.Refill), p.Refilled || refill
+	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Inherits && !refill {
 		return q
 	}
 	list := append(make([]roster.Phase, 0, len(p.List)+2), p.List...)
@@ -126,7 +130,7 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 			list = append(list, roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Inherits: heir && was})
 		}
 	}
-	list = append(list, roster.Phase{Mono: mono, Rosters: rosters, Inherits: heir})
+	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir})
 	q.List = list[max(len(list)-maxPhases, 0):]
 	return q
 }

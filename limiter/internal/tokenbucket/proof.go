@@ -143,7 +143,7 @@ func (bs *Buckets) announceRestored(b *table.Bucket) {
 // recordsTokens reports whether b's content is written to the token file. That is the case if the node has the file and b's
 // window is a minute or longer.
 func (bs *Buckets) recordsTokens(b *table.Bucket) bool {
-	return bs.TokenFile != nil && int64(b.Span) >= roster.RecordedMillis
+	return bs.TokenFile != nil && int64(b.Span) >= rule.RecordedMillis
 }
 
 // recordTokens writes the number of tokens in b to the token file, under the given bucket ID. An overflow bucket is recorded as

@@ -253,6 +253,9 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 			noteSpent(tk)
 		}
 		if next != nil && to == next.Mono {
+			if next.Full {
+				bs.refillShare(b, next, limit, burst)
+			}
 			i++
 			continue
 		}

@@ -33,6 +33,8 @@ type Buckets struct {
 	Phases atomic.Pointer[roster.Phases]
 	// ticked is the monotonic time, in nanoseconds, of the last call of Tick that found the node allowed to spend tokens.
 	ticked atomic.Int64
+	// emptySince caches the result of EmptySince, so that it does not vary. It is 0 before the first call, and -1 for a result of 0.
+	emptySince atomic.Int64
 	// births counts the token buckets that this process has created. Each takes the count as its serial number (Tokens.Birth).
 	births atomic.Int64
 	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
@@ -118,9 +120,8 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 }
 
 // Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason for not admitting c, or 0 if c
-// was admitted. The parameter "last" is true if the request has waited for a loan without success. The unnamed parameter only
-// makes the signature match that of package window.
-func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, last bool) (why rule.Reason) {
+// was admitted. The unnamed parameters only make the signature match that of package window.
+func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, _ bool) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {
 		verdict.RetryAfter = 1
@@ -152,7 +153,15 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
-	return bs.WhyRefused(v, b, c, own == 0 && t.Mono < bs.EmptyUntil, t, last)
+	switch {
+	case held >= c.Cost*rule.Unit:
+		why = v.Reach(bs.Peers, t.Millis, t.Millis, t.Mono)
+	case own == 0 && t.Mono < bs.EmptyUntil || lacksLostTokens(v, b, c, held, t):
+		why = rule.ReasonLost
+	default:
+		why = rule.ReasonUsedUp
+	}
+	return table.WhyRefused(b, c, why)
 }
 
 // whyNoTokens returns the reason why this node could neither admit nor refuse a charge to a token bucket.

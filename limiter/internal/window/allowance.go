@@ -80,7 +80,7 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 		return s
 	}
 	r := v.Governing(g.Begin(n))
-	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
+	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b, n) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
 	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
@@ -98,12 +98,12 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	return s
 }
 
-// ownCountersOnly reports whether b's counters are all that counts against this node's share. The result is false on an heir,
-// where the removed node's usage counts too. It is also false if a reset has split b's usage between its original ID and a
-// temporary ID.
-func ownCountersOnly(v *roster.View, b *table.Bucket) bool {
+// ownCountersOnly reports whether b's counters are all that counts against this node's share in subwindow n. The result is
+// false on an heir, as long as the removed node's share or usage counts too. It is also false if a reset has split b's usage
+// between its original ID and a temporary ID.
+func ownCountersOnly(v *roster.View, b *table.Bucket, n int64) bool {
 	_, renamed := table.OtherID(v, b)
-	return !renamed && len(v.InheritedLeaves) == 0
+	return !renamed && (len(v.InheritedLeaves) == 0 || b.Grid().Begin(b.Grid().First(n)) >= v.InheritedUntil)
 }
 
 // evaluateAll is the general case of evaluate: it checks every window that contains subwindow n. It handles roster changes,

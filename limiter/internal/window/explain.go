@@ -68,7 +68,8 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	for _, free := range f[:g.Subwindows] {
 		e.Free = append(e.Free, rule.Milli(free))
 	}
-	e.NextMillis = ws.retryMillis(sh, v, b, &st, limit, rule.Unit, t)
+	all, lost := ws.forecast(sh, v, b, &st, n, limit)
+	e.Idle, e.NextMillis = e.Idle || lost, max(all.When(g, n, rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &st, n, limit, rule.Unit))
 }
 
 // explainPeers fills e.Peers with the peers' last reports on b. If a loan request is still unanswered, it describes that request

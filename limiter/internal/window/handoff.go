@@ -34,14 +34,16 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 // in v.InheritedLeaves.
 //
 // The share may have passed through several heirs that were removed in turn. Each earlier holder must have handed over its counts
-// for all windows that contain n. Without those counts, this node must assume that the whole share is spent.
+// for all windows that contain n. Without those counts, this node must assume that the whole share is spent,
+// unless the replicated state waives their loss.
 func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) bool {
 	g := b.Grid()
 	// An overflow bucket inherits no share. It counts many clients together, but the removed node may have counted each of them
 	// in a separate bucket. The overflow bucket's ID does not lead to those buckets, so their spending is unknown.
 	ok := !b.Overflow
 	for ; k >= 0 && ok && ws.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
-		if leave := &v.InheritedLeaves[k]; g.Begin(g.First(n)) <= leave.LatestWindow {
+		leave := &v.InheritedLeaves[k]
+		if g.Begin(g.First(n)) <= leave.LatestWindow && !leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)) {
 			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
 			// enough to check the earliest subwindow of those windows.
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n))

@@ -26,10 +26,10 @@ import (
 // decided on c.
 func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
 	_, b := ws.BucketOf(c)
-	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b) || ws.NoHeadroom {
+	g, n := b.Grid(), rule.TicketOf(c).Charged-1
+	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) || ws.NoHeadroom {
 		return
 	}
-	g, n := b.Grid(), rule.TicketOf(c).Charged-1
 	available := rule.TicketOf(c).Spare - evenShare(v.Governing(g.Begin(n)), b.Limit)/table.AheadDivisor
 	win := b.Find(n)
 	kind, untilUrgent := b.Urgency(b.Limit, win)

@@ -100,7 +100,7 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 	for age := g.Subwindows; age >= 0 && mayBeInherited(v, g, n-age); age-- {
 		c.Inexact |= 1 << age
 	}
-	if ownCountersOnly(v, b) {
+	if ownCountersOnly(v, b, n) {
 		return
 	}
 	var s usageBySubwindow
@@ -135,13 +135,15 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	o.full = r.Holding(low, pos, limit) * rule.Unit
 	o.Base = o.full
-	switch {
-	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows:
+	switch units, wait := v.Lost(r, pos, &b.ID, g, n, limit); {
+	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows && (!k.Lost || !v.Restored(r, pos)):
 		// Use the share that the peer reported, unless the limit has changed since and the reported share was not reduced. In
 		// that case, assume that the peer has its full share of the new limit.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
+	case units > 0:
+		o.Base, o.wait = o.full-units*rule.Unit, wait
 	case r.From > g.Begin(g.First(n)):
 		before := v.Governing(g.Begin(g.First(n)))
 		o.Base = min(o.full, before.Holding(low, before.Position(r.Peers[pos]), limit)*rule.Unit)
@@ -217,7 +219,7 @@ func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Versio
 // result all is the whole cluster's usage, according to the peers' last updates.
 func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket, n int64) (own, all int64) {
 	g := b.Grid()
-	if ownCountersOnly(v, b) {
+	if ownCountersOnly(v, b, n) {
 		for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
 			if b.Subwindows[i].N <= n {
 				own += b.Subwindows[i].Used
@@ -291,23 +293,32 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 	return f
 }
 
-// retryMillis returns when the cluster will be able to pay cost (in milliunits), if nothing else is spent. The result is in Unix
-// milliseconds.
-func (ws *Windows) retryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, limit, cost int64, t rule.Instant) int64 {
+// forecast returns how much of the whole limit will be free in subwindow n and in the following ones, if all nodes answer. The
+// parameter s is this node's allowance in n. The result lost is true if the forecast lacks a lost share.
+func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast, lost bool) {
 	g := b.Grid()
-	n := g.At(t.Millis)
-	f := ws.ownForecast(sh, v, b, s, n, limit)
-	if r := v.Governing(g.Begin(n)); r != nil && !b.Overflow {
-		for pos, peer := range r.Peers {
-			if pos == r.Self || r.Left(pos) || ws.Absent(v, peer, t) {
-				continue
-			}
-			if k := peerState(b, peer); k != nil {
-				f.add(g, n, peerShareOf(v, b, r, pos, k, n, limit), &k.Counters)
-			} else {
-				f.add(g, n, peerShareOf(v, b, r, pos, nil, n, limit), nil)
-			}
+	f, lost = ws.ownForecast(sh, v, b, s, n, limit), s.lost
+	r := v.Governing(g.Begin(n))
+	if r == nil || b.Overflow {
+		return f, lost
+	}
+	for pos, peer := range r.Peers {
+		if pos == r.Self || r.Left(pos) {
+			continue
+		}
+		k := peerState(b, peer)
+		o := peerShareOf(v, b, r, pos, k, n, limit)
+		if lost = lost || o.lost; k != nil {
+			f.add(g, n, o, &k.Counters)
+		} else {
+			f.add(g, n, o, nil)
 		}
 	}
-	return max(f.When(g, n, cost, t.Millis), ws.loweredRetryMillis(sh, v, b, s, n, limit, cost))
+	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); !lost && v.MayLack(g, n) && i <= v.IndexAt(g.Begin(n)); i++ {
+		for pos := range v.Rosters[i].Peers {
+			units, _ := v.Lost(&v.Rosters[i], pos, &b.ID, g, n, limit)
+			lost = lost || units > 0
+		}
+	}
+	return f, lost
 }

@@ -24,6 +24,7 @@ func recovered(seed uint64, rl rule.Rule, margin int64) *sim.Sim {
 	}
 	s.Log = slices.Clip(s.Log[:n.Applied])
 	s.Horizon = s.Log[n.Applied-1].HorizonMillis
+	s.Members = []int{1, 2}
 	s.CommitRoster()
 	s.HorizonAt(s.Clock(n) + margin)
 	s.Members, n.Late = []int{0}, false
@@ -68,6 +69,9 @@ func TestRecovery_TellsTheTrueWait(t *testing.T) {
 		s := recovered(seed, rl, 2000)
 		n, r := s.Nodes[0], s.One(0)
 		r.W = nil
+		s.Adopt(s.Nodes[1], n)
+		s.Adopt(s.Nodes[2], n)
+		s.ReportLosses()
 		if s.Advance(6000); rl.Algorithm == rule.FixedWindow && s.Clock(n)%60_000 < 6000 {
 			continue // that window is over already
 		}
@@ -75,7 +79,11 @@ func TestRecovery_TellsTheTrueWait(t *testing.T) {
 			t.Fatalf("seed %d: got %+v in a window of the lost nodes", seed, r.Verdicts[0])
 		}
 		wait, state := r.Verdicts[0].RetryAfter, s.Log[len(s.Log)-1]
-		percent, until := state.Idle(rl, s.Clock(n))
+		lost := state.Shortfalls(rl, s.Clock(n), func(string) bool { return false })
+		if len(lost) != 2 {
+			t.Fatalf("seed %d: the account lists %+v", seed, lost)
+		}
+		percent, until := lost[0].Percent+lost[1].Percent, lost[0].UntilMillis
 		e, _ := n.Led.Explain(s.Instant(n), s.Buckets[0].ID, rl)
 		if sum := ledger.Sum([]rule.Explanation{e}, 1); percent != 100 || wait != rule.CeilDiv(until-s.Clock(n), 1000) || sum.Remaining != 0 || sum.NextMillis != until {
 			t.Errorf("seed %d: at %d, %d %% are idle until %d, but the wait is %d s and the sum %+v", seed, s.Clock(n), percent, until, wait, sum)
@@ -83,7 +91,8 @@ func TestRecovery_TellsTheTrueWait(t *testing.T) {
 		s.Advance(until - 1 - s.Clock(n))
 		early := s.Attempt(n, r)
 		s.Advance(1)
-		if percent, _ = state.Idle(rl, until); early != rule.Refused || s.Attempt(n, r) != rule.Admitted || percent != 0 {
+		lost = state.Shortfalls(rl, until, func(string) bool { return false })
+		if early != rule.Refused || s.Attempt(n, r) != rule.Admitted || len(lost) != 0 {
 			t.Errorf("seed %d: the wait does not end at %d", seed, until)
 		}
 	}

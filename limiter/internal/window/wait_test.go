@@ -95,7 +95,7 @@ func TestWait_RetryAfterWithUnitsOnTheirWay(t *testing.T) {
 	sim.Tick(s, 3)
 	s.Cut = map[[2]int]bool{{0, 1}: true}
 	s.Gossip()
-	if sim.Tick(s, 600); s.Refused != 1 || r.Verdicts[0].RetryAfter != 1 {
-		t.Errorf("%d refused with %+v, want a retry after 1 s", s.Refused, r.Verdicts[0])
+	if sim.Tick(s, 600); s.Undecided != 1 || r.Verdicts[0].RetryAfter != 1 {
+		t.Errorf("%d undecided with %+v, want a retry after 1 s", s.Undecided, r.Verdicts[0])
 	}
 }

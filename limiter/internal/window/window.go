@@ -131,17 +131,10 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		}
 		// The request is refused, so report fewer remaining units than it costs. Peers may have more units, but this node could
 		// not borrow them in time.
-		verdict.Remaining = min(left, c.Cost-1)
-		st := ws.evaluate(sh, v, b, n, c.Rule.Limit, t)
-		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Unit, t), t.Millis+1)
-		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
-			// The cluster seems to have enough units, and a peer's answer was recently overdue. So a loan may still be on its way
-			// to this node. Tell the client to retry soon.
-			at = t.Millis + 1
-		}
-		why = ws.WhyRefused(v, b, c, st.lost, t, last)
+		verdict.Remaining = min(ws.usable(sh, v, b, n, c.Rule.Limit, t), c.Cost-1)
+		why, at = ws.refusal(sh, v, b, c, left, t)
 	default:
-		verdict.Remaining = ws.remaining(sh, v, b, n, c.Rule.Limit)
+		verdict.Remaining = ws.usable(sh, v, b, n, c.Rule.Limit, t)
 	}
 	if rule.SetReset(verdict, at); verdict.Outcome == rule.Refused {
 		verdict.RetryAfter = rule.CeilDiv(at-t.Millis, 1000)

@@ -1,0 +1,113 @@
+package roster
+
+import "sluice/limiter/internal/rule"
+
+// applyLosses fills in the parts of v that depend on the reported losses. The leaves must have been applied.
+func (v *View) applyLosses(peers *PeerTable, self string) {
+	v.OwnLoss = v.State.LossOf(self)
+	for k := range v.InheritedLeaves {
+		leave := &v.InheritedLeaves[k]
+		leave.Loss = v.State.LossOf(peers.At(leave.Leaver).ID)
+		v.InheritedUntil = max(v.InheritedUntil, leave.LatestWindow+1)
+	}
+	for i := range v.Rosters {
+		for _, slot := range v.Rosters[i].InheritedSlots {
+			if slot.Slot >= 0 && i+1 == len(v.Rosters) {
+				v.InheritedUntil = rule.Forever
+			} else if slot.Slot >= 0 {
+				v.InheritedUntil = max(v.InheritedUntil, v.Rosters[i+1].From)
+			}
+		}
+	}
+	for i := range v.State.Losses {
+		loss := &v.State.Losses[i]
+		v.recordedLost, v.shortLost = max(v.recordedLost, loss.RecordedMillis), max(v.shortLost, loss.ShortMillis)
+		for _, m := range loss.Marks {
+			if m.Restored {
+				v.RestoredMarks++
+				v.InheritedTo = max(v.InheritedTo, m.Millis+1) // the excess that an operator has allowed is not the auditor's concern
+			}
+		}
+	}
+	for _, leave := range v.State.Leaves {
+		if leave.List == ([32]byte{}) {
+			v.UnlistedUntil = max(v.UnlistedUntil, leave.MarkMillis)
+		}
+	}
+}
+
+// Mark returns the mark that stands for the leaver in its rule.Loss. It is a different one if this node lacks the list. So a restore
+// does not waive a list that goes missing later.
+func (l *InheritedLeave) Mark() int64 { return l.LatestWindow + int64(rule.Bit(l.List == nil)) }
+
+// MayLack reports whether any share may be lost in the window of g that ends with subwindow n. It is a quick check.
+func (v *View) MayLack(g rule.Grid, n int64) bool {
+	through := v.recordedLost
+	if g.Length() < rule.RecordedMillis {
+		through = v.shortLost
+	}
+	return through != 0 && g.Aligned(g.First(n)) <= through
+}
+
+// Lost returns the units of a limit that the node at position pos of r holds, but cannot use in subwindow n of the bucket with
+// the given ID. The result wait is the number of subwindows until it can use them.
+func (v *View) Lost(r *Version, pos int, id *rule.BucketID, g rule.Grid, n, limit int64) (units, wait int64) {
+	if !v.MayLack(g, n) {
+		return 0, 0
+	}
+	slots := []int{pos}
+	if r.Holds != nil {
+		slots = r.Holds[pos]
+	}
+	for _, slot := range slots {
+		if last := v.State.LastLost(r.IDs[slot], g, v.Generation(id)); last >= g.First(n) {
+			units, wait = units+r.Share(rule.LowHash(id), slot, limit), max(wait, last+1-g.First(n))
+		}
+	}
+	return units, wait
+}
+
+// Restored reports whether an operator has given back all that the node at position pos of r has lost.
+func (v *View) Restored(r *Version, pos int) bool {
+	if pos >= r.Size {
+		return false
+	}
+	loss := v.State.LossOf(r.IDs[pos])
+	return loss != nil && loss.ShortMillis == 0
+}
+
+// Reach returns why this node got no loan at the monotonic time mono, although the cluster has units left. The units belong to the
+// rosters in force between the times from and to, in Unix milliseconds. The result is rule.ReasonWait if all their nodes answer.
+//
+// It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. This node then hears no
+// holder, although the leader keeps one in the newest roster. In addition, it holds no share itself or hears no other node at all.
+// Otherwise the result is rule.ReasonSilent.
+func (v *View) Reach(peers *PeerTable, from, to, mono int64) rule.Reason {
+	var silent, heard, holds, kept bool
+	newest := &v.Rosters[len(v.Rosters)-1]
+	for i := max(v.IndexAt(from), 0); i <= v.IndexAt(to); i++ {
+		r := &v.Rosters[i]
+		for pos, peer := range r.Peers {
+			switch {
+			case r.Left(pos):
+			case pos == r.Self:
+				holds = true
+			case peers.At(peer).Silent(mono):
+				silent, kept = true, kept || newest.Position(peer) >= 0
+			default:
+				heard = true
+			}
+		}
+	}
+	if !silent {
+		return rule.ReasonWait
+	}
+	others := false
+	for pos, peer := range newest.Peers {
+		others = others || pos != newest.Self && !newest.Left(pos) && !peers.At(peer).Silent(mono)
+	}
+	if !heard && kept && (!others || !holds) {
+		return rule.ReasonUnreachable
+	}
+	return rule.ReasonSilent
+}

@@ -1,0 +1,49 @@
+package window
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+)
+
+// searchesUntilLost is the number of failed searches after which missing units count as lost, if all peers answer. Such units
+// were lent to a process that has ended.
+const searchesUntilLost = 3
+
+// refusal returns why c was refused, and when it may pass, in Unix milliseconds. The parameter left is the number of units that
+// the cluster has not used, as far as this node knows.
+func (ws *Windows) refusal(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, left int64, t rule.Instant,
+) (why rule.Reason, at int64) {
+	g, limit := b.Grid(), c.Rule.Limit
+	n := g.At(t.Millis)
+	s := ws.evaluate(sh, v, b, n, limit, t)
+	f, lost := ws.forecast(sh, v, b, &s, n, limit)
+	why = rule.ReasonUsedUp
+	if left >= c.Cost {
+		reach := v.Reach(ws.Peers, g.Begin(g.First(n)), g.Begin(n), t.Mono)
+		// After a roster change, the forecast lacks the units that the previous holders can still grant.
+		settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
+		lost = lost && (settled || reach == rule.ReasonWait) || reach == rule.ReasonWait && b.Ask.FailedSearches >= searchesUntilLost
+		if why = reach; lost && f[0] < c.Cost*rule.Unit {
+			why = rule.ReasonLost
+		}
+	}
+	if why = table.WhyRefused(b, c, why); why.Passing() {
+		return why, t.Millis + 1
+	}
+	return why, max(f.When(g, n, c.Cost*rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, c.Cost*rule.Unit), t.Millis+1)
+}
+
+// usable returns the units that clients can still get in subwindow n, as far as this node knows. Unlike [Windows.remaining], it
+// leaves out lost shares.
+func (ws *Windows) usable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) int64 {
+	left := ws.remaining(sh, v, b, n, limit)
+	if v.MayLack(b.Grid(), n) {
+		s := ws.evaluate(sh, v, b, n, limit, t)
+		if f, lost := ws.forecast(sh, v, b, &s, n, limit); lost {
+			return min(left, f[0]/rule.Unit)
+		}
+	}
+	return left
+}

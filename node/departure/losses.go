@@ -1,0 +1,115 @@
+package departure
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/limiter"
+	"sluice/node/wait"
+	"sluice/raftfsm/shares"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// lossPause is the shortest time between two looks for losses, and lets the limiter learn of the state before each.
+	lossPause = 20 * time.Millisecond
+	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
+	longestRate = 2 * 31 * 24 * time.Hour
+)
+
+// KeepLosses keeps the log's account of lost shares complete, until ctx ends. It reports the counters that this node's limiter
+// lacks. It also gives an heir to each node that was removed without a handoff, so that its share can be restored.
+func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter) {
+	changed, cancel := d.changes()
+	defer cancel()
+	for failing := false; wait.Pause(ctx, lossPause); {
+		if d.fsm.Level() >= state.LevelOf(state.TypeReportLosses) && !lim.Leaving() {
+			err := d.adoptRemoved(ctx)
+			if err == nil {
+				err = d.reportLosses(ctx, lim.Losses())
+			}
+			if err != nil && !failing && ctx.Err() == nil {
+				d.log.Info("lost shares are not reported yet", "error", err)
+			}
+			failing = err != nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// changes returns a channel that signals changes of the cluster's state. The horizon changes every second.
+func (d *Departure) changes() (_ <-chan struct{}, cancel func()) {
+	changed := make(chan struct{}, 1)
+	return changed, d.fsm.Subscribe(func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	})
+}
+
+func (d *Departure) reportLosses(ctx context.Context, losses []limiter.Loss) error {
+	var cmd state.ReportLosses
+	for _, l := range losses {
+		loss := state.Loss{Node: l.Node, Recorded: l.RecordedMillis, Short: l.ShortMillis, Empty: l.EmptyMillis}
+		for _, m := range l.Marks {
+			loss.Marks = append(loss.Marks, state.LossMark(m))
+		}
+		cmd.Losses = append(cmd.Losses, loss)
+	}
+	if len(losses) == 0 {
+		return nil
+	}
+	return d.commit(ctx, cmd)
+}
+
+// adoptRemoved makes this node the heir of each removed node that has none, if it is the best candidate that runs. The heir gets no
+// list of what was spent, so it cannot use the share in open windows until an operator restores it.
+func (d *Departure) adoptRemoved(ctx context.Context) error {
+	nodes, err := d.fsm.Nodes()
+	if err != nil {
+		return fmt.Errorf("read nodes: %w", err)
+	}
+	for _, node := range nodes {
+		if node.RemovedAt == 0 || d.clock().Sub(time.UnixMilli(node.RemovedAt)) > longestRate {
+			continue
+		}
+		limits := d.fsm.Limiter()
+		mark, holds := lastActed(&limits, node.ID)
+		if !holds || shares.HasLeft(&limits, node.ID) {
+			continue
+		}
+		heirs := d.heirs(node.ID)
+		if i := slices.IndexFunc(heirs, func(id string) bool { return id == d.self || d.gossip.IsAlive(id) }); i < 0 || heirs[i] != d.self {
+			continue
+		}
+		leave := state.Leave{Leaver: node.ID, Heir: d.self, List: make([]byte, 32), Mark: mark, Applied: d.fsm.AppliedIndex()}
+		if err := d.commit(ctx, leave); err != nil && d.membership.HeirOf(node.ID) == "" {
+			return fmt.Errorf("commit leave: %w", err)
+		}
+	}
+	return nil
+}
+
+// lastActed returns when the last roster under which a node held a share was superseded, in Unix milliseconds. Inherited shares
+// count too. The result ok is false if there is no such roster, or if it is the newest.
+func lastActed(l *state.LimiterState, node string) (mark int64, ok bool) {
+	held := map[string]bool{node: true}
+	for _, leave := range slices.Backward(l.Leaves) {
+		held[leave.Leaver] = held[leave.Leaver] || held[leave.Heir]
+	}
+	for i, r := range slices.Backward(l.Rosters) {
+		if slices.ContainsFunc(r.Nodes, func(id string) bool { return held[id] }) {
+			if i+1 == len(l.Rosters) {
+				return 0, false
+			}
+			return l.Rosters[i+1].From, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,58 @@
+package shares
+
+import (
+	"slices"
+
+	"sluice/raftfsm/state"
+)
+
+// MaxMarks is the most marks in a loss. A limiter remembers twelve processes.
+const MaxMarks = 32
+
+// Report replaces the loss of one node, in the log entry with this index. A mark that was reported before keeps its index, and
+// stays restored.
+func Report(l *state.LimiterState, loss state.Loss, index uint64) {
+	var old state.Loss
+	at := slices.IndexFunc(l.Losses, func(o state.Loss) bool { return o.Node == loss.Node })
+	if at >= 0 {
+		old = l.Losses[at]
+	}
+	loss.Index, loss.Marks = index, slices.Clone(loss.Marks)
+	for i, m := range loss.Marks {
+		loss.Marks[i] = state.LossMark{Millis: m.Millis, Index: index}
+		if j := slices.IndexFunc(old.Marks, func(o state.LossMark) bool { return o.Millis == m.Millis }); j >= 0 {
+			loss.Marks[i] = old.Marks[j]
+		}
+	}
+	if at >= 0 {
+		l.Losses[at] = loss
+	} else {
+		l.Losses = append(l.Losses, loss)
+	}
+}
+
+// Seen returns the index of the log entry that last reported a loss, or 0.
+func Seen(l *state.LimiterState) (index uint64) {
+	for i := range l.Losses {
+		index = max(index, l.Losses[i].Index)
+	}
+	return index
+}
+
+// Restore applies c, which has this index in the log. It reports false and changes nothing if c does not know all losses.
+func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
+	if Seen(l) > c.Seen {
+		return false
+	}
+	for i := range l.Losses {
+		loss := &l.Losses[i]
+		loss.Recorded, loss.Short, loss.Empty = 0, 0, 0
+		for j := range loss.Marks {
+			loss.Marks[j].Restored = true
+		}
+	}
+	if c.Refill {
+		l.Refill = index
+	}
+	return true
+}

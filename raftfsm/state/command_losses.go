@@ -1,0 +1,38 @@
+package state
+
+// Loss says which counters of a node's limiter are missing. Its fields are those of limiter.Loss. Times are Unix milliseconds.
+type Loss struct {
+	Node     string     `cbor:"1,keyasint"`
+	Recorded int64      `cbor:"2,keyasint"`
+	Short    int64      `cbor:"3,keyasint"`
+	Empty    int64      `cbor:"4,keyasint"`
+	Marks    []LossMark `cbor:"5,keyasint"`
+	Index    uint64     `cbor:"6,keyasint"` // of the log entry that reported it last; a report leaves it 0
+}
+
+// LossMark is the high-water mark of an ended process. A report sets only Millis.
+type LossMark struct {
+	Millis   int64  `cbor:"1,keyasint"`
+	Index    uint64 `cbor:"2,keyasint"` // of the log entry that reported it first
+	Restored bool   `cbor:"3,keyasint"`
+}
+
+// ReportLosses replaces the losses of the nodes that it names. It needs no request id, because a node reports again until the
+// state shows what it knows. Refused with CodeInvalid.
+type ReportLosses struct {
+	Losses []Loss `cbor:"1,keyasint"`
+}
+
+// CommandType implements Command.
+func (ReportLosses) CommandType() uint16 { return TypeReportLosses }
+
+// RestoreShares gives the shares of all reported losses back, so that limits may be exceeded by them. Refused with CodeConflict if
+// a loss was reported after Seen, because the operator has not been told its cost.
+type RestoreShares struct {
+	Seen   uint64       `cbor:"1,keyasint"` // the highest Loss.Index that the operator was shown
+	Refill bool         `cbor:"2,keyasint"` // true to fill all token buckets too
+	Audit  []AuditEvent `cbor:"3,keyasint"`
+}
+
+// CommandType implements Command.
+func (RestoreShares) CommandType() uint16 { return TypeRestoreShares }
