@@ -3,6 +3,7 @@ package policy
 import (
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,11 +13,8 @@ import (
 )
 
 const (
-	// shadowQueue bounds the shadow decisions that have to wait for a message of another node; shadowWorkers wait for them.
-	shadowQueue   = 1024
-	shadowWorkers = 4
-	// shadowDraws bounds the shadow decisions that wait for a quota's units from the log. They wait together, not in the workers.
-	shadowDraws = 1024
+	// shadowPlaces bounds the shadow decisions that wait for another node or for the log. One tenant gets a ninth of them.
+	shadowPlaces = 8192
 	// shadowLogEvery is how often the log tells of a shadow policy that would have refused.
 	shadowLogEvery = 10 * time.Second
 )
@@ -37,19 +35,18 @@ type shadowCounter struct {
 }
 
 // Shadows evaluates shadow policies without making requests wait. What this node can decide alone is decided at once, so that
-// requests do not all share the queue's lock. Workers ask other nodes for the rest. Counting only this node's share would
-// report refusals that enforcing would not cause.
+// requests do not all share one lock. Each other decision waits in its own goroutine. Counting only this node's share
+// would report refusals that enforcing would not cause.
 type Shadows struct {
 	limits  Limits
 	log     *slog.Logger
 	now     atomic.Pointer[shadowSet] // what is reported
-	queue   chan shadowCharge
-	draws   chan struct{} // has an element for each decision that waits for the log
-	dropped atomic.Uint64 // decisions that found it full: counted as undecided
-	stop    chan struct{}
+	places  *queue.Semaphore          // of the decisions that wait; one that gets no place counts as undecided
 	started sync.Once
-	stopped sync.Once
-	done    sync.WaitGroup
+
+	mu   sync.Mutex // is held while stop is closed, and while a decision is added to done
+	stop chan struct{}
+	done sync.WaitGroup
 }
 
 // shadowSet holds the shadow policies of one Set, with their counters.
@@ -58,16 +55,9 @@ type shadowSet struct {
 	counters []*shadowCounter // by Limit.index; nil for those that are enforced
 }
 
-type shadowCharge struct {
-	counter *shadowCounter
-	charge  limiter.Charge
-}
-
-// NewShadows returns the workers for shadow policies. They run once Start sees a set that has such a policy.
+// NewShadows returns a Shadows. Call Start before its first use.
 func NewShadows(limits Limits, log *slog.Logger) *Shadows {
-	return &Shadows{
-		limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), draws: make(chan struct{}, shadowDraws), stop: make(chan struct{}),
-	}
+	return &Shadows{limits: limits, log: log, places: queue.NewSemaphore("shadow_decisions", shadowPlaces, 0), stop: make(chan struct{})}
 }
 
 // newShadowSet continues the counters that last has under the same name. last may be nil.
@@ -89,25 +79,33 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 	return shadows
 }
 
-// Start makes set the set that is reported on, and starts the workers if set is the first set with a shadow policy.
+// Start makes set the set that is reported on, and starts the reports if set is the first set with a shadow policy.
 func (s *Shadows) Start(set *Set) {
 	shadows := set.shadows
 	s.now.Store(shadows)
 	if len(shadows.policies) == 0 {
 		return
 	}
-	s.started.Do(func() {
-		for range shadowWorkers {
-			s.done.Go(s.work)
-		}
-		s.done.Go(s.reportAll)
-	})
+	s.started.Do(func() { s.done.Go(s.reportAll) })
 }
 
-// Close ends the workers; decisions that still wait are not made.
+// Close ends the reports, and waits for the decisions that are under way. Later decisions that would have to wait are not made.
 func (s *Shadows) Close() {
-	s.stopped.Do(func() { close(s.stop) })
+	s.mu.Lock()
+	if !s.closed() {
+		close(s.stop)
+	}
+	s.mu.Unlock()
 	s.done.Wait()
+}
+
+func (s *Shadows) closed() bool {
+	select {
+	case <-s.stop:
+		return true
+	default:
+		return false
+	}
 }
 
 // takeShadow spends from the shadow policies of a request that was admitted, each by itself. What they say changes
@@ -120,7 +118,7 @@ func (d *Decision) takeShadow(s *Shadows) {
 		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, d.charges[0].Cost))
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wait && d.Proxied && m.finder != nil {
-			// A bill could not correct an advance that a worker has taken. So the bill charges the whole cost.
+			// A bill could not correct an advance that is taken later. So the bill charges the whole cost.
 			counters[m.index].note(d.limits.Peek(d.charges[at]).Outcome)
 			continue
 		}
@@ -136,14 +134,19 @@ func (d *Decision) takeShadow(s *Shadows) {
 	d.subject = of.buf[:0]
 }
 
-// later leaves a decision that would have to wait to the workers.
+// later makes a decision that has to wait in a new goroutine. So it waits behind no other, and one commit can serve many quotas.
 func (s *Shadows) later(counter *shadowCounter, charge limiter.Charge) {
-	select {
-	case s.queue <- shadowCharge{counter, charge}:
-	default:
-		s.dropped.Add(1)
+	tenant := strconv.FormatUint(uint64(charge.Tenant), 36)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed() || !s.places.Begin(tenant) {
 		counter.undecided.Add(1)
+		return
 	}
+	s.done.Go(func() {
+		defer s.places.End(tenant)
+		counter.note(s.limits.Take([]limiter.Charge{charge}, make([]limiter.Verdict, 1)))
+	})
 }
 
 func (n *shadowCounter) note(outcome limiter.Outcome) {
@@ -154,36 +157,6 @@ func (n *shadowCounter) note(outcome limiter.Outcome) {
 		n.refused.Add(1)
 	default:
 		n.undecided.Add(1)
-	}
-}
-
-// work makes the decisions that have to wait.
-func (s *Shadows) work() {
-	charges, verdicts := make([]limiter.Charge, 1), make([]limiter.Verdict, 1)
-	for {
-		select {
-		case <-s.stop:
-			return
-		case q := <-s.queue:
-			if !q.charge.Quota.IsZero() {
-				s.draw(q)
-				continue
-			}
-			charges[0] = q.charge
-			q.counter.note(s.limits.Take(charges, verdicts))
-		}
-	}
-}
-
-// draw decides a quota's charge in a new goroutine, so that one commit can serve many. It waits while too many are under way.
-func (s *Shadows) draw(q shadowCharge) {
-	select {
-	case <-s.stop:
-	case s.draws <- struct{}{}:
-		s.done.Go(func() {
-			q.counter.note(s.limits.Take([]limiter.Charge{q.charge}, make([]limiter.Verdict, 1)))
-			<-s.draws
-		})
 	}
 }
 
@@ -225,8 +198,7 @@ func (set *Set) ShadowCounts() []ShadowCount {
 	return out
 }
 
-// Take spends one charge from the shadow policy p. If that needs another node, it queues the charge and returns the verdict of
-// Peek.
+// Take spends one charge from the shadow policy p. If that needs another node, it spends later and returns the verdict of Peek.
 func (s *Shadows) Take(set *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
 	counter := set.shadows.counters[p.index]
@@ -239,7 +211,5 @@ func (s *Shadows) Take(set *Set, p *Limit, charge limiter.Charge) limiter.Verdic
 	return verdicts[0]
 }
 
-// Queue returns how many charges wait for a worker.
-func (s *Shadows) Queue() queue.Count {
-	return queue.Count{Name: "shadow_decisions", Length: int64(len(s.queue)), Max: shadowQueue, Rejected: s.dropped.Load()}
-}
+// Queue returns how many decisions are waiting.
+func (s *Shadows) Queue() queue.Count { return s.places.Count() }
