@@ -64,6 +64,7 @@ type Limiter struct {
 	clock     func() time.Time
 	monotonic *clock.Monotonic
 	waiters   sync.Pool // holds unused *waitSlot values
+	sharing   sharedWaits
 	log       *slog.Logger
 	signal    gossipSignal
 

@@ -2,10 +2,13 @@ package limiter
 
 import (
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/limiter/internal/sim"
+	"sluice/limiter/internal/table"
 )
 
 // A node that joined in the midst of a window has nothing there. Its first request passes, though an answer takes longer than requests
@@ -54,4 +57,35 @@ func TestLimiter_SlowNetwork(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWait_OneTenantCannotFillASharedQueue(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openCluster(t, 0, nil)
+		c.delay, c.names = 5*time.Millisecond, []string{"a", "b", "c"}
+		c.state.Rosters[0].Nodes = c.names
+		for i := range c.names {
+			c.open(t, i, nil)
+		}
+		l, rl := c.node(0), Rule{Limit: 30_000, Window: 3600, Algorithm: FixedWindow}
+		request := func(tenant Tenant) Outcome {
+			return l.Take([]Charge{
+				{Bucket: l.Bucket("key", rl, []byte{byte(tenant)}), Rule: rl, Cost: 1, Tenant: tenant},
+				{Bucket: l.Bucket("p", rl, []byte("route")), Rule: rl, Cost: 1},
+			}, make([]Verdict, 2))
+		}
+		take(l, rl, "route", 10_000) // the node's whole share
+		var flood sync.WaitGroup
+		for range table.MaxWaiters {
+			flood.Go(func() { request(1) })
+		}
+		synctest.Wait()
+		if o := request(2); o != Admitted {
+			t.Errorf("another tenant's request has the outcome %d, want it admitted", o)
+		}
+		if flood.Wait(); len(l.sharing.of) != 0 {
+			t.Errorf("requests still count as waiting: %v", l.sharing.of)
+		}
+	})
 }
