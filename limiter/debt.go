@@ -44,13 +44,19 @@ func (l *Limiter) Spend(c Charge) Verdict {
 }
 
 // Prepare makes room for a later Spend of c, and spends nothing. If the outcome is not Admitted, Spend could not note the cost, for
-// example because the tenant has too many quotas. Spend cannot be undone, so prepare all charges that must succeed together.
+// example because the tenant has too many quotas (ReasonRoom) or debts (ReasonDebt). Spend cannot be undone, so prepare all charges
+// that must succeed together.
 func (l *Limiter) Prepare(c Charge) Verdict {
 	v := Verdict{Outcome: Admitted, Limit: c.Rule.Limit}
-	if l.quotas.keeps(&c) && c.Rule.Limit > 0 {
-		if v.Outcome, v.Reason = l.quotas.node.Prepare(l.instant(), &c); v.Outcome != Admitted {
-			v.RetryAfter = 1
-		}
+	switch {
+	case c.Rule.Limit <= 0:
+	case l.quotas.keeps(&c):
+		v.Outcome, v.Reason = l.quotas.node.Prepare(l.instant(), &c)
+	case rule.ValidCharge(&c) && !l.collector.HasRoom(c):
+		v.Outcome, v.Reason = Refused, ReasonDebt
+	}
+	if v.Outcome != Admitted {
+		v.RetryAfter = 1
 	}
 	return v
 }
@@ -72,16 +78,14 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 		l.Refund([]Charge{*paid})
 	}
 	if cost > 0 {
-		l.Spend(Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Cost: cost})
+		l.Spend(Charge{Bucket: paid.Bucket, Quota: paid.Quota, Tenant: paid.Tenant, Rule: paid.Rule, Cost: cost})
 	}
 }
 
 // debtLoop is the goroutine that pays debts as units become free. It sleeps while there are no debts, and runs until Close.
 func (l *Limiter) debtLoop() {
 	for {
-		l.quotas.upgrade.collecting.Lock()
 		sleep := l.collector.Collect()
-		l.quotas.upgrade.collecting.Unlock()
 		var next <-chan time.Time
 		if l.collector.Debts.Count() > 0 {
 			// Always sleep for MinCollectPause, even if a new debt arrives. Otherwise a flood of new debts would keep the loop
@@ -99,6 +103,15 @@ func (l *Limiter) debtLoop() {
 		case <-l.collector.Debts.Wake:
 		}
 	}
+}
+
+// goPay runs the payments of one tenant under one policy in a new goroutine. Close waits for it.
+func (l *Limiter) goPay(payments func()) {
+	l.done.Go(func() {
+		l.quotas.upgrade.collecting.RLock()
+		defer l.quotas.upgrade.collecting.RUnlock()
+		payments()
+	})
 }
 
 // Debts returns one charge for each bucket that this node knows to be in debt. The charge's Cost is the unpaid units.

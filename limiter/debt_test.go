@@ -65,7 +65,7 @@ func (c *debtors) wantDebt(units int64) {
 	c.t.Helper()
 	time.Sleep(2500 * time.Millisecond)
 	for i := range 3 {
-		if o, v := take(c.node(i), c.rule, "s", 1); (o == Refused) != (units > 0) || v.Debt != units {
+		if o, v := take(c.node(i), c.rule, "s", 1); (o == Refused) != (units > 0) || v.Debt != units || units > 0 && v.Reason != ReasonDebt {
 			c.t.Errorf("node %d: %+v, want a debt of %d", i, v, units)
 		}
 	}
@@ -217,31 +217,10 @@ func TestDebt_FloodStaysInItsPolicy(t *testing.T) {
 	for i := range 5000 {
 		l.Spend(Charge{Bucket: l.Bucket("flood", rl, fmt.Append(nil, i)), Rule: rl, Cost: rule.MaxCost})
 	}
-	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets/rule.ClassShare+1 || s.DebtsEvicted == 0 {
+	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets || s.DebtsEvicted == 0 {
 		t.Errorf("%d debts and %d evicted", s.Debts, s.DebtsEvicted)
 	}
 	if n := testing.AllocsPerRun(10_000, func() { l.Take(charges, verdicts) }); n != 0 || verdicts[0].Debt != 4 {
 		t.Errorf("%+v with %v allocations, want a debt of 4 and none", verdicts[0], n)
-	}
-}
-
-// Every bucket that has room has room for a debt of this node, whatever its peers owe.
-func TestDebt_RoomForEveryBucket(t *testing.T) {
-	t.Parallel()
-	var ds debt.Debts
-	if err := ds.Open("", DefaultMaxBuckets, nil); err != nil {
-		t.Fatal(err)
-	}
-	const self, peer, buckets = 1, 2, DefaultMaxBuckets / rule.ShardCount / rule.ClassShare
-	sh := &ds.Shards[0]
-	name := func(i int64) BucketID { return BucketID{1: byte(i), 2: byte(i >> 8)} }
-	for i := range int64(buckets) {
-		ds.Add(sh, name(i), peer, self, i).Units = 1
-		ds.Add(sh, name(i), self, self, i).Units = 1
-	}
-	for i := range int64(buckets) {
-		if sh.Find(name(i), self) == nil {
-			t.Fatalf("debt %d of %d is lost", i, buckets)
-		}
 	}
 }

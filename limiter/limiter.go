@@ -117,7 +117,7 @@ func Open(cfg Config) (*Limiter, error) {
 		return nil, err
 	}
 	l.ledger = ledger.New(lc)
-	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip}
+	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip, Go: l.goPay}
 	if lc.Tokens != nil && lc.Tokens.Continued {
 		// Peers may still hold tokens that this node lent before its restart. Until those leases have ended, its token buckets
 		// count as empty. Wait here, instead of refusing the first requests.
@@ -304,6 +304,7 @@ func (l *Limiter) Refund(charges []Charge) {
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
+	l.collector.SetState(&s)
 	if s.Quotas && l.quotas.node != nil {
 		l.quotas.upgrade.once.Do(l.quotas.begin)
 	}

@@ -12,6 +12,7 @@ import (
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/wire"
 	"sluice/limiter/quota"
 )
 
@@ -24,9 +25,9 @@ type upgrade struct {
 	// risen is closed when the replicated state says that the log keeps the quotas.
 	risen chan struct{}
 	once  sync.Once
-	// deciding is held for reading while the ledger charges a quota. collecting is held while the ledger pays debts.
+	// deciding is held for reading while the ledger charges a quota. collecting is held for reading while it pays debts.
 	deciding   sync.RWMutex
-	collecting sync.Mutex
+	collecting sync.RWMutex
 }
 
 // loadReported keeps a node that has reported from charging quotas to the ledger, and from lending what may be a quota's share.
@@ -118,7 +119,7 @@ func (q *QuotaLog) followUpgrade() (*quota.Upgrade, error) {
 	q.limiter.ledger.Windows.Withhold(u.Unreported)
 	if !slices.Contains(u.Awaited(), q.limiter.cfg.NodeID) {
 		// Weeks, months and years are always quotas, and the ledger cannot pay their debts without pledges.
-		q.limiter.collector.Debts.Drop(func(r *Rule) bool { return r.IsQuota(false) })
+		q.limiter.collector.Debts.Drop(func(n *wire.DebtNote) bool { return n.Rule.IsQuota(false) })
 	}
 	return u, nil
 }

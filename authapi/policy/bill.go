@@ -55,7 +55,11 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 	case limiter.Admitted:
 		return nil
 	case limiter.Refused:
-		bad := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", Postponed(&v)+"; nothing was charged, so send the call again")
+		why := Postponed(&v)
+		if v.Reason == limiter.ReasonDebt {
+			why = "too many of your limits are in debt, so this one cannot go into debt"
+		}
+		bad := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; nothing was charged, so send the call again")
 		bad.Type, bad.Violated, bad.RetryAfter = quotaExceeded, []string{p.Name}, max(v.RetryAfter, 1)
 		return bad
 	default:

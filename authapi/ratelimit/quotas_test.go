@@ -88,12 +88,15 @@ func TestQuota_PostponedIsNotUsedUp(t *testing.T) {
 	}
 }
 
-// roomless has no room for quotas with a limit of 7.
+// roomless has no room for quotas with a limit of 7, nor for debts with a limit of 8.
 type roomless struct{ *limiter.Limiter }
 
 func (l roomless) Prepare(c limiter.Charge) limiter.Verdict {
 	if c.Rule.Limit == 7 {
 		return limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonRoom, RetryAfter: 1}
+	}
+	if c.Rule.Limit == 8 {
+		return limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonDebt, RetryAfter: 1}
 	}
 	return l.Limiter.Prepare(c)
 }
@@ -108,6 +111,13 @@ func TestCheckMany_WithoutRoomChargesNothing(t *testing.T) {
 	}})
 	if e.Want(a, 429, "rate_limit_exceeded"); !strings.Contains(a.Problem(t).Detail, "too many quotas") {
 		t.Errorf("got %s, want too many quotas named", a.Body)
+	}
+	a = e.Send("POST", checksPath, key, object{"checks": []object{
+		{"key": "k", "limit": 5, "window": "day", "charge": "after"},
+		{"key": "k", "limit": 8, "window_seconds": 60, "cost": 9, "charge": "after"},
+	}})
+	if e.Want(a, 429, "rate_limit_exceeded"); !strings.Contains(a.Problem(t).Detail, "are in debt") {
+		t.Errorf("got %s, want the debts named", a.Body)
 	}
 	if got := checkOne(e, key, object{"key": "k", "limit": 5, "window": "day", "cost": 0}); got.left != 5 {
 		t.Errorf("%+v, want nothing spent", got)

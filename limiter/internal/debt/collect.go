@@ -1,6 +1,8 @@
 package debt
 
 import (
+	"cmp"
+	"sync/atomic"
 	"time"
 
 	"sluice/limiter/internal/ledger"
@@ -15,11 +17,11 @@ const (
 	MinCollectPause = 20
 	// MaxCollectPause is the longest time between two calls of [Collector.Collect] while debts exist, in milliseconds.
 	MaxCollectPause = 1000
-	// notesPerSecond bounds how many reports of unchanged debts a node resends in a second, to all peers together.
-	notesPerSecond = 2000
-	// silentRounds is how many of a peer's regular reports of a debt may be missed. After that, this node asks the peer about the
-	// debt, or drops the debt if nothing is owed any more.
-	silentRounds = 3
+	// paymentPoints is the work of taking units from the ledger once, with the packets and the write that follow. See agenda.go.
+	paymentPoints = 20
+	// chargePoints is what each charge that leaves a debt adds to its account's budget for payments. So the budget grows with the
+	// traffic, and only debts that pile up are paid less often.
+	chargePoints = 4 * paymentPoints
 )
 
 // Collector records and pays the debts of one ledger. The caller supplies the clock, the waiting and the network as functions,
@@ -35,22 +37,27 @@ type Collector struct {
 	TakeOne func(rule.Charge) rule.Verdict
 	// Send sends a packet to the node with this index in the ledger's peer table.
 	Send func(peer uint16, packet []byte)
+	// Go runs the payments of one account. They may wait for loans, so they should not hold up those of other accounts.
+	Go func(payments func())
+
+	namesTenants atomic.Bool // true if all nodes can read notes with a tenant
 }
 
 // Spend charges c to its bucket, and never refuses. It pays as much as it can at once, and records the rest as a debt of this
 // node.
 func (co *Collector) Spend(c rule.Charge) {
-	if rest := c.Cost - co.pay(c.Bucket, c.Rule, c.Cost); rest > 0 {
-		co.owe(c.Bucket, c.Rule, rest)
+	if paid, _ := co.pay(c); paid < c.Cost {
+		c.Cost -= paid
+		co.owe(c)
 	}
 }
 
-// pay takes at most the given number of units from the bucket in the ledger, and returns the number that it got.
-func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int64) {
-	step := rule.MaxAtOnce(&rl)
-	for attempts := 0; attempts < payAttempts && min(step, units-paid) > 0; {
+// pay takes at most c.Cost units from the ledger. It returns the number that it got, and how often it has called TakeOne.
+func (co *Collector) pay(c rule.Charge) (paid, attempts int64) {
+	units, step := c.Cost, rule.MaxAtOnce(&c.Rule)
+	for attempts < payAttempts && min(step, units-paid) > 0 {
 		step = min(step, units-paid)
-		c := rule.Charge{Bucket: id, Rule: rl, Cost: step}
+		c.Cost = step
 		v := co.Ledger.Peek(co.Now(), c)
 		if v.Outcome == rule.Admitted {
 			attempts++
@@ -58,7 +65,7 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 		}
 		switch {
 		case v.Outcome == rule.Undecided && v.Reason != rule.ReasonUnreachable:
-			return paid
+			return paid, attempts
 		case v.Outcome == rule.Admitted:
 			paid += step
 		case v.Remaining < step-1:
@@ -67,14 +74,18 @@ func (co *Collector) pay(id rule.BucketID, rl rule.Rule, units int64) (paid int6
 			step /= 2 // The units may be on a peer that cannot lend them now, so try a smaller amount.
 		}
 	}
-	return paid
+	return paid, attempts
 }
 
-// schedule sets the time of d's next payment. It also sets d.Idle, the time from which the bucket's units would go unused without
-// a payment. The parameter ms is the current time in Unix milliseconds. The parameter v is the verdict that a request for one
-// unit would get now.
-func (d *debt) schedule(v *rule.Verdict, ms int64) {
-	s := rule.SpanOf(d.Rule.Window)
+// charge returns a charge of the given cost to n's bucket.
+func charge(n *wire.DebtNote, cost int64) rule.Charge {
+	return rule.Charge{Bucket: n.Bucket, Rule: n.Rule, Tenant: n.Tenant, Cost: cost}
+}
+
+// schedule returns the monotonic time of d's next payment. It also sets d.Idle, the time from which the bucket's units would go
+// unused without a payment. The parameter v is the verdict that a request for one unit would get at the time t.
+func (d *debt) schedule(v *rule.Verdict, t rule.Instant) (due int64) {
+	ms, s := t.Millis, rule.SpanOf(d.Rule.Window)
 	// Pay soon after units become available. In a sliding window, a payment stays counted for a whole window, so a late payment
 	// would block the client for longer.
 	step := s.Length() / 64
@@ -89,28 +100,34 @@ func (d *debt) schedule(v *rule.Verdict, ms int64) {
 	}
 	// Do not wait for v.RetryAfter before the next payment. That delay is only an estimate, and a refund can free units at any
 	// time.
-	d.due = ms + min(step, MaxCollectPause)
+	return t.Mono + min(max(step, 1), MaxCollectPause)*int64(time.Millisecond)
 }
 
-// owe adds the given units to this node's debt in the bucket. When owe returns, the debt has been sent to the peers and written
-// to the file, so it survives a crash of the process.
-func (co *Collector) owe(id rule.BucketID, rl rule.Rule, units int64) {
-	t, self := co.Now(), co.Ledger.SelfHash
-	v := co.Ledger.Peek(t, rule.Charge{Bucket: id, Rule: rl, Cost: 1})
+// owe adds c.Cost to this node's debt in c's bucket. When owe returns, the debt has been sent to the peers and written to the file,
+// so it survives a crash of the process.
+func (co *Collector) owe(c rule.Charge) {
+	t, self, id, rl := co.Now(), co.Ledger.SelfHash, c.Bucket, c.Rule
+	n := wire.DebtNote{Bucket: id, Rule: rl, Tenant: c.Tenant, Units: c.Cost}
+	v := co.Ledger.Peek(t, charge(&n, 1))
 	sh := co.Debts.Shard(&id)
 	sh.mu.Lock()
 	generation := generation(co.Ledger.View.Load(), id)
 	d := sh.Find(id, self)
 	if d == nil {
-		d = co.Debts.Add(sh, id, self, self, t.Mono)
+		if d = co.Debts.add(sh, n, self); d == nil {
+			sh.mu.Unlock()
+			return
+		}
+		d.Units = 0 // the cost is added below
 	}
-	units = min(sh.Owed(d, generation, t.Millis)+units, wire.MaxDebt)
+	units := min(sh.Owed(d, generation, t.Millis)+c.Cost, wire.MaxDebt)
+	sh.assign(d, cmp.Or(c.Tenant, d.Tenant))
 	d.Rule, d.sentAt = rl, t.Mono
-	d.schedule(&v, t.Millis)
+	co.Debts.payments.set(&d.payment, d, d.schedule(&v, t), chargePoints)
 	co.postpone(sh, d, d.Idle, t.Millis)
 	d.Units, d.Generation = units, max(d.Generation, generation)
 	sh.changed(d)
-	packets := co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
+	packets := co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
 	sh.mu.Unlock()
 	peers := co.Ledger.GossipPeers()
 	co.sendPayment(t, id, rl, peers)
@@ -129,75 +146,72 @@ func (ds *Debts) wakeCollector() {
 	}
 }
 
-// Collect pays this node's debts that are due, and brings the peers and the file up to date. It returns the milliseconds until it
+// Collect starts the payments that are due, and brings the peers and the file up to date. It returns the milliseconds until it
 // should be called again. Only one goroutine may call it.
 func (co *Collector) Collect() (sleep int64) {
-	peers := co.Ledger.GossipPeers()
-	round := int64(time.Second) * int64(1+co.Debts.Count()*len(peers)/notesPerSecond)
-	next := co.Now().Millis + MaxCollectPause
-	for i := range co.Debts.Shards {
-		sh := &co.Debts.Shards[i]
-		if sh.count.Load() == 0 {
-			continue
-		}
-		for _, d := range sh.dueAt(co.Ledger.SelfHash, co.Now().Millis) {
-			select {
-			case <-co.Stop:
-				return 0
-			default:
-				co.collectOne(sh, d, peers)
+	ds, t, peers := &co.Debts, co.Now(), co.Ledger.GossipPeers()
+	co.reviewDebts(t, peers)
+	for _, q := range ds.payments.begin(t.Mono) {
+		co.Go(func() { co.collectAccount(q, t.Mono, peers) })
+	}
+	for i := range ds.Shards {
+		ds.save(i)
+	}
+	ds.File.syncSometimes(t.Mono)
+	now := co.Now().Mono
+	next := ds.payments.due(ds.reviews.due(now + MaxCollectPause*int64(time.Millisecond)))
+	return rule.CeilDiv(max(next-now, 0), int64(time.Millisecond))
+}
+
+// collectAccount makes the payments of one account that were due at the monotonic time now, as far as its budget reaches.
+func (co *Collector) collectAccount(q *queue, now int64, peers []uint16) {
+	defer co.Debts.wakeCollector() // which does not know yet when the account is due again
+	defer co.Debts.payments.end(q)
+	for points := int64(0); ; {
+		d, _ := co.Debts.payments.next(q, now, points)
+		select {
+		case <-co.Stop:
+			return
+		default:
+			if d == nil {
+				return
 			}
-		}
-		next = min(next, co.reviewDebts(sh, peers, round))
-		co.Debts.save(i)
-	}
-	t := co.Now()
-	co.Debts.File.syncSometimes(t.Mono)
-	return min(next-t.Millis, MaxCollectPause)
-}
-
-// dueAt returns this node's unpaid debts whose next payment is due by the Unix millisecond ms. The parameter self is the hash of
-// this node's ID.
-func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	for _, d := range sh.slots {
-		if d != nil && d.Origin == self && d.Units > 0 && d.due <= ms {
-			due = append(due, d)
+			points = co.collectOne(d, peers)
 		}
 	}
-	return due
 }
 
-// collectOne pays as much of d as it can, and sends the new amount to the peers. If the process crashes after the payment but
-// before d is saved, the units are paid twice. That error is safe, because it admits less.
-func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
-	t := co.Now()
+// collectOne pays as much of d as it can, and sends the new amount to the peers. It returns the work done, in points. If the
+// process crashes after the payment but before d is saved, the units are paid twice. That error is safe, because it admits less.
+func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
+	t, sh := co.Now(), co.Debts.Shard(&d.Bucket)
 	sh.mu.Lock()
-	before := d.DebtNote
-	units := sh.Owed(d, generation(co.Ledger.View.Load(), d.Bucket), t.Millis)
+	before, units := d.DebtNote, int64(0)
+	if sh.has(d) {
+		units = sh.Owed(d, generation(co.Ledger.View.Load(), d.Bucket), t.Millis)
+	}
 	sh.mu.Unlock()
-	paid := co.pay(before.Bucket, before.Rule, units)
+	paid, attempts := co.pay(charge(&before, units))
 	if t = co.Now(); paid > 0 {
 		co.sendPayment(t, before.Bucket, before.Rule, peers)
 	}
-	v := co.Ledger.Peek(t, rule.Charge{Bucket: before.Bucket, Rule: before.Rule, Cost: 1})
+	v := co.Ledger.Peek(t, charge(&before, 1))
 	var packets [][]byte
 	sh.mu.Lock()
 	switch {
-	case sh.slots[d.slot] != d || d.Generation != before.Generation:
-		// The debt was evicted, or its bucket was reset, during the payment.
+	case !sh.has(d) || d.Generation != before.Generation:
+		// The debt was evicted, or its bucket was reset and charged again, during the payment.
 	case paid == 0 && v.Outcome == rule.Undecided:
 		// The ledger cannot decide, perhaps because the clock is wrong. Units that expire unused count as payment, so a wrong
 		// clock could reduce the debt by mistake. Leave the debt unchanged, and try again later.
-		d.due = t.Millis + MaxCollectPause
+		co.Debts.payments.set(&d.payment, d, t.Mono+MaxCollectPause*int64(time.Millisecond), 0)
 	default:
 		if d.Units != before.Units || d.Idle != before.Idle {
 			// Another goroutine changed the debt during the payment, so continue from its amount. That goroutine has already
 			// credited the units that expired unused, which count as payment.
 			units = d.Units
 		}
-		d.schedule(&v, t.Millis)
+		co.Debts.payments.set(&d.payment, d, d.schedule(&v, t), 0)
 		co.postpone(sh, d, d.Idle, t.Millis)
 		d.Units = max(units-paid, 0)
 		if d.Units == before.Units && max(d.Idle-before.Idle, before.Idle-d.Idle) < 1000 && before.Idle > t.Millis {
@@ -205,43 +219,16 @@ func (co *Collector) collectOne(sh *debtShard, d *debt, peers []uint16) {
 		} else {
 			// Report the reduced debt at once, because until then the peers count the paid units both as spent and as owed.
 			sh.changed(d)
-			d.sentAt, packets = t.Mono, co.PackNotes(t, TypeDebts, []wire.DebtNote{d.DebtNote})
+			d.sentAt, packets = t.Mono, co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
+		}
+		if d.Units == 0 {
+			co.Debts.remove(sh, d)
 		}
 	}
 	sh.mu.Unlock()
-	co.sendNotes(packets, peers...)
-}
-
-// reviewDebts drops the shard's ended debts, resends this node's debts to the peers, and queries peers whose reports are overdue.
-// The parameter round is the interval between two reports of a debt, in nanoseconds. The result due is the time of the shard's
-// next payment in Unix milliseconds, at most MaxCollectPause from now.
-func (co *Collector) reviewDebts(sh *debtShard, peers []uint16, round int64) (due int64) {
-	t, v := co.Now(), co.Ledger.View.Load()
-	due = t.Millis + MaxCollectPause
-	var own []wire.DebtNote
-	overdue := map[uint64][]wire.DebtNote{}
-	sh.mu.Lock()
-	for _, d := range sh.slots {
-		switch {
-		case d == nil:
-		case d.Generation < generation(v, d.Bucket), d.Origin == co.Ledger.SelfHash && d.Units == 0:
-			sh.remove(d)
-		case d.Origin == co.Ledger.SelfHash:
-			if due = min(due, d.due); t.Mono-d.sentAt >= round && co.Ledger.Disabled&rule.RepeatNotes == 0 {
-				d.sentAt, own = t.Mono, append(own, d.DebtNote)
-			}
-		case t.Mono-d.sentAt < silentRounds*round:
-		case sh.Owed(d, 0, min(t.Millis, v.Horizon)) == 0:
-			sh.remove(d)
-		default:
-			d.sentAt, overdue[d.Origin] = t.Mono, append(overdue[d.Origin], d.DebtNote)
-		}
+	if len(packets) > 0 {
+		co.sendNotes(packets, peers...)
+		co.Debts.save(rule.ShardOf(&before.Bucket))
 	}
-	packets := co.PackNotes(t, TypeDebts, own)
-	sh.mu.Unlock()
-	co.sendNotes(packets, peers...)
-	for _, p := range peers {
-		co.sendNotes(co.PackNotes(t, typeDebtQuery, overdue[co.Ledger.Peers.At(p).Hash]), p)
-	}
-	return due
+	return 1 + paymentPoints*max(attempts, int64(len(packets)))
 }

@@ -6,10 +6,10 @@
 //   - Debts only refuse requests and never grant units, so the ledger's limits hold whatever happens to a debt.
 //   - Once Spend has returned, the debt survives a crash of the process.
 //   - If the node that owes a debt is down or removed, the debt still counts, and still shrinks as time passes.
+//   - One tenant's debts neither end nor delay the debts of a tenant that has fewer.
 package debt
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,6 +30,7 @@ import (
 //   - If the origin is down or removed, it does not pay. The other nodes still refuse requests, so the bucket's units go unused.
 //     Every node counts those units as payment (debtShard.Owed). So a debt outlives its origin, but does not last forever.
 //   - Every node keeps all debts that it knows in a file (file.go).
+//   - Memory (room.go) and work (agenda.go) are divided among the tenants.
 
 // maxDebtWait bounds the retry delay in a verdict, in milliseconds. It is about 31 years.
 const maxDebtWait = int64(1e12)
@@ -42,9 +43,10 @@ type debt struct {
 	Inc    uint64 // the number of the owing node's process that reported the debt; it rises with each restart
 	Seq    uint64 // the sequence number of the packet that reported the debt
 	slot   int    // the debt's index in debtShard.slots, which also determines its position in the file
-	due    int64  // the time of the next payment in Unix milliseconds; only the owing node uses it
 	sentAt int64  // the monotonic time at which this node last sent, received or asked for a report of the debt
-	used   int64  // the monotonic time at which a request last looked at the debt
+
+	review  task // the entry in Debts.reviews
+	payment task // the entry in Debts.payments
 }
 
 // debtShard holds the debts of the buckets that belong to one shard of the ledger.
@@ -59,7 +61,8 @@ type debtShard struct {
 	buckets map[rule.BucketID][]*debt // each bucket's debts, one for each node that owes
 	slots   []*debt                   // the debts by slot number; a free slot is nil
 	unsaved map[int]struct{}          // the slots that have changed since they were last written to the file
-	classes [256]int32                // the number of debts of each policy, indexed by rule.Class
+	free    []int                     // the numbers of the free slots
+	held    map[account]int           // the number of debts of each holder; see account.holder
 }
 
 // Debts holds all debts that a node knows: its own and those of its peers.
@@ -70,6 +73,9 @@ type Debts struct {
 	Wake     chan struct{} // signals the goroutine that pays debts, when a debt was added or raised
 	Evicted  atomic.Uint64 // counts the unpaid debts that were dropped for lack of space
 	Shards   [rule.ShardCount]debtShard
+
+	reviews  agenda // has all debts
+	payments agenda // has the debts of this node
 }
 
 // Shard returns the shard that holds the debts of the bucket with the given ID.
@@ -118,101 +124,38 @@ func (ds *Debts) Put(d *debt) {
 	ds.used.Store(true)
 	sh := ds.Shard(&d.Bucket)
 	if sh.buckets == nil {
-		sh.buckets, sh.unsaved = map[rule.BucketID][]*debt{}, map[int]struct{}{}
+		sh.buckets, sh.unsaved, sh.held = map[rule.BucketID][]*debt{}, map[int]struct{}{}, map[account]int{}
 	}
 	for len(sh.slots) <= d.slot {
 		sh.slots = append(sh.slots, nil)
 	}
 	sh.slots[d.slot] = d
 	sh.buckets[d.Bucket] = append(sh.buckets[d.Bucket], d)
-	sh.classes[rule.Class(&d.Bucket)]++
+	sh.hold(d, 1)
 	sh.count.Add(1)
+	ds.reviews.set(&d.review, d, longAgo, 0)
 }
 
+// has reports whether d is still stored. The caller holds sh.mu.
+func (sh *debtShard) has(d *debt) bool { return sh.slots[d.slot] == d }
+
 // remove deletes d and frees its slot. The caller holds sh.mu.
-func (sh *debtShard) remove(d *debt) {
-	sh.slots[d.slot] = nil
+func (ds *Debts) remove(sh *debtShard, d *debt) {
+	ds.reviews.remove(&d.review)
+	ds.payments.remove(&d.payment)
+	sh.slots[d.slot], sh.free = nil, append(sh.free, d.slot)
 	sh.changed(d)
 	if rest := slices.DeleteFunc(sh.buckets[d.Bucket], func(o *debt) bool { return o == d }); len(rest) > 0 {
 		sh.buckets[d.Bucket] = rest
 	} else {
 		delete(sh.buckets, d.Bucket)
 	}
-	sh.classes[rule.Class(&d.Bucket)]--
+	sh.hold(d, -1)
 	sh.count.Add(-1)
 }
 
 // changed marks d's slot for the next write to the file. The caller holds sh.mu.
 func (sh *debtShard) changed(d *debt) { sh.unsaved[d.slot] = struct{}{} }
-
-// classFull reports whether the given bucket's policy already has as many debts in sh as one policy may have.
-func (ds *Debts) classFull(sh *debtShard, id *rule.BucketID) bool {
-	return int(sh.classes[rule.Class(id)]) >= ds.PerShard/rule.ClassShare
-}
-
-// full reports whether a new debt in the given bucket would exceed the capacity of the shard or of the bucket's policy.
-func (ds *Debts) full(sh *debtShard, id *rule.BucketID) bool {
-	return ds.classFull(sh, id) || int(sh.count.Load()) >= ds.PerShard
-}
-
-// These values rank debts by the harm that evicting them would do. The debt with the lowest value is evicted first.
-const (
-	worthNothing = iota // The debt is already paid.
-	worthCopy           // The debt belongs to a peer, which still pays it and will report it again.
-	worthCharge         // The debt belongs to this node, so evicting it would lose the charge.
-)
-
-// worth returns d's rank for eviction. self is the hash of this node's ID.
-func (d *debt) worth(self uint64) int {
-	switch {
-	case d.Units == 0:
-		return worthNothing
-	case d.Origin != self:
-		return worthCopy
-	}
-	return worthCharge
-}
-
-// victim returns the debt to evict to make space for a new debt in the given bucket. It prefers paid debts, then the debts of
-// peers, and among equals the least recently used. If the bucket's policy has used up its capacity, the victim is a debt of that
-// policy. So a flood of invented keys under one policy cannot cancel the debts of other policies.
-func (ds *Debts) victim(sh *debtShard, id *rule.BucketID, self uint64) (victim *debt) {
-	classFull := ds.classFull(sh, id)
-	for _, d := range sh.slots {
-		if d == nil || classFull && rule.Class(&d.Bucket) != rule.Class(id) {
-			continue
-		}
-		if victim == nil || cmp.Or(d.worth(self)-victim.worth(self), cmp.Compare(d.used, victim.used)) < 0 {
-			victim = d
-		}
-	}
-	return victim
-}
-
-// Add creates and returns an empty debt in the bucket with the given ID. The parameter origin is the hash of the owing node's ID,
-// self is the hash of this node's ID, and mono is the monotonic time. The caller holds sh.mu.
-//
-// A node has room for as many debts as it has for buckets. If the room is used up, Add evicts another debt. Refusing requests
-// until there is room would be worse: an attacker could block a policy for years with huge charges on invented keys. Add never
-// evicts this node's own unpaid debt to store a peer's debt. It returns nil instead.
-func (ds *Debts) Add(sh *debtShard, id rule.BucketID, origin, self uint64, mono int64) *debt {
-	if ds.full(sh, &id) {
-		victim := ds.victim(sh, &id, self)
-		if victim.Units > 0 {
-			ds.Evicted.Add(1)
-		}
-		if origin != self && victim.worth(self) == worthCharge {
-			return nil
-		}
-		sh.remove(victim)
-	}
-	d := &debt{DebtNote: wire.DebtNote{Bucket: id}, Origin: origin, slot: slices.Index(sh.slots, nil), used: mono}
-	if d.slot < 0 {
-		d.slot = len(sh.slots)
-	}
-	ds.Put(d)
-	return d
-}
 
 // Owed returns the units of d that are still unpaid at the Unix millisecond ms. The parameter generation is the serial number of
 // the bucket's last reset, which cancels older debts. The caller holds sh.mu.
@@ -283,9 +226,7 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	for _, d := range sh.buckets[c.Bucket] {
-		if d.used = t.Mono; d.Rule != c.Rule {
-			d.Rule, d.due = c.Rule, 0
-		}
+		d.Rule = c.Rule
 		if units := sh.Owed(d, generation, t.Millis); units > 0 {
 			all = owing{all.units + units, max(all.idle, d.Idle)}
 		}
@@ -309,6 +250,13 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	v := co.Ledger.Peek(t, c)
 	held := v.Remaining
 	v.Remaining, v.Debt = max(held-owed, 0), max(owed-held, 0)
+	switch {
+	case v.Outcome != rule.Refused:
+	case v.Debt > 0 || !v.Reason.Passing():
+		v.Reason = rule.ReasonDebt
+	case v.Reason == rule.ReasonUnreachable: // the bucket could pay both, but the outcome stays Refused
+		v.Reason = rule.ReasonSilent
+	}
 	if v.Outcome == rule.Undecided || need <= most {
 		return v
 	}
@@ -326,7 +274,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	case rule.TokenBucket:
 		wait = max(accrual(&c.Rule, need-held), wait+accrual(&c.Rule, need-most))
 	}
-	v.Outcome, v.RetryAfter = rule.Refused, max(rule.CeilDiv(wait, 1000), 1)
+	v.Outcome, v.Reason, v.RetryAfter = rule.Refused, rule.ReasonDebt, max(rule.CeilDiv(wait, 1000), 1)
 	rule.SetReset(&v, t.Millis+wait)
 	return v
 }
@@ -357,7 +305,7 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 			sh := &co.Ledger.Shards[rule.ShardOf(&c.Bucket)]
 			sh.Mu.Lock()
 			sh.Stats.Refused++
-			ledger.NoteRefusal(sh, &c, t.Millis, rule.ReasonDebt)
+			ledger.NoteRefusal(sh, &c, t.Millis, verdicts[i].Reason)
 			sh.Mu.Unlock()
 		}
 	}
@@ -412,7 +360,7 @@ func (co *Collector) ListOf(selects func(origin uint64) bool) (list []rule.Charg
 		for id, all := range sh.buckets {
 			c := rule.Charge{Bucket: id, Rule: all[0].Rule}
 			for _, d := range all {
-				if selects(d.Origin) {
+				if c.Tenant = max(c.Tenant, d.Tenant); selects(d.Origin) {
 					c.Cost += sh.Owed(d, generation(v, id), t.Millis)
 				}
 			}
@@ -426,8 +374,8 @@ func (co *Collector) ListOf(selects func(origin uint64) bool) (list []rule.Charg
 	return list
 }
 
-// Drop deletes the debts whose rule is selected.
-func (ds *Debts) Drop(selects func(*rule.Rule) bool) {
+// Drop deletes the debts that are selected.
+func (ds *Debts) Drop(selects func(*wire.DebtNote) bool) {
 	for i := range ds.Shards {
 		sh := &ds.Shards[i]
 		if sh.count.Load() == 0 {
@@ -435,8 +383,8 @@ func (ds *Debts) Drop(selects func(*rule.Rule) bool) {
 		}
 		sh.mu.Lock()
 		for _, d := range sh.slots {
-			if d != nil && selects(&d.Rule) {
-				sh.remove(d)
+			if d != nil && selects(&d.DebtNote) {
+				ds.remove(sh, d)
 			}
 		}
 		sh.mu.Unlock()

@@ -1,6 +1,7 @@
 package debt_test
 
 import (
+	"math"
 	"testing"
 
 	"sluice/limiter/internal/debt"
@@ -18,6 +19,7 @@ func FuzzDebtNote(f *testing.F) {
 		debt.DecodeDebt(slot)
 		r := wire.Reader{B: data}
 		d := &debt.Debt{DebtNote: r.Note(), Origin: 1, Inc: 1 << 63, Seq: 1 << 63}
+		d.Tenant = math.MaxUint32
 		if r.Bad || d.Units == 0 {
 			return
 		}
@@ -37,6 +39,27 @@ func TestDebt_NeverOverNorLost(t *testing.T) {
 	for seed := range uint64(*sim.SimSchedules / (80 + 160*sim.Btoi(sim.RaceEnabled))) {
 		if failure := sim.DebtSchedule(seed+*sim.SimFirst, 0); failure != "" {
 			t.Error(failure)
+		}
+	}
+}
+
+// Every bucket that has room has room for a debt of this node, whatever a peer owes.
+func TestDebt_RoomForEveryBucket(t *testing.T) {
+	t.Parallel()
+	const self, peer, maxBuckets = 1, 2, 1 << 18
+	const buckets = maxBuckets / rule.ShardCount / 2
+	var ds debt.Debts
+	if err := ds.Open("", maxBuckets, nil); err != nil {
+		t.Fatal(err)
+	}
+	name := func(i int) rule.BucketID { return rule.BucketID{1: byte(i), 2: byte(i >> 8)} }
+	for i := range buckets {
+		ds.Add(wire.DebtNote{Bucket: name(i), Units: 1}, peer)
+		ds.Add(wire.DebtNote{Bucket: name(i), Units: 1}, self)
+	}
+	for i := range buckets {
+		if ds.Shards[0].Find(name(i), self) == nil {
+			t.Fatalf("debt %d of %d is lost", i, buckets)
 		}
 	}
 }

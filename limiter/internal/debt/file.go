@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"sluice/limiter/internal/clock"
@@ -20,10 +21,11 @@ import (
 // rule.ShardCount. A slot lies within one disk sector and is overwritten in place. Its format is, in the notation of package
 // wire:
 //
-//	CRC-32 of the rest (4) · version (1) · origin's node hash (8) · incarnation · sequence number · note · zero padding
+//	CRC-32 of the rest (4) · version (1) · origin's node hash (8) · incarnation · sequence number · note · tenant · zero padding
 //
 // The origin is the node that owes the debt. The note describes the debt, in the format given in packets.go. The incarnation (the
-// origin's process number) and the sequence number tell how recent the note is. A slot with a wrong checksum is free.
+// origin's process number) and the sequence number tell how recent the note is. A slot with a wrong checksum is free. A program
+// that knows no tenants skips that field as padding, and its own padding is read as the tenant 0.
 
 const (
 	// DebtsName is the name of the debt file in the limiter's directory.
@@ -59,7 +61,7 @@ func encodeDebt(d *debt) (slot [debtSlotLen]byte) {
 	}
 	b := binary.LittleEndian.AppendUint64([]byte{debtsVersion}, d.Origin)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, d.Inc), d.Seq)
-	copy(slot[4:], wire.AppendNote(b, &d.DebtNote))
+	copy(slot[4:], wire.AppendTenantNote(b, &d.DebtNote))
 	binary.LittleEndian.PutUint32(slot[:], crc32.ChecksumIEEE(slot[4:]))
 	return slot
 }
@@ -70,7 +72,7 @@ func decodeDebt(slot [debtSlotLen]byte) *debt {
 		return nil
 	}
 	r := wire.Reader{B: slot[5:]}
-	d := &debt{Origin: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), DebtNote: r.Note()}
+	d := &debt{Origin: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), DebtNote: r.TenantNote()}
 	if r.Bad {
 		return nil
 	}
@@ -109,10 +111,19 @@ func (ds *Debts) Load(data []byte) {
 		// slot. Keep the higher amount, because that admits less.
 		if duplicate := sh.Find(d.Bucket, d.Origin); duplicate != nil {
 			d.Units = max(d.Units, duplicate.Units)
-			sh.remove(duplicate)
+			ds.remove(sh, duplicate)
 		}
 		d.slot = i / rule.ShardCount
 		ds.Put(d)
+	}
+	for i := range ds.Shards {
+		sh := &ds.Shards[i]
+		sh.free = nil
+		for slot, d := range slices.Backward(sh.slots) {
+			if d == nil {
+				sh.free = append(sh.free, slot)
+			}
+		}
 	}
 }
 
@@ -123,6 +134,10 @@ func (ds *Debts) save(shard int) {
 	sh.fileMu.Lock()
 	defer sh.fileMu.Unlock()
 	sh.mu.Lock()
+	if len(sh.unsaved) == 0 {
+		sh.mu.Unlock()
+		return
+	}
 	slots := make(map[int][debtSlotLen]byte, len(sh.unsaved))
 	for i := range sh.unsaved {
 		slots[i] = encodeDebt(sh.slots[i])

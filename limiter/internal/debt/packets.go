@@ -1,6 +1,7 @@
 package debt
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -13,6 +14,7 @@ import (
 //
 //	note   bucket ID (16) · limit · window length in seconds · algorithm (1) · burst · generation · units · idle time (zigzag)
 //	debts  header · notes of the sender's own debts, up to the end of the packet
+//	       From level 5 on, the packet has another type, and each note is followed by its tenant.
 //	query  header · notes of the receiver's debts, as the sender knows them
 //
 // A note is a report of one debt, and [wire.DebtNote] explains its fields. If a node receives two notes about one debt, it keeps
@@ -25,19 +27,39 @@ const (
 	TypeDebts = 20
 	// typeDebtQuery is the type of a packet that asks a node for the current state of its debts.
 	typeDebtQuery = 21
+	// typeTenantDebts is like TypeDebts, but each note names its tenant.
+	typeTenantDebts = 22
 
 	// maxNoteLen is the maximum size in bytes of one encoded debt report.
-	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64
+	maxNoteLen = 16 + 1 + 6*binary.MaxVarintLen64 + binary.MaxVarintLen32
+	// notesPerPacket is how many reports always fit into a packet.
+	notesPerPacket = (rule.MaxPacket - wire.HeaderLen) / maxNoteLen
 )
+
+// notesKind returns the type of the packets in which this node reports its debts.
+func (co *Collector) notesKind() uint8 {
+	if co.namesTenants.Load() {
+		return typeTenantDebts
+	}
+	return TypeDebts
+}
+
+// appendNote appends n to b, a packet of the given type.
+func appendNote(b []byte, kind uint8, n *wire.DebtNote) []byte {
+	if kind == typeTenantDebts {
+		return wire.AppendTenantNote(b, n)
+	}
+	return wire.AppendNote(b, n)
+}
 
 // PackNotes encodes the given debt reports into as many packets as they need. The parameter kind is the packet type. If the
 // reports are about this node's own debts, the caller must hold the lock of the debts' shard. This ensures that a newer report
 // goes into a packet with a higher sequence number.
 func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote) (packets [][]byte) {
-	for some := range slices.Chunk(notes, (rule.MaxPacket-wire.HeaderLen)/maxNoteLen) {
+	for some := range slices.Chunk(notes, notesPerPacket) {
 		b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
 		for i := range some {
-			b = wire.AppendNote(b, &some[i])
+			b = appendNote(b, kind, &some[i])
 		}
 		packets = append(packets, b)
 	}
@@ -81,12 +103,16 @@ func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	r := wire.Reader{B: packet}
 	h := r.Header()
-	if h.Kind != TypeDebts && h.Kind != typeDebtQuery || h.Inc == 0 || len(packet) > rule.MaxPacket {
+	if h.Kind != TypeDebts && h.Kind != typeTenantDebts && h.Kind != typeDebtQuery || h.Inc == 0 || len(packet) > rule.MaxPacket {
 		return false
 	}
 	var notes []wire.DebtNote
 	for len(r.B) > 0 {
-		notes = append(notes, r.Note())
+		if h.Kind == typeTenantDebts {
+			notes = append(notes, r.TenantNote())
+		} else {
+			notes = append(notes, r.Note())
+		}
 	}
 	if r.Bad || len(notes) == 0 {
 		return false
@@ -94,7 +120,7 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	t := co.Now()
 	p, ok := co.Ledger.Sender(t, from, h, co.Ledger.SelfHash)
 	for i := 0; ok && i < len(notes); i++ {
-		if h.Kind == TypeDebts {
+		if h.Kind != typeDebtQuery {
 			co.mergeNote(t, h, notes[i])
 		} else {
 			co.sendNotes(co.answerQuery(t, notes[i]), p)
@@ -110,9 +136,11 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	d := sh.Find(n.Bucket, h.Sender)
-	if d == nil && (n.Units > 0 || !co.Debts.full(sh, &n.Bucket)) {
-		d = co.Debts.Add(sh, n.Bucket, h.Sender, co.Ledger.SelfHash, t.Mono)
-		co.Debts.wakeCollector()
+	if d == nil && (n.Units > 0 || !co.Debts.full(sh)) {
+		if d = co.Debts.add(sh, n, h.Sender); d != nil {
+			d.Units, d.Idle = 0, 0 // postpone needs the debt as it was before the note
+			co.Debts.wakeCollector()
+		}
 	}
 	if d == nil || (h.Inc < d.Inc || h.Inc == d.Inc && h.Seq <= d.Seq) && co.Ledger.Disabled&rule.NewestNote == 0 {
 		return
@@ -123,9 +151,10 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 		// must not move it back, or the debt would shrink too early.
 		n.Idle = max(n.Idle, d.Idle)
 	}
-	if d.DebtNote != n {
+	if n.Tenant = cmp.Or(n.Tenant, d.Tenant); d.DebtNote != n {
 		sh.changed(d)
 	}
+	sh.assign(d, n.Tenant)
 	d.DebtNote, d.Inc, d.Seq, d.sentAt = n, h.Inc, h.Seq, t.Mono
 }
 
@@ -139,5 +168,5 @@ func (co *Collector) answerQuery(t rule.Instant, n wire.DebtNote) [][]byte {
 	if d := sh.Find(n.Bucket, co.Ledger.SelfHash); d != nil {
 		n = d.DebtNote
 	}
-	return co.PackNotes(t, TypeDebts, []wire.DebtNote{n})
+	return co.PackNotes(t, co.notesKind(), []wire.DebtNote{n})
 }

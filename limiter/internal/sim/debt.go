@@ -45,6 +45,7 @@ func (s *debtSim) attach(n *SimNode) {
 		Debts:  debt.Debts{PerShard: 32, File: &debt.DebtFile{F: &n.disk}},
 		Now:    func() rule.Instant { return s.Instant(n) },
 		Send:   func(peer uint16, packet []byte) { s.Put(n, n.Led.Peers.At(peer).ID, slices.Clone(packet)) },
+		Go:     func(payments func()) { payments() },
 		TakeOne: func(c rule.Charge) rule.Verdict {
 			r := s.NewRequest([]int{0}, func(int64) int64 { return c.Cost }, false)
 			for s.Attempt(n, r); len(n.Waiting) > 0; {

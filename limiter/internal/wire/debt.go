@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 
 	"sluice/limiter/internal/rule"
 )
@@ -23,9 +24,11 @@ type DebtNote struct {
 	// expire unless the debt is paid with them. Such expired units count as payment, so the debt ends even if the owing node is
 	// down. In a fixed window, Idle is the window's end.
 	Idle int64
+	// Tenant is the customer who owes the debt. It is 0 if there is none, or if it is not known.
+	Tenant rule.Tenant
 }
 
-// AppendNote appends n to b. The format is described in packets.go of package debt.
+// AppendNote appends n to b, without its tenant. The format is described in packets.go of package debt.
 func AppendNote(b []byte, n *DebtNote) []byte {
 	b = append(b, n.Bucket[:]...)
 	b = binary.AppendUvarint(b, uint64(n.Rule.Limit))
@@ -47,5 +50,17 @@ func (r *Reader) Note() DebtNote {
 	if !rule.ValidRule(&n.Rule) || n.Rule.Limit == 0 {
 		r.fail()
 	}
+	return n
+}
+
+// AppendTenantNote appends n to b, followed by its tenant.
+func AppendTenantNote(b []byte, n *DebtNote) []byte {
+	return binary.AppendUvarint(AppendNote(b, n), uint64(n.Tenant))
+}
+
+// TenantNote reads a note that [AppendTenantNote] wrote.
+func (r *Reader) TenantNote() DebtNote {
+	n := r.Note()
+	n.Tenant = rule.Tenant(r.Bounded(math.MaxUint32))
 	return n
 }

@@ -1,0 +1,138 @@
+package debt
+
+import (
+	"cmp"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/wire"
+)
+
+// A node has room for as many debts as it has for buckets, and anybody may use free room. If a shard is full, one debt yields:
+//
+//  1. It is a debt of the tenant that holds most. So a flood ends no debt of another tenant.
+//  2. It is under the policy under which that tenant holds most. So debts that a tenant invents in the check API do not end what
+//     the tenant owes under the operator's policies.
+//  3. It is the smallest debt there, which may be the new one.
+//
+// Peers' debts count like this node's own, so all nodes keep about the same debts.
+
+// account is the debts of one tenant under one policy.
+type account struct {
+	tenant rule.Tenant
+	class  uint8 // see rule.Class
+}
+
+func (d *debt) account() account { return account{d.Tenant, rule.Class(&d.Bucket)} }
+
+// holder returns the key under which the account's room is counted. That is its tenant, or its policy if it has no tenant.
+func (a account) holder() account {
+	if a.tenant != 0 {
+		a.class = 0
+	}
+	return a
+}
+
+// hold adds n to the number of debts that d's holder has in sh. The caller holds sh.mu.
+func (sh *debtShard) hold(d *debt, n int) {
+	h := d.account().holder()
+	if sh.held[h] += n; sh.held[h] == 0 {
+		delete(sh.held, h)
+	}
+}
+
+// assign moves d to a tenant. The caller holds sh.mu, and must save d.
+func (sh *debtShard) assign(d *debt, to rule.Tenant) {
+	if to != d.Tenant {
+		sh.hold(d, -1)
+		d.Tenant = to
+		sh.hold(d, 1)
+	}
+}
+
+func (ds *Debts) full(sh *debtShard) bool { return int(sh.count.Load()) >= ds.PerShard }
+
+// victim returns the debt that yields if fresh is added to the full shard. That may be fresh itself. The caller holds sh.mu.
+func (sh *debtShard) victim(fresh *debt) *debt {
+	own := fresh.account().holder()
+	heaviest, most := own, sh.held[own]+1
+	for h, n := range sh.held {
+		// The comparison of the keys makes the result independent of the map's order.
+		if n > most || n == most && heaviest != own && cmp.Or(cmp.Compare(h.tenant, heaviest.tenant), cmp.Compare(h.class, heaviest.class)) < 0 {
+			heaviest, most = h, n
+		}
+	}
+	var counts [256]int32
+	var smallest [256]*debt
+	var largest uint8 // the class with the most debts
+	count := func(d *debt) {
+		if d == nil || d.account().holder() != heaviest {
+			return
+		}
+		class := rule.Class(&d.Bucket)
+		if counts[class]++; counts[class] > counts[largest] {
+			largest = class
+		}
+		if smallest[class] == nil || d.Units < smallest[class].Units {
+			smallest[class] = d
+		}
+	}
+	count(fresh) // first, so that it yields to debts of the same size
+	for _, d := range sh.slots {
+		count(d)
+	}
+	return smallest[largest]
+}
+
+// add stores a new debt with the note n and returns it. origin is the hash of the owing node's ID. If the shard is full, add evicts
+// another debt, or returns nil if the new one must yield. The caller holds sh.mu.
+func (ds *Debts) add(sh *debtShard, n wire.DebtNote, origin uint64) *debt {
+	d := &debt{DebtNote: n, Origin: origin}
+	if ds.full(sh) {
+		victim := sh.victim(d)
+		if victim.Units > 0 {
+			ds.Evicted.Add(1)
+		}
+		if victim == d {
+			return nil
+		}
+		ds.remove(sh, victim)
+	}
+	if last := len(sh.free) - 1; last >= 0 {
+		d.slot, sh.free = sh.free[last], sh.free[:last]
+	} else {
+		d.slot = len(sh.slots)
+	}
+	ds.Put(d)
+	sh.changed(d)
+	return d
+}
+
+// HasRoom reports whether Spend can charge c without forgiving a debt of c's tenant under c's policy.
+func (co *Collector) HasRoom(c rule.Charge) bool {
+	sh := co.Debts.Shard(&c.Bucket)
+	if !co.Debts.full(sh) || co.Ledger.Peek(co.Now(), c).Outcome == rule.Admitted {
+		return true
+	}
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if !co.Debts.full(sh) || sh.Find(c.Bucket, co.Ledger.SelfHash) != nil {
+		return true
+	}
+	fresh := &debt{DebtNote: wire.DebtNote{Bucket: c.Bucket, Tenant: c.Tenant, Units: c.Cost}}
+	victim := sh.victim(fresh)
+	return victim.Units == 0 || victim.account() != fresh.account()
+}
+
+// ByTenant returns how many debts each tenant has on this node. The debts without a tenant are under the key 0.
+func (ds *Debts) ByTenant() map[rule.Tenant]int {
+	counts := map[rule.Tenant]int{}
+	for i := range ds.Shards {
+		sh := &ds.Shards[i]
+		sh.mu.Lock()
+		for h, n := range sh.held {
+			counts[h.tenant] += n
+		}
+		sh.mu.Unlock()
+	}
+	return counts
+}
