@@ -131,7 +131,7 @@ const (
 	ReasonRoster   = rule.ReasonRoster   // this node knows no roster for the window
 	ReasonHorizon  = rule.ReasonHorizon  // the window begins beyond the horizon, because the node does not receive the log
 	ReasonGone     = rule.ReasonGone     // the clock stepped back into a window whose counters may have been dropped
-	ReasonRoom     = rule.ReasonRoom     // the memory for counters is full, and no overflow bucket is available
+	ReasonRoom     = rule.ReasonRoom     // the tenant has filled its room, or memory is full and no overflow bucket is available
 	ReasonOpenNext = rule.ReasonOpenNext // the next window begins beyond the horizon; only earlier versions report this reason
 	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
 	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently

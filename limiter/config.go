@@ -48,7 +48,8 @@ type Config struct {
 	Isolation Isolation
 	// MaxClockSkew is the most that the nodes' clocks are assumed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
-	// MaxBuckets is the maximum number of buckets. One policy can use a quarter of them. A bucket takes about 50 bytes of memory
+	// MaxBuckets is the maximum number of buckets. One tenant or policy can use a quarter of them.
+	// A bucket takes about 50 bytes of memory
 	// (a token bucket about 100) and 48 bytes in the records file, which takes disk space as it fills. 0 means
 	// DefaultMaxBuckets.
 	MaxBuckets int

@@ -66,6 +66,9 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 	if err != nil {
 		return err
 	}
+	if err := lc.Records.LoadTenants(); err != nil {
+		return errors.Join(err, lc.Records.Unmap())
+	}
 	for i := range lc.Past {
 		if epoch := &lc.Past[i]; epoch.Boot == clock.BootUnnamed && lc.LostThrough < epoch.To {
 			// An older release stored this epoch (a period in which the wall clock did not jump) without a boot ID. Records are
@@ -179,7 +182,9 @@ func (l *Limiter) noteCleanShutdown() error {
 		return nil
 	}
 	l.ledger.Tokens.TokenFile.Stamp(l.instant(), clock.SinceBoot())
-	if err := errors.Join(mapped.Sync(l.ledger.Records.Words), mapped.Sync(l.ledger.Tokens.TokenFile.Words), l.quotas.file.sync()); err != nil {
+	records, tokens := l.ledger.Records, l.ledger.Tokens.TokenFile
+	if err := errors.Join(mapped.Sync(records.Words), mapped.Sync(records.Tenants.Words), mapped.Sync(tokens.Words),
+		mapped.Sync(tokens.Tenants.Words), l.quotas.file.sync()); err != nil {
 		return fmt.Errorf("sync records: %w", err)
 	}
 	l.shutdown.Closed = true

@@ -22,6 +22,7 @@
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
 //     [Limiter.StorePledges].
+//   - Room: [Tenant], [TenantRoom], [Limiter.Crowding], [Limiter.Free].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].

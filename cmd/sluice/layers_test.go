@@ -76,7 +76,7 @@ var layers = []area{
 			"internal/ledger",
 			"internal/tokenbucket internal/window",
 			"internal/table",
-			"internal/clock internal/mapped internal/roster internal/wire",
+			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
 			"internal/rule",
 			"calendar",
 		},

@@ -19,7 +19,10 @@ func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcom
 		return rule.Refused
 	}
 	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
-	b := l.Obtain(sh, &rule.TicketOf(c).ID, c.Rule, false)
+	b := l.Obtain(sh, &rule.TicketOf(c).ID, c.Rule, c.Tenant, false)
+	if rule.TicketOf(c).NoRoom = c.Tenant != 0 && (b == nil || l.Room.Overdrawn(b.Tenant)); rule.TicketOf(c).NoRoom {
+		return rule.Refused
+	}
 	if b == nil || !b.Is(&c.Rule) {
 		return rule.Undecided
 	}
@@ -84,6 +87,9 @@ func (l *Ledger) report(
 	verdict.Limit = c.Rule.Limit
 	verdict.Remaining, verdict.RetryAfter, verdict.Waited = 0, 0, false
 	if rule.ValidCharge(c) {
+		if rule.TicketOf(c).NoRoom {
+			return reportNoRoom(c, verdict, t)
+		}
 		switch c.Rule.Algorithm {
 		case rule.FixedWindow, rule.SlidingWindow:
 			return l.Windows.Report(v, c, verdict, t, counted, last)
@@ -101,7 +107,7 @@ func (l *Ledger) report(
 // share.
 func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
 	c, units := &charges[i], rule.TotalCost(charges, i)
-	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) {
+	if !rule.ValidCharge(c) || units > rule.MaxAtOnce(&c.Rule) || rule.TicketOf(c).NoRoom {
 		return false
 	}
 	sh, b := l.BucketOf(c)

@@ -52,16 +52,13 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 }
 
 // Updates encodes the changed window counters into packets, and returns the packets' total length. Buckets near their limit come
-// first. Once it has encoded budget bytes, it starts no new packet, and the remaining buckets wait for the next call. The
+// first, and small tenants come before large ones.
+// Once it has encoded budget bytes, it starts no new packet, and the remaining buckets wait for the next call. The
 // parameter kind is the packets' type: wire.TypeUpdates, or wire.TypeRelay if other nodes forward them.
 //
 // Updates calls emit for each packet, with no lock held. emit must not retain the packet.
 func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
-	passes := table.DirtyNormal + 1
-	if l.Relay.batching {
-		passes = table.DirtyUrgent + 1
-	}
 	p := table.UpdatePacket{Kind: kind, Buf: make([]byte, 0, rule.MaxPacket)}
 	flush := func() {
 		bytes += len(p.Buf)
@@ -70,13 +67,22 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 	}
 	// Start at a different shard each time, so that no shard starves if the budget is too small for all of them.
 	first := int(l.nextShard.Add(1))
-	for pass := range passes {
+	send := func(queue, upTo int) {
 		for i := range l.Shards {
 			sh := &l.Shards[(first+i)%rule.ShardCount]
-			for bytes < budget && l.encodeShard(sh, v, t, pass, &p) {
+			for bytes < upTo && l.encodeShard(sh, v, t, queue, &p) {
 				flush()
 			}
 		}
+	}
+	send(table.DirtyUrgent, budget)
+	if !l.Relay.batching {
+		// The urgent updates of large tenants get half of what is left before the other tenants' ordinary updates get their turn.
+		send(table.DirtyUrgent+table.DirtyLarge, bytes+(budget-bytes+1)/2)
+		send(table.DirtyNormal, budget)
+	}
+	if send(table.DirtyUrgent+table.DirtyLarge, budget); !l.Relay.batching {
+		send(table.DirtyNormal+table.DirtyLarge, budget)
 	}
 	if p.Count > 0 {
 		flush()
@@ -98,10 +104,12 @@ func (l *Ledger) TokenUpdates(t rule.Instant, budget int, mustForward uint8, emi
 		p.Buf, p.Count = p.Buf[:0], 0
 	}
 	first := int(l.nextShard.Load())
-	for i := range l.Shards {
-		sh := &l.Shards[(first+i)%rule.ShardCount]
-		for bytes < budget && l.encodeShard(sh, v, t, table.DirtyTokens, &p) {
-			flush()
+	for _, queue := range [...]int{table.DirtyTokens, table.DirtyTokens + table.DirtyLarge} {
+		for i := range l.Shards {
+			sh := &l.Shards[(first+i)%rule.ShardCount]
+			for bytes < budget && l.encodeShard(sh, v, t, queue, &p) {
+				flush()
+			}
 		}
 	}
 	flush()

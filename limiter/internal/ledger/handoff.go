@@ -159,7 +159,7 @@ func (l *Ledger) announce(old, v *roster.View) {
 			sh := &l.Shards[rule.ShardOf(&e.ID)]
 			sh.Mu.Lock()
 			rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-			if b := l.Obtain(sh, &e.ID, rl, true); b != nil && !sh.Closed && b.Span == e.Span && b.Alg == e.Alg {
+			if b := l.Obtain(sh, &e.ID, rl, 0, true); b != nil && !sh.Closed && b.Span == e.Span && b.Alg == e.Alg {
 				if b.Limit == 0 {
 					window.SetLimit(b, e.Limit)
 				}

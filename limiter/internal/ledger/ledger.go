@@ -270,6 +270,9 @@ func (l *Ledger) Close() {
 
 // SetState applies a new replicated state. It ignores a state that is older than the current one.
 func (l *Ledger) SetState(s rule.State) {
+	if s.Quotas {
+		l.TenantsKnown.Store(true)
+	}
 	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
 	v.Generations = roster.NewGenerations(s.Resets, l.View.Load().Generations)
 	if l.Disabled&rule.ObeyHorizon != 0 && len(v.Rosters) > 0 {

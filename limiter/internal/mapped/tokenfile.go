@@ -101,7 +101,11 @@ type TokenFile struct {
 	Ahead int64
 	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
-	Unmap     func() error
+	// Tenants says whose the records are (see tokenrows.go).
+	Tenants Tenants
+	// ForgetEvicted switches the safeguard rule.CoverEvictedTokens off. Only tests set it.
+	ForgetEvicted bool
+	Unmap         func() error
 }
 
 const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
@@ -224,26 +228,6 @@ func (f *TokenFile) Find(tag uint64) (*tokenSet, *TokenRecord) {
 	return s, nil
 }
 
-// Claim returns the record of the bucket with the given tag (hash). A bucket without a record gets an unused or expired one. If
-// the bucket's row of the hash table is full, Claim returns the row's shared record, and the result own is false. The parameter
-// clock is the current time on the file's own clock.
-func (f *TokenFile) Claim(tag uint64, clock int64) (r *TokenRecord, own bool) {
-	s, r := f.Find(tag)
-	if r != nil {
-		return r, true
-	}
-	if !f.Used.Load() {
-		f.Used.Store(true)
-	}
-	for i := range s.ways {
-		if r := &s.ways[i]; !r.Within(2, clock) {
-			s.tags[i].Store(tag)
-			return r, true
-		}
-	}
-	return &s.Overflow, false
-}
-
 // Put stores v in word. If word already holds v, Put saves the cost of the atomic store.
 func Put(word *atomic.Int64, v int64) {
 	if word.Load() != v {
@@ -258,8 +242,7 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	words, unmap, err := Map(path, -1, math.MaxInt64)
 	if err == nil {
 		if f := OpenTokens(words, s); f != nil {
-			f.Unmap = unmap
-			return f, nil
+			return f.withTenants(path, unmap)
 		}
 		err = errors.Join(unmap(), os.Remove(path))
 	}
@@ -269,7 +252,14 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	if words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets)), math.MaxInt64); err != nil {
 		return nil, fmt.Errorf("make token file: %w", err)
 	}
-	f := NewTokens(words, s)
-	f.Unmap = unmap
+	return NewTokens(words, s).withTenants(path, unmap)
+}
+
+// withTenants opens the list of tenants of the token file at path, and returns f. The function unmap closes the token file.
+func (f *TokenFile) withTenants(path string, unmap func() error) (_ *TokenFile, err error) {
+	if f.Tenants, err = LoadTenants(path, f.TenantCount(), f.TenantCount(), f.Continued); err != nil {
+		return nil, errors.Join(err, unmap())
+	}
+	f.Unmap = func() error { return errors.Join(unmap(), f.Tenants.Unmap()) }
 	return f, nil
 }

@@ -34,7 +34,8 @@ const (
 	ReasonHorizon Reason = 18
 	// ReasonGone means that the clock stepped back into an old window. The node may have dropped that window's counters already.
 	ReasonGone Reason = 19
-	// ReasonRoom means that the memory for counters is full, and that no shared overflow bucket is available either.
+	// ReasonRoom means that there is no room for the bucket. A tenant that has filled its room is refused. A request without a
+	// tenant is undecided if no shared overflow bucket is available either.
 	ReasonRoom Reason = 20
 	// ReasonOpenNext means that the next window begins beyond the horizon. Only nodes of earlier versions report it.
 	ReasonOpenNext Reason = 21

@@ -41,7 +41,8 @@ type Charge struct {
 	Cost   int64 // in units, at least 1
 	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
 	Quota QuotaID
-	// Tenant is the customer whose request this is. It decides who yields if memory is full.
+	// Tenant is the customer whose request this is. It decides who yields if memory is full. All charges to one
+	// bucket must have the same Tenant.
 	Tenant Tenant
 
 	ticket Ticket
@@ -77,6 +78,8 @@ type Ticket struct {
 	Since uint64
 	// Isolated is true if a quota admitted the charge without an allowance, because the log did not answer.
 	Isolated bool
+	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
+	NoRoom bool
 }
 
 // OfQuota reports whether the charge went to a quota in the log, and not to the ledger.

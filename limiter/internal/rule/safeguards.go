@@ -85,6 +85,8 @@ const (
 	RecordLentTokens
 	// RecordCrowdedTokens: after a restart, a token bucket whose record did not fit into the file counts as empty.
 	RecordCrowdedTokens
+	// CoverEvictedTokens: if a token bucket's record has to make room for another tenant's, the row's shared record covers it.
+	CoverEvictedTokens
 	// ReplayRosters: the roster may change while a token bucket is idle. The refill for that time is then computed piece by
 	// piece, each piece with the share that the node had then.
 	ReplayRosters

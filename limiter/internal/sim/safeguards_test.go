@@ -43,6 +43,7 @@ var without = map[rule.Safeguards]string{
 	rule.RecordSpentTokens:     "no record of tokens",
 	rule.RecordLentTokens:      "no record of lent tokens",
 	rule.RecordCrowdedTokens:   "no room for a record",
+	rule.CoverEvictedTokens:    "evicted record forgotten",
 	rule.ReplayRosters:         "proof by the newest roster",
 	rule.SummaryOfSpending:     "census fills everything",
 	rule.SummaryOfAll:          "census without the dead",
@@ -140,6 +141,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = SlowSchedule
 			} else if s&(rule.KeepPledges|rule.PledgeTransfers|rule.ResumePledges|rule.InheritUnpledged) != 0 {
 				plan = CalendarSchedule
+			} else if s == rule.CoverEvictedTokens {
+				plan = floodSchedule
 			} else if s == rule.LoanUnderItsName {
 				plan = resetSchedule
 			} else if s == rule.ChargeLostHeir {

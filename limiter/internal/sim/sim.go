@@ -44,18 +44,21 @@ import (
 type SimOptions struct {
 	Nodes    int // the initial number of nodes; steps may add more
 	Buckets  []SimBucket
-	loss     int   // the percentage of packets that are lost
-	repeat   int   // the percentage of packets that are delivered twice
-	Delay    int64 // the maximum delay of a packet, in milliseconds
-	Skew     int64 // the maximum initial offset of a clock from the true time, in milliseconds
-	Slots    int   // the number of slots in each node's records file
-	perShard int   // the maximum number of buckets in a shard; 0 means more than enough
-	Full     int   // a shard with more unpacked buckets than this packs (serializes) some of them
-	Calm     bool  // true if the schedule has no fault that could make Remaining rise
-	Ending   bool  // true if the schedule ends by removing all faults and checking the cluster (end.go)
+	tenants  map[int]rule.Tenant // the tenant of each bucket that has one, by index in Buckets
+	loss     int                 // the percentage of packets that are lost
+	repeat   int                 // the percentage of packets that are delivered twice
+	Delay    int64               // the maximum delay of a packet, in milliseconds
+	Skew     int64               // the maximum initial offset of a clock from the true time, in milliseconds
+	Slots    int                 // the number of slots in each node's records file
+	perShard int                 // the maximum number of buckets in a shard; 0 means more than enough
+	Full     int                 // a shard with more unpacked buckets than this packs (serializes) some of them
+	Calm     bool                // true if the schedule has no fault that could make Remaining rise
+	Ending   bool                // true if the schedule ends by removing all faults and checking the cluster (end.go)
 
 	// Unsafely, if not nil, modifies each ledger when its node starts. Tests use it to switch safeguards off.
 	Unsafely func(l *ledger.Ledger)
+	// started is like Unsafely, but belongs to the schedule.
+	started func(l *ledger.Ledger)
 
 	anyBoot       bool // true if nodes wrongly trust their records after a reboot
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
@@ -101,6 +104,7 @@ type SimNode struct {
 	since    int64           // the true time at which the current pause began
 	past     []clock.Epoch   // the clock epochs (periods without a jump of the clock) that are on disk
 	words    []uint64        // the contents of the records file
+	tenants  []uint64        // the list of the records' tenants
 	synced   []uint64        // the contents of the records file when it was last synced to disk
 	slots    int             // the number of slots in the records file
 	Applied  int             // the number of log entries that the node has applied
@@ -259,8 +263,9 @@ func (s *Sim) Start(n *SimNode, how int) {
 		}
 		c.Records = table.NewRecords(make([]uint64, mapped.HeaderWords+n.slots*mapped.SlotWords), n.slots, boot, c.LostThrough)
 		c.Records.CopyFrom(c.Restored)
+		n.tenants = make([]uint64, mapped.TenantWords(n.slots))
 	}
-	n.words = c.Records.Words
+	n.words, c.Records.Tenants.Words = c.Records.Words, n.tenants
 	n.synced = slices.Clone(n.words)
 	c.Pledges = s.opt.Pledges
 	c.Tokens = tokenFile(s, n, how, c.Boot)
@@ -270,13 +275,16 @@ func (s *Sim) Start(n *SimNode, how int) {
 	c.Records.Stored = func() {
 		if n.dying > 0 {
 			if n.dying--; n.dying == 0 {
-				n.corpse = slices.Clone(words)
+				n.corpse, n.tenants = slices.Clone(words), slices.Clone(n.tenants)
 			}
 		}
 	}
 	n.Led.UnpackedPerShard = s.opt.Full
 	if s.opt.perShard > 0 {
 		n.Led.MaxPerShard = s.opt.perShard
+	}
+	if s.opt.started != nil {
+		s.opt.started(n.Led)
 	}
 	if s.opt.Unsafely != nil {
 		s.opt.Unsafely(n.Led)
@@ -399,7 +407,7 @@ func (s *Sim) NewRequest(on []int, cost func(limit int64) int64, old bool) *simR
 		if old {
 			rl = s.earlier[i] // The node has not learned the new rule yet.
 		}
-		r.Charges = append(r.Charges, rule.Charge{Bucket: s.Buckets[i].ID, Rule: rl, Cost: cost(rule.MaxAtOnce(&rl))})
+		r.Charges = append(r.Charges, rule.Charge{Bucket: s.Buckets[i].ID, Rule: rl, Cost: cost(rule.MaxAtOnce(&rl)), Tenant: s.opt.tenants[i]})
 	}
 	r.Verdicts = make([]rule.Verdict, len(on))
 	r.windows = make([]SimKey, len(on))

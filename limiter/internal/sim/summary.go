@@ -24,12 +24,14 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 	}
 	if n.Led != nil && how != startGone {
 		if f := mapped.OpenTokens(n.Led.Tokens.TokenFile.Words, start); f != nil {
+			f.Tenants = n.Led.Tokens.TokenFile.Tenants
 			return f
 		}
 	}
 	f := mapped.NewTokens(make([]uint64, mapped.TokenWords(0)), start)
+	f.Tenants.Words = make([]uint64, mapped.TenantWords(f.TenantCount()))
 	for i := 0; i < rule.ShardCount*mapped.TokenWays && s.opt.crowded; i++ {
-		r, _ := f.Claim(uint64(i)|1<<63, 0)
+		r, _ := f.Claim(uint64(i)|1<<63, 0, 0)
 		r.Fill.Store(rule.MaxRefill)
 	}
 	return f

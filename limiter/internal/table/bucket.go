@@ -104,10 +104,15 @@ type Bucket struct {
 	// recent is true if the bucket was used since packNext last searched for idle buckets to serialize. The search spares it
 	// then.
 	recent bool
+	// Requested is true if a request has confirmed the field Tenant since the bucket was created or unpacked.
+	Requested bool
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
+	// Tenant is the customer whose room the bucket takes. It is 0 if the bucket has no tenant, or if the packet or record from
+	// which the bucket was made did not name one. For an overflow bucket, see noTenants.
+	Tenant rule.Tenant
 	// dirtyKind is the gossip queue, such as DirtyUrgent, in which the bucket waits while Dirty is true.
-	dirtyKind int
+	dirtyKind uint8
 	// ListAt is the bucket's position in its gossip queue, Shard.Dirty[dirtyKind]. It is valid while Dirty is true.
 	ListAt int32
 	// Limit is the limit, in units, that came with the latest request for this bucket, from a client or from a borrowing peer.

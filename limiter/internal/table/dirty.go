@@ -3,17 +3,20 @@ package table
 import (
 	"encoding/binary"
 
+	"sluice/limiter/internal/arena"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
 )
 
 // A bucket is dirty if it has changed since its counters were last gossiped to the peers. A dirty bucket waits in one of these
-// three gossip queues. The code calls the number of a queue a "kind".
+// gossip queues. The code calls the number of a queue a "kind".
 const (
 	DirtyUrgent = 0 // a window bucket that is near its limit or has transfers
 	DirtyNormal = 1 // any other window bucket
 	DirtyTokens = 2 // a token bucket
-	dirtyKinds  = 3
+	// DirtyLarge is added to these numbers if the bucket's tenant has many buckets. Their updates must not delay all others.
+	DirtyLarge = 3
+	dirtyKinds = arena.Queues
 )
 
 const (
@@ -26,7 +29,7 @@ const (
 // MarkDirty queues b for gossip after a change in its subwindow win. If b is near its limit, it goes into the urgent queue,
 // because the peers then need its counters most. limit is in units. Overflow buckets are never queued.
 func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
-	if b.Overflow || b.Dirty && b.dirtyKind == DirtyUrgent {
+	if b.Overflow || b.Dirty && b.dirtyKind%DirtyLarge == DirtyUrgent {
 		return
 	}
 	kind, _ := b.Urgency(limit, win)
@@ -36,12 +39,12 @@ func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
 // MarkDirtyAs puts b into the given gossip queue, such as DirtyUrgent. It never moves b to a less urgent queue.
 func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 	if b.Dirty {
-		if kind == DirtyNormal || b.dirtyKind == DirtyUrgent {
+		if kind == DirtyNormal || b.dirtyKind%DirtyLarge == DirtyUrgent {
 			return
 		}
 		sh.unlistDirty(b)
 	}
-	sh.ListDirty(b, kind)
+	sh.ListDirty(b, sh.queue(kind, b.Tenant))
 }
 
 // Urgency chooses the gossip queue for b after a change in its subwindow win. The result is DirtyUrgent if win has transfers
@@ -118,7 +121,11 @@ func (tb *Table) MarkAllDirty() {
 				sh.MarkDirtyNormal(b)
 			}
 		}
-		sh.Arena.setAllDirty()
+		if !sh.Closed {
+			sh.Arena.SetAllDirty(func(p []byte) int {
+				return sh.queue(normalKind(rule.Algorithm(p[0]&packedAlg)), sh.Records.packedTenant(p))
+			})
+		}
 		sh.Mu.Unlock()
 	}
 }
@@ -126,7 +133,7 @@ func (tb *Table) MarkAllDirty() {
 // MarkDirtyNormal queues b for gossip that is not urgent. It does nothing if b is already queued or is an overflow bucket.
 func (sh *Shard) MarkDirtyNormal(b *Bucket) {
 	if !b.Dirty && !b.Overflow {
-		sh.ListDirty(b, normalKind(b.Alg))
+		sh.ListDirty(b, sh.queue(normalKind(b.Alg), b.Tenant))
 	}
 }
 

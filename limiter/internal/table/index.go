@@ -1,6 +1,9 @@
 package table
 
-import "sluice/limiter/internal/rule"
+import (
+	"sluice/limiter/internal/arena"
+	"sluice/limiter/internal/rule"
+)
 
 // index is the hash table that finds a shard's buckets by ID. It uses extendible hashing (Fagin et al. 1979) over small pages
 // with open addressing. So it grows by one page at a time, and no request waits for the whole table to be rehashed. An entry
@@ -11,7 +14,8 @@ type index struct {
 }
 
 // Entry is an entry of the index. It holds a bucket's location, seven bits of its hash, and whether it is packed (serialized).
-type Entry uint32
+// The entry of a packed bucket without the hash's bits is its address in Shard.Arena.
+type Entry = arena.Block
 
 const (
 	// EntryUnpacked is the bit that says where a bucket is stored. If it is set, the bucket is an ordinary struct in Shard.Slab.

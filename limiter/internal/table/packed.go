@@ -18,8 +18,8 @@ import (
 // amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
 // "counter" and "peer" list the fields of a [Subwindow], a [wire.TransferCounter] and a [PeerState].
 //
-//	bucket     algorithm | packedSlot (1) ·
-//	           with packedSlot: the main slot (4); without: the ID (16) · the window length in seconds ·
+//	bucket     algorithm | packedSlot | packedOwn (1) · with packedSlot: the main slot (4); without: the ID (16) ·
+//	           with packedOwn: the tenant (4) · without packedSlot: the window length in seconds ·
 //	           limit · number of subwindows <<2 | number of peers, or packedMore ·
 //	           with packedMore: number of peers · number of further slots · each further slot ·
 //	           each subwindow · each peer
@@ -36,7 +36,9 @@ import (
 
 const (
 	// packedAlg masks the algorithm in the first byte of a packed bucket.
-	packedAlg = 0x07
+	packedAlg = 0x03
+	// packedOwn is set in the first byte if the packed bucket holds its tenant. Otherwise the tenant is the main slot's, or 0.
+	packedOwn = 0x04
 	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
 	packedSlot = 0x10
@@ -124,10 +126,13 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		main = b.Subwindows[i].Slot
 	}
 	if main != NoSlot {
+		first := len(p)
 		p = binary.LittleEndian.AppendUint32(append(p, byte(b.Alg)|packedSlot), uint32(main))
+		if b.Tenant != r.Tenants.At(int(main)) {
+			p = appendTenant(p, first, b.Tenant)
+		}
 	} else {
-		p = append(append(p, byte(b.Alg)), b.ID[:]...)
-		p = binary.AppendUvarint(p, uint64(b.Span.Window()))
+		p = b.appendName(p)
 	}
 	p = binary.AppendUvarint(p, uint64(b.Limit))
 	if further := b.Slots[min(len(b.Slots), 1):]; len(further) == 0 && len(b.Peers) < packedMore {
@@ -152,6 +157,34 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		n = k.N
 	}
 	return p
+}
+
+// appendName appends the start of a packed bucket that has no slot: the first byte, the ID, the tenant and the window length.
+func (b *Bucket) appendName(p []byte) []byte {
+	first := len(p)
+	if p = append(append(p, byte(b.Alg)), b.ID[:]...); b.Tenant != 0 {
+		p = appendTenant(p, first, b.Tenant)
+	}
+	return binary.AppendUvarint(p, uint64(b.Span.Window()))
+}
+
+// appendTenant appends the tenant to the packed bucket that begins at p[first].
+func appendTenant(p []byte, first int, tenant rule.Tenant) []byte {
+	p[first] |= packedOwn
+	return binary.LittleEndian.AppendUint32(p, uint32(tenant))
+}
+
+// packedTenant returns the tenant of the bucket that is packed in p.
+func (r *recordFile) packedTenant(p []byte) rule.Tenant {
+	switch p[0] & (packedSlot | packedOwn) {
+	case packedSlot:
+		return r.Tenants.At(int(binary.LittleEndian.Uint32(p[1:])))
+	case packedSlot | packedOwn:
+		return rule.Tenant(binary.LittleEndian.Uint32(p[1+4:]))
+	case packedOwn:
+		return rule.Tenant(binary.LittleEndian.Uint32(p[1+len(rule.BucketID{}):]))
+	}
+	return 0
 }
 
 func flagIf(set bool, flag uint64) uint64 { return uint64(rule.Bit(set)) * flag }
@@ -260,16 +293,17 @@ func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
 
 // Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
 func (r *recordFile) Unpack(p []byte, b *Bucket) {
-	b.ID = r.PackedID(p)
+	b.ID, b.Tenant = r.PackedID(p), r.packedTenant(p)
+	tenantLen := int(flagIf(p[0]&packedOwn != 0, 4))
 	b.Alg = rule.Algorithm(p[0] & packedAlg)
 	u := unpacker{p[1:]}
 	main := NoSlot
 	if p[0]&packedSlot != 0 {
 		main = int32(binary.LittleEndian.Uint32(u.p))
-		u.p = u.p[4:]
+		u.p = u.p[4+tenantLen:]
 		b.Span = r.span(main)
 	} else {
-		u.p = u.p[len(b.ID):]
+		u.p = u.p[len(b.ID)+tenantLen:]
 		b.Span = rule.SpanOf(int64(u.uvarint()))
 	}
 	if b.Alg == rule.TokenBucket {

@@ -12,7 +12,8 @@ import (
 // are fields of the structs Tokens, TokenLoans, Lease and Level, which tokens.go explains. Unlike a window, a token bucket has no
 // slot in the records file that could supply its ID, so the ID is always stored.
 //
-//	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent (1) · ID (16) · window length in seconds ·
+//	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent | packedOwn (1) · ID (16) ·
+//	        with packedOwn: the tenant (4) · window length in seconds ·
 //	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
@@ -109,8 +110,7 @@ func (b *Bucket) tokensPackable(mono int64) bool {
 
 func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	first := len(p)
-	p = append(append(p, byte(b.Alg)), b.ID[:]...)
-	p = binary.AppendUvarint(p, uint64(b.Span.Window()))
+	p = b.appendName(p)
 	tk := b.Tokens
 	if tk == nil {
 		return p

@@ -49,7 +49,7 @@ func (tb *Table) ObtainRemote(sh *Shard, name *wire.BucketName, limit int64, t r
 		return nil
 	}
 	tb.Advance(sh, t.Millis)
-	b := tb.Obtain(sh, &name.ID, name.Rule, true)
+	b := tb.Obtain(sh, &name.ID, name.Rule, name.Tenant, true)
 	if b == nil || !b.Is(&name.Rule) {
 		return nil
 	}

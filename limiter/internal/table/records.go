@@ -13,6 +13,7 @@ import (
 
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/room"
 	"sluice/limiter/internal/rule"
 )
 
@@ -83,6 +84,9 @@ type recordFile struct {
 	Unmap func() error
 	// Stored, if not nil, is called after every store to the file. Tests use it to simulate a crash at that point.
 	Stored func()
+	// Tenants holds the tenant of each slot. If it is empty, the slots do not count towards their tenants' room.
+	Tenants mapped.Tenants
+	room    *room.Account
 
 	// mu guards free, inUse, backed, stuck, and the header words wordLost and wordUsed.
 	mu sync.Mutex
@@ -319,7 +323,7 @@ func (r *recordFile) Grow() error {
 		return nil
 	}
 	backed := min(r.backed+spareSlots, r.slots)
-	err := mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed))
+	err := errors.Join(mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed)), r.Tenants.Reserve(r.backed, backed))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stuck = err != nil; r.stuck {

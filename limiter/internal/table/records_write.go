@@ -52,7 +52,9 @@ func (r *recordFile) assign(slot int32, b *Bucket, shape uint32, content [3]uint
 	for i, w := range content {
 		r.set(at+3+i, w)
 	}
+	r.Tenants.Set(int(slot), b.Tenant)
 	r.set(at, uint64(shape)<<32|uint64(slotCheck(shape, id0, id1)))
+	r.count(slot, 1)
 }
 
 // windowPair stores the window number n in a pair of window numbers (word 3 of a slot), and returns the new pair. An even n
@@ -99,6 +101,7 @@ func (r *recordFile) Erase(slot int32, n int64) {
 
 // vacate frees a slot that holds no record.
 func (r *recordFile) vacate(slot int32) {
+	r.count(slot, -1)
 	r.set(r.at(slot), 0)
 	r.mu.Lock()
 	r.pushFree(slot)

@@ -114,15 +114,15 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 }
 
 // Add creates an empty bucket, without checking the shard's capacity. It returns nil if too many IDs have colliding hashes.
-func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
+func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm, tenant rule.Tenant) *Bucket {
 	b := sh.Alloc()
-	b.ID, b.Span, b.Alg = *id, s, alg
+	b.ID, b.Span, b.Alg, b.Tenant = *id, s, alg, tenant
 	if !sh.insert(IndexHash(id), EntryUnpacked|Entry(b.Index)) {
 		sh.recycle(b)
 		return nil
 	}
 	sh.Live++
-	sh.classes[rule.Class(id)]++
+	sh.count(b, 1)
 	return b
 }
 
@@ -166,7 +166,7 @@ func (sh *Shard) Drop(b *Bucket) {
 // last bucket, Forget releases the index's memory.
 func (sh *Shard) Forget(b *Bucket) {
 	sh.Live--
-	sh.classes[rule.Class(&b.ID)]--
+	sh.count(b, -1)
 	if sh.Live == 0 {
 		sh.Index = index{}
 	}
@@ -193,7 +193,7 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	}
 	copy(sh.Arena.Bytes(at), sh.Buf)
 	if b.Dirty {
-		kind := b.dirtyKind
+		kind := int(b.dirtyKind)
 		sh.unlistDirty(b)
 		sh.Arena.SetDirty(at, kind)
 	}
@@ -251,7 +251,7 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 // ListDirty marks b as changed, and appends it to the given gossip queue, such as DirtyUrgent. b must be in sh.Slab, and must not
 // be queued already.
 func (sh *Shard) ListDirty(b *Bucket, kind int) {
-	b.Dirty, b.dirtyKind, b.ListAt = true, kind, int32(len(sh.Dirty[kind]))
+	b.Dirty, b.dirtyKind, b.ListAt = true, uint8(kind), int32(len(sh.Dirty[kind]))
 	sh.Dirty[kind] = append(sh.Dirty[kind], b.Index)
 }
 
@@ -270,7 +270,7 @@ func (sh *Shard) unlistDirty(b *Bucket) {
 
 // Open decodes the packed bucket at the given arena address into sh.Scratch, and returns this copy. The copy is valid until the
 // next call. The bucket itself stays packed.
-func (sh *Shard) Open(at block) *Bucket {
+func (sh *Shard) Open(at Entry) *Bucket {
 	b := sh.Scratch
 	if b == nil {
 		b = &Bucket{Index: -1}

@@ -35,7 +35,7 @@ func TestStore_MatchesMap(t *testing.T) {
 			if sh.Get(&id) != nil {
 				t.Fatalf("step %d: found a bucket never made", step)
 			}
-			b := sh.Add(&id, 60_000, rule.FixedWindow)
+			b := sh.Add(&id, 60_000, rule.FixedWindow, 0)
 			b.Limit = rng.Int64N(1000)
 			want[id] = b.Limit
 			ids = append(ids, id)
@@ -110,7 +110,7 @@ func TestStore_CollidingNames(t *testing.T) {
 		if table.IndexHash(&id) != hash {
 			t.Fatal("the name does not collide")
 		}
-		if sh.Add(&id, 60_000, rule.FixedWindow) != nil {
+		if sh.Add(&id, 60_000, rule.FixedWindow, 0) != nil {
 			room++
 		}
 		l.Trim(sh, 0)
@@ -125,7 +125,7 @@ func TestStore_CollidingNames(t *testing.T) {
 	if table.IndexHash(&other)>>40 == hash>>40 {
 		t.Fatal("not another hash")
 	}
-	if sh.Add(&other, 60_000, rule.FixedWindow) == nil || sh.Get(&other) == nil {
+	if sh.Add(&other, 60_000, rule.FixedWindow, 0) == nil || sh.Get(&other) == nil {
 		t.Fatal("another name finds no room")
 	}
 }
@@ -379,7 +379,7 @@ func TestSweep_MovesPackedBucketsTogether(t *testing.T) {
 		return &id
 	}
 	for i := range buckets {
-		b := sh.Add(name(i), 60_000, rule.FixedWindow)
+		b := sh.Add(name(i), 60_000, rule.FixedWindow, 0)
 		b.Limit, window.EnsurePeer(b, 1).N = int64(i), b.Grid().At(f.now.Millis)
 		if i%20 == 0 {
 			sh.ListDirty(b, table.DirtyNormal)

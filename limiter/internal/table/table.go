@@ -2,8 +2,8 @@
 // holds the data of all algorithms, but makes no decision. Start at [Table], [Table.Obtain] and [Bucket].
 //
 // The guarantees:
-//   - Memory is bounded, and counters that still matter are never evicted. If a shard is full, new buckets share an overflow
-//     bucket, which makes their limit stricter.
+//   - Memory is bounded, and counters that still matter are never evicted. A tenant that has filled its room gets no new buckets
+//     (see package room). The new buckets of a policy that has filled its room share an overflow bucket, which is stricter.
 //   - Packing and unpacking a bucket changes no decision.
 //   - The process may die between any two stores to the records file. The records then show at least what the node has spent
 //     and given.
@@ -18,15 +18,17 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/limiter/internal/arena"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/room"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 )
 
-// The table never evicts a window whose counters still matter. If a new bucket does not fit, its requests are counted in an
-// overflow bucket, which it shares with other buckets of the same policy, window length and algorithm. An overflow bucket's share
-// is the limit divided by the number of nodes, rounded down. It neither borrows nor lends.
+// The table never evicts a window whose counters still matter. If a new bucket without a tenant does not fit, its requests are
+// counted in an overflow bucket, which it shares with other buckets of the same policy, window length and algorithm. An overflow
+// bucket's share is the limit divided by the number of nodes, rounded down. It neither borrows nor lends.
 //
 // If the table has space for the bucket later, the bucket is charged with everything that its overflow bucket has counted. So a
 // flood of clients makes the limit stricter for new clients of the same policy, and never looser.
@@ -57,8 +59,12 @@ type Table struct {
 	// SlackMillis is how much longer the node keeps old counters than it needs them itself. A peer whose clock is behind may
 	// still refer to them.
 	SlackMillis int64
-	// MaxPerShard is the most buckets that a shard holds, not counting overflow buckets.
+	// MaxPerShard is a shard's part of Config.MaxBuckets. It bounds the buckets without a tenant in each shard.
 	MaxPerShard int
+	// Room bounds the tenants' buckets, in all shards together.
+	Room room.Account
+	// TenantsKnown is true once all nodes know tenants, and none can go back to a version that does not.
+	TenantsKnown atomic.Bool
 	// UnpackedPerShard is the number of buckets that a shard keeps as structs. If it has more, Trim packs (serializes) idle ones.
 	UnpackedPerShard int
 	// Sweep examines up to n buckets of a locked shard, and frees the obsolete ones. The table calls it when a shard is full. The
@@ -127,9 +133,11 @@ func New(c *Config) *Table {
 	tb.History.Store(history)
 	tb.View.Store(&roster.View{})
 	tb.Peers.Add(c.Self)
+	tb.Room.Max = tb.MaxPerShard * rule.ShardCount
 	for i := range tb.Shards {
-		tb.Shards[i].Records = c.Records
+		tb.Shards[i].Records, tb.Shards[i].room = c.Records, &tb.Room
 	}
+	c.Records.countIn(&tb.Room)
 	return tb
 }
 
@@ -153,11 +161,14 @@ type Shard struct {
 	near  nearby
 	// Records is the same file as Table.Records.
 	Records *recordFile
+	room    *room.Account
 	Index   index
-	Arena   arena
+	Arena   arena.Arena
 	// Live is the number of packed and unpacked buckets, not counting overflow buckets.
 	Live int
-	// classes counts the buckets by rule.Class, a hash of their policy. Obtain caps each count, so no policy fills the shard.
+	// ofPolicies is the number of buckets without a tenant.
+	ofPolicies int
+	// classes counts those buckets by rule.Class, a hash of their policy. Obtain caps each count, so no policy fills the shard.
 	classes [256]int32
 	// Overflows holds the overflow buckets by their rule.OverflowID.
 	Overflows map[rule.BucketID]*Bucket
@@ -173,11 +184,11 @@ type Shard struct {
 	// crowded counts the calls of evictIdle since it last freed a bucket. A high count means that the shard stays full.
 	crowded uint
 	// SweepBlock is where Table.Sweep continues its search among the packed (serialized) buckets. It is an address in Arena.
-	SweepBlock block
+	SweepBlock arena.Block
 	// DirtyBlock is where gossip continues its search for packed (serialized) buckets with unsent changes. It holds one address
 	// in Arena for each queue in Dirty.
-	DirtyBlock [dirtyKinds]block
-	// Dirty holds the queues of buckets whose changes wait to be gossiped: DirtyUrgent, DirtyNormal and DirtyTokens. Each entry
+	DirtyBlock [dirtyKinds]arena.Block
+	// Dirty holds the queues of buckets whose changes wait to be gossiped, such as DirtyUrgent. Each entry
 	// is an index in Slab. A packed (serialized) bucket has no such index, so it is marked in Arena instead.
 	Dirty [dirtyKinds][]int32
 	// Borrowers holds the Slab indexes of the token buckets that have borrowed tokens. An index may refer to a bucket that has
@@ -223,38 +234,37 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 	}
 }
 
-// Obtain returns the bucket with the given ID, and creates it if necessary. If the shard is full, Obtain returns the shared
-// overflow bucket instead, or nil if that cannot be created either.
+// Obtain returns the bucket with the given ID, and creates it if necessary. If the tenant has no room for it, Obtain returns nil.
+// If the tenant is 0 and the policy has no room, Obtain returns the shared overflow bucket, or nil if that cannot be created.
 //
-// The parameter remote is true if a peer's packet needs the bucket. Such a call may fill only seven eighths of the shard, and
+// The parameter remote is true if a peer's packet needs the bucket. Such a call may fill only seven eighths of the room, and
 // returns nil instead of an overflow bucket.
-func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool) *Bucket {
-	if b := sh.Get(id); b != nil {
+func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.Tenant, remote bool) *Bucket {
+	b := sh.Get(id)
+	if b != nil {
+		if tenant != b.Tenant && tenant != 0 && (b.Tenant == 0 || !remote) && tb.Room.Admits(tenant, remote) {
+			sh.assign(b, tenant)
+		}
+		b.Requested = b.Requested || !remote && b.Tenant == tenant
 		return b
 	}
-	capacity := tb.MaxPerShard
-	if remote {
-		capacity -= capacity / 8
-	}
-	classCapacity := max(capacity/rule.ClassShare, 1)
-	class := rule.Class(id)
-	if sh.Live >= capacity || int(sh.classes[class]) >= classCapacity {
+	fits := tb.fits(sh, id, tenant, remote)
+	if !fits {
 		tb.evictIdle(sh)
-		if sh.Live >= capacity || int(sh.classes[class]) >= classCapacity {
-			if remote {
-				return nil
-			}
-			return overflowBucket(tb, sh, id, rl)
-		}
+		fits = tb.fits(sh, id, tenant, remote)
 	}
-	b := sh.Add(id, rule.SpanOf(rl.Window), rl.Algorithm)
-	if b == nil {
-		if remote {
-			return nil
-		}
+	if fits {
+		b = sh.Add(id, rule.SpanOf(rl.Window), rl.Algorithm, tenant)
+	}
+	switch {
+	case b != nil:
+		b.Requested = !remote
+		tb.ChargeOverflow(sh, b)
+	case !remote && tenant == 0:
 		return overflowBucket(tb, sh, id, rl)
+	case !remote:
+		sh.Stats.OverflowFull++
 	}
-	tb.ChargeOverflow(sh, b)
 	return b
 }
 
@@ -279,7 +289,7 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 	}
 	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
 	overflow := sh.Overflows[id]
-	if overflow == nil {
+	if overflow == nil || b.Tenant != 0 && overflow.Tenant == noTenants {
 		return
 	}
 	for i := range overflow.Subwindows {
@@ -312,7 +322,11 @@ func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Buck
 		return nil
 	}
 	sh.Stats.Overflow++
-	return sh.AddOverflow(overflowID, rule.SpanOf(rl.Window), rl.Algorithm)
+	b := sh.AddOverflow(overflowID, rule.SpanOf(rl.Window), rl.Algorithm)
+	if tb.TenantsKnown.Load() {
+		b.Tenant = noTenants
+	}
+	return b
 }
 
 // AddOverflow creates an empty overflow bucket. id is a result of rule.OverflowID.
@@ -390,10 +404,10 @@ func (tb *Table) Unlock(mask uint64) {
 }
 
 // BucketOf returns the shard and the bucket in which the charge c is counted. If the charge's own bucket does not exist, BucketOf
-// returns the overflow bucket that counts for it, or nil.
+// returns the overflow bucket that counts for it, or nil. No overflow bucket counts for a tenant.
 func (tb *Table) BucketOf(c *rule.Charge) (*Shard, *Bucket) {
 	sh := &tb.Shards[rule.ShardOf(&c.Bucket)]
-	if b := sh.Get(&rule.TicketOf(c).ID); b != nil {
+	if b := sh.Get(&rule.TicketOf(c).ID); b != nil || c.Tenant != 0 {
 		return sh, b
 	}
 	return sh, sh.Overflows[rule.OverflowID(&rule.TicketOf(c).ID, rule.SpanOf(c.Rule.Window), c.Rule.Algorithm)]

@@ -75,7 +75,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	}
 	defer bs.Trim(sh, t.Mono)
 	defer bs.PackNewest(sh, t.Mono)
-	b := bs.Obtain(sh, &e.ID, e.Rule, true)
+	b := bs.Obtain(sh, &e.ID, e.Rule, e.Tenant, true)
 	if b == nil || !b.Is(&e.Rule) {
 		return
 	}
@@ -99,6 +99,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 		bs.BeginPacket(p, t)
 	}
 	name := tokenName(b)
+	name.Tenant = bs.PublicTenant(b)
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
 	}
@@ -114,9 +115,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 
 // markDirty queues b for the next gossip update. Overflow buckets are never gossiped.
 func markDirty(sh *table.Shard, b *table.Bucket) {
-	if !b.Dirty && !b.Overflow {
-		sh.ListDirty(b, table.DirtyTokens)
-	}
+	sh.MarkDirtyNormal(b)
 }
 
 // tokenName returns the ID and the rule that identify b in packets.

@@ -59,7 +59,7 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	if set, r := f.Find(tag); r != nil && r.Within(2, tk.At+f.Ahead) {
 		p.content, p.at, p.roster = r.Content.Load(), r.At.Load()-f.Ahead+loan, indexOfRoster(ps.View, uint64(r.Roster.Load())-1)
 		p.limit, p.burst = min(limit, r.Limit.Load()), min(burst, r.Burst.Load())
-	} else if set.Overflow.Within(2, tk.At+f.Ahead) && bs.Disabled&rule.RecordCrowdedTokens == 0 {
+	} else if set.Overflow.Within(2, tk.At+f.Ahead) && !bs.spared(b, tag) && bs.Disabled&rule.RecordCrowdedTokens == 0 {
 		p.at = max(p.at, set.Overflow.At.Load()-f.Ahead+loan)
 	}
 	content := bs.replay(b, ps, p)
@@ -79,6 +79,12 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 		tk.Content, tk.Frac = content, 0
 		applyCap(tk, capacity)
 	}
+}
+
+// spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
+// it. A bucket that a packet without a tenant has made may be anybody's.
+func (bs *Buckets) spared(b *table.Bucket, tag uint64) bool {
+	return (b.Tenant != 0 || b.Requested) && bs.TokenFile.Spares(tag, b.Tenant)
 }
 
 // replay computes the milliunits that b holds now, assuming that nothing was spent since the moment that p describes. It starts
@@ -154,7 +160,7 @@ func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	}
 	tk := b.Tokens
 	fileClock := tk.At + bs.TokenFile.Ahead
-	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), fileClock)
+	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), bs.PublicTenant(b), fileClock)
 	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
 	if r.Within(2, fileClock) {
 		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))

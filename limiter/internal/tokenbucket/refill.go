@@ -336,7 +336,7 @@ func refilledByNow(tk *table.Tokens, nanos int64) bool {
 // have been charged there while memory was full.
 func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	overflow := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
-	if b.Overflow || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
+	if b.Overflow || b.Tenant != 0 || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
 	bs.advance(overflow, ps, max(b.Tokens.At, overflow.Tokens.At), overflow.Tokens.Limit, overflow.Tokens.Burst)

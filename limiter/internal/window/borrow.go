@@ -71,7 +71,7 @@ func (ws *Windows) Borrow(
 		return
 	}
 	r := v.Governing(g.Begin(n))
-	m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit}
+	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
 	need := cost + b.Ask.BySubwindow[n&1] - s.available - ws.awaited(sh, b, n, t)
 	for need > 0 {
 		pos, spare := ws.chooseDonor(v, b, r, n, limit, t)
@@ -185,7 +185,7 @@ func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c 
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
 	ws.passOnStranded(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
-		m := wire.AskMessage{BucketName: wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}
+		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 	}
 }
@@ -196,8 +196,8 @@ func evenShare(r *roster.Version, limit int64) int64 {
 }
 
 // wireName returns the value that identifies subwindow n of b in packets.
-func wireName(b *table.Bucket, n int64) wire.BucketName {
-	return wire.BucketName{ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n}
+func (ws *Windows) wireName(b *table.Bucket, n int64) wire.BucketName {
+	return wire.BucketName{ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: ws.PublicTenant(b)}
 }
 
 // Receive processes a packet with an ask, an answer or transfers. h is the packet's header, and r reads the rest. Receive
@@ -276,7 +276,7 @@ func (ws *Windows) lend(
 ) {
 	ws.recoverLost(sh, v, b, m.N, m.Limit, t)
 	s := ws.evaluate(sh, v, b, m.N, m.Limit, t)
-	if s.undecided {
+	if s.undecided || ws.Room.Overdrawn(b.Tenant) {
 		return
 	}
 	key := wire.TransferCounter{Peer: from, Inc: h.Inc, Out: true}

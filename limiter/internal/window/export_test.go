@@ -6,7 +6,7 @@ const (
 )
 
 var (
-	WireName    = wireName
+	WireName    = (*Windows).wireName
 	PeerShareOf = peerShareOf
 	Sum         = sum
 )

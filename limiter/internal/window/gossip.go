@@ -48,7 +48,7 @@ func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t ru
 	}
 	var c wire.Counters
 	ws.ownCounters(&c, sh, v, b, n, b.Limit, t)
-	name := wireName(b, n)
+	name := ws.wireName(b, n)
 	buf := wire.AppendCounters(wire.AppendBucket(p.Buf, &name), &c)
 	if len(buf) > rule.MaxPacket {
 		return false

@@ -56,7 +56,8 @@ func (ws *Windows) TakeHeadroom(
 		c := &charges[i]
 		sh := &ws.Shards[rule.ShardOf(&rule.TicketOf(c).ID)]
 		b := sh.Find(&rule.TicketOf(c).ID)
-		if b == nil || sh.Left || b.Headroom.Stale && ws.Disabled&rule.InvalidateHeadroom == 0 || !covers(b, v, history, c, t) {
+		if b == nil || sh.Left || b.Headroom.Stale && ws.Disabled&rule.InvalidateHeadroom == 0 || !covers(b, v, history, c, t) ||
+			ws.Room.Overdrawn(b.Tenant) {
 			// Earlier iterations have already subtracted their costs from their buckets' cached spare units. That needs no
 			// undoing: the caller now takes the slow path, which invalidates those caches.
 			return false

@@ -46,15 +46,22 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		return
 	}
 	var b *table.Bucket
+	var tenant rule.Tenant
+	if r.Slot != table.NoSlot {
+		tenant = tb.Records.Tenants.At(int(r.Slot))
+	}
 	if r.Overflow {
 		if b = sh.Overflows[r.ID]; b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
+			b.Tenant = tenant
+		} else if b.Tenant != tenant {
+			b.Tenant = 0
 		}
 		// The records of windows that began by tb.LostThrough may be incomplete, for example because the file was full. This
 		// overflow bucket's count may then be too low. Mark the window as lost, so that the node has no share in it.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
 	} else if b = sh.Get(&r.ID); b == nil {
-		if b = sh.Add(&r.ID, r.Span, r.Alg); b == nil {
+		if b = sh.Add(&r.ID, r.Span, r.Alg, tenant); b == nil {
 			// The shard's hash table has rejected the ID, which happens only if IDs were crafted to collide. So the spending in
 			// this record cannot be restored. To be safe, the node gives up its share in the record's windows and in all earlier
 			// ones.

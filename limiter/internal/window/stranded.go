@@ -266,7 +266,7 @@ func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out
 // empty, and its earliest subwindow must come first.
 func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox) {
 	m := wire.TransferMessage{
-		Receiver: ws.Peers.At(peer).Hash, BucketName: wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
+		Receiver: ws.Peers.At(peer).Hash, BucketName: ws.wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
 	}
 	m.Inexact = slices.ContainsFunc(b.Subwindows, func(w table.Subwindow) bool { return w.Inexact }) ||
 		mayBeInherited(ws.View.Load(), b.Grid(), b.Grid().First(m.N))

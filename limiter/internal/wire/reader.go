@@ -93,9 +93,20 @@ func (r *Reader) bucketID() (id rule.BucketID) {
 	return id
 }
 
+// tenant reads the tenant that may follow a bucket's ID. It returns 0 if none follows.
+func (r *Reader) tenant() (tenant rule.Tenant) {
+	if len(r.B) < 5 || r.B[0] != 0 {
+		return 0
+	}
+	if tenant, r.B = rule.Tenant(binary.LittleEndian.Uint32(r.B[1:])), r.B[5:]; tenant == 0 {
+		r.fail()
+	}
+	return tenant
+}
+
 // Bucket reads the fields that [AppendBucket] wrote.
 func (r *Reader) Bucket() BucketName {
-	m := BucketName{ID: r.bucketID()}
+	m := BucketName{ID: r.bucketID(), Tenant: r.tenant()}
 	m.Rule.Window = r.Bounded(math.MaxInt32)
 	m.Rule.Algorithm = rule.Algorithm(r.Byte())
 	if !rule.ValidRule(&m.Rule) {

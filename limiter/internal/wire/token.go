@@ -10,7 +10,7 @@ import (
 // These are the formats of the packets for token buckets, in the notation of wire.go. Amounts are in milliunits, except for the
 // limit, the burst and the counted units.
 //
-//	token   ID (16) · window length in seconds · limit · burst
+//	token   name · limit · burst
 //
 //	ask     header · receiver's node hash (8) · token · ask's sequence number · wanted amount · sender's free capacity ·
 //	        sender's content
@@ -48,8 +48,9 @@ const LevelNanos = int64(1e6)
 
 // TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
 type TokenName struct {
-	ID   rule.BucketID
-	Rule rule.Rule
+	ID     rule.BucketID
+	Rule   rule.Rule
+	Tenant rule.Tenant // 0 if the sender does not name one
 }
 
 // LeaseAsk asks a peer to lend tokens.
@@ -100,8 +101,7 @@ type LevelEntry struct {
 }
 
 func appendToken(b []byte, m *TokenName) []byte {
-	b = append(b, m.ID[:]...)
-	b = binary.AppendUvarint(b, uint64(m.Rule.Window))
+	b = appendName(b, &m.ID, m.Tenant, m.Rule.Window)
 	b = binary.AppendUvarint(b, uint64(m.Rule.Limit))
 	return binary.AppendUvarint(b, uint64(m.Rule.Burst))
 }
@@ -152,7 +152,7 @@ func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
 
 // token reads the fields that appendToken wrote.
 func (r *Reader) token() TokenName {
-	m := TokenName{ID: r.bucketID()}
+	m := TokenName{ID: r.bucketID(), Tenant: r.tenant()}
 	m.Rule = rule.Rule{
 		Algorithm: rule.TokenBucket, Window: r.Bounded(rule.MaxWindow), Limit: r.Bounded(rule.MaxLimit), Burst: r.Bounded(rule.MaxLimit),
 	}

@@ -20,7 +20,8 @@ import (
 //
 //	header     version (1) · type (1) · sender's node hash (8) · sender's incarnation (8) · sequence number (8) ·
 //	           sender's clock in Unix milliseconds (8)
-//	bucket     ID (16) · window length in seconds · algorithm (1) · subwindow number (zigzag)
+//	name       ID (16) · only with a tenant: 0 (1) and the tenant (4) · window length in seconds
+//	bucket     name · algorithm (1) · subwindow number (zigzag)
 //	counters   limit · counts
 //	counts     flags (1) · base · wait (1) · set of inexact subwindows · set of used subwindows · used amount of each ·
 //	           set of subwindows with transfers · net minus used of each (zigzag)
@@ -40,7 +41,8 @@ import (
 // In the "counts" format, "base" is the node's share, and "wait" is the number of subwindows until it has its full share. The
 // flags say which of the fields after "base" are present. A set has one bit for each subwindow, and the lowest bit stands for the
 // newest subwindow. Limits and the amounts in "counts" are in units. All other amounts are in milliunits. If a packet does not
-// decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed.
+// decode exactly to its last byte, the receiver drops the whole packet and counts it as malformed. Releases below feature level 5
+// drop a packet that names a tenant.
 //
 // The limiter trusts every sender that the transport lets in. A member could, for example, claim transfers that it never debited.
 // The transport must therefore authenticate members and encrypt packets.
@@ -102,9 +104,10 @@ type Header struct {
 
 // BucketName identifies one subwindow of a bucket in a packet.
 type BucketName struct {
-	ID   rule.BucketID
-	Rule rule.Rule // Only Window and Algorithm are set. The limit is sent separately.
-	N    int64     // the number of the subwindow
+	ID     rule.BucketID
+	Rule   rule.Rule   // Only Window and Algorithm are set. The limit is sent separately.
+	N      int64       // the number of the subwindow
+	Tenant rule.Tenant // 0 if the sender does not name one
 }
 
 // AskMessage asks a peer to lend units in one subwindow of a bucket.
@@ -173,11 +176,17 @@ func AppendHeader(b []byte, h Header) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(h.Clock))
 }
 
-// AppendBucket appends the bucket's ID, window length, algorithm and subwindow number to b.
+// appendName appends a bucket's ID, tenant and window length to b. No window has the length 0, so that value announces a tenant.
+func appendName(b []byte, id *rule.BucketID, tenant rule.Tenant, window int64) []byte {
+	if b = append(b, id[:]...); tenant != 0 {
+		b = binary.LittleEndian.AppendUint32(append(b, 0), uint32(tenant))
+	}
+	return binary.AppendUvarint(b, uint64(window))
+}
+
+// AppendBucket appends the bucket's ID, tenant, window length, algorithm and subwindow number to b.
 func AppendBucket(b []byte, m *BucketName) []byte {
-	b = append(b, m.ID[:]...)
-	b = binary.AppendUvarint(b, uint64(m.Rule.Window))
-	b = append(b, byte(m.Rule.Algorithm))
+	b = append(appendName(b, &m.ID, m.Tenant, m.Rule.Window), byte(m.Rule.Algorithm))
 	return binary.AppendVarint(b, m.N)
 }
 

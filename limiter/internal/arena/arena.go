@@ -1,15 +1,15 @@
-package table
+// Package arena stores many small byte strings without pointers, and marks those that wait in a queue. Each shard of the table
+// keeps its packed buckets (idle buckets, serialized into a few bytes) in an [Arena].
+//
+// An Arena is not safe for concurrent use.
+package arena
 
-import (
-	"math/bits"
+import "math/bits"
 
-	"sluice/limiter/internal/rule"
-)
-
-// arena stores one shard's packed buckets (idle buckets, serialized into a few bytes) in pages of 4 KiB. Each page is divided
+// Arena stores one shard's packed buckets in pages of 4 KiB. The zero value is an empty arena. Each page is divided
 // into blocks of one size, and each block holds one bucket. Pages contain no pointers, so the garbage collector does not scan
 // them. When a page becomes empty, the arena normally releases it to the garbage collector.
-type arena struct {
+type Arena struct {
 	// Pages holds the pages by their number. Pages[0] and released pages are nil.
 	Pages []*page
 	// Holes holds the numbers of released pages, for reuse.
@@ -17,18 +17,23 @@ type arena struct {
 	// avail holds one linked list for each block size: the pages with free blocks. Each element is the number of the list's first
 	// page, or 0 if the list is empty.
 	avail [len(blockSizes)]uint16
-	// Dirty counts the packed buckets that wait in each gossip queue (DirtyUrgent, DirtyNormal, DirtyTokens).
-	Dirty [dirtyKinds]int
+	// Dirty counts the packed buckets that wait in each gossip queue.
+	Dirty [Queues]int
 }
 
-// block is the address of a packed bucket in the arena. Its lowest 8 bits are the block's index in its page, and the higher bits
+// Block is the address of a packed bucket in the arena. Its lowest 8 bits are the block's index in its page, and the higher bits
 // are the page's number. Page numbers start at 1, so the address 0 means "no block".
-type block = Entry
+type Block uint32
 
 const (
+	// Queues is the number of gossip queues. They are numbered from 0.
+	Queues = 6
+	// queueBits is the number of bits that say in which queue a block waits.
+	queueBits = 3
+
 	pageSize = 4096
 	// pageData is the number of bytes in a page that remain for blocks after the bitmaps and the other fields.
-	pageData = pageSize - (1+dirtyKinds)*32 - 8
+	pageData = pageSize - (1+queueBits)*32 - 8
 	maxPages = 1 << 16
 	// maxBlock is the size of the largest block in bytes.
 	maxBlock = pageData &^ 7
@@ -54,18 +59,18 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 
 // page holds up to 256 blocks of one size class.
 type page struct {
-	taken  [4]uint64             // a bitmap of the allocated blocks
-	dirty  [dirtyKinds][4]uint64 // for each gossip queue, a bitmap of the blocks whose changes are not yet sent to peers
-	Used   uint16                // the number of allocated blocks
-	next   uint16                // the next page that has free blocks of the same size, or 0
-	prev   uint16                // the previous page that has free blocks of the same size, or 0
-	class  uint8                 // the size class, an index into blockSizes
-	listed bool                  // true while the page is in arena.avail, the lists of pages with free blocks
+	taken  [4]uint64            // a bitmap of the allocated blocks
+	dirty  [queueBits][4]uint64 // bitmap i holds bit i of each block's queue number plus 1; all bits are 0 for no queue
+	Used   uint16               // the number of allocated blocks
+	next   uint16               // the next page that has free blocks of the same size, or 0
+	prev   uint16               // the previous page that has free blocks of the same size, or 0
+	class  uint8                // the size class, an index into blockSizes
+	listed bool                 // true while the page is in Arena.avail, the lists of pages with free blocks
 	data   [pageData]byte
 }
 
 // Alloc returns a block that holds at least length bytes. It returns 0 if the arena is full or length exceeds maxBlock.
-func (a *arena) Alloc(length int) block {
+func (a *Arena) Alloc(length int) Block {
 	if length > maxBlock {
 		return 0
 	}
@@ -87,13 +92,13 @@ func (a *arena) Alloc(length int) block {
 		if int(p.Used) == pageData/int(blockSizes[class]) {
 			a.unlist(n)
 		}
-		return block(n)<<8 | block(at)
+		return Block(n)<<8 | Block(at)
 	}
 	return 0 // This is unreachable, because every page in the list has a free block.
 }
 
 // newPage adds an empty page of a size class and returns its number. It returns 0 if the arena is full.
-func (a *arena) newPage(class uint8) uint16 {
+func (a *Arena) newPage(class uint8) uint16 {
 	var n uint16
 	p := &page{class: class}
 	switch {
@@ -119,7 +124,7 @@ func (a *arena) newPage(class uint8) uint16 {
 }
 
 // list links page n into a.avail, as the first of the pages that have free blocks of its size.
-func (a *arena) list(n uint16) {
+func (a *Arena) list(n uint16) {
 	p := a.Pages[n]
 	p.next, p.prev, p.listed = a.avail[p.class], 0, true
 	if p.next != 0 {
@@ -129,7 +134,7 @@ func (a *arena) list(n uint16) {
 }
 
 // unlist removes page n from a.avail, the linked lists of the pages that have free blocks.
-func (a *arena) unlist(n uint16) {
+func (a *Arena) unlist(n uint16) {
 	p := a.Pages[n]
 	if p.prev != 0 {
 		a.Pages[p.prev].next = p.next
@@ -143,7 +148,7 @@ func (a *arena) unlist(n uint16) {
 }
 
 // Free releases a block, and takes it out of its gossip queue.
-func (a *arena) Free(at block) {
+func (a *Arena) Free(at Block) {
 	a.ClearDirty(at)
 	n := uint16(at >> 8)
 	p := a.Pages[n]
@@ -162,7 +167,7 @@ func (a *arena) Free(at block) {
 
 // Compact tries to move a block to a page that is at least as full as its current page. It returns the block's new address, or 0
 // if the block stays. Without compaction, a few remaining blocks would keep nearly empty pages in memory.
-func (a *arena) Compact(at block) block {
+func (a *Arena) Compact(at Block) Block {
 	n := uint16(at >> 8)
 	p := a.Pages[n]
 	first := a.avail[p.class]
@@ -184,49 +189,74 @@ func (a *arena) Compact(at block) block {
 }
 
 // Bytes returns the memory of a block. The block can be longer than the packed bucket in it.
-func (a *arena) Bytes(at block) []byte {
+func (a *Arena) Bytes(at Block) []byte {
 	p := a.Pages[at>>8]
 	size := int(blockSizes[p.class])
 	off := int(at&255) * size
 	return p.data[off : off+size : off+size]
 }
 
-// SetDirty puts a block into the given gossip queue, such as DirtyUrgent. The block must not be in a queue already.
-func (a *arena) SetDirty(at block, kind int) {
-	a.Pages[at>>8].dirty[kind][at>>6&3] |= 1 << (at & 63)
+// SetDirty puts a block into the given gossip queue. The block must not be in a queue already.
+func (a *Arena) SetDirty(at Block, kind int) {
+	p := a.Pages[at>>8]
+	for i := range p.dirty {
+		p.dirty[i][at>>6&3] |= uint64(kind+1) >> i & 1 << (at & 63)
+	}
 	a.Dirty[kind]++
 }
 
-// setAllDirty queues every allocated block for gossip. A block that is queued already stays in its queue.
-func (a *arena) setAllDirty() {
+// SetAllDirty queues every allocated block for gossip. The function kind chooses the queue from the block's bytes. A block that
+// is queued already stays in its queue.
+func (a *Arena) SetAllDirty(kind func(packed []byte) int) {
 	for at := a.Next(0); at != 0; at = a.Next(at + 1) {
-		p := a.Pages[at>>8]
-		word, bit := at>>6&3, uint64(1)<<(at&63)
-		if (p.dirty[DirtyUrgent][word]|p.dirty[DirtyNormal][word]|p.dirty[DirtyTokens][word])&bit == 0 {
-			a.SetDirty(at, normalKind(rule.Algorithm(a.Bytes(at)[0]&packedAlg)))
+		if a.queue(at) < 0 {
+			a.SetDirty(at, kind(a.Bytes(at)))
 		}
 	}
 }
 
-// ClearDirty takes a block out of its gossip queue and returns that queue, such as DirtyUrgent, or -1 if it was in no queue.
-func (a *arena) ClearDirty(at block) (kind int) {
+// queue returns the gossip queue in which a block waits, or -1.
+func (a *Arena) queue(at Block) (kind int) {
 	p := a.Pages[at>>8]
-	for kind := range p.dirty {
-		if w := &p.dirty[kind][at>>6&3]; *w&(1<<(at&63)) != 0 {
-			*w &^= 1 << (at & 63)
-			a.Dirty[kind]--
-			return kind
+	for i := range p.dirty {
+		kind |= int(p.dirty[i][at>>6&3]>>(at&63)&1) << i
+	}
+	return kind - 1
+}
+
+// ClearDirty takes a block out of its gossip queue and returns that queue, or -1 if it was in no queue.
+func (a *Arena) ClearDirty(at Block) (kind int) {
+	if kind = a.queue(at); kind >= 0 {
+		p := a.Pages[at>>8]
+		for i := range p.dirty {
+			p.dirty[i][at>>6&3] &^= 1 << (at & 63)
+		}
+		a.Dirty[kind]--
+	}
+	return kind
+}
+
+// waiting returns a bitmap of the page's blocks that wait in the given gossip queue.
+func (p *page) waiting(kind int) (set [4]uint64) {
+	for w := range set {
+		set[w] = ^uint64(0)
+		for i := range p.dirty {
+			if (kind+1)>>i&1 != 0 {
+				set[w] &= p.dirty[i][w]
+			} else {
+				set[w] &^= p.dirty[i][w]
+			}
 		}
 	}
-	return -1
+	return set
 }
 
 // Next returns the first allocated block at or after the given address. It returns 0 if there is no such block.
-func (a *arena) Next(at block) block {
+func (a *Arena) Next(at Block) Block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
 			if i := firstBit(&p.taken, int(at&255)); i < pageData/int(blockSizes[p.class]) {
-				return n<<8 | block(i)
+				return n<<8 | Block(i)
 			}
 		}
 		at = 0
@@ -234,12 +264,13 @@ func (a *arena) Next(at block) block {
 	return 0
 }
 
-// NextDirty is like Next, but considers only the blocks in the given gossip queue, such as DirtyUrgent.
-func (a *arena) NextDirty(at block, kind int) block {
+// NextDirty is like Next, but considers only the blocks in the given gossip queue.
+func (a *Arena) NextDirty(at Block, kind int) Block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
-			if i := firstBit(&p.dirty[kind], int(at&255)); i < 256 {
-				return n<<8 | block(i)
+			set := p.waiting(kind)
+			if i := firstBit(&set, int(at&255)); i < 256 {
+				return n<<8 | Block(i)
 			}
 		}
 		at = 0

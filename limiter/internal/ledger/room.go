@@ -1,0 +1,53 @@
+package ledger
+
+import (
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+)
+
+// roomRetrySeconds is the longest wait that a refusal for lack of room names. Nobody knows when there is room again.
+const roomRetrySeconds = 60
+
+// reportNoRoom fills in the verdict of a charge whose tenant has filled its room, and returns the reason.
+func reportNoRoom(c *rule.Charge, verdict *rule.Verdict, t rule.Instant) rule.Reason {
+	verdict.RetryAfter, verdict.Reason = min(c.Rule.Length(), roomRetrySeconds), rule.ReasonRoom
+	rule.SetReset(verdict, t.Millis+1000*verdict.RetryAfter)
+	return rule.ReasonRoom
+}
+
+// Free drops the tenant's buckets and their records, and returns the number of buckets. The node forgets what they have spent. A
+// bucket stays if a request waits for it.
+func (l *Ledger) Free(tenant rule.Tenant) (freed int) {
+	for i := 0; i < len(l.Shards) && tenant != 0; i++ {
+		freed += l.freeShard(i, tenant)
+	}
+	return freed
+}
+
+func (l *Ledger) freeShard(i int, tenant rule.Tenant) (freed int) {
+	sh := &l.Shards[i]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	if sh.Closed {
+		return 0
+	}
+	before := sh.Live
+	for _, b := range sh.Slab {
+		if b != nil && b.Live && b.Tenant == tenant && b.Ask.Waiters == nil {
+			l.Records.EraseAll(b)
+			sh.Drop(b)
+		}
+	}
+	for at := sh.Arena.Next(0); at != 0; at = sh.Arena.Next(at + 1) {
+		if b := sh.Open(at); b.Tenant == tenant {
+			l.Records.EraseAll(b)
+			sh.Arena.Free(at)
+			sh.Index.Change(table.IndexHash(&b.ID), at, table.Tombstone)
+			sh.Forget(b)
+		}
+	}
+	if f := l.Tokens.TokenFile; f != nil {
+		f.Free(i, tenant)
+	}
+	return before - sh.Live
+}

@@ -1,0 +1,111 @@
+package table
+
+import (
+	"errors"
+
+	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/room"
+	"sluice/limiter/internal/rule"
+)
+
+// This file counts buckets and slots of the records file by tenant. Package room decides from the counts who gets more.
+
+// noTenants in the field Tenant of an overflow bucket says that it has counted no tenant's requests, so tenants' buckets do not
+// start with its counts. Versions that know no tenants count everybody's requests there.
+const noTenants = ^rule.Tenant(0)
+
+// fits reports whether there is room for a new bucket. The parameters are those of Obtain.
+func (tb *Table) fits(sh *Shard, id *rule.BucketID, tenant rule.Tenant, remote bool) bool {
+	if tenant != 0 {
+		return tb.Room.Admits(tenant, remote)
+	}
+	capacity := tb.MaxPerShard
+	if remote {
+		capacity -= capacity / 8
+	}
+	return int(sh.classes[rule.Class(id)]) < max(capacity/rule.ClassShare, 1) && sh.ofPolicies < capacity-capacity/rule.ClassShare &&
+		!tb.Room.Full()
+}
+
+// count adds n to the counts that include the bucket b.
+func (sh *Shard) count(b *Bucket, n int) {
+	if sh.room.Add(b.Tenant, n, 0); b.Tenant == 0 {
+		sh.ofPolicies += n
+		sh.classes[rule.Class(&b.ID)] += int32(n)
+	}
+}
+
+// assign gives b and its slots to a tenant.
+func (sh *Shard) assign(b *Bucket, tenant rule.Tenant) {
+	sh.count(b, -1)
+	b.Tenant = tenant
+	sh.count(b, 1)
+	move := func(slot int32) {
+		if slot != NoSlot {
+			sh.Records.count(slot, -1)
+			sh.Records.Tenants.Set(int(slot), tenant)
+			sh.Records.count(slot, 1)
+		}
+	}
+	for _, slot := range b.Slots {
+		move(slot)
+	}
+	for i := range b.Subwindows {
+		move(b.Subwindows[i].Slot)
+	}
+}
+
+// queue returns the tenant's gossip queue for a kind of change, such as DirtyUrgent.
+func (sh *Shard) queue(kind int, tenant rule.Tenant) int {
+	return kind + DirtyLarge*int(rule.Bit(sh.room.Large(tenant)))
+}
+
+// PublicTenant returns the tenant that packets and the token file name for b. It is 0 while an older version may read them.
+func (tb *Table) PublicTenant(b *Bucket) rule.Tenant {
+	if b.Overflow || !tb.TenantsKnown.Load() {
+		return 0
+	}
+	return b.Tenant
+}
+
+// count adds n to the number of slots that the tenant of a used slot holds.
+func (r *recordFile) count(slot int32, n int) {
+	if tenant := r.Tenants.At(int(slot)); tenant != 0 && r.slot(slot)[0]>>32&shapeOverflow == 0 {
+		r.room.Add(tenant, 0, n)
+	}
+}
+
+// countIn counts the used slots in a, now and from now on. r may be nil.
+func (r *recordFile) countIn(a *room.Account) {
+	if r == nil {
+		return
+	}
+	r.room = a
+	for slot := range int32(r.Words[wordUsed]) {
+		if r.slot(slot)[0] != 0 {
+			r.count(slot, 1)
+		}
+	}
+}
+
+// LoadTenants opens the file that lists the tenant of each slot, and makes r.Unmap close it too. The list starts empty if the
+// records file has changed its size.
+func (r *recordFile) LoadTenants() (err error) {
+	if r.Tenants, err = mapped.LoadTenants(r.path, r.slots, r.backed, true); err == nil {
+		unmap := r.Unmap
+		r.Unmap = func() error { return errors.Join(unmap(), r.Tenants.Unmap()) }
+	}
+	return err
+}
+
+// EraseAll erases all records of b.
+func (r *recordFile) EraseAll(b *Bucket) {
+	for _, slot := range b.Slots {
+		r.vacate(slot)
+	}
+	for i := range b.Subwindows {
+		if w := &b.Subwindows[i]; w.Slot != NoSlot {
+			r.Erase(w.Slot, w.N)
+		}
+	}
+}
