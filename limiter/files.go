@@ -3,6 +3,9 @@ package limiter
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"sluice/limiter/internal/clock"
@@ -34,7 +37,7 @@ func (l *Limiter) load(lc *table.Config) error {
 		return err
 	}
 	l.highWater = highWater
-	if err := table.TakeBackRecords(l.cfg.Dir, highWater.Inc); err != nil {
+	if err := takeBackRecords(l.cfg.Dir, highWater.Inc); err != nil {
 		return errors.Join(fmt.Errorf("open records: %w", err), highWater.Close())
 	}
 	if err := l.loadFiles(lc, fresh); err != nil {
@@ -189,4 +192,24 @@ func (l *Limiter) noteCleanShutdown() error {
 	}
 	l.shutdown.Closed = true
 	return l.shutdown.Write(l.cfg.Dir)
+}
+
+// asidePrefix begins the name of a records file that an earlier release set aside. That release kept a downgrade possible while
+// the cluster's feature level was below 4 (see docs/upgrade.md). At shutdown, it renamed its records file and left one in the
+// older format under table.RecordsName. The prefix is followed by the number of the process (its incarnation), so that the file can be
+// ignored if another process has run since.
+const asidePrefix = table.RecordsName + "-"
+
+// takeBackRecords restores the records file that an earlier release renamed at shutdown (see asidePrefix). It takes only the file
+// of the process with the incarnation inc, and removes the files of other processes.
+func takeBackRecords(dir string, inc uint64) error {
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		if path := filepath.Join(dir, f.Name()); f.Name() == fmt.Sprint(asidePrefix, inc) {
+			err = errors.Join(err, os.Rename(path, filepath.Join(dir, table.RecordsName)))
+		} else if strings.HasPrefix(f.Name(), asidePrefix) {
+			err = errors.Join(err, clock.RemoveFile(path))
+		}
+	}
+	return err
 }

@@ -351,12 +351,12 @@ func TestRecords_SetAsideAreTakenBack(t *testing.T) {
 	_, first := take(c.node(0), rule, "s", 4)
 	c.move(t, sim.TestStart+20_000)
 	take(c.node(0), rule, "s", 3)
-	aside := filepath.Join(dir, fmt.Sprint(table.AsidePrefix, c.node(0).Stats().Incarnation))
+	aside := filepath.Join(dir, fmt.Sprint(asidePrefix, c.node(0).Stats().Incarnation))
 	c.kill(t, 0)
 	if err := os.Rename(filepath.Join(dir, table.RecordsName), aside); err != nil {
 		t.Fatal(err)
 	}
-	stale := filepath.Join(dir, table.AsidePrefix+"99")
+	stale := filepath.Join(dir, asidePrefix+"99")
 	for _, path := range []string{stale, filepath.Join(dir, table.RecordsName)} {
 		if err := os.WriteFile(path, nil, 0o600); err != nil {
 			t.Fatal(err)

@@ -1,11 +1,6 @@
 package table
 
-import (
-	"sync"
-	"sync/atomic"
-
-	"sluice/limiter/internal/rule"
-)
+import "sluice/limiter/internal/rule"
 
 // PledgeKey identifies what a pledge is for: one bucket (ID), a kind of calendar window (Span), and that window's number (N).
 type PledgeKey struct {
@@ -25,35 +20,4 @@ type Pledge struct {
 	Step int64
 	// At is when a pledge was last requested or committed, in monotonic nanoseconds.
 	At int64
-}
-
-// PledgeBook holds the pledge state that all shards share, including the queue of pledges to commit.
-type PledgeBook struct {
-	// On is true if pledges are enabled.
-	On bool
-	// Used is true once this node has tried to spend or lend in any window that needs pledges.
-	Used atomic.Bool
-	// Resumed is a time in Unix milliseconds. Pledges that expired by then may have been deleted. So if such an old window has no
-	// pledge, the node may still have spent in it. Resumed is 0 until the node has loaded its pledges after a start.
-	Resumed atomic.Int64
-	// Ready signals that Queue has grown. It has a buffer of 1.
-	Ready chan struct{}
-
-	// Mu guards Queue and SweptAt.
-	Mu sync.Mutex
-	// Queue holds the windows whose pledges wait to be committed.
-	Queue []PledgeKey
-	// SweptAt is the value that the horizon had when expired pledges were last deleted, in Unix milliseconds.
-	SweptAt int64
-}
-
-// Enqueue adds key to the queue of pledges to commit, and signals Ready.
-func (k *PledgeBook) Enqueue(key PledgeKey) {
-	k.Mu.Lock()
-	k.Queue = append(k.Queue, key)
-	k.Mu.Unlock()
-	select {
-	case k.Ready <- struct{}{}:
-	default:
-	}
 }

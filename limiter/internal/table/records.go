@@ -3,10 +3,8 @@ package table
 import (
 	"errors"
 	"fmt"
-	"math/bits"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -37,14 +35,14 @@ import (
 //	        word 4      the even window; 0 if it is absent
 //	        word 5      the odd window; 0 if it is absent
 //	shape   window length in seconds | algorithm <<22 | overflow bucket <<26
-//	window  present <<63 | lost <<62 | ceiling <<31 | either received, or winLent | given
+//	window  present <<63 | lost <<62 | ceiling <<31 | either received, or mapped.CountIsLent | given
 //
 // The ceiling is an upper bound on used + given. Given and received are offset against each other, so only one of them is stored:
 // 5 given and 2 received become 3 given. The amount given serves only to tell how much of the ceiling was lent and not used here.
 //
 // A window is a single word, so it changes atomically. Whenever the process dies, the file holds either the old record or the new
 // record. The node stores the record before it admits a request, lends units, or relies on received units. The ceiling is rounded
-// up (scaleUp) and received is rounded down (scaleDown), so ceiling − received is never below the true used + given − received.
+// up (mapped.ScaleUp) and received is rounded down (mapped.ScaleDown), so ceiling − received is never below the true used + given − received.
 //
 // The other words of a slot change only while the window that they describe is absent. Word 0 is written last when a slot is
 // assigned, and cleared first when the slot is freed.
@@ -68,12 +66,6 @@ const (
 	winLost    = 1 << 62
 	winCeiling = 31        // the bit position, in a window's word, of the upper bound on used + given
 	winCount   = 1<<31 - 1 // the mask of one encoded count
-	// winLent marks that the low 31 bits of a window's word hold the amount given, not the amount received. A count is stored as
-	// a floating-point number (see scaleBits), and the marker is the exponent 31, which no real count has. Earlier releases
-	// consider a file with this exponent damaged, and trust nothing in it.
-	winLent = 31 << scaleBits
-	// lentBits is the width of the mantissa for the units given to peers. Up to two million units are stored exactly.
-	lentBits = scaleBits - 5
 )
 
 // recordFile is the mapped records file. A slot is guarded by the lock of the shard that claimed it.
@@ -172,9 +164,9 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 				continue
 			}
 			w.N = int64(uint32(s[3] >> (32 * odd)))
-			w.Ceiling, w.Received, w.Lost = unscale(c>>winCeiling&winCount), unscale(c&winCount), c&winLost != 0
-			if w.Given = 0; c&winLent == winLent {
-				w.Given, w.Received = min(unscaleLent(c), w.Ceiling), 0
+			w.Ceiling, w.Received, w.Lost = mapped.Unscale(c>>winCeiling&winCount), mapped.Unscale(c&winCount), c&winLost != 0
+			if w.Given = 0; c&mapped.CountIsLent == mapped.CountIsLent {
+				w.Given, w.Received = min(mapped.UnscaleLent(c), w.Ceiling), 0
 			}
 			if w.N&1 != odd || w.Ceiling > rule.MaxWireUnit || w.Received > rule.MaxWireUnit {
 				return nil, nil, 0, false
@@ -186,48 +178,6 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 		}
 	}
 	return r, restored, int64(words[wordLost]), true
-}
-
-// scaleBits is the width of the mantissa of an encoded count. A count is a floating-point number of 31 bits: a 5-bit binary
-// exponent and a 26-bit mantissa. Counts of up to 67,000 units are exact.
-const scaleBits = 26
-
-// scaleDown encodes v milliunits as a 31-bit count, rounding down.
-func scaleDown(v int64) uint64 {
-	e := max(bits.Len64(uint64(v))-scaleBits, 0)
-	return uint64(e)<<scaleBits | uint64(v)>>e
-}
-
-// scaleUp encodes v milliunits as a 31-bit count, rounding up.
-func scaleUp(v int64) uint64 {
-	x := scaleDown(v)
-	if unscale(x) < v {
-		// Round up. If the mantissa is all ones, the carry raises the exponent by 1 and leaves a mantissa of 0 instead of 100…0
-		// in binary. The function unscale restores that top bit.
-		x++
-	}
-	return x
-}
-
-// unscale decodes a result of scaleDown or scaleUp into milliunits.
-func unscale(x uint64) int64 {
-	m, e := x&(1<<scaleBits-1), x>>scaleBits
-	if e > 0 && m < 1<<(scaleBits-1) {
-		m |= 1 << (scaleBits - 1)
-	}
-	return int64(m << e)
-}
-
-// scaleLent encodes v, the milliunits given to peers, as winLent | exponent | mantissa. It rounds down, and stores whole units.
-func scaleLent(v int64) uint64 {
-	units := uint64(v / rule.Unit)
-	e := max(bits.Len64(units)-lentBits, 0)
-	return winLent | uint64(e)<<lentBits | units>>e
-}
-
-// unscaleLent decodes a result of scaleLent into milliunits.
-func unscaleLent(x uint64) int64 {
-	return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * rule.Unit
 }
 
 // slotCheck returns the checksum of a slot's bucket ID and shape (its window length, algorithm and flags). The checksum is never
@@ -384,26 +334,6 @@ func LoadRecords(
 		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
 	}
 	return r, restored, lostThrough, nil
-}
-
-// AsidePrefix begins the name of a records file that an earlier release set aside. That release kept a downgrade possible while
-// the cluster's feature level was below 4 (see docs/upgrade.md). At shutdown, it renamed its records file and left one in the
-// older format under RecordsName. The prefix is followed by the number of the process (its incarnation), so that the file can be
-// ignored if another process has run since.
-const AsidePrefix = RecordsName + "-"
-
-// TakeBackRecords restores the records file that an earlier release renamed at shutdown (see AsidePrefix). It takes only the file
-// of the process with the incarnation inc, and removes the files of other processes.
-func TakeBackRecords(dir string, inc uint64) error {
-	files, err := os.ReadDir(dir)
-	for _, f := range files {
-		if path := filepath.Join(dir, f.Name()); f.Name() == fmt.Sprint(AsidePrefix, inc) {
-			err = errors.Join(err, os.Rename(path, filepath.Join(dir, RecordsName)))
-		} else if strings.HasPrefix(f.Name(), AsidePrefix) {
-			err = errors.Join(err, clock.RemoveFile(path))
-		}
-	}
-	return err
 }
 
 // Record is a decoded record from the records file: either one fixed window, or one slot of a sliding window.

@@ -3,6 +3,7 @@ package table
 import (
 	"math"
 
+	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/rule"
 )
 
@@ -67,9 +68,9 @@ func windowPair(old uint64, n int64) uint64 {
 // recordWord encodes the counters of the fixed window win as one word of a slot.
 func recordWord(win *Subwindow) uint64 {
 	lent := win.Given - win.Received
-	w := winPresent | scaleUp(win.Used+max(lent, 0))<<winCeiling | scaleDown(max(-lent, 0))
+	w := winPresent | mapped.ScaleUp(win.Used+max(lent, 0))<<winCeiling | mapped.ScaleDown(max(-lent, 0))
 	if lent >= rule.Unit {
-		w |= scaleLent(lent)
+		w |= mapped.ScaleLent(lent)
 	}
 	if win.Lost {
 		w |= winLost

@@ -28,8 +28,8 @@ import (
 // message that requests a loan. An update is a gossip message with a node's counters.
 type Windows struct {
 	*table.Table
-	Book       table.PledgeBook // the queue of pledges to commit, and other pledge state that belongs to no single shard
-	NoHeadroom bool             // set only by tests, to turn off the cache of decisions (see headroom.go)
+	Book       PledgeBook // the queue of pledges to commit, and other pledge state that belongs to no single shard
+	NoHeadroom bool       // set only by tests, to turn off the cache of decisions (see headroom.go)
 
 	withheld atomic.Pointer[func(node string) bool]
 }
