@@ -177,3 +177,30 @@ func TestDebt_OfASettledChargeHasItsTenant(t *testing.T) {
 		c.wantKnown("after the answer", paid...)
 	})
 }
+
+func TestDebt_FloodIsNamedAndFreed(t *testing.T) {
+	withTenants(t, func(t *testing.T, c *debtors) {
+		kept := c.late(quiet, "check", "k", 5000)
+		c.node(0).Spend(kept)
+		c.flood(0, "check", 1100, 1e6)
+		for i := range 3 {
+			if list := c.node(i).Crowding(); len(list) != 1 || list[0].Tenant != flooder || list[0].Debts != 1100 {
+				t.Errorf("node %d names %+v, want the flooder with 1,100 debts", i, list)
+			}
+		}
+		for i := range 3 {
+			if n := c.node(i).Free(flooder); n < 1100 {
+				t.Errorf("node %d has freed %d, want at least the 1,100 debts", i, n)
+			}
+		}
+		c.node(0).Close()
+		c.open(t, 0, c.configure)
+		time.Sleep(3 * time.Second)
+		for i := range 3 {
+			if list, n := c.node(i).Crowding(), c.node(i).Stats().Debts; len(list) != 0 || n != 1 {
+				t.Errorf("node %d names %+v and has %d debts, want only the other tenant's debt", i, list, n)
+			}
+		}
+		c.wantKnown("after Free", kept)
+	})
+}

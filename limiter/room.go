@@ -1,5 +1,12 @@
 package limiter
 
+import (
+	"cmp"
+	"slices"
+
+	"sluice/limiter/internal/wire"
+)
+
 // crowdingTenants is the most tenants that Crowding names.
 const crowdingTenants = 5
 
@@ -11,16 +18,25 @@ type TenantRoom struct {
 }
 
 // Crowding returns the few tenants that hold most on this node, starting with the largest. It names only tenants that have filled
-// their room, or nearly so. The result is normally empty.
+// their room for buckets, or nearly so, or that hold a large part of the room for debts. The result is normally empty.
 func (l *Limiter) Crowding() []TenantRoom {
+	debts, crowding := l.collector.Debts.ByTenant()
 	var list []TenantRoom
-	for _, tenant := range l.ledger.Room.Crowding(crowdingTenants) {
-		list = append(list, TenantRoom{Tenant: tenant, Buckets: l.ledger.Room.Buckets(tenant)})
+	for _, tenant := range slices.Concat(l.ledger.Room.Crowding(crowdingTenants), crowding) {
+		list = append(list, TenantRoom{Tenant: tenant, Buckets: l.ledger.Room.Buckets(tenant), Debts: debts[tenant]})
 	}
-	return list
+	slices.SortFunc(list, func(a, b TenantRoom) int {
+		return cmp.Or(cmp.Compare(b.Buckets+b.Debts, a.Buckets+a.Debts), cmp.Compare(a.Tenant, b.Tenant))
+	})
+	list = slices.CompactFunc(list, func(a, b TenantRoom) bool { return a.Tenant == b.Tenant })
+	return list[:min(len(list), crowdingTenants)]
 }
 
-// Free drops the tenant's buckets and their records on this node, and returns how many buckets it has dropped. The tenant's limits
-// start again, so it can spend a second time in the open windows. Call Free only at an operator's request. It does nothing for
-// the tenant 0.
-func (l *Limiter) Free(tenant Tenant) int { return l.ledger.Free(tenant) }
+// Free drops the tenant's debts, its buckets and their records on this node. It returns how many debts and buckets it has dropped.
+// The tenant's limits start again, so it can spend a second time in the open windows. Call Free only at an operator's request. It
+// does nothing for the tenant 0.
+func (l *Limiter) Free(tenant Tenant) int {
+	// The debts go first, because their payments would create buckets again.
+	debts := l.collector.Debts.Drop(func(n *wire.DebtNote) bool { return tenant != 0 && n.Tenant == tenant })
+	return debts + l.ledger.Free(tenant)
+}

@@ -374,8 +374,8 @@ func (co *Collector) ListOf(selects func(origin uint64) bool) (list []rule.Charg
 	return list
 }
 
-// Drop deletes the debts that are selected.
-func (ds *Debts) Drop(selects func(*wire.DebtNote) bool) {
+// Drop deletes the debts that are selected, and returns their number.
+func (ds *Debts) Drop(selects func(*wire.DebtNote) bool) (dropped int) {
 	for i := range ds.Shards {
 		sh := &ds.Shards[i]
 		if sh.count.Load() == 0 {
@@ -385,9 +385,11 @@ func (ds *Debts) Drop(selects func(*wire.DebtNote) bool) {
 		for _, d := range sh.slots {
 			if d != nil && selects(&d.DebtNote) {
 				ds.remove(sh, d)
+				dropped++
 			}
 		}
 		sh.mu.Unlock()
 		ds.save(i)
 	}
+	return dropped
 }

@@ -123,16 +123,29 @@ func (co *Collector) HasRoom(c rule.Charge) bool {
 	return victim.Units == 0 || victim.account() != fresh.account()
 }
 
-// ByTenant returns how many debts each tenant has on this node. The debts without a tenant are under the key 0.
-func (ds *Debts) ByTenant() map[rule.Tenant]int {
-	counts := map[rule.Tenant]int{}
+// ByTenant returns how many debts each tenant has on this node. crowding lists, in no order, the tenants that hold a quarter of the
+// room. If seven eighths of the room are in use, it also lists those that hold most.
+func (ds *Debts) ByTenant() (counts map[rule.Tenant]int, crowding []rule.Tenant) {
+	counts = map[rule.Tenant]int{}
+	most := 0
 	for i := range ds.Shards {
 		sh := &ds.Shards[i]
 		sh.mu.Lock()
 		for h, n := range sh.held {
 			counts[h.tenant] += n
+			most = max(most, counts[h.tenant])
 		}
 		sh.mu.Unlock()
 	}
-	return counts
+	room := ds.PerShard * rule.ShardCount
+	many := room / rule.ClassShare
+	if ds.Count() >= room-room/8 {
+		many = min(many, most)
+	}
+	for tenant, n := range counts {
+		if tenant != 0 && n >= many {
+			crowding = append(crowding, tenant)
+		}
+	}
+	return counts, crowding
 }
