@@ -20,7 +20,7 @@ var layers = []area{
 		testsUse: "docs/docstest",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
-			"internal/cli sluicetest",
+			"internal/cli sluicetest systemtest/checker",
 			"internal/clustercli",
 			"internal/nodecli",
 			"internal/accountcli internal/backupcli internal/benchcli internal/devcluster internal/keycli internal/limitcli",

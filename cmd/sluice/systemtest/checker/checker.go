@@ -1,0 +1,97 @@
+// Package checker judges what clients saw of a cluster during faults. It never asks a node.
+//
+// Fill a [History], and call [History.Check]. A request is only known to have been decided between its call and its return, and a
+// request without an answer may or may not have had an effect. Each check resolves such doubts in favour of the cluster, so a
+// correct cluster never fails. [History.Unproven] says whether a history was demanding enough to mean anything.
+//
+// The clients and the nodes must share one clock.
+package checker
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// History is what the clients saw, and what the command line announced to the operator.
+type History struct {
+	// Staleness is for how long a node may answer from an old state.
+	Staleness time.Duration
+	Limits    []Limit
+	Requests  []Request
+	Restores  []Restore // the oldest first
+	KeyCalls  []KeyCall
+	Writes    []Write
+	Listings  []Listing
+	Reports   []Report
+	Removals  []Removal
+}
+
+// Clone returns a copy that later appends and updates of elements do not change.
+func (h *History) Clone() *History {
+	return &History{
+		h.Staleness, slices.Clone(h.Limits), slices.Clone(h.Requests), slices.Clone(h.Restores), slices.Clone(h.KeyCalls),
+		slices.Clone(h.Writes), slices.Clone(h.Listings), slices.Clone(h.Reports), slices.Clone(h.Removals),
+	}
+}
+
+// Span is the time from just before a call until just after its answer. Return is zero while the call runs.
+type Span struct{ Call, Return time.Time }
+
+// Statuses of calls that got no answer. Other calls have their HTTP status.
+const (
+	Unknown = 0  // the call is still running, or the node may have handled it
+	Unsent  = -1 // the connection was refused
+)
+
+// Request is one request under a limit. It must be in the history from its call on.
+type Request struct {
+	Span
+	Node    string
+	Limit   string // the name of a Limit
+	Bucket  int    // tells the clients of that limit apart
+	Cost    int64
+	Key     string // the id of the API key in whose usage the request counts; "" for none
+	Status  int
+	Allowed bool // the limit admitted the request; the check API also refuses with status 200
+}
+
+func (r *Request) refused() bool {
+	return r.Status == http.StatusTooManyRequests || r.Status == http.StatusOK && !r.Allowed
+}
+
+// Kind is the promise that a violation breaks.
+type Kind string
+
+// The kinds of violations.
+const (
+	LimitExceeded   Kind = "limit exceeded"
+	NotLinearizable Kind = "key not linearizable"
+	WriteLost       Kind = "write lost"
+	UsageWrong      Kind = "usage wrong"
+)
+
+// Violation is one broken promise.
+type Violation struct {
+	Kind   Kind
+	Detail string
+}
+
+func (v Violation) String() string { return string(v.Kind) + ": " + v.Detail }
+
+func violation(kind Kind, format string, args ...any) Violation {
+	return Violation{kind, fmt.Sprintf(format, args...)}
+}
+
+func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
+
+// Check returns the violations in the history. It skips the listings and reports from before since, which an earlier call has judged.
+func (h *History) Check(since time.Time) []Violation {
+	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since))
+}
+
+// Unproven returns the promises that the history has not put to the test.
+func (h *History) Unproven() []string {
+	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage())
+}

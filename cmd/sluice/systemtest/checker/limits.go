@@ -1,0 +1,240 @@
+package checker
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The algorithms, as the configuration names them.
+const (
+	Fixed       = "fixed_window"
+	Sliding     = "sliding_window"
+	TokenBucket = "token_bucket"
+)
+
+// Month is the Window of a calendar month in UTC.
+const Month time.Duration = -1
+
+const (
+	subwindows = 16
+	// rateMargin covers the whole milliseconds in which nodes read the clock.
+	rateMargin = 2 * time.Millisecond
+	// quotaMargin is twice limits.max_clock_skew. The leader's clock decides when the window of a quota ends.
+	quotaMargin = 2 * time.Second
+)
+
+// Limit is a rate or a quota.
+type Limit struct {
+	Name      string
+	Algorithm string
+	Units     int64
+	Window    time.Duration
+	Burst     int64 // of a token bucket
+	Quota     bool  // a restore allows no excess
+	// Configured is false for a limit that clients send with their requests.
+	Configured bool
+	Greedy     bool // its clients ask for more than it admits
+}
+
+// Restore is a run of `sluice limits restore --yes`, with the fields of its announcement.
+type Restore struct {
+	Span
+	Excess     []Excess `json:"excess"`
+	MaxPercent int64    `json:"max_percent"`
+	Refills    bool     `json:"refills_token_buckets"`
+}
+
+// Excess says by how much configured limits may be exceeded.
+type Excess struct {
+	Limits    []string `json:"limits"`
+	Algorithm string   `json:"algorithm"`
+	Seconds   int64    `json:"window_seconds"`
+	Percent   int64    `json:"percent"`
+}
+
+// excess returns the units that r announces for a limit. It lists the configured limits, and MaxPercent holds for all others.
+func (r *Restore) excess(l *Limit) int64 {
+	switch {
+	case l.Quota:
+		return 0
+	case l.Algorithm == TokenBucket && r.Refills:
+		return l.Burst
+	case l.Algorithm == TokenBucket:
+		return 0
+	}
+	percent := r.MaxPercent
+	if l.Configured {
+		percent = 0
+	}
+	for _, e := range r.Excess {
+		if e.Algorithm == l.Algorithm && time.Duration(e.Seconds)*time.Second == l.Window {
+			percent = e.Percent
+		}
+	}
+	return (l.Units*percent + 99) / 100
+}
+
+// bucket is the requests of one client under one limit.
+type bucket struct {
+	limit    *Limit
+	number   int
+	first    time.Time  // the earliest call
+	admitted []*Request // by Return
+	refusals int
+}
+
+func (h *History) buckets() []*bucket {
+	type name struct {
+		limit  string
+		number int
+	}
+	var all []*bucket
+	byName := map[name]*bucket{}
+	for i := range h.Requests {
+		r := &h.Requests[i]
+		b := byName[name{r.Limit, r.Bucket}]
+		if b == nil {
+			b = &bucket{limit: &h.Limits[slices.IndexFunc(h.Limits, func(l Limit) bool { return l.Name == r.Limit })], number: r.Bucket, first: r.Call}
+			all, byName[name{r.Limit, r.Bucket}] = append(all, b), b
+		}
+		if r.Call.Before(b.first) {
+			b.first = r.Call
+		}
+		if r.Allowed {
+			b.admitted = append(b.admitted, r)
+		} else if r.refused() {
+			b.refusals++
+		}
+	}
+	for _, b := range all {
+		slices.SortFunc(b.admitted, func(x, y *Request) int { return x.Return.Compare(y.Return) })
+	}
+	return all
+}
+
+// period is a time in which a bucket has certainly admitted so many units.
+type period struct {
+	Span
+	units, bound int64 // the bound includes the announced excess
+}
+
+// fullest returns the period that is closest to its bound, or furthest beyond it.
+func (h *History) fullest(b *bucket) period {
+	// A bucket that is first used after a restore has no spending that the restore could forget.
+	restores := slices.DeleteFunc(slices.Clone(h.Restores), func(r Restore) bool { return r.Return.Before(b.first) })
+	if b.limit.Algorithm == TokenBucket {
+		return b.fullestOfTokens(restores, h.Staleness)
+	}
+	return b.fullestWindow(restores)
+}
+
+// part returns the number of the window, or of the sliding window's subwindow, that holds t.
+func (l *Limit) part(t time.Time) int64 {
+	if l.Window == Month {
+		year, month, _ := t.UTC().Date()
+		return int64(12*year + int(month))
+	}
+	return t.UnixMilli() * l.parts() / l.Window.Milliseconds()
+}
+
+func (l *Limit) parts() int64 {
+	if l.Algorithm == Sliding {
+		return subwindows
+	}
+	return 1
+}
+
+// fullestWindow charges each window with the admissions whose whole span lies in it. A sliding window is 16 consecutive subwindows.
+func (b *bucket) fullestWindow(restores []Restore) period {
+	l, margin := b.limit, rateMargin
+	if l.Quota {
+		margin = quotaMargin
+	}
+	fullest := period{bound: l.Units}
+	lastPart := func(r *Request) int64 { return l.part(r.Return.Add(margin)) }
+	for i, newest := range b.admitted {
+		last := lastPart(newest)
+		if i+1 < len(b.admitted) && lastPart(b.admitted[i+1]) == last {
+			continue
+		}
+		first, p := last-l.parts()+1, period{Span: newest.Span, bound: l.Units}
+		for j := i; j >= 0 && lastPart(b.admitted[j]) >= first; j-- {
+			if r := b.admitted[j]; l.part(r.Call.Add(-margin)) >= first {
+				p.units, p.Call = p.units+r.Cost, r.Call
+			}
+		}
+		for _, r := range restores {
+			if l.part(r.Call) <= last && l.part(r.Return) >= first {
+				p.bound += r.excess(l)
+			}
+		}
+		if p.units-p.bound > fullest.units-fullest.bound {
+			fullest = p
+		}
+	}
+	return fullest
+}
+
+// fullestOfTokens tries every period from a call to a return. A node may learn of a restore as late as staleness after its return.
+func (b *bucket) fullestOfTokens(restores []Restore, staleness time.Duration) period {
+	l := b.limit
+	calls, returns := make([]int64, len(b.admitted)), make([]int64, len(b.admitted)) // Unix microseconds
+	for i, r := range b.admitted {
+		calls[i], returns[i] = r.Call.Add(-rateMargin).UnixMicro(), r.Return.Add(rateMargin).UnixMicro()
+	}
+	fullest, window := period{bound: l.Burst}, l.Window.Microseconds()
+	for start, from := range calls {
+		units, capacity, coming := int64(0), l.Burst, restores
+		for len(coming) > 0 && coming[0].Return.Add(staleness).UnixMicro() < from {
+			coming = coming[1:]
+		}
+		begin, _ := slices.BinarySearch(returns, from)
+		for i := begin; i < len(calls); i++ {
+			if calls[i] < from {
+				continue
+			}
+			for ; len(coming) > 0 && coming[0].Call.UnixMicro() <= returns[i]; coming = coming[1:] {
+				capacity += coming[0].excess(l)
+			}
+			units += b.admitted[i].Cost
+			if bound := capacity + (returns[i]-from)*l.Units/window; units-bound > fullest.units-fullest.bound {
+				fullest = period{Span{b.admitted[start].Call, b.admitted[i].Return}, units, bound}
+			}
+		}
+	}
+	return fullest
+}
+
+func (h *History) checkLimits() (found []Violation) {
+	for _, b := range h.buckets() {
+		if p := h.fullest(b); p.units > p.bound {
+			found = append(found, violation(LimitExceeded, "bucket %d of %q admitted %d units from %s to %s, want at most %d",
+				b.number, b.limit.Name, p.units, clock(p.Call), clock(p.Return), p.bound))
+		}
+	}
+	return found
+}
+
+// unprovenLimits wants each greedy limit to have a bucket that was refused, and had at most a tenth left. A token bucket gains
+// while requests are under way, so it may have a quarter left.
+func (h *History) unprovenLimits() (missing []string) {
+	proven := map[string]bool{}
+	for _, b := range h.buckets() {
+		l := b.limit
+		if p := h.fullest(b); l.Greedy && b.refusals > 0 && p.bound-p.units <= cmp.Or(l.Burst/4, l.Units/10) || !l.Greedy && p.units > 0 {
+			proven[l.Name] = true
+		}
+	}
+	for _, l := range h.Limits {
+		switch {
+		case proven[l.Name]:
+		case l.Greedy:
+			missing = append(missing, fmt.Sprintf("no client has reached the limit %q", l.Name))
+		default:
+			missing = append(missing, fmt.Sprintf("the limit %q has admitted nothing", l.Name))
+		}
+	}
+	return missing
+}
