@@ -63,12 +63,13 @@ limit = 100000000
 max_staleness = "%[8]s"
 `
 
-// cluster is three nodes, numbered from 1.
+// cluster is the nodes of a test, by the number of their machine, from 1.
 type cluster struct {
 	dir     string
 	program string
 	shifts  bool // the program reads its clock's offset from node<i>.clock
-	running [nodes + 1]*process
+	running [machines + 1]*process
+	bootIDs [machines + 1]string // files that a node reads in place of the kernel's boot ID; "" for none
 }
 
 type process struct {
@@ -88,15 +89,9 @@ func startCluster(t *testing.T, program, isolation string, shifts bool) *cluster
 func prepareCluster(t *testing.T, program, isolation string, shifts bool) *cluster {
 	t.Helper()
 	c := &cluster{dir: t.TempDir(), program: program, shifts: shifts}
-	for _, name := range []string{"cluster.secret", "key.secret"} {
-		secret, err := exec.Command(sluice, "secret", "new").Output()
-		if err != nil {
-			t.Fatalf("make a secret: %v", err)
-		}
-		write(t, filepath.Join(c.dir, name), secret)
-	}
+	c.makeSecrets(t)
 	for node := 1; node <= nodes; node++ {
-		write(t, c.path(node, "toml"), fmt.Appendf(nil, nodeTemplate, node, node, nodeAddress(node), isolation, deadAfter, anonymousLimit, anonymousWindow, maxStaleness))
+		write(t, c.path(node, "toml"), []byte(nodeConfig(node, isolation)))
 		if shifts {
 			write(t, c.path(node, "clock"), make([]byte, 8))
 		}
@@ -110,6 +105,22 @@ func prepareCluster(t *testing.T, program, isolation string, shifts bool) *clust
 		}
 	})
 	return c
+}
+
+func (c *cluster) makeSecrets(t *testing.T) {
+	t.Helper()
+	for _, name := range []string{"cluster.secret", "key.secret"} {
+		secret, err := exec.Command(sluice, "secret", "new").Output()
+		if err != nil {
+			t.Fatalf("make a secret: %v", err)
+		}
+		write(t, filepath.Join(c.dir, name), secret)
+	}
+}
+
+// nodeConfig returns the configuration of an initial member.
+func nodeConfig(node int, isolation string) string {
+	return fmt.Sprintf(nodeTemplate, node, node, nodeAddress(node), isolation, deadAfter, anonymousLimit, anonymousWindow, maxStaleness)
 }
 
 func (c *cluster) startAll(t *testing.T) {
@@ -131,6 +142,17 @@ func (c *cluster) path(node int, ending string) string {
 	return filepath.Join(c.dir, fmt.Sprintf("node%d.%s", node, ending))
 }
 
+// onMachine returns a command that runs in a machine's namespace, without settings from the environment.
+func onMachine(machine int, args ...string) *exec.Cmd {
+	cmd := exec.Command("ip", append([]string{"netns", "exec", namespace(machine)}, args...)...)
+	for _, v := range os.Environ() {
+		if !strings.HasPrefix(v, "SLUICE_") {
+			cmd.Env = append(cmd.Env, v)
+		}
+	}
+	return cmd
+}
+
 // start runs a node in its namespace. It dies with the test process.
 func (c *cluster) start(t *testing.T, node int) {
 	t.Helper()
@@ -139,12 +161,12 @@ func (c *cluster) start(t *testing.T, node int) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command("ip", "netns", "exec", namespace(node), c.program, "node", "--config", c.path(node, "toml"))
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "SLUICE_") {
-			cmd.Env = append(cmd.Env, v)
-		}
+	args := []string{c.program, "node", "--config", c.path(node, "toml")}
+	if file := c.bootIDs[node]; file != "" {
+		// The mount is in a new mount namespace, so only this node sees it.
+		args = append([]string{"unshare", "-m", "sh", "-c", `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`, file}, args...)
 	}
+	cmd := onMachine(node, args...)
 	if c.shifts {
 		cmd.Env = append(cmd.Env, variableClock+"="+c.path(node, "clock"))
 	}
@@ -310,6 +332,16 @@ func cut(t *testing.T, from, to int) {
 	firewall(t, to, "-A", "INPUT", "-s", nodeAddress(from), "-j", "DROP")
 }
 
+// cutPort loses the packets that a node receives from another one's port, or at its own.
+func cutPort(t *testing.T, from, to int, port string) {
+	t.Helper()
+	for _, protocol := range []string{"udp", "tcp"} {
+		for _, end := range []string{"--dport", "--sport"} {
+			firewall(t, to, "-A", "INPUT", "-s", nodeAddress(from), "-p", protocol, end, port, "-j", "DROP")
+		}
+	}
+}
+
 // lose drops each packet between nodes with a probability.
 func lose(t *testing.T, probability string) {
 	t.Helper()
@@ -318,10 +350,10 @@ func lose(t *testing.T, probability string) {
 	}
 }
 
-// mend undoes cut and lose.
+// mend undoes cut, cutPort and lose.
 func mend(t *testing.T) {
 	t.Helper()
-	for node := 1; node <= nodes; node++ {
+	for node := 1; node <= machines; node++ {
 		firewall(t, node, "-F", "INPUT")
 	}
 }

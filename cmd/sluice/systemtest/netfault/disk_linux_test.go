@@ -67,6 +67,26 @@ func (w *written) acknowledged() (ids []string, last time.Time) {
 	return append([]string(nil), w.ids...), w.last
 }
 
+func (c *cluster) disk(node int) string { return filepath.Join(c.dir, fmt.Sprintf("node%d", node)) }
+
+// mountDisk gives a node a small disk as its data directory, until the end of the test.
+func (c *cluster) mountDisk(t *testing.T, node int) {
+	t.Helper()
+	dir := c.disk(node)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", diskSize)); err != nil {
+		t.Fatalf("mount a disk: %v", err)
+	}
+	t.Cleanup(func() {
+		// The processes have mounts of their own of it, which go with them.
+		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+			t.Errorf("unmount: %v", err)
+		}
+	})
+}
+
 // fillDisk leaves nothing of a node's disk and returns what undoes that.
 func fillDisk(t *testing.T, dir string) (undo func()) {
 	t.Helper()
@@ -107,19 +127,7 @@ func TestDiskFull_Long(t *testing.T) {
 	needCluster(t)
 	c := prepareCluster(t, sluice, "strict", false)
 	for node := 1; node <= nodes; node++ {
-		dir := filepath.Join(c.dir, fmt.Sprintf("node%d", node))
-		if err := os.Mkdir(dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=0700", diskSize)); err != nil {
-			t.Fatalf("mount a disk: %v", err)
-		}
-		t.Cleanup(func() {
-			// The processes have mounts of their own of it, which go with them.
-			if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-				t.Errorf("unmount: %v", err)
-			}
-		})
+		c.mountDisk(t, node)
 		config, err := os.ReadFile(c.path(node, "toml"))
 		if err != nil {
 			t.Fatal(err)
@@ -156,7 +164,7 @@ func TestDiskFull_Long(t *testing.T) {
 		return nil
 	})
 
-	undo := fillDisk(t, filepath.Join(c.dir, fmt.Sprintf("node%d", full)))
+	undo := fillDisk(t, c.disk(full))
 	filled := time.Now()
 	var leader int
 	took := eventually(t, diskFullWithin, "another node leads", func() error {

@@ -30,7 +30,13 @@ var (
 	unavailable string // why there are no namespaces, "" where there are
 )
 
-const nodes = 3
+// A cluster begins with nodes on the first of the machines. The campaign lets further nodes join on the others.
+const (
+	nodes    = 3
+	machines = 6
+)
+
+var prebuilt = flag.String("program", "", "the absolute path of the program to test (default: build it)")
 
 // Addresses inside the namespaces. The nodes' lie in one /29 and the hub outside of it, so that one rule hits all traffic
 // between nodes and none of the clients'.
@@ -125,9 +131,11 @@ func runInHub() (code int, err error) {
 		return 1, err
 	}
 	defer os.RemoveAll(dir)
-	sluice = filepath.Join(dir, "sluice")
-	if err := sluicetest.Build(sluice); err != nil {
-		return 1, err
+	if sluice = *prebuilt; sluice == "" {
+		sluice = filepath.Join(dir, "sluice")
+		if err := sluicetest.Build(sluice); err != nil {
+			return 1, err
+		}
 	}
 	prefix = fmt.Sprintf("sluice-%d", os.Getpid())
 	defer func() { err = errors.Join(err, removeNamespaces(prefix)) }()
@@ -161,7 +169,7 @@ func runInHub() (code int, err error) {
 	}
 }
 
-// makeNamespaces makes a bridge in the hub and a namespace for each node with one end of a cable to it. On an error
+// makeNamespaces makes a bridge in the hub and a namespace for each machine with one end of a cable to it. On an error
 // removeNamespaces takes away what there is.
 func makeNamespaces() error {
 	hub := prefix + "-hub"
@@ -173,7 +181,7 @@ func makeNamespaces() error {
 		in(hub, "addr", "add", hubAddress+"/24", "dev", "bridge"),
 		in(hub, "link", "set", "bridge", "up"),
 	}
-	for node := 1; node <= nodes; node++ {
+	for node := 1; node <= machines; node++ {
 		name, cable := namespace(node), fmt.Sprintf("node%d", node)
 		steps = append(steps,
 			[]string{"ip", "netns", "add", name},

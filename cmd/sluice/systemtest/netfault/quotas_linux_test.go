@@ -26,10 +26,8 @@ func TestQuotas_WithoutGossip_Long(t *testing.T) {
 	startCluster(t, sluice, "strict", false)
 	check := request{path: "/api/v1/auth/verify", key: register(t, 1).quotaKey(t, map[string]any{"limit": 300, "window_seconds": 86_400})}
 	t.Cleanup(func() { mend(t) })
-	for _, protocol := range []string{"udp", "tcp"} {
-		for _, port := range []string{"--dport", "--sport"} {
-			firewall(t, 3, "-A", "INPUT", "-p", protocol, port, "7101", "-j", "DROP")
-		}
+	for _, other := range others(3) {
+		cutPort(t, other, 3, "7101")
 	}
 	for i := range 300 {
 		must(t, min(i+1, 3), check, http.StatusOK)

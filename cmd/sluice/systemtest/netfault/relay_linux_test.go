@@ -40,16 +40,17 @@ type weather struct {
 
 // relay carries packets between the nodes.
 type relay struct {
-	tuns    [nodes + 1]*os.File
-	weather atomic.Pointer[weather]
-	reading sync.WaitGroup
-	closed  chan struct{}
-	flying  [nodes + 1]atomic.Int64
+	tuns     [machines + 1]*os.File
+	weather  atomic.Pointer[weather]
+	reading  sync.WaitGroup
+	closed   chan struct{}
+	flying   [machines + 1]atomic.Int64
+	diverted bool
 
 	mu   sync.Mutex
 	rng  *rand.Rand
 	sent map[string]int // what became of packets, by its name
-	last [nodes + 1][nodes + 1]time.Time
+	last [machines + 1][machines + 1]time.Time
 }
 
 // needRelay makes the relay, or skips the test where there are no TUN devices. It is taken away at the end of the test.
@@ -67,27 +68,39 @@ func needRelay(t *testing.T) *relay {
 	r := &relay{rng: rand.New(rand.NewPCG(seed, 1)), sent: map[string]int{}, closed: make(chan struct{})}
 	r.weather.Store(&weather{})
 	t.Cleanup(func() { r.close(t) })
-	for node := 1; node <= nodes; node++ {
+	for node := 1; node <= machines; node++ {
 		tun, err := openTUN(namespace(node))
 		if err != nil {
 			t.Fatalf("TUN interface of node%d: %v", node, err)
 		}
 		r.tuns[node] = tun
-		in := []string{"ip", "-n", namespace(node)}
-		if err := command(append(in, "link", "set", relayInterface, "mtu", fmt.Sprint(relayMTU), "up")...); err != nil {
+		if err := command("ip", "-n", namespace(node), "link", "set", relayInterface, "mtu", fmt.Sprint(relayMTU), "up"); err != nil {
 			t.Fatal(err)
 		}
-		for _, other := range others(node) {
-			route := []string{"route", "add", nodeAddress(other) + "/32", "dev", relayInterface, "src", nodeAddress(node)}
-			if err := command(append(in, route...)...); err != nil {
-				t.Fatal(err)
-			}
-		}
 	}
-	for node := 1; node <= nodes; node++ {
+	r.divert(t, true)
+	for node := 1; node <= machines; node++ {
 		r.reading.Go(func() { r.carry(node) })
 	}
 	return r
+}
+
+// divert sends the packets between nodes through the relay, or else over the bridge, which takes less processor time.
+func (r *relay) divert(t *testing.T, on bool) {
+	t.Helper()
+	if on == r.diverted {
+		return
+	}
+	r.diverted = on
+	verb := "del"
+	if on {
+		verb = "add"
+	}
+	for node := 1; node <= machines; node++ {
+		if err := command("ip", "-n", namespace(node), "route", verb, nodesPrefix, "dev", relayInterface, "src", nodeAddress(node)); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // openTUN makes the interface in a namespace and returns its other end, which works from anywhere. It goes with the file.
@@ -140,9 +153,9 @@ func (r *relay) close(t *testing.T) {
 		}
 	}
 	r.reading.Wait()
-	for _, flying := range []func() int64{r.flying[1].Load, r.flying[2].Load, r.flying[3].Load} {
+	for node := 1; node <= machines; node++ {
 		eventually(t, 10*time.Second, "no packet is under way", func() error {
-			if n := flying(); n > 0 {
+			if n := r.flying[node].Load(); n > 0 {
 				return fmt.Errorf("%d are", n)
 			}
 			return nil
@@ -170,7 +183,7 @@ func destination(packet []byte) int {
 		return 0
 	}
 	to := netip.AddrFrom4([4]byte(packet[16:20])).String()
-	for node := 1; node <= nodes; node++ {
+	for node := 1; node <= machines; node++ {
 		if to == nodeAddress(node) {
 			return node
 		}

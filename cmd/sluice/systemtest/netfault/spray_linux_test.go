@@ -121,12 +121,24 @@ func (r response) field(t *testing.T, path ...string) string {
 
 func register(t *testing.T, node int) account {
 	t.Helper()
+	a, err := tryRegister(t, node)
+	if err != nil {
+		t.Fatalf("register at node%d: %v", node, err)
+	}
+	return a
+}
+
+func tryRegister(t *testing.T, node int) (account, error) {
+	t.Helper()
 	name := unique("user")
-	res := must(t, node, request{
+	res, err := send(node, request{
 		method: http.MethodPost, path: "/api/v1/auth/register", address: newAddress(),
 		body: map[string]any{"username": name, "email": name + "@example.com", "password": unique("a fine long password ")},
-	}, http.StatusCreated)
-	return account{organization: res.field(t, "organization", "id"), token: res.field(t, "token")}
+	})
+	if err := expect(http.StatusCreated)(res, err); err != nil {
+		return account{}, err
+	}
+	return account{organization: res.field(t, "organization", "id"), token: res.field(t, "token")}, nil
 }
 
 type apiKey struct{ id, secret string }

@@ -1,0 +1,264 @@
+package netfault
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"sluice/cmd/sluice/systemtest/checker"
+)
+
+var (
+	campaignSeed     = flag.Uint64("seed", 1, "the campaign's seed, which decides the faults and their times")
+	campaignDuration = flag.Duration("duration", 5*time.Minute, "for how long the campaign begins new faults")
+	campaignFaults   = flag.Int("faults", len(deck()), "the campaign goes on until it has made this many faults; the default covers every kind")
+)
+
+// patience bounds each wait of the campaign. It is generous, because the campaign promises no times.
+const patience = 2 * time.Minute
+
+// member is one node, from its first start until its removal. A new node on the same machine has a new name.
+type member struct {
+	name    string
+	machine int
+	// These describe what the campaign has done to the node since the last clean status.
+	down    bool // it was killed or told to stop, and not started again
+	paused  bool
+	cutOff  bool
+	starved bool // its disk was full, which may end the process
+	lost    bool // its disk is gone
+	joining bool
+	leaving bool
+}
+
+// campaign is a cluster under load, with the operator who looks after it. Only the test's goroutine uses it.
+type campaign struct {
+	*cluster
+	t       *testing.T
+	relay   *relay
+	load    *load
+	members []*member
+	named   int      // how many nodes there have been
+	leader  string   // at the last clean status
+	undo    []func() // of full disks
+	faults  map[string]int
+	made    int       // the sum of faults
+	checked time.Time // when the checker last ran
+}
+
+// TestCampaign_Long makes overlapping faults under a mixed load, and finds no broken promise. CONTRIBUTING.md describes it.
+func TestCampaign_Long(t *testing.T) {
+	for _, v := range runCampaign(t, sluice) {
+		t.Error(v)
+	}
+}
+
+// runCampaign returns the first violations that the checker finds. The test fails if the cluster does not recover.
+func runCampaign(t *testing.T, program string) []checker.Violation {
+	c := startCampaign(t, program)
+	begun, faults := time.Now(), newSchedule(*campaignSeed)
+	defer func() {
+		c.logf("seed %d, %v, %d faults: %v", *campaignSeed, time.Since(begun).Round(time.Second), c.made, c.faults)
+		c.logf("%s", c.load.summary())
+	}()
+	for time.Since(begun) < *campaignDuration || c.made < *campaignFaults {
+		c.suffer(faults.next())
+		c.heal()
+		c.recover()
+		c.readBack()
+		if found := c.check(); len(found) > 0 {
+			return found
+		}
+		c.wantWholeLimit()
+	}
+	c.load.stop()
+	// The last report and listings must owe everything.
+	owed := time.Now().Add(holdsAnywhere)
+	c.await("a usage report has no gap", func() error {
+		until, err := c.load.report(c.members[0])
+		if err == nil && until.Before(owed) {
+			err = fmt.Errorf("it is complete until %v", until)
+		}
+		return err
+	})
+	c.readBack()
+	found := c.check()
+	for _, missing := range c.load.snapshot().Unproven() {
+		t.Errorf("this run proves nothing: %s", missing)
+	}
+	return found
+}
+
+func startCampaign(t *testing.T, program string) *campaign {
+	relay := needRelay(t)
+	relay.divert(t, false)
+	dir, err := os.MkdirTemp("", "sluice-campaign-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &campaign{cluster: &cluster{dir: dir, program: program}, t: t, relay: relay, load: newLoad(t), faults: map[string]int{}}
+	c.logf("seed %d; the nodes' files are in %s", *campaignSeed, dir)
+	t.Cleanup(c.keepEvidence) // after the disks are unmounted
+	c.makeSecrets(t)
+	for machine := 1; machine <= machines; machine++ {
+		c.mountDisk(t, machine)
+	}
+	t.Cleanup(func() {
+		c.load.stop()
+		for _, m := range c.members {
+			c.end(m)
+		}
+		mend(t)
+	})
+	for range nodes {
+		c.addNode("")
+	}
+	c.recover()
+	c.load.start(rand.New(rand.NewPCG(*campaignSeed, 2)))
+	c.wantWholeLimit()
+	return c
+}
+
+// keepEvidence leaves the history beside the nodes' logs if the test has failed, and otherwise removes the directory.
+func (c *campaign) keepEvidence() {
+	var self, children syscall.Rusage
+	syscall.Getrusage(syscall.RUSAGE_SELF, &self)
+	syscall.Getrusage(syscall.RUSAGE_CHILDREN, &children)
+	spent := func(u *syscall.Rusage) time.Duration {
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Round(time.Second)
+	}
+	c.logf("processor time so far: %v in the test, %v in nodes and commands", spent(&self), spent(&children))
+	if !c.t.Failed() {
+		os.RemoveAll(c.dir)
+		return
+	}
+	history, err := json.Marshal(c.load.snapshot())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	write(c.t, filepath.Join(c.dir, "history.json"), history)
+	for _, m := range c.members {
+		c.t.Logf("the log of %s ends with:\n%s", m.name, c.logTail(m))
+	}
+	c.t.Logf("history.json and the logs of each machine stay in %s; -seed %d repeats the faults", c.dir, *campaignSeed)
+}
+
+func (c *campaign) logTail(m *member) string {
+	log, _ := os.ReadFile(c.path(m.machine, "log"))
+	lines := slices.Collect(strings.Lines(string(log)))
+	return strings.Join(lines[max(len(lines)-30, 0):], "")
+}
+
+func (c *campaign) logf(format string, args ...any) {
+	c.t.Helper()
+	c.t.Logf("%s %s", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+// await is like eventually, but asks only twice a second.
+func (c *campaign) await(what string, check func() error) {
+	c.t.Helper()
+	tick := time.NewTicker(500 * time.Millisecond)
+	defer tick.Stop()
+	eventually(c.t, patience, what, func() error {
+		err := check()
+		if err != nil {
+			<-tick.C
+		}
+		return err
+	})
+}
+
+// addNode starts a new node with an empty disk on a free machine. It joins with these settings; "" makes it an initial member.
+func (c *campaign) addNode(joinSettings string) {
+	machine := 1
+	for slices.ContainsFunc(c.members, func(m *member) bool { return m.machine == machine }) {
+		machine++
+	}
+	files, _ := filepath.Glob(filepath.Join(c.disk(machine), "*"))
+	for _, file := range files {
+		if err := os.RemoveAll(file); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	c.named++
+	m := &member{name: fmt.Sprint("n", c.named), machine: machine, joining: true}
+	config := nodeConfig(machine, "strict")
+	replace := func(old, new string) {
+		if !strings.Contains(config, old) {
+			c.t.Fatalf("nodeTemplate lacks %q", old)
+		}
+		config = strings.Replace(config, old, new, 1)
+	}
+	replace(fmt.Sprintf(`name = "node%d"`, machine), fmt.Sprintf("name = %q", m.name))
+	replace(nodeAddress(machine)+":7102", "127.0.0.1:7102") // commands run on the node's machine
+	replace("[limits]\n", "[limits]\nallowance = 0.1\n")    // nodes also draw ahead of small quotas
+	replace("[auth]\n", "[auth]\ntoken_ttl = \"24h\"\n")
+	if joinSettings != "" {
+		replace("cluster = \"netfault\"\n", joinSettings)
+		replace("initial_members =", "# initial_members =")
+	}
+	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+"[membership]\nstabilization_time = \"2s\"\n"+limitTables()))
+	c.members = append(c.members, m)
+	c.load.serveAt(c.members)
+	c.logf("%s starts on machine %d", m.name, machine)
+	c.start(c.t, machine)
+}
+
+// dropNode ends a node that is no longer a member, and frees its machine.
+func (c *campaign) dropNode(m *member) {
+	c.end(m)
+	c.members = slices.DeleteFunc(c.members, func(other *member) bool { return other == m })
+	c.load.serveAt(c.members)
+}
+
+func (c *campaign) runs(m *member) bool {
+	select {
+	case <-c.running[m.machine].done:
+		return false
+	default:
+		return true
+	}
+}
+
+// end kills a node if it runs.
+func (c *campaign) end(m *member) {
+	m.down, m.paused = true, false
+	c.running[m.machine].cmd.Process.Kill()
+	<-c.running[m.machine].done
+}
+
+func (c *campaign) restart(m *member) {
+	c.logf("%s starts again", m.name)
+	m.down = false
+	c.start(c.t, m.machine)
+}
+
+// readBack lists the acknowledged writes at every node, and reads the usage at one.
+func (c *campaign) readBack() {
+	for _, m := range c.members {
+		c.await(m.name+" lists the organizations", func() error { return c.load.list(m) })
+	}
+	c.await("a node reports the usage", func() error {
+		_, err := c.load.report(c.members[c.made%len(c.members)])
+		return err
+	})
+}
+
+func (c *campaign) check() []checker.Violation {
+	since := c.checked
+	c.checked = time.Now()
+	return c.load.snapshot().Check(since)
+}
+
+// wantWholeLimit holds the clean status to its word: no share is missing, so a new client gets all of a day's rate.
+func (c *campaign) wantWholeLimit() {
+	c.await("a new client gets its whole limit, as the clean status says", c.load.useWholeDay)
+}
