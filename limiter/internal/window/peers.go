@@ -142,6 +142,9 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
 			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
 		}
+		if units > 0 { // the report may be older than the loss, which an heir gets without any change to the bucket
+			o.Base, o.wait = min(o.Base, o.full-units*rule.Unit), max(o.wait, wait)
+		}
 	case units > 0:
 		o.Base, o.wait = o.full-units*rule.Unit, wait
 	case r.From > g.Begin(g.First(n)):
