@@ -21,7 +21,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	note := NoteOf(c)
 	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
 	if status == http.StatusTooManyRequests {
-		note.Detail = cmp.Or(note.Detail, c.decision.Postponed())
+		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
 		for i := range c.decision.Len() {
 			if name, charge, outcome := c.decision.At(i); outcome == limiter.Refused {
 				note.Policy, note.Bucket, note.Quota = name, charge.Bucket, charge.Quota

@@ -287,9 +287,9 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	case refused:
 		v.code, v.detail = bad.Code, bad.Detail
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
-		v.code, v.detail = "rate_limit_exceeded", "too many requests had an invalid credential"
+		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "too many requests had an invalid credential")
 	case errors.Is(err, policy.ErrRefused):
-		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Postponed, "the limit has no room for this cost")
+		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "the limit has no room for this cost")
 	case errors.Is(err, policy.ErrMoved):
 		q.Settings = s.Settings.Live()
 		s.lookUp(c, q)

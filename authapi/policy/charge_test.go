@@ -216,6 +216,7 @@ func TestRefusal_SaysWhy(t *testing.T) {
 	refused(ask("30"), "api_key=70 sold=20", "less left than the request costs")
 	for reason, detail := range map[limiter.Reason]string{
 		limiter.ReasonSilent: "other nodes hold them", limiter.ReasonRoom: "too many quotas", limiter.ReasonQueue: "too many requests are waiting",
+		limiter.ReasonWait: "did not hand them over in time",
 	} {
 		quotas.Refuse.Store(uint32(reason))
 		a := ask("1")

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -23,6 +24,15 @@ var guardRules = []struct {
 }
 
 const guardCharges = 3
+
+// GuardRules returns the rules that slow down password guessing, by the names of their policies. No setting changes them.
+func GuardRules() map[string]limiter.Rule {
+	rules := map[string]limiter.Rule{}
+	for _, r := range guardRules {
+		rules[r.policy] = r.rule
+	}
+	return rules
+}
 
 // quotaExceeded is the problem type of a 429.
 const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
@@ -69,7 +79,8 @@ func (set *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*At
 	case limiter.Undecided:
 		return nil, state.ErrUnavailable
 	}
-	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to retry")
+	why := cmp.Or(troubleOf(verdicts[:]), "too many attempts to sign in")
+	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; retry_after says when to retry")
 	p.Type = quotaExceeded
 	p.Violated = []string{"sign_in"}
 	p.RetryAfter = 1

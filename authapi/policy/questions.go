@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 
@@ -49,7 +50,7 @@ func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 	}
 	set.decisions.note(len(set.policies.names)+guardCharges, &charge.Bucket, &v, v.Outcome)
 	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
-		"this address has sent too many invalid tokens, so the issuer is not asked about new ones; retry_after says when to retry")
+		cmp.Or(Trouble(&v), "this address has sent too many invalid tokens")+", so the issuer is not asked about new ones; retry_after says when to retry")
 	p.Type, p.Violated, p.RetryAfter = quotaExceeded, []string{policyQuestions}, max(v.RetryAfter, 1)
 	return p
 }

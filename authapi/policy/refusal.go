@@ -24,7 +24,7 @@ func (d *Decision) never() int {
 	return -1
 }
 
-// Postponed returns why a quota has refused a request although it may have enough units. It returns "" for any other verdict.
+// Postponed returns why a limit has refused a request although it may have enough units. It returns "" for any other verdict.
 // The same request may pass after a short wait.
 func Postponed(v *limiter.Verdict) string {
 	if v.Outcome != limiter.Refused {
@@ -32,22 +32,45 @@ func Postponed(v *limiter.Verdict) string {
 	}
 	switch v.Reason {
 	case limiter.ReasonSilent:
-		return "the quota may have units left, but other nodes hold them and have not answered"
+		return "the limit may have units left, but other nodes hold them and have not answered"
+	case limiter.ReasonWait:
+		return "the limit may have units left, but other nodes hold them and did not hand them over in time"
 	case limiter.ReasonRoom:
 		return "too many quotas are in use, so this one cannot start"
 	case limiter.ReasonQueue:
-		return "too many requests are waiting for units of their quotas"
+		return "too many requests are waiting for units of their limits"
 	}
 	return ""
 }
 
-// Postponed returns the result of [Postponed] if it applies to all policies that have refused the request. Otherwise it returns "".
-func (d *Decision) Postponed() (why string) {
-	for i := range d.n {
-		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
-			if why = Postponed(v); why == "" {
-				break
-			}
+// Trouble returns why a limit has refused a request if the cause is in the cluster, and not in what the client has spent. It
+// returns "" for any other verdict.
+func Trouble(v *limiter.Verdict) string {
+	switch {
+	case v.Outcome != limiter.Refused:
+		return ""
+	case v.Reason == limiter.ReasonLost:
+		return "a node has failed, and its part of the limit is lost for this window"
+	case v.Reason == limiter.ReasonOverflow:
+		return "there is no room for a separate counter, so this client is counted together with others"
+	}
+	return Postponed(v)
+}
+
+// Trouble returns the result of [Trouble] for the refusal with the longest wait. It returns "" if any policy has refused for
+// another reason.
+func (d *Decision) Trouble() string { return troubleOf(d.verdicts[:d.n]) }
+
+func troubleOf(verdicts []limiter.Verdict) (why string) {
+	wait := int64(-1)
+	for i := range verdicts {
+		v := &verdicts[i]
+		switch text := Trouble(v); {
+		case v.Outcome != limiter.Refused:
+		case text == "":
+			return ""
+		case v.RetryAfter > wait:
+			why, wait = text, v.RetryAfter
 		}
 	}
 	return why
@@ -55,11 +78,11 @@ func (d *Decision) Postponed() (why string) {
 
 // why returns the reason for a refusal that will end.
 func (d *Decision) why() string {
-	if why := d.Postponed(); why != "" {
+	if why := d.Trouble(); why != "" {
 		return why
 	}
 	for i := range d.n {
-		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && v.Remaining <= 0 && Postponed(v) == "" {
+		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && v.Remaining <= 0 && Trouble(v) == "" {
 			return "the limit is used up"
 		}
 	}

@@ -10,7 +10,7 @@ type Standing struct {
 	Limit, Remaining int64
 	ResetAt          int64  // Unix seconds
 	RetryAfter       int64  // seconds; 0 unless the request is refused and a wait helps
-	Postponed        string // see [Decision.Postponed]
+	Trouble          string // see [Decision.Trouble]
 }
 
 // Standing returns the values of the tightest policy at a time in Unix seconds. It is zero if nothing was gathered.
@@ -22,7 +22,7 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	s.Limit = d.policies[i].Rule.Limit
 	s.Remaining, s.ResetAt, _ = d.shown(i, now)
 	if d.verdicts[i].Outcome == limiter.Refused {
-		s.RetryAfter, s.Postponed = d.RetryAfter(), d.Postponed()
+		s.RetryAfter, s.Trouble = d.RetryAfter(), d.Trouble()
 	}
 	return s
 }

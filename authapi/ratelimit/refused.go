@@ -28,6 +28,7 @@ func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) 
 	for i := range slots {
 		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
 			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
+			n.Detail = policy.Trouble(&slot.verdict)
 			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
 		}
 	}
@@ -47,7 +48,7 @@ func (s *Service) rememberDescriptors(domain string, list []Descriptor, statuses
 	for i := range statuses {
 		if st, entries := &statuses[i], list[i].Entries; st.Over() {
 			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, &st.unit)
-			n.Method, n.Pattern = "domain", domain
+			n.Method, n.Pattern, n.Detail = "domain", domain, policy.Trouble(&st.Verdict)
 			var keys refusedKeys
 			for j, e := range entries[max(len(entries)-len(keys), 0):] {
 				keys[j] = m.KeyOf(e.Value)
