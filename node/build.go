@@ -22,6 +22,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/metrics"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/settings"
@@ -55,7 +56,12 @@ func (n *Node) build() {
 	})
 	n.history = history.New(n.opts.clock, n.network.Client(), n.membership)
 	n.diagnosis = diagnosis.New(n.opts.clock, n.network.Client(), n.membership)
-	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, func() *authapi.Server {
+	n.rates = rates.New(rates.Config{
+		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Replica: n.replica, Membership: n.membership,
+		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
+		Isolated: func() bool { _, all := n.unheard(); return all },
+	})
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, func() *authapi.Server {
 		if n.replica.Running() == nil { // peers may call before the API is made; Raft starts after it
 			return nil
 		}
@@ -80,6 +86,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.sessions.Register(s)
 	n.history.Register(s)
 	n.inquiry.Register(s)
+	n.rates.Register(s)
 	n.diagnosis.Register(s)
 	return s
 }
@@ -194,7 +201,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Clocks: n.clocks,
 		Sealer: n.sealer, FSM: n.fsm, Disks: n.disks, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
-		Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
+		Rates: n.rates, Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter,
 		ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),

@@ -15,6 +15,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/raftfsm/state"
 )
 
@@ -46,6 +47,7 @@ func (n *Node) Health() []authapi.HealthCheck {
 		checkLimiter(n.limits.Limiter(), n.cfg.Limits.MaxBuckets),
 		checkClock(n.clocks, time.Duration(n.cfg.Limits.MaxClockSkew), n.strict()),
 		n.checkGossip(),
+		n.rates.Health(),
 		n.settings.Health(),
 		n.checkConfiguration(),
 	}
@@ -184,15 +186,27 @@ func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) a
 	return c
 }
 
-// checkGossip reports silent peers. Without gossip the shares stay correct, but move less between nodes.
+// checkGossip reports silent peers. Without gossip the shares stay correct, but move less between nodes. The check
+// fails only if this node then has nothing to spend, and another node has.
 func (n *Node) checkGossip() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "gossip"}
+	silent, all := n.unheard()
+	switch text := "nothing heard from " + strings.Join(silent, ", "); {
+	case all && n.rates.StepsAside():
+		c.Err = errors.New(text + ", and this node lacks its share of some rates")
+	case len(silent) > 0:
+		c.Degraded = text
+	}
+	return c
+}
+
+// unheard describes each member whose gossip does not arrive. all is true if there is such a member, and no other is heard.
+func (n *Node) unheard() (silent []string, all bool) {
 	lim := n.limits.Limiter()
 	if lim == nil {
-		return c
+		return nil, false
 	}
-	var silent []string
-	members := n.membership.Members()
+	members, heard := n.membership.Members(), false
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
@@ -201,12 +215,11 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node) && p.Unheard <= joinerUnheard
 		if member && !joins && p.Unheard > peerUnheard {
 			silent = append(silent, fmt.Sprintf("%s for %s", p.Node, p.Unheard.Round(time.Second)))
+		} else if member {
+			heard = true
 		}
 	}
-	if len(silent) > 0 {
-		c.Degraded = "nothing heard from " + strings.Join(silent, ", ")
-	}
-	return c
+	return silent, len(silent) > 0 && !heard
 }
 
 // problems says what keeps the node from being ready, and what is degraded, a line each.
@@ -217,7 +230,8 @@ func (n *Node) problems() []string {
 		if c.Err != nil {
 			text = c.Err.Error()
 		}
-		if text != "" && len(list) < peer.MaxHelloProblems {
+		// A loss belongs to the whole cluster, so the status lists it once, and not for each node.
+		if text != "" && c.Name != rates.Check && len(list) < peer.MaxHelloProblems {
 			list = append(list, c.Name+": "+logging.Clip(text, 200))
 		}
 	}

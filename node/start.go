@@ -31,6 +31,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/quotas"
+	"sluice/node/rates"
 	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/settings"
@@ -93,6 +94,7 @@ type Node struct {
 	sessions   *consolesession.Store
 	history    *history.Recorder
 	inquiry    *admin.Inquiry
+	rates      *rates.Service
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -428,6 +430,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			n.wg.Go(func() { n.pruneQuotas(ctx) })
 			n.wg.Go(func() { quotas.Report(ctx, n.data.NodeID, l, n.replica) })
+			n.wg.Go(func() { n.rates.Watch(ctx) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)

@@ -73,6 +73,18 @@ type Limit struct {
 	Debt          int64      `json:"debt"`
 	Hold          int64      `json:"hold"`
 	Quota         *Quota     `json:"quota"` // nil for a rate
+	Rate          *Rate      `json:"rate"`  // nil for a quota
+}
+
+// Rate is what an explanation adds for a limit that the nodes divide into shares.
+type Rate struct {
+	// Refusing is why the next request is refused, such as "used_up", "nodes_silent" or "window_lost". It is "" if the request
+	// passes.
+	Refusing string `json:"refusing"`
+	// Detail says that for people. It is "" unless the cause is in the cluster, and not in what the client has spent.
+	Detail string `json:"detail"`
+	// Missing lists the shares that are lost or out of reach. They are not part of the remaining units.
+	Missing []Doubt `json:"missing"`
 }
 
 // Quota is what an explanation adds for a quota. Unless the limit is exceeded, it is the sum of what is used, remaining and in
@@ -94,7 +106,7 @@ const Silent = "nodes_silent"
 // NoRoom is the value of Quota.Refusing if the quota has just been refused because too many quotas are in use.
 const NoRoom = "no_room"
 
-// Doubt is an allowance whose node has not reported how much of it was spent. Its units cannot be spent.
+// Doubt is an allowance or a share whose node has not reported how much of it was spent. Its units cannot be spent.
 type Doubt struct {
 	Node   string `json:"node"` // its name, or its id; "" if that is not known
 	Units  int64  `json:"units"`

@@ -37,8 +37,9 @@ var layers = []area{
 			".",
 			"metrics",
 			"admin",
-			"adminaccounts adminconsole",
-			"adminhttp backup departure quotas recovery rotation settings",
+			"adminaccounts adminconsole recovery",
+			"rates",
+			"adminhttp backup departure quotas rotation settings",
 			"membership",
 			"config", // above consensus, gossip and peer, which have their own small Config
 			"consensus consolesession diagnosis gossip history",

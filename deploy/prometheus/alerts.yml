@@ -38,6 +38,30 @@ groups:
           action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
           runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
+      # After a power cut, or the removal of a dead node. The losses that any crash causes have the cause "brief", and do not ring.
+      - alert: SluiceSharesLost
+        expr: max by (job) (sluice_limit_shortfall_ratio{cause="lost"}) > 0
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Shares of rates are lost"
+          description: "Up to {{ $value | humanizePercentage }} of a rate is lost until its window ends. Clients are refused although they keep their limit."
+          action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+
+      # The minimum leaves out a single node that is cut off, for which all other nodes are silent.
+      - alert: SluiceSharesOutOfReach
+        expr: min by (job) (sluice_limit_shortfall_ratio{cause="silent"}) >= 0.5
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Half or more of a rate is out of reach"
+          description: "Nodes that do not answer hold {{ $value | humanizePercentage }} of a rate."
+          action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+
       # Requests wait for another node's share, and long. A request that waits in vain is refused.
       - alert: SluiceLimitWaitsLong
         expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_limit_wait_seconds_bucket[10m]))) > 0.01
@@ -172,7 +196,7 @@ groups:
       # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/metrics.md
       # lists what can be.
       - alert: SluiceDegraded
-        expr: sluice_degraded{check!="configuration"} == 1 # which has SluiceReloadFailed
+        expr: sluice_degraded{check!~"configuration|shares"} == 1 # these have SluiceReloadFailed and SluiceSharesLost
         for: 2m
         labels:
           severity: ticket

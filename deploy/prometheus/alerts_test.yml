@@ -900,6 +900,44 @@ tests:
         exp_samples:
           - labels: '{instance="failing"}'
             value: 1
+  - name: a loss of shares rings if it lasts
+    interval: 1m
+    input_series:
+      - series: 'sluice_limit_shortfall_ratio{job="sluice",instance="a",cause="lost"}'
+        values: '0 0.34 0.34 0x6 1x10 0x10'
+      - series: 'sluice_degraded{job="sluice",instance="a",check="shares"}'
+        values: '0x9 1x10 0x10'
+    alert_rule_test:
+      - {eval_time: 2m, alertname: SluiceSharesLost, exp_alerts: []}
+      - {eval_time: 15m, alertname: SluiceDegraded, exp_alerts: []}
+      - eval_time: 15m
+        alertname: SluiceSharesLost
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: page}
+            exp_annotations:
+              summary: "Shares of rates are lost"
+              description: "Up to 100% of a rate is lost until its window ends. Clients are refused although they keep their limit."
+              action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+      - {eval_time: 25m, alertname: SluiceSharesLost, exp_alerts: []}
+  - name: shares ring if they are out of reach for all nodes
+    interval: 1m
+    input_series:
+      - series: 'sluice_limit_shortfall_ratio{job="sluice",instance="a",cause="silent"}'
+        values: '0.34x9 1x10'
+      - series: 'sluice_limit_shortfall_ratio{job="sluice",instance="b",cause="silent"}'
+        values: '0.67x9 1x10'
+    alert_rule_test:
+      - {eval_time: 8m, alertname: SluiceSharesOutOfReach, exp_alerts: []}
+      - eval_time: 15m
+        alertname: SluiceSharesOutOfReach
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: page}
+            exp_annotations:
+              summary: "Half or more of a rate is out of reach"
+              description: "Nodes that do not answer hold 100% of a rate."
+              action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
   - name: lost allowances ring for an hour
     interval: 1m
     input_series:

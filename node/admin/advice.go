@@ -9,6 +9,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/raftfsm/state"
 )
 
 // observed is what the answering node has learned about a member.
@@ -143,6 +144,7 @@ func (v survey) advise() {
 	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
 		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
 	}
+	v.adviseLost()
 	switch {
 	case v.VotersAnswering < majority:
 	case v.Voters == 2:
@@ -179,8 +181,31 @@ func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 	case v.seen[n.ID].heard:
 		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", title(n), n.PeerAddress)
 	case majority:
-		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s", title(n), n.ID, v.returned(n))
+		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
+}
+
+func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRestoreShares) }
+
+// adviseLost names the way back if a share is lost.
+func (v survey) adviseLost() {
+	switch {
+	case !slices.ContainsFunc(v.Shortfalls, func(f adminapi.Shortfall) bool { return f.Cause == adminapi.CauseLost }):
+	case v.restorable():
+		v.add("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded")
+	default:
+		v.add("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/runbook.md)")
+	}
+}
+
+// restored says what becomes of a dead node's shares of rates, or returns "".
+func (v survey) restored(n *adminapi.NodeStatus) string {
+	if !v.restorable() || !slices.ContainsFunc(v.Shortfalls, func(f adminapi.Shortfall) bool {
+		return f.Cause == adminapi.CauseSilent && slices.Contains(f.Nodes, n.ID)
+	}) {
+		return ""
+	}
+	return ". Its shares of rates return with it; after its removal they are lost, until you run `sluice limits restore`"
 }
 
 // returned says what a dead node's return or removal gives back of long limits, or returns "".

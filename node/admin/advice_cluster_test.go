@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -105,6 +106,10 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	}
 	c.Start(followers[1])
 	c.WaitReady()
+	advised(t, asked, 1, "`sluice limits restore --yes`")
+	if err := nodetest.AdminPost(asked, "/v1/limits/restore", adminapi.LimitsRestore{Confirm: true}, new(adminapi.LimitsRestored)); err != nil {
+		t.Fatal(err)
+	}
 	cured(t, c)
 	s, err := nodetest.ClusterStatus(asked)
 	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return slices.Contains(i.Limits, "limits.anonymous") })

@@ -23,7 +23,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	s := adminapi.ClusterStatus{
 		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
 		Nodes: []adminapi.NodeStatus{}, Leaves: []adminapi.LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: adminapi.RosterStatus{Nodes: []string{}},
-		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "", IdleShares: a.settings.IdleShares(a.clock()),
+		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "",
 	}
 	limits := a.fsm.Limiter()
 	if limits.Horizon != 0 {
@@ -144,6 +144,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	v := survey{&s, seen}
+	a.addShortfalls(ctx, v, members)
 	v.countSpare()
 	v.advise()
 	return s, nil

@@ -43,7 +43,7 @@ func TestClusterStatus_TellsWhatIsWrong(t *testing.T) {
 			return err
 		}
 		i := slices.IndexFunc(s.Nodes, func(n node.NodeStatus) bool { return n.ID == id })
-		if i < 0 || s.Nodes[i].Alive || s.Nodes[i].Lag != nil || len(s.Nodes[i].Problems) == 0 || len(s.Problems) > 0 {
+		if i < 0 || s.Nodes[i].Alive || s.Nodes[i].Lag != nil || len(s.Nodes[i].Problems) == 0 || len(s.Problems) != len(s.Shortfalls) {
 			return fmt.Errorf("%+v", s)
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
@@ -27,12 +28,13 @@ type Inquiry struct {
 	network    *peer.Network
 	membership *membership.Membership
 	settings   *settings.Live
+	rates      *rates.Service
 	api        func() *authapi.Server
 }
 
 // NewInquiry returns an Inquiry. api returns nil while the node starts.
-func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, api func() *authapi.Server) *Inquiry {
-	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, api: api}
+func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, api func() *authapi.Server) *Inquiry {
+	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api}
 }
 
 // Register adds the call for refusals to the server for peers.
@@ -75,10 +77,10 @@ func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) [
 	if learnRules(s.Buckets, answers) {
 		answers = a.askExplain(ctx, &s)
 	}
-	list, names := []explain.Limit{}, a.membership.NodeNames()
+	list, names, account := []explain.Limit{}, a.membership.NodeNames(), a.rates.Account()
 	for i, b := range s.Buckets {
 		if b.Rule.Window != 0 {
-			list = append(list, summary(explainBucket(b, i, answers, names)))
+			list = append(list, summary(explainBucket(b, i, answers, account, names)))
 		}
 	}
 	return list
@@ -108,7 +110,7 @@ func summary(p adminapi.PolicyExplained) explain.Limit {
 	l := explain.Limit{
 		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
 		Algorithm: p.Algorithm, Burst: p.Burst, Used: inUnits(p.Used), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
-		Complete: p.Complete, Window: p.Calendar, Debt: p.Debt, Hold: p.Hold, Quota: p.Quota,
+		Complete: p.Complete, Window: p.Calendar, Debt: p.Debt, Hold: p.Hold, Quota: p.Quota, Rate: p.Rate,
 	}
 	if p.LastRefusal != nil {
 		l.Reason = p.LastRefusal.Detail

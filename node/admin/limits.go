@@ -22,6 +22,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
@@ -33,26 +34,13 @@ func calendarText(r limiter.Rule) string {
 	return ""
 }
 
-// algorithmName is an algorithm as the configuration names it.
-func algorithmName(a limiter.Algorithm) string {
-	switch a {
-	case limiter.FixedWindow:
-		return "fixed_window"
-	case limiter.SlidingWindow:
-		return "sliding_window"
-	case limiter.TokenBucket:
-		return "token_bucket"
-	}
-	return fmt.Sprintf("algorithm %d", a)
-}
-
 // refusalTexts explains each reason to operators.
 var refusalTexts = map[limiter.Reason]string{
-	limiter.ReasonUsedUp:   "the node's share is used up, and no other node was believed to have anything to spare",
-	limiter.ReasonWait:     "other nodes were believed to have shares left, but no share arrived in time",
-	limiter.ReasonSilent:   "the node's share is used up, and some nodes that may have spare shares did not answer",
+	limiter.ReasonUsedUp:   "the limit had less left than the request costs",
+	limiter.ReasonWait:     "other nodes may have units left, but did not hand them over in time",
+	limiter.ReasonSilent:   "units may be left, but on nodes that did not answer",
 	limiter.ReasonCost:     "the request costs more than the limit",
-	limiter.ReasonLost:     "the node holds no share in this window: it cannot prove what it did before its last start",
+	limiter.ReasonLost:     "the rest of the limit is lost for this window, because a node has lost its counts",
 	limiter.ReasonOverflow: "there is no room for more counters, so the bucket is counted together with others",
 	limiter.ReasonQueue:    "too many requests wait for shares of this bucket already",
 	limiter.ReasonDebt:     "charges after the answer have to be worked off first",
@@ -65,6 +53,8 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonClosed:   "the node is being shut down",
 	limiter.ReasonPledge:   "the node has used what it pledged of a calendar window, and waits for the cluster's log",
 	limiter.ReasonLeft:     "the node is leaving the cluster permanently",
+
+	limiter.ReasonUnreachable: "units may be left, but the node reached no other node",
 }
 
 // getLimits is explainLimits with the subject in the URL.
@@ -158,9 +148,9 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 	if err != nil {
 		return out, err
 	}
-	names := a.membership.NodeNames()
+	names, account := a.membership.NodeNames(), a.inquiry.rates.Account()
 	for i, b := range s.Buckets {
-		p := explainBucket(b, i, answers, names)
+		p := explainBucket(b, i, answers, account, names)
 		if s.Rejected {
 			p.NextPass = nil
 		}
@@ -220,13 +210,14 @@ func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainA
 }
 
 // explainBucket puts the members' answers of the i-th bucket together.
-func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, names map[string]string) adminapi.PolicyExplained {
+func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, account *rates.Account, names map[string]string) adminapi.PolicyExplained {
 	p := adminapi.PolicyExplained{
 		Policy: b.Policy, Route: b.Route, Source: b.Source, Shadow: b.Shadow, Shared: b.Shared, Bucket: hex.EncodeToString(b.Bucket[:]),
-		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
+		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: rates.AlgorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
 		Calendar: calendarText(b.Rule), Hold: b.Hold, Nodes: []adminapi.NodeExplained{},
 	}
 	var parts []limiter.Explanation
+	var ids []string // of the nodes in parts
 	var views []quota.View
 	isQuota := slices.ContainsFunc(answers, func(a explainAnswer) bool { return a.err == nil && a.reply.Quota(i) != nil })
 	for _, a := range answers {
@@ -238,7 +229,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 			p.Complete, node.Error = false, "its limits are not of this kind: another version or configuration?"
 		default:
 			e := a.reply.Buckets[i]
-			parts = append(parts, *e)
+			parts, ids = append(parts, *e), append(ids, a.node)
 			p.Complete = p.Complete && e.Window == parts[0].Window
 			if isQuota {
 				views = append(views, *a.reply.Quota(i))
@@ -262,17 +253,11 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	}
 	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
-	cost := max(b.Hold, 1)
 	if isQuota {
-		explainQuota(&p, quota.Sum(views, cost), names)
+		explainQuota(&p, quota.Sum(views, max(b.Hold, 1)), names)
 		noteNoRoom(&p, *unixMillis(views[0].At))
-		return p
-	}
-	sum := limiter.Sum(parts, cost)
-	p.Used, p.UsedBefore, p.Remaining = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining
-	p.Debt = sum.Debt
-	if sum.NextMillis != 0 {
-		p.NextPass = unixMillis(sum.NextMillis)
+	} else {
+		explainRate(&p, ids, parts, account, names)
 	}
 	return p
 }
@@ -350,9 +335,10 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 		out.Reset = append(out.Reset, adminapi.BucketReset{
 			Policy: b.Policy, Route: b.Route, Bucket: hex.EncodeToString(b.Bucket[:]),
 			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Seconds(a.clock().Unix()), Calendar: calendarText(b.Rule),
-			Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
+			Algorithm: rates.AlgorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
+	out.Notes = a.outOfReach(s.Buckets)
 	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
 	return out, nil
 }

@@ -8,7 +8,11 @@ import (
 )
 
 func (a *Server) removeNode(r *http.Request, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
-	return a.departure.RemoveNode(r.Context(), adminhttp.Operator(r), in)
+	removed, err := a.departure.RemoveNode(r.Context(), adminhttp.Operator(r), in)
+	if removed.LostShares = []adminapi.RatePart{}; err == nil && removed.Heir == "" && removed.Node != a.self {
+		removed.LostShares = a.inquiry.rates.Settled(r.Context(), removed.Node).Lost()
+	}
+	return removed, err
 }
 
 func (a *Server) promoteNode(r *http.Request, in adminapi.ChangeVote) (adminapi.ChangedVote, error) {

@@ -33,6 +33,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.Raw(adminapi.GetLimits, a.getLimits),
 		adminhttp.JSON(adminapi.ExplainLimits, a.explainLimits),
 		adminhttp.JSON(adminapi.ResetLimits, a.resetLimits),
+		adminhttp.JSON(adminapi.RestoreLimits, a.restoreLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),

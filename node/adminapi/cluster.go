@@ -39,7 +39,11 @@ type ClusterStatus struct {
 	MayFail         int      `json:"may_fail"`
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
-	// IdleShares end by themselves, so they are not among Problems.
+	// Warnings need no action: brief losses, and nodes whose stop would cost more than their part of a rate.
+	Warnings []string `json:"warnings"`
+	// Shortfalls lists what is lost or out of reach of the rates in use. Each is among Problems or, if it is brief, among Warnings.
+	Shortfalls []Shortfall `json:"shortfalls"`
+	// IdleShares sums up Shortfalls for each configured rate.
 	IdleShares []IdleShare `json:"idle_shares"`
 	// LostAllowances lists the losses of the last 24 hours, the newest first. Nothing can undo them, so they are not among Problems.
 	LostAllowances []LostAllowances `json:"lost_allowances"`
@@ -97,7 +101,7 @@ type LostAllowances struct {
 	Detail string    `json:"detail"` // for people
 }
 
-// IdleShare is a part of a configured rate that no client can use, because nodes that are gone hold it.
+// IdleShare is a part of a configured rate that no client can use, because it is lost or out of reach.
 type IdleShare struct {
 	Limits  []string  `json:"limits"` // keys of the configuration
 	Percent int       `json:"percent"`
@@ -120,6 +124,8 @@ type RemovedNode struct {
 	Heir string `json:"heir"`
 	// LostAllowances is the number of quotas of which the node held units that it did not return. Those units count as spent.
 	LostAllowances int64 `json:"lost_allowances"`
+	// LostShares lists what is now lost of the rates' open windows, if the node handed nothing over.
+	LostShares []RatePart `json:"lost_shares"`
 }
 
 // ChangeVote is the body of [PromoteMember] and [DemoteMember].

@@ -14,6 +14,7 @@ var (
 	GetLimits     = get[LimitsExplained]("/v1/limits/explain", Read)
 	ExplainLimits = post[LimitsQuery, LimitsExplained]("/v1/limits/explain", Read)
 	ResetLimits   = post[LimitsQuery, LimitsReset]("/v1/limits/reset", Operate)
+	RestoreLimits = post[LimitsRestore, LimitsRestored]("/v1/limits/restore", Operate)
 )
 
 // LimitsQuery names whose limits a call is about. Exactly one of Subject and KeySHA256 is set.
@@ -75,6 +76,8 @@ type PolicyExplained struct {
 	Nodes       []NodeExplained   `json:"nodes"`        // by id
 	// Quota is nil for a rate.
 	Quota *explain.Quota `json:"quota,omitempty"`
+	// Rate is nil for a quota, and if no node could tell anything.
+	Rate *explain.Rate `json:"rate,omitempty"`
 }
 
 // Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
@@ -172,6 +175,7 @@ type BeliefExplained struct {
 type LimitsReset struct {
 	Subject LimitsSubject `json:"subject"`
 	Reset   []BucketReset `json:"reset"`
+	Notes   []string      `json:"notes,omitempty"` // what the reset could not give back, for people
 }
 
 // BucketReset is a bucket whose counters were set back to zero.

@@ -58,6 +58,7 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /v1/limits/explain":                            adminapi.Read,
 	"POST /v1/limits/explain":                           adminapi.Read,
 	"POST /v1/limits/reset":                             adminapi.Operate,
+	"POST /v1/limits/restore":                           adminapi.Operate,
 	"GET /v1/settings":                                  adminapi.Read,
 	"GET /v1/settings/versions":                         adminapi.Read,
 	"GET /v1/settings/versions/{version}":               adminapi.Read,

@@ -112,7 +112,7 @@ func TestRemove_Guards_Long(t *testing.T) {
 	}
 	nodetest.WaitFor(t, "a cluster of two", func() error {
 		s, err := nodetest.ClusterStatus(asked)
-		if err == nil && (len(s.Nodes) != 2 || len(s.Roster.Nodes) != 2 || len(s.Problems) > 0) {
+		if err == nil && (len(s.Nodes) != 2 || len(s.Roster.Nodes) != 2 || len(s.Problems) != len(s.Shortfalls)) {
 			err = fmt.Errorf("%+v", s)
 		}
 		return err

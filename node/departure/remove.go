@@ -47,11 +47,11 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 			answer.LostAllowances = h.Allowances
 		}
 	}
+	answer.Heir = d.membership.HeirOf(target.ID) // an heir that comes after the removal gets no counts
 	err = d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.membership.AskedBy(by)})
 	if err != nil {
 		return adminapi.RemovedNode{}, err
 	}
-	answer.Heir = d.membership.HeirOf(target.ID)
 	return answer, nil
 }
 

@@ -33,6 +33,7 @@ import (
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/settings"
@@ -60,6 +61,7 @@ type Sources struct {
 	Rotation          *rotation.Rotation
 	Limits            *settings.Limits
 	Settings          *settings.Live
+	Rates             *rates.Service
 	Backups           *backup.Service
 	API               *authapi.Server
 	Meter             *meter.Meter
@@ -90,6 +92,7 @@ type scrape struct {
 	quotas quota.Stats // zero until the log keeps the quotas
 	book   quota.Book  // likewise
 
+	account   *rates.Account
 	cache     authapi.CacheCount
 	passwords authapi.PasswordCount
 	storage   raftfsm.Storage
@@ -107,7 +110,7 @@ func (src *Sources) scrape() *scrape {
 		Sources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
-		disks: src.Disks.Stats(), backups: src.Backups.Stats(),
+		disks: src.Disks.Stats(), backups: src.Backups.Stats(), account: src.Rates.Account(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()

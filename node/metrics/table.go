@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/adminapi"
 	"sluice/node/consensus"
 )
 
@@ -68,12 +69,21 @@ var metrics = []metric{
 	{"sluice_roster_index", kindGauge, "Log index of the newest roster; 0 for none.", one(func(s *scrape) float64 { return float64(s.roster().Index) })},
 	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares in the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
 	{"sluice_roster_member", kindGauge, "Whether this node is in the newest roster.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
-	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured rate that belongs to nodes which are gone. At 1, that rate refuses every request.", one(func(s *scrape) (most float64) {
-		for _, idle := range s.Settings.IdleShares(s.Clock()) {
+	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured rate that is lost, or belongs to silent nodes outside the newest roster. At 1, that rate refuses every request.", one(func(s *scrape) (most float64) {
+		for _, idle := range s.account.IdleShares() {
 			most = max(most, float64(idle.Percent)/100)
 		}
 		return most
 	})},
+	{"sluice_limit_shortfall_ratio", kindGauge, "Largest part of a rate in use that clients cannot use, by cause: lost, brief (lost in a window shorter than a minute) or silent.", func(s *scrape, out *samples) {
+		most := map[string]int{}
+		for _, f := range s.account.Shortfalls() {
+			most[f.Cause] = max(most[f.Cause], f.Percent)
+		}
+		for _, cause := range []string{adminapi.CauseLost, adminapi.CauseBrief, adminapi.CauseSilent} {
+			out.add("", fmt.Sprintf("cause=%q", cause), float64(most[cause])/100)
+		}
+	}},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is provably ahead of the median of the cluster's clocks.", one(func(s *scrape) float64 {
 		skew, _ := s.Clocks.Skew()
 		return skew.Seconds()

@@ -28,18 +28,21 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rates"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -81,6 +84,8 @@ type Recovery struct {
 	Done          bool              `json:"done"`
 	// Quotas is true if the log keeps the quotas. NoSharesFrom and SharesFrom then concern only rates.
 	Quotas bool `json:"quotas"`
+	// LostShares lists what the recovery costs of each configured rate.
+	LostShares []adminapi.RatePart `json:"lost_shares"`
 }
 
 // recoveredStores are the opened parts of a stopped node's directory.
@@ -145,6 +150,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	}
 	report.Lost, report.SharesFrom = plan.Lost, time.UnixMilli(max(plan.Until, s.fsm.Limiter().Horizon)).UTC()
 	report.NoSharesFrom = time.UnixMilli(s.fsm.Limiter().Horizon).UTC()
+	report.LostShares = s.lostShares(cfg, &report, now)
 	if begun {
 		report.Cluster, report.Becomes, report.Backup = plan.Previous, plan.ClusterID, plan.Backup
 	}
@@ -178,6 +184,22 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	}
 	report.Done = true
 	return report, nil
+}
+
+// lostShares returns what is lost of the rates once the recovery has added its rosters.
+func (s *recoveredStores) lostShares(cfg config.Config, r *Recovery, now time.Time) []adminapi.RatePart {
+	if kept := s.fsm.Settings(); len(kept) > 0 {
+		// If the live settings do not fit the file, the node says so at its start.
+		if live, err := cfg.WithKept(kept[len(kept)-1].Version, kept[len(kept)-1].Text); err == nil {
+			cfg = live.Config
+		}
+	}
+	shares := s.fsm.Limiter()
+	shares.Rosters = append(slices.Clone(shares.Rosters),
+		state.Roster{From: r.NoSharesFrom.UnixMilli(), Nodes: r.Lost}, state.Roster{From: r.SharesFrom.UnixMilli(), Nodes: []string{r.Node}})
+	account := rates.NewAccount(shares, &cfg, s.fsm.Level(), now)
+	account.Members = []string{r.Node}
+	return account.Lost()
 }
 
 func ownAddress(r Recovery) string {

@@ -107,7 +107,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	}
 	c.WaitReady()
 	s := nodetest.WaitRoles(t, survivor, 3, 0)
-	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return i.Limits[0] == "limits.anonymous" && i.Percent == 66 })
+	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return i.Limits[0] == "limits.anonymous" && i.Percent == 67 })
 	if len(s.Nodes) != 3 || s.ClusterID != r.Becomes || !idle {
 		t.Errorf("status: %+v", s)
 	}

@@ -18,6 +18,7 @@ type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
 	now     func() time.Time
 	fsm     *raftfsm.FSM // set by New
+	seen    seenRules
 }
 
 // NewLimits returns limits without a limiter. now is the node's uncorrected clock.
@@ -41,7 +42,9 @@ func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limite
 func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	lim, ok := l.decidable(charges)
 	if ok {
-		return lim.Take(charges, verdicts)
+		outcome := lim.Take(charges, verdicts)
+		l.seen.note(charges, verdicts)
+		return outcome
 	}
 	return l.undecidedAll(charges, verdicts)
 }
@@ -67,7 +70,9 @@ func (l *Limits) undecidedAll(charges []limiter.Charge, verdicts []limiter.Verdi
 func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
 	lim, ok := l.decidable(charges)
 	if ok {
-		return lim.TryTake(charges, verdicts)
+		outcome, wouldWait := lim.TryTake(charges, verdicts)
+		l.seen.note(charges, verdicts)
+		return outcome, wouldWait
 	}
 	return l.undecidedAll(charges, verdicts), false
 }
@@ -158,14 +163,14 @@ func (lv *Live) TellLimiter() {
 // LimiterNow returns the replicated shares and resets. It also takes up all settings that precede the returned horizon in the
 // log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
-	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
+	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	lv.Adopt()
 	return s
 }
 
-// limiterState maps the replicated state of shares. resets must have been read after l.
-func limiterState(l state.LimiterState, resets []state.Reset) limiter.State {
+// LimiterState maps the replicated state of shares. resets must have been read after l.
+func LimiterState(l state.LimiterState, resets []state.Reset) limiter.State {
 	out := limiter.State{HorizonMillis: l.Horizon, Refill: l.Refill, Rosters: make([]limiter.Roster, len(l.Rosters))}
 	for i, r := range l.Rosters {
 		out.Rosters[i] = limiter.Roster{Index: r.Index, FromMillis: r.From, Nodes: r.Nodes}

@@ -456,7 +456,16 @@ func (r *runbook) nodes() {
 	r.signal(syscall.SIGKILL, 3)
 	r.ended(3)
 	r.values["NODE"] = "node3"
-	r.do("sluice cluster remove NODE --config FILE", 0, "is removed")
+	r.do("sluice cluster remove NODE --config FILE", 0, "(?s)is removed.*is lost until.*sluice limits restore")
+	r.restoreShares()
+}
+
+// restoreShares follows the status's advice after shares were lost.
+func (r *runbook) restoreShares() {
+	r.until(lookStatus, 1, "(?s)! [^\n]* is lost until .*> [^\n]*sluice limits restore")
+	r.until("sluice limits restore --config FILE", 0, "(?s)above the limit.*Nothing was changed")
+	r.do("sluice limits restore --yes --config FILE", 0, "are restored")
+	r.until(lookStatus, 0, "voters answer")
 }
 
 // majority loses it, and makes a cluster of the node that is left.
@@ -476,12 +485,13 @@ func (r *runbook) majority() {
 	r.do("mkdir -m 700 renewed && sluice cert new node --config FILE --ca authority --out renewed", 0, "peer.tls_cert of nod_")
 	r.values["CERT"] = filepath.Join("renewed", "peer.crt")
 	r.do("openssl x509 -in CERT -noout -enddate -subject -issuer", 0, "notAfter=")
-	r.do(recovery, 0, `(?s)its log ends with entry.*Nothing was changed`)
+	r.do(recovery, 0, `(?s)its log ends with entry.*limits.anonymous.* is lost until.*sluice limits restore.*Nothing was changed`)
 	r.do("SLUICE_SECRETS__CLUSTER_FILE=/etc/sluice/cluster.secret SLUICE_SECRETS__KEY_FILE=/etc/sluice/key.secret "+recovery, 0, "Nothing was changed")
 	r.do("sluice cluster recover --yes --config FILE", 0, "It is the cluster clu_\\w+_r1_")
 	r.do("chown -R -H --reference=DIR DIR", 0, "^$")
 	r.startNode(r.t, 1)
-	r.until(lookStatus, 0, "1 of 1 voters answer")
+	r.restoreShares()
+	r.do(lookStatus, 0, "1 of 1 voters answer")
 	r.do("sluice backup recovered.backup --config FILE", 0, "not encrypted")
 	r.do("sluice cluster add --config FILE", 0, `join = \["`+regexp.QuoteMeta(nodeSetting(r.t, r.cluster, 1, "peer"))+`"\]`)
 }

@@ -38,6 +38,7 @@ interface Cluster {
   may_fail: number;
   problems: string[];
   advice: string[];
+  warnings?: string[];
   lost_allowances?: { detail: string }[];
 }
 

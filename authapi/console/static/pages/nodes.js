@@ -74,7 +74,7 @@ export const nodeColumns = [
 const actions = {
   promote: { label: 'Promote', effect: 'The node gets a vote, and counts for the majority.', done: 'votes now' },
   demote: { label: 'Demote', effect: 'The node loses its vote. It goes on serving requests.', done: 'no longer votes' },
-  remove: { label: 'Remove', effect: 'The node hands over its shares and leaves for good. It can return only with an empty data directory.', done: 'was removed' },
+  remove: { label: 'Remove', effect: 'A running node hands over its shares and leaves for good. A dead node’s shares of open windows are lost. The node can return only with an empty data directory.', done: 'was removed' },
 };
 
 /** @param {ClusterNode} node @param {keyof typeof actions} action */
@@ -112,6 +112,7 @@ export const nodes = component(() => {
       mayOperate() && ['', 5, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
     ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
     troubles(c, data),
+    c.warnings?.map((text) => note(prose(`Warning: ${text}.`), 'warn')),
     c.lost_allowances?.map((lost) => note(sentence(lost.detail))),
   ])];
 });

@@ -105,7 +105,7 @@ const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request
 });
 
 /** @param {Explanation['refusals'][0]} r */
-const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”` : r.detail || r.code);
+const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
 
 /** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
 const isCheck = (r) => r.status === 200;
@@ -140,6 +140,7 @@ function verdict(e, wait) {
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
+    if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
@@ -157,7 +158,6 @@ function verdict(e, wait) {
 function limitCard(l, e, wait) {
   const next = passesAt(l, e);
   const { rejected } = e.subject;
-  const incomplete = l.quota ? 'units, on the nodes that answer' : 'units, or fewer';
   const reset = () => change({
     title: `Reset “${l.policy}”`, action: 'Reset',
     effect: `The counters go back to zero on every node${l.shared ? ', for all who share this limit' : ''}.`,
@@ -169,12 +169,13 @@ function limitCard(l, e, wait) {
     figures([
       ['Limit', number(l.limit), `units per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units, on all nodes' : 'units, or more'],
-      ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : incomplete, next ? 'warn' : undefined],
+      ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, on the nodes that answer', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
         : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.hold, 'unit')}` : 'if it costs one unit'],
     ]),
     l.quota ? allowances(l, l.quota) : shares(l),
+    l.rate?.missing.map((d) => note(`${d.detail}.`, 'warn')),
     small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
   ], small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
   mayOperate() && e.subject.kind !== 'owner' && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));

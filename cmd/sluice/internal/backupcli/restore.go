@@ -85,6 +85,9 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.Print(env, restored, func(w io.Writer) error {
 		fmt.Fprintf(w, "%s now has what this backup holds: %s\n", restored.Cluster, describe(header))
 		fmt.Fprintln(w, quotasNote(backupfile.HasQuotas(contents), header.ClusterID == restored.Cluster))
+		if header.ClusterID != restored.Cluster {
+			fmt.Fprintln(w, "! a backup has no counts or debts of rates, such as days by address or in the check API: in another cluster, they begin again")
+		}
 		return writeSummary(w, restored.Holds)
 	})
 }

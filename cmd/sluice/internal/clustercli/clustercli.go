@@ -111,8 +111,13 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 			fmt.Fprintf(w, "! %s (%s): %s\n", n.ID, shell.OrDash(n.Name), p)
 		}
 	}
-	for _, idle := range s.IdleShares {
-		fmt.Fprintf(w, "! until %s, nodes that are gone hold %d %% of %s\n", idle.Until.Format(time.RFC3339), idle.Percent, strings.Join(idle.Limits, ", "))
+	if s.Shortfalls == nil { // the node runs an earlier release, whose problems leave these out
+		for _, idle := range s.IdleShares {
+			fmt.Fprintf(w, "! until %s, nodes that are gone hold %d %% of %s\n", idle.Until.Format(time.RFC3339), idle.Percent, strings.Join(idle.Limits, ", "))
+		}
+	}
+	for _, warning := range s.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", warning)
 	}
 	for _, a := range s.Advice {
 		fmt.Fprintf(w, "> %s\n", a)
@@ -204,6 +209,12 @@ func (c *clusterRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 		text := fmt.Sprintf("%s has left; %s has its share\n", removed.Node, removed.Heir)
 		if removed.Heir == "" {
 			text = removed.Node + " is removed; its share of each rate comes back in windows that begin from now on\n"
+		}
+		for _, lost := range removed.LostShares {
+			text += "! " + lost.LossText() + "\n"
+		}
+		if len(removed.LostShares) > 0 {
+			text += "> `sluice limits restore` gives that back, and says by how much limits can then be exceeded\n"
 		}
 		if removed.LostAllowances > 0 {
 			text += fmt.Sprintf("its allowances of quotas (%d) count as spent until their windows end; the rest of each quota stays available\n", removed.LostAllowances)

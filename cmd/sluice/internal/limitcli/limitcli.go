@@ -24,6 +24,7 @@ import (
 type LimitsCommand struct {
 	Explain limitsExplainCommand `cmd:"" help:"Show what is spent of a limit, what each node holds, what is in doubt, why the last request was refused, and when the next one passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
+	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows."`
 }
 
 // limitsTarget is whom a command is about.
@@ -77,6 +78,9 @@ func (c *limitsResetCommand) Run(ctx context.Context, env shell.Env) error {
 		writeSubject(w, out.Subject)
 		for _, b := range out.Reset {
 			fmt.Fprintf(w, "reset: %s, %s; bucket %s\n", policyName(b.Policy, b.Route), ruleText(b.Limit, b.WindowSeconds, b.Calendar, b.Algorithm, b.Burst), b.Bucket)
+		}
+		for _, note := range out.Notes {
+			fmt.Fprintf(w, "! %s\n", note)
 		}
 		return nil
 	})
@@ -169,6 +173,11 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			fmt.Fprintln(w, "no request passes: the credential is not accepted")
 		case p.Limit == 0:
 			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
+		case p.Rate != nil && p.Rate.Detail != "":
+			fmt.Fprintf(w, "refused because %s (%s)\n", p.Rate.Detail, p.Rate.Refusing)
+			if p.NextPass != nil {
+				fmt.Fprintln(w, nextText(p.NextPass, now))
+			}
 		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
 			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
 		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:
@@ -202,6 +211,11 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 	if p.Quota != nil {
 		for _, d := range p.Quota.Doubts {
 			fmt.Fprintf(w, "! %d in doubt: %s (%s)\n", d.Units, d.Detail, d.Cause)
+		}
+	}
+	if p.Rate != nil && p.Rate.Detail == "" {
+		for _, d := range p.Rate.Missing {
+			fmt.Fprintf(w, "! %s (%s)\n", d.Detail, d.Cause)
 		}
 	}
 	return nil

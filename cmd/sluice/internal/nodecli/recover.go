@@ -64,13 +64,19 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 		fmt.Fprintln(w, "quotas go on from this node's log. The lost nodes' allowances count as spent: by default at most 1 % of a quota for each node")
 		fmt.Fprintln(w, "what follows about windows concerns only rates, such as limits of up to an hour, and days by address")
 	}
-	fmt.Fprintf(w, "windows that began before %s may have been spent in by the lost nodes: their shares stand idle until those end\n", r.SharesFrom.Format(time.RFC3339))
+	fmt.Fprintf(w, "the lost nodes may have spent in windows that began before %s, so their shares of those windows are lost\n", r.SharesFrom.Format(time.RFC3339))
+	for _, lost := range r.LostShares {
+		fmt.Fprintf(w, "! %s\n", lost.LossText())
+	}
 	if len(r.Lost) > 0 && r.NoSharesFrom.Before(r.SharesFrom) {
 		fmt.Fprintf(w, "! windows that began since %s have no share on this node. Their clients get 429 for up to one window: until %s with a minute, %s with a day\n",
 			r.NoSharesFrom.Format(time.RFC3339), r.SharesFrom.Add(time.Minute).Format(time.RFC3339), r.SharesFrom.Add(24*time.Hour).Format(time.RFC3339))
 		if !r.Done {
 			fmt.Fprintln(w, "If you know when the last other node stopped, give it as --dead-since: the wait then counts from that time.")
 		}
+	}
+	if r.Quotas && len(r.Lost) > 0 {
+		fmt.Fprintln(w, "> once the node runs, `sluice limits restore` gives the lost shares back, and says by how much limits can then be exceeded")
 	}
 	lines := []string{
 		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",

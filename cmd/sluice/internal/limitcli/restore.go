@@ -1,0 +1,53 @@
+package limitcli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+type limitsRestoreCommand struct {
+	Yes bool `short:"y" help:"Give the shares back. Without this flag, only show what would happen."`
+	adminclient.Flags
+}
+
+// Run prints by how much limits can be exceeded. With --yes, it also gives the lost shares back.
+func (c *limitsRestoreCommand) Run(ctx context.Context, env shell.Env) error {
+	req := adminclient.NewRequest(adminapi.RestoreLimits, adminapi.LimitsRestore{Confirm: c.Yes}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, out adminapi.LimitsRestored) error {
+		writeRestored(w, &out)
+		return nil
+	})
+}
+
+func writeRestored(w io.Writer, r *adminapi.LimitsRestored) {
+	switch {
+	case r.MaxPercent == 0:
+		fmt.Fprintln(w, "No share is lost, so nothing was changed.")
+	case r.Restored:
+		fmt.Fprintln(w, "The lost shares are restored. What was spent of them can be spent again:")
+	default:
+		fmt.Fprintln(w, "Shares are lost. If you restore them, what was spent of them can be spent again:")
+	}
+	for _, e := range r.Excess {
+		fmt.Fprintf(w, "  %s: up to %d %% above the limit, until %s\n", strings.Join(e.Limits, ", "), e.Percent, e.Until.Format(time.RFC3339))
+	}
+	if r.MaxPercent > 0 {
+		fmt.Fprintf(w, "  any other rate: up to %d %% above the limit, in windows that are open now\n", r.MaxPercent)
+	}
+	if r.RefillsTokenBuckets {
+		fmt.Fprintln(w, "  token buckets: up to one more burst, because they become full")
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(w, "! %s\n", note)
+	}
+	if r.MaxPercent > 0 && !r.Restored {
+		fmt.Fprintln(w, "Nothing was changed. To restore the shares, repeat the command with --yes.")
+	}
+}

@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"sluice/authapi"
+	"sluice/authapi/explain"
+	"sluice/limiter"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
+	"sluice/node/datadir"
+	"sluice/node/rates"
+)
+
+func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
+	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in.Confirm)
+}
+
+// addShortfalls tells a status, which already lists the nodes, what is missing of the rates.
+func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.Member) {
+	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
+	account := a.inquiry.rates.Survey(ctx, answering)
+	// A share counts as out of reach only together with its node's problem, which comes with advice.
+	account.Silent = func(id string, _ bool) bool {
+		return v.seen[id].Err != nil && !v.seen[id].heard ||
+			slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.ID == a.self && mentions(&n, "gossip", id) })
+	}
+	v.Shortfalls, v.IdleShares, v.Warnings = account.Shortfalls(), account.IdleShares(), []string{}
+	for _, f := range v.Shortfalls {
+		if f.Cause == adminapi.CauseBrief {
+			v.Warnings = append(v.Warnings, f.Detail)
+		} else {
+			v.Problems = append(v.Problems, f.Detail)
+		}
+	}
+	v.Warnings = append(v.Warnings, account.Uneven()...)
+}
+
+// outOfReach returns a note for each bucket whose reset does not reach a share.
+func (a *Server) outOfReach(buckets []authapi.SubjectBucket) (notes []string) {
+	account, names := a.inquiry.rates.Account(), a.membership.NodeNames()
+	for _, b := range buckets {
+		if !b.Quota.IsZero() && a.settings.Quotas() != nil {
+			continue
+		}
+		for _, f := range account.Of(b.Rule) {
+			if f.Reason == limiter.ReasonSilent || !account.Restorable {
+				notes = append(notes, fmt.Sprintf("%s: %s", cmp.Or(b.Policy, "the bucket"), missingShare(f, b.Rule, names).Detail))
+			}
+		}
+	}
+	return notes
+}
+
+// missingShare describes a shortfall of a rule.
+func missingShare(f limiter.Shortfall, rule limiter.Rule, names map[string]string) explain.Doubt {
+	whole, node := cmp.Or(rule.Burst, rule.Limit), rates.Culprit(f)
+	d := explain.Doubt{Node: cmp.Or(names[node], node), Units: (whole + int64(f.Nodes) - 1) / int64(f.Nodes), Cause: f.Reason.String()}
+	if f.Reason == limiter.ReasonLost {
+		d.Detail = fmt.Sprintf("the share of %s is lost: up to %d of the %d units. They return with a later window, or if an operator restores them",
+			d.Node, d.Units, whole)
+	} else {
+		d.Detail = fmt.Sprintf("%s does not answer. It holds up to %d of the %d units. They return when it is started or can be reached again",
+			d.Node, d.Units, whole)
+	}
+	return d
+}
+
+// explainRate puts the sum of the nodes' explanations into p, which already lists the nodes. ids[i] is the node of parts[i].
+func explainRate(p *adminapi.PolicyExplained, ids []string, parts []limiter.Explanation, account *rates.Account, names map[string]string) {
+	rule, cost := parts[0].Rule, max(p.Hold, 1)
+	account.Silent = func(id string, unheard bool) bool { return unheard || !slices.Contains(ids, id) }
+	missing := account.Of(rule)
+	if p.Generation != 0 { // a reset ends the losses that came before it
+		missing = slices.DeleteFunc(missing, func(f limiter.Shortfall) bool {
+			i := slices.Index(ids, f.Holder)
+			return f.Reason == limiter.ReasonLost && i >= 0 && !parts[i].Lost
+		})
+	}
+	p.Rate = &explain.Rate{Missing: []explain.Doubt{}}
+	details := map[limiter.Reason][]string{}
+	for _, f := range missing {
+		d := missingShare(f, rule, names)
+		p.Rate.Missing, details[f.Reason] = append(p.Rate.Missing, d), append(details[f.Reason], d.Detail)
+		if i := slices.Index(ids, f.Holder); i >= 0 && f.Reason == limiter.ReasonSilent {
+			parts[i].Room, parts[i].Free = 0, nil // it answers this call, but its gossip is cut
+		}
+		parts[0].Idle = true // Sum then counts only what the nodes can spend
+	}
+	sum := limiter.Sum(parts, cost)
+	p.Used, p.UsedBefore, p.Remaining, p.Debt = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining, sum.Debt
+	now := slices.MaxFunc(parts, func(x, y limiter.Explanation) int { return cmp.Compare(x.AtMillis, y.AtMillis) }).AtMillis
+	if sum.NextMillis == 0 || sum.NextMillis > now {
+		why := whyRefusing(p, parts, ids, details)
+		p.Rate.Refusing = why.String()
+		switch {
+		case why == limiter.ReasonUsedUp && len(details[limiter.ReasonSilent]) > 0:
+			sum.NextMillis = parts[0].NextMillis // like Retry-After, this counts on the silent nodes' shares of later windows
+		case why != limiter.ReasonUsedUp && why != limiter.ReasonCost && why != limiter.ReasonDebt:
+			p.Rate.Detail = cmp.Or(strings.Join(details[why], ". Also, "), refusalTexts[why])
+		}
+		if why.Passing() {
+			sum.NextMillis = 0
+		}
+	}
+	if sum.NextMillis != 0 {
+		p.NextPass = unixMillis(sum.NextMillis)
+	}
+}
+
+// whyRefusing returns why the next request does not pass. missing has an element for each reason for which a share is missing.
+func whyRefusing(p *adminapi.PolicyExplained, parts []limiter.Explanation, ids []string, missing map[limiter.Reason][]string) limiter.Reason {
+	first, cost := &parts[0], max(p.Hold, 1)
+	used := limiter.Milli(p.Used)
+	for _, k := range first.Peers {
+		if !slices.Contains(ids, k.Peer) && k.Window == first.Window {
+			used += k.Used // as the node reported before it fell silent
+		}
+	}
+	windows := first.Rule.Algorithm != limiter.TokenBucket
+	switch {
+	case cost > cmp.Or(first.Rule.Burst, first.Rule.Limit):
+		return limiter.ReasonCost
+	case !slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.Undecided == 0 }):
+		return first.Undecided
+	case slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.Debt > 0 }):
+		return limiter.ReasonDebt
+	case slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.Shared }):
+		return limiter.ReasonOverflow
+	case windows && int64(used)/1000+cost > first.Rule.Limit:
+		return limiter.ReasonUsedUp
+	case len(missing[limiter.ReasonSilent]) > 0:
+		return limiter.ReasonSilent
+	case len(missing[limiter.ReasonLost]) > 0, slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.Lost }):
+		return limiter.ReasonLost
+	case !windows:
+		return limiter.ReasonUsedUp
+	case first.Refusal != nil && first.Refusal.Reason == limiter.ReasonLost: // the units were lent to a process that has ended
+		return limiter.ReasonLost
+	}
+	return limiter.ReasonWait
+}

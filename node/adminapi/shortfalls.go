@@ -1,0 +1,59 @@
+package adminapi
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// The values of Shortfall.Cause.
+const (
+	CauseLost   = "lost"   // nobody knows what was spent of the share; RestoreLimits gives it back
+	CauseBrief  = "brief"  // like CauseLost, but in a window shorter than a minute, where any crash causes it
+	CauseSilent = "silent" // the share is on a node that does not answer, and returns with that node
+)
+
+// RatePart is a part of the open windows of some rates.
+type RatePart struct {
+	// Limits holds keys of the configuration, names of the guards of sign-ins, or a description of limits that keys and checks bring.
+	Limits        []string  `json:"limits"`
+	Algorithm     string    `json:"algorithm"`
+	WindowSeconds int64     `json:"window_seconds"`
+	Percent       int       `json:"percent"`
+	Until         time.Time `json:"until,omitzero"` // when the last of these windows has ended; zero if that is not known yet
+}
+
+// LossText says that the part is lost, without a full stop.
+func (p *RatePart) LossText() string {
+	until := "the open windows end"
+	if !p.Until.IsZero() {
+		until = p.Until.Format(time.RFC3339)
+	}
+	return fmt.Sprintf("%d %% of %s is lost until %s", p.Percent, strings.Join(p.Limits, ", "), until)
+}
+
+// Shortfall is a part of some rates that no client can use.
+type Shortfall struct {
+	RatePart
+	Cause  string   `json:"cause"`
+	Nodes  []string `json:"nodes"`  // ids: whose shares are lost, or who does not answer
+	Detail string   `json:"detail"` // for people
+}
+
+// LimitsRestore is the body of [RestoreLimits].
+type LimitsRestore struct {
+	Confirm bool `json:"confirm"` // without it, the call only says what it would do
+}
+
+// LimitsRestored is the answer of [RestoreLimits].
+type LimitsRestored struct {
+	Restored bool `json:"restored"`
+	// Excess lists the rates in use that have lost shares. After a restore, each can be exceeded by that part until the given time.
+	Excess []RatePart `json:"excess"`
+	// MaxPercent bounds the excess of all windows, including those that Excess does not list. It is 0 if no share is lost.
+	MaxPercent int `json:"max_percent"`
+	// RefillsTokenBuckets is true if the restore also fills all token buckets, so that each can admit one more burst.
+	RefillsTokenBuckets bool `json:"refills_token_buckets"`
+	// Notes says what a restore cannot give back, for people.
+	Notes []string `json:"notes"`
+}

@@ -1,0 +1,225 @@
+package rates
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/limiter"
+	"sluice/node/adminapi"
+	"sluice/raftfsm/state"
+)
+
+// recordedSeconds is the shortest window whose counters outlast a process.
+const recordedSeconds = 60
+
+// Account says what is missing of the rates in use at one instant. It is for one goroutine.
+type Account struct {
+	State limiter.State
+	// Members holds the members' ids. The share of any other node is lost, even before an heir has reported that.
+	Members []string
+	// Silent reports whether a member's share is out of reach. unheard is true if this node does not hear the member's gossip.
+	// The default returns unheard.
+	Silent func(node string, unheard bool) bool
+	// Restorable is true if the cluster's level allows a restore.
+	Restorable bool
+
+	shares     state.LimiterState // as the log has it
+	unreported bool               // State has losses that the log lacks
+	rates      []rate
+	now        time.Time
+	limiter    *limiter.Limiter // nil if none runs
+	names      func() map[string]string
+}
+
+// rate is a rule in use, with its name for people.
+type rate struct {
+	name       string
+	rule       limiter.Rule
+	configured bool
+}
+
+// pledged reports whether nodes pledge their use of the rule's windows. They do so for long quotas, until the log keeps those.
+func pledged(rule limiter.Rule) bool { return rule.IsQuota(false) }
+
+// Of returns the shares of one rule that clients cannot use.
+func (a *Account) Of(rule limiter.Rule) []limiter.Shortfall {
+	var own []limiter.Shortfall
+	if a.limiter != nil {
+		own = a.limiter.Shortfalls(rule)
+	}
+	s := a.State
+	if pledged(rule) {
+		s.Losses = nil // the pledges stand in for lost counters
+	}
+	list := s.Shortfalls(rule, a.now.UnixMilli(), func(node string) bool {
+		unheard := slices.ContainsFunc(own, func(f limiter.Shortfall) bool { return f.Holder == node && f.Reason == limiter.ReasonSilent })
+		return !slices.Contains(a.Members, node) || a.Silent(node, unheard)
+	})
+	for i := range list {
+		if !slices.Contains(a.Members, list[i].Holder) {
+			list[i].Reason = limiter.ReasonLost
+		}
+	}
+	return list
+}
+
+// percent returns the sum of the shares, rounded up, so that it is a bound.
+func percent(list []limiter.Shortfall) int {
+	sum := 0.0
+	for _, f := range list {
+		sum += 100 / float64(f.Nodes)
+	}
+	return min(int(math.Ceil(sum-1e-6)), 100)
+}
+
+// part returns what the shares are of a rate. Its end is zero if that of any share is not known.
+func (r rate) part(list []limiter.Shortfall) adminapi.RatePart {
+	p := adminapi.RatePart{
+		Limits: []string{r.name}, Algorithm: AlgorithmName(r.rule.Algorithm), WindowSeconds: r.rule.Length(), Percent: percent(list),
+	}
+	byEnd := func(x, y limiter.Shortfall) int { return cmp.Compare(x.UntilMillis, y.UntilMillis) }
+	if slices.MinFunc(list, byEnd).UntilMillis != 0 {
+		p.Until = second(slices.MaxFunc(list, byEnd).UntilMillis)
+	}
+	return p
+}
+
+// second rounds Unix milliseconds up to a second.
+func second(ms int64) time.Time { return time.Unix((ms+999)/1000, 0).UTC() }
+
+// Shortfalls lists what is lost or out of reach. Rates that lack the same are listed together.
+func (a *Account) Shortfalls() []adminapi.Shortfall {
+	list := []adminapi.Shortfall{}
+	for _, r := range a.rates {
+		all := a.Of(r.rule)
+		for _, reason := range []limiter.Reason{limiter.ReasonLost, limiter.ReasonSilent} {
+			shares := slices.DeleteFunc(slices.Clone(all), func(f limiter.Shortfall) bool { return f.Reason != reason })
+			if len(shares) == 0 {
+				continue
+			}
+			f := adminapi.Shortfall{RatePart: r.part(shares), Cause: adminapi.CauseLost}
+			if reason == limiter.ReasonSilent {
+				f.Cause = adminapi.CauseSilent
+			} else if r.rule.Length() < recordedSeconds {
+				f.Cause = adminapi.CauseBrief
+			}
+			for _, share := range shares {
+				if node := Culprit(share); !slices.Contains(f.Nodes, node) {
+					f.Nodes = append(f.Nodes, node)
+				}
+			}
+			list = merge(list, f)
+		}
+	}
+	for i := range list {
+		list[i].Detail = a.describe(&list[i])
+	}
+	return list
+}
+
+// Culprit returns the node that people should hear of: the one whose share is lost, or the one that does not answer.
+func Culprit(f limiter.Shortfall) string {
+	if f.Reason == limiter.ReasonLost {
+		return f.Node
+	}
+	return f.Holder
+}
+
+// merge adds f to the list. If an element differs only in its limits, that element gets f's limits too.
+func merge(list []adminapi.Shortfall, f adminapi.Shortfall) []adminapi.Shortfall {
+	i := slices.IndexFunc(list, func(o adminapi.Shortfall) bool {
+		return o.Cause == f.Cause && o.Algorithm == f.Algorithm && o.WindowSeconds == f.WindowSeconds && o.Percent == f.Percent &&
+			o.Until.Equal(f.Until) && slices.Equal(o.Nodes, f.Nodes)
+	})
+	if i < 0 {
+		return append(list, f)
+	}
+	list[i].Limits = append(list[i].Limits, f.Limits...)
+	return list
+}
+
+func (a *Account) describe(f *adminapi.Shortfall) string {
+	nodes, limits := a.named(f.Nodes...), strings.Join(f.Limits, ", ")
+	if f.Cause != adminapi.CauseSilent {
+		return fmt.Sprintf("%s: the cluster does not know what %s spent", f.LossText(), nodes)
+	}
+	text := fmt.Sprintf("%d %% of %s is out of reach while there is no answer from %s", f.Percent, limits, nodes)
+	if !f.Until.IsZero() {
+		text += ", at most until " + f.Until.Format(time.RFC3339)
+	}
+	return text
+}
+
+// named returns the nodes' names, or the ids of those without one.
+func (a *Account) named(ids ...string) string {
+	names, list := a.names(), make([]string, len(ids))
+	for i, id := range ids {
+		list[i] = cmp.Or(names[id], id)
+	}
+	slices.Sort(list)
+	return strings.Join(list, ", ")
+}
+
+// Lost returns the parts of the rates that are lost, however briefly.
+func (a *Account) Lost() []adminapi.RatePart {
+	list := []adminapi.RatePart{}
+	for _, f := range a.Shortfalls() {
+		if f.Cause != adminapi.CauseSilent {
+			list = append(list, f.RatePart)
+		}
+	}
+	return list
+}
+
+// IdleShares sums up for each configured rate the shortfalls whose end is known. The one that ends first is at the top.
+func (a *Account) IdleShares() []adminapi.IdleShare {
+	list := []adminapi.IdleShare{}
+	for _, r := range a.rates {
+		shares := slices.DeleteFunc(a.Of(r.rule), func(f limiter.Shortfall) bool { return f.UntilMillis == 0 })
+		if !r.configured || len(shares) == 0 {
+			continue
+		}
+		p := r.part(shares)
+		idle := adminapi.IdleShare{Limits: p.Limits, Percent: p.Percent, Until: p.Until, Returns: pledged(r.rule)}
+		i := slices.IndexFunc(list, func(o adminapi.IdleShare) bool {
+			return o.Percent == idle.Percent && o.Until.Equal(idle.Until) && o.Returns == idle.Returns
+		})
+		if i >= 0 {
+			list[i].Limits = append(list[i].Limits, r.name)
+		} else {
+			list = append(list, idle)
+		}
+	}
+	slices.SortStableFunc(list, func(x, y adminapi.IdleShare) int { return x.Until.Compare(y.Until) })
+	return list
+}
+
+// Uneven returns a warning for each node that holds more than one and a half times its even part of a rate. It leaves out windows
+// that end before anybody could act on it.
+func (a *Account) Uneven() (warnings []string) {
+	if len(a.State.Rosters) == 0 {
+		return nil
+	}
+	nodes := len(a.State.Rosters[len(a.State.Rosters)-1].Nodes)
+	var list []adminapi.Shortfall
+	for _, r := range a.rates {
+		missing := a.Of(r.rule)
+		for _, h := range a.State.Held(r.rule, a.now.UnixMilli()) {
+			if 2*h.Percent*nodes <= 3*100 || h.UntilMillis-a.now.UnixMilli() < recordedSeconds*1000 ||
+				slices.ContainsFunc(missing, func(f limiter.Shortfall) bool { return f.Holder == h.Node }) {
+				continue
+			}
+			part := adminapi.RatePart{Limits: []string{r.name}, Percent: h.Percent, Until: second(h.UntilMillis)}
+			list = merge(list, adminapi.Shortfall{RatePart: part, Nodes: []string{h.Node}})
+		}
+	}
+	for _, f := range list {
+		warnings = append(warnings, fmt.Sprintf("%s holds %d %% of %s until %s. While it is stopped, clients lack that part",
+			a.named(f.Nodes...), f.Percent, strings.Join(f.Limits, ", "), f.Until.Format(time.RFC3339)))
+	}
+	return warnings
+}

@@ -1,0 +1,175 @@
+// Package rates tells operators which shares of the rates in use are lost or out of reach, and gives lost shares back.
+//
+// Start with [Service.Account] and [Service.Restore]. The limiter's State says what is missing of one rule. An [Account] applies
+// that to all rates in use. The status, the metrics, the health checks, the log and the explanation of a limit all read an Account,
+// so they agree with each other and with the refusals.
+//
+// The rates in use are the configured ones, the guards of sign-ins, and a sample of the rules that requests have brought along.
+package rates
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/limiter"
+	"sluice/node/config"
+	"sluice/node/consensus"
+	"sluice/node/datadir"
+	"sluice/node/membership"
+	"sluice/node/peer"
+	"sluice/node/settings"
+	"sluice/raftfsm"
+	"sluice/raftfsm/state"
+)
+
+const (
+	pathRates = "/v1/rates"
+	maxReport = 1 << 20
+)
+
+// Config is what New needs. All fields are required.
+type Config struct {
+	Self       string // this node's id
+	Log        *slog.Logger
+	Clock      func() time.Time // the cluster's time
+	FSM        *raftfsm.FSM
+	Network    *peer.Network
+	Replica    *consensus.Replica
+	Membership *membership.Membership
+	Settings   *settings.Live
+	Limits     *settings.Limits
+	Ready      func() bool // reports whether this node is ready
+	Isolated   func() bool // reports whether this node has peers, and hears the gossip of none
+}
+
+// Service makes accounts and restores shares. It is safe for concurrent use.
+type Service struct {
+	c Config
+
+	degraded   atomic.Pointer[string] // what Watch has last found lost
+	stepsAside atomic.Bool            // see StepsAside
+}
+
+// New returns a Service. Call Register and Watch next.
+func New(c Config) *Service {
+	c.Log = c.Log.With("component", "limiter")
+	return &Service{c: c}
+}
+
+// report is what only one node knows. Keys are on the wire between versions: never reuse a number.
+type report struct {
+	Rules  []limiter.Rule `cbor:"1,keyasint"` // a sample of what its requests have brought along
+	Losses []limiter.Loss `cbor:"2,keyasint"` // those that are not in the log yet
+	Serves bool           `cbor:"3,keyasint"` // it is ready, and has its shares or can borrow
+}
+
+// Register adds the call for reports to the server for peers.
+func (s *Service) Register(server *peer.Server) {
+	peer.Handle(server, pathRates, peer.Members, peer.MaxSmallBody, s.serveReport)
+}
+
+func (s *Service) serveReport(context.Context, string, struct{}) (report, error) {
+	r := s.ownReport()
+	r.Serves = s.c.Limits.Limiter() != nil && s.c.Ready() && !s.stranded()
+	return r, nil
+}
+
+func (s *Service) ownReport() report {
+	r := report{Rules: s.c.Limits.RulesSeen()}
+	if lim := s.c.Limits.Limiter(); lim != nil {
+		r.Losses = lim.Losses()
+	}
+	return r
+}
+
+// reports asks the given members and this node. It leaves out those that do not answer, such as nodes of an earlier release.
+func (s *Service) reports(ctx context.Context, members []datadir.Member) (list []report) {
+	for _, r := range peer.AskAll(ctx, s.c.Network.Client(), members, pathRates, struct{}{}, maxReport, s.serveReport) {
+		if r.Err == nil {
+			list = append(list, r.Value)
+		}
+	}
+	return list
+}
+
+// Account returns the account as this node knows it, without asking another.
+func (s *Service) Account() *Account { return s.account(s.ownReport()) }
+
+// Survey returns the account with what the given members know in addition.
+func (s *Service) Survey(ctx context.Context, members []datadir.Member) *Account {
+	return s.account(s.reports(ctx, members)...)
+}
+
+func (s *Service) account(reports ...report) *Account {
+	shares, cfg := s.c.FSM.Limiter(), s.c.Settings.InForce()
+	a := NewAccount(shares, &cfg, s.c.FSM.Level(), s.c.Clock())
+	a.limiter, a.names = s.c.Limits.Limiter(), s.c.Membership.NodeNames
+	for _, m := range s.c.Membership.Members() {
+		a.Members = append(a.Members, m.ID)
+	}
+	if len(a.Members) == 0 { // the node is starting, and would take all others for removed
+		a.State.Rosters = nil
+	}
+	for _, r := range reports {
+		for _, rule := range r.Rules {
+			a.use(rule)
+		}
+		for _, loss := range r.Losses {
+			a.unreported = true
+			a.State.Losses = append(slices.DeleteFunc(a.State.Losses, func(o limiter.Loss) bool { return o.Node == loss.Node }), loss)
+		}
+	}
+	return a
+}
+
+// NewAccount returns the account of the configured rates and the guards of sign-ins. Set Members next.
+func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now time.Time) *Account {
+	a := &Account{
+		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
+		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
+	}
+	// Once the log keeps the quotas, those have no shares.
+	rules := cfg.Rates
+	if level < state.LevelOf(state.TypeSyncQuotas) {
+		rules = cfg.Rules
+	}
+	for i, rules := range []map[string]limiter.Rule{rules(), policy.GuardRules()} {
+		for _, name := range slices.Sorted(maps.Keys(rules)) {
+			if rules[name].Limit > 0 {
+				a.rates = append(a.rates, rate{name: name, rule: rules[name], configured: i == 0})
+			}
+		}
+	}
+	return a
+}
+
+// use adds a rule that a request has brought along, unless a known rate has the same windows.
+func (a *Account) use(rule limiter.Rule) {
+	if slices.ContainsFunc(a.rates, func(r rate) bool { return r.rule.Window == rule.Window && r.rule.Algorithm == rule.Algorithm }) {
+		return
+	}
+	window := (time.Duration(rule.Window) * time.Second).String()
+	if c, ok := rule.Calendar(); ok {
+		window = "a " + c.String()
+	}
+	a.rates = append(a.rates, rate{name: fmt.Sprintf("other limits (%s, %s)", AlgorithmName(rule.Algorithm), window), rule: rule})
+}
+
+// AlgorithmName returns an algorithm's name in the configuration.
+func AlgorithmName(a limiter.Algorithm) string {
+	switch a {
+	case limiter.FixedWindow:
+		return "fixed_window"
+	case limiter.SlidingWindow:
+		return "sliding_window"
+	case limiter.TokenBucket:
+		return "token_bucket"
+	}
+	return fmt.Sprintf("algorithm %d", a)
+}

@@ -1,0 +1,162 @@
+package rates
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/node/adminapi"
+	"sluice/node/consensus"
+	"sluice/node/datadir"
+	"sluice/node/membership"
+	"sluice/node/wait"
+	"sluice/raftfsm/shares"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// settleTimeout bounds the wait for a new loss to reach the log.
+	settleTimeout = 5 * time.Second
+	settlePoll    = 100 * time.Millisecond
+	// longestMillis bounds how long ago an open window of a rate began. A sliding window counts its oldest sixteenth in full.
+	longestMillis = policy.MaxWindow * 1000 * 17 / 16
+)
+
+// Settled is Survey of the members that gossip. It first waits briefly until the log has all losses. After a removal that takes
+// a new roster, an heir and the heir's report. removed is a node that has just been removed, which this node may not know yet, or "".
+func (s *Service) Settled(ctx context.Context, removed string) *Account {
+	for end := time.Now().Add(settleTimeout); ; {
+		var heard []limiter.PeerStats
+		if lim := s.c.Limits.Limiter(); lim != nil {
+			heard = lim.Peers()
+		}
+		a := s.Survey(ctx, slices.DeleteFunc(slices.Clone(s.c.Membership.Members()), func(m datadir.Member) bool {
+			return m.ID == removed || slices.ContainsFunc(heard, func(p limiter.PeerStats) bool { return p.Node == m.ID && p.Unheard > settleTimeout })
+		}))
+		a.Members = slices.DeleteFunc(a.Members, func(id string) bool { return id == removed })
+		if !a.Restorable || !a.pending() || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
+			return a
+		}
+	}
+}
+
+// pending reports whether a share is lost that the log does not show as lost yet.
+func (a *Account) pending() bool {
+	return a.unreported || slices.ContainsFunc(a.State.Leaves, func(l limiter.Leave) bool {
+		return l.List == [32]byte{} && a.State.LossOf(l.Leaver) == nil && slices.Contains(a.Members, l.Heir)
+	}) || slices.ContainsFunc(a.rates, func(r rate) bool {
+		return slices.ContainsFunc(a.Of(r.rule), func(f limiter.Shortfall) bool { return !slices.Contains(a.Members, f.Holder) })
+	})
+}
+
+// Restore says by how much limits can be exceeded if the lost shares are given back. With confirm, it gives them back. It restores
+// only the losses that its answer describes: if the log has got another meanwhile, the call is refused.
+func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool) (adminapi.LimitsRestored, error) {
+	if err := s.c.Replica.UpToDate(ctx); err != nil {
+		return adminapi.LimitsRestored{}, err
+	}
+	a := s.Settled(ctx, "")
+	if !a.Restorable {
+		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
+			"shares can be restored only from level 5 on: upgrade all nodes first, or wait for the windows to end")
+	}
+	out := a.preview()
+	if !confirm || out.MaxPercent == 0 {
+		return out, nil
+	}
+	cmd := state.RestoreShares{Seen: shares.Seen(&a.shares), Refill: out.RefillsTokenBuckets, Audit: []state.AuditEvent{
+		membership.OperatorEvent("limit.restored", s.c.Self, a.now, "max_percent", strconv.Itoa(out.MaxPercent), "asked_by", s.c.Membership.AskedBy(by)),
+	}}
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
+	defer cancel()
+	result, err := s.c.Replica.Propose(ctx, consensus.NewRequestID(), cmd)
+	switch {
+	case err != nil:
+		return adminapi.LimitsRestored{}, fmt.Errorf("restore shares: %w", err)
+	case result.Refused == state.CodeConflict:
+		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
+			"a node has just reported lost shares, so nothing was changed: repeat the command")
+	case result.Refused != "":
+		return adminapi.LimitsRestored{}, &state.Refusal{Code: result.Refused}
+	}
+	s.c.Settings.TellLimiter() // so that the next request on this node gets the shares
+	s.c.Log.Warn("lost shares are restored: limits can be exceeded in the open windows", "max_percent", out.MaxPercent)
+	out.Restored = true
+	return out, nil
+}
+
+// preview returns what a restore would cost.
+func (a *Account) preview() adminapi.LimitsRestored {
+	out := adminapi.LimitsRestored{Excess: []adminapi.RatePart{}, Notes: []string{}, MaxPercent: a.mostLost()}
+	if a.pending() {
+		out.Notes = append(out.Notes, "a loss is not in the cluster's log yet, and cannot be restored before it is: look at the status again in a few seconds")
+	}
+	for _, loss := range a.State.Losses {
+		out.RefillsTokenBuckets = out.RefillsTokenBuckets || a.within(loss.EmptyMillis, longestMillis)
+	}
+	for _, f := range a.Shortfalls() {
+		switch {
+		case f.Cause == adminapi.CauseSilent:
+			out.Notes = append(out.Notes, f.Detail+". That part is not lost: start the node, or remove it and then restore")
+			continue
+		case f.Algorithm == AlgorithmName(limiter.TokenBucket):
+			out.RefillsTokenBuckets = true
+		default:
+			out.Excess = append(out.Excess, f.RatePart)
+		}
+		out.MaxPercent = max(out.MaxPercent, f.Percent)
+	}
+	out.RefillsTokenBuckets = out.RefillsTokenBuckets && out.MaxPercent > 0
+	return out
+}
+
+// within reports whether the time ms is set, and at most so many milliseconds ago.
+func (a *Account) within(ms, millis int64) bool { return ms != 0 && ms > a.now.UnixMilli()-millis }
+
+// mostLost returns the largest percentage that is lost of any rule, whether it is in use or not. A share counts if some open window
+// can have begun under its roster, and before its loss.
+func (a *Account) mostLost() int {
+	var lost []limiter.Shortfall
+	for i, r := range a.State.Rosters {
+		matters := func(through, length int64) bool {
+			return a.within(through, length) && r.FromMillis <= through &&
+				(i+1 == len(a.State.Rosters) || a.within(a.State.Rosters[i+1].FromMillis, length))
+		}
+		for _, node := range r.Nodes {
+			if !slices.ContainsFunc(a.lossesOf(node), func(l *limiter.Loss) bool {
+				return matters(max(l.RecordedMillis, l.EmptyMillis), longestMillis) || matters(l.ShortMillis, recordedSeconds*1000*17/16)
+			}) {
+				continue
+			}
+			if j := slices.IndexFunc(lost, func(f limiter.Shortfall) bool { return f.Node == node }); j >= 0 {
+				lost[j].Nodes = min(lost[j].Nodes, len(r.Nodes))
+			} else {
+				lost = append(lost, limiter.Shortfall{Node: node, Nodes: len(r.Nodes)})
+			}
+		}
+	}
+	return percent(lost)
+}
+
+// lossesOf returns the losses of a node and of its heirs.
+func (a *Account) lossesOf(node string) (list []*limiter.Loss) {
+	holders := []string{node}
+	for _, l := range a.State.Leaves { // an heir leaves later than the node from which it inherits
+		if l.Leaver == holders[len(holders)-1] {
+			holders = append(holders, l.Heir)
+		}
+	}
+	for _, holder := range holders {
+		if loss := a.State.LossOf(holder); loss != nil {
+			list = append(list, loss)
+		}
+	}
+	return list
+}

@@ -1,0 +1,38 @@
+package settings
+
+import (
+	"math/bits"
+	"sync/atomic"
+
+	"sluice/limiter"
+)
+
+// seenRules is a sample of the rates that requests have used. Keys and checks bring their own rules, so no list of them exists.
+// The sample has one rule for each algorithm and each power of two of the window. Rules that are so alike lose about the same.
+type seenRules [4][64]atomic.Pointer[limiter.Rule]
+
+// note adds the rules of decided charges. It writes only if a place is empty, or if a loss has made another rule refuse.
+func (s *seenRules) note(charges []limiter.Charge, verdicts []limiter.Verdict) {
+	for i := range charges {
+		c := &charges[i]
+		if c.Rule.Window < 60 || !c.Quota.IsZero() { // shorter windows recover before anybody could act
+			continue
+		}
+		place := &s[c.Rule.Algorithm%4][bits.Len64(uint64(c.Rule.Window))%64]
+		if old := place.Load(); old == nil && c.Rule.Limit > 0 || old != nil && verdicts[i].Reason == limiter.ReasonLost && old.Window != c.Rule.Window {
+			place.Store(new(c.Rule))
+		}
+	}
+}
+
+// RulesSeen returns a sample of the rates with windows of a minute or more that requests have used since this node's start.
+func (l *Limits) RulesSeen() (rules []limiter.Rule) {
+	for i := range l.seen {
+		for j := range l.seen[i] {
+			if rule := l.seen[i][j].Load(); rule != nil {
+				rules = append(rules, *rule)
+			}
+		}
+	}
+	return rules
+}
