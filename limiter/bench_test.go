@@ -80,7 +80,7 @@ func allocatesNothing(t *testing.T, l *Limiter) {
 				want = Refused
 			}
 			if n := testing.AllocsPerRun(1000, func() {
-				charges[0] = Charge{Bucket: l.Bucket("one", rule, subject), Rule: rule, Cost: 1}
+				charges[0] = Charge{Bucket: l.Bucket("one", rule, subject), Rule: rule, Cost: 1, Tenant: 7}
 				charges[1] = Charge{Bucket: l.Bucket("a policy with a name that is longer than most", rule, subject), Rule: rule, Cost: 1}
 				if o := l.Take(charges, v[:]); o != want {
 					t.Fatalf("%s: %v %+v", name, o, v)
@@ -113,7 +113,7 @@ func BenchmarkTake(b *testing.B) {
 						var c [1]Charge
 						var v [1]Verdict
 						for i := 0; pb.Next(); i++ {
-							c[0] = Charge{Bucket: ids[i%keys], Rule: rule, Cost: 1}
+							c[0] = Charge{Bucket: ids[i%keys], Rule: rule, Cost: 1, Tenant: 7}
 							l.Take(c[:], v[:])
 						}
 					})

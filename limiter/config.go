@@ -49,9 +49,8 @@ type Config struct {
 	// MaxClockSkew is the most that the nodes' clocks are assumed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
 	// MaxBuckets is the maximum number of buckets. One tenant or policy can use a quarter of them.
-	// A bucket takes about 50 bytes of memory
-	// (a token bucket about 100) and 48 bytes in the records file, which takes disk space as it fills. 0 means
-	// DefaultMaxBuckets.
+	// A bucket takes about 50 bytes of memory (a token bucket about 100) and 52 bytes in the records files, which take disk space
+	// as they fill. 0 means DefaultMaxBuckets.
 	MaxBuckets int
 	// GossipInterval is how often the node sends changed counters to its peers. 0 means DefaultGossipInterval.
 	GossipInterval time.Duration

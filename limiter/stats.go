@@ -32,7 +32,7 @@ type Stats struct {
 	TransferPackets            uint64 // packets sent for loans, such as asks and answers
 	TransferBytes              uint64 // the total length of the packets that TransferPackets counts
 	OverflowDecisions          uint64 // decisions that used a shared overflow bucket, because memory was full
-	OverflowFull               uint64 // decisions for which not even an overflow bucket was available
+	OverflowFull               uint64 // decisions that found no room, neither in the tenant's part nor in an overflow bucket
 	DebtsEvicted               uint64 // unpaid debts that were dropped because the table of debts was full
 	Debts                      int    // debts that this node knows of, one for each bucket and owing node
 	Buckets                    int    // buckets in memory, not counting overflow buckets

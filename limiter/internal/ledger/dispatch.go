@@ -92,9 +92,9 @@ func (l *Ledger) report(
 		}
 		switch c.Rule.Algorithm {
 		case rule.FixedWindow, rule.SlidingWindow:
-			return l.Windows.Report(v, c, verdict, t, counted, last)
+			return l.blameRoom(c, l.Windows.Report(v, c, verdict, t, counted, last))
 		case rule.TokenBucket:
-			return l.Tokens.Report(v, c, verdict, t, counted, last)
+			return l.blameRoom(c, l.Tokens.Report(v, c, verdict, t, counted, last))
 		}
 	}
 	rule.SetReset(verdict, t.Millis+1)

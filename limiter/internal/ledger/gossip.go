@@ -52,9 +52,9 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 }
 
 // Updates encodes the changed window counters into packets, and returns the packets' total length. Buckets near their limit come
-// first, and small tenants come before large ones.
-// Once it has encoded budget bytes, it starts no new packet, and the remaining buckets wait for the next call. The
-// parameter kind is the packets' type: wire.TypeUpdates, or wire.TypeRelay if other nodes forward them.
+// first, and small tenants come before large ones. Once it has encoded budget bytes, it starts no new packet, and the remaining
+// buckets wait for the next call. The parameter kind is the packets' type: wire.TypeUpdates, or wire.TypeRelay if other nodes
+// forward them.
 //
 // Updates calls emit for each packet, with no lock held. emit must not retain the packet.
 func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {

@@ -15,6 +15,15 @@ func reportNoRoom(c *rule.Charge, verdict *rule.Verdict, t rule.Instant) rule.Re
 	return rule.ReasonRoom
 }
 
+// blameRoom returns the reason to report for a charge that the algorithm has explained with why. Peers lend nothing for a new
+// bucket of a tenant that has nearly filled its room, so the cause of such a tenant's vain wait is its lack of room.
+func (l *Ledger) blameRoom(c *rule.Charge, why rule.Reason) rule.Reason {
+	if why == rule.ReasonWait && c.Tenant != 0 && !l.Room.Admits(c.Tenant, true) {
+		return rule.ReasonRoom
+	}
+	return why
+}
+
 // Free drops the tenant's buckets and their records, and returns the number of buckets. The node forgets what they have spent. A
 // bucket stays if a request waits for it.
 func (l *Ledger) Free(tenant rule.Tenant) (freed int) {

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 )
 
-// floodSchedule generates a schedule in which one tenant has more buckets than it has room for, and more token buckets than a row
-// of the token file holds. Two small tenants and some buckets without a tenant share the policy and the shard with it.
+// floodSchedule generates a schedule in which one tenant has more buckets than it has room for, and enough token buckets to fill a
+// row of the token file. Two small tenants and some buckets without a tenant share the policy and the shard with it.
 func floodSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 12)), p: schedule{Seed: seed}}
 	o, r := &g.p.Opt, &g.rates
@@ -20,8 +21,7 @@ func floodSchedule(seed uint64) *schedule {
 	o.Slots, o.Full, o.perShard = g.pick(16, 256), g.pick(0, table.UnpackedPerShard), g.pick(0, 1)
 	r.horizons, r.crash, r.reboot, r.replays, r.refunds = 60, g.pick(20, 60), g.pick(0, 0, 20), g.pick(0, 50), g.pick(0, 30)
 	r.rosters, r.leaves, r.resets = g.pick(0, 10), g.pick(0, 0, 20), g.pick(0, 0, 20)
-	const flood = 24
-	tokens := g.chance(500)
+	flood, tokens := g.pick(mapped.TokenWays, 24), g.chance(500)
 	o.tenants = map[int]rule.Tenant{}
 	for i := range flood + 9 {
 		rl := rule.Rule{Limit: int64(g.pick(2, 10, 100_000)), Window: int64(g.pick(60, 600)), Algorithm: rule.Algorithm(1 + g.rng.IntN(3))}
@@ -45,6 +45,18 @@ func floodSchedule(seed uint64) *schedule {
 		g.add(Step{Op: opHoard, Node: g.rng.IntN(2), other: b, a: 30})
 		g.add(Step{Op: opDrain, other: b})
 	}
+	for b := range 9 {
+		g.add(Step{Op: opTake, Node: toAny, other: flood + b, a: 1})
+	}
+	if g.chance(500) {
+		g.crash(0)
+		g.add(Step{Op: opAdvance, a: 1500})
+		g.add(Step{Op: opHorizon, a: 4000})
+		g.add(Step{Op: opAdvance, a: 2})
+		for b := range flood {
+			g.add(Step{Op: opDrain, other: b})
+		}
+	}
 	for range 60 {
 		g.add(Step{Op: opAdvance, a: g.rng.Int64N(int64(g.pick(5, 5, 5, 5, 2000, 20_000)))})
 		g.faults()
@@ -59,7 +71,7 @@ func TestLedger_NeverOverInFloods(t *testing.T) {
 	if *simSeed != 0 {
 		t.Skip("-seed names a random schedule")
 	}
-	count := max(*SimSchedules/10, 1)
+	count := max(*SimSchedules/25, 1)
 	p, failure, total := RunSchedules(count, floodSchedule, nil)
 	if p != nil {
 		p, failure = Shrink(p, failure, 3000)

@@ -104,8 +104,8 @@ type Bucket struct {
 	// recent is true if the bucket was used since packNext last searched for idle buckets to serialize. The search spares it
 	// then.
 	recent bool
-	// Requested is true if a request has confirmed the field Tenant since the bucket was created or unpacked.
-	Requested bool
+	// NoTenant is true if this token bucket is known to have no tenant, because a request at some node has said so.
+	NoTenant bool
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
 	// Tenant is the customer whose room the bucket takes. It is 0 if the bucket has no tenant, or if the packet or record from

@@ -19,17 +19,21 @@ import (
 
 // filling is a ledger on a mapped file, with buckets in use.
 type filling struct {
-	l     *ledger.Ledger
-	rule  rule.Rule
-	now   rule.Instant
-	peers []string // that say of every bucket what they used
-	rng   *rand.Rand
+	l      *ledger.Ledger
+	rule   rule.Rule
+	now    rule.Instant
+	peers  []string // that say of every bucket what they used
+	rng    *rand.Rand
+	tenant rule.Tenant
 }
 
 func newFilling(tb testing.TB, buckets, peers int) *filling {
 	tb.Helper()
 	records, _, _, err := table.LoadRecords(tb.TempDir(), buckets, "boot", 0)
 	if err != nil {
+		tb.Fatal(err)
+	}
+	if err := records.LoadTenants(); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() {
@@ -66,7 +70,7 @@ func (f *filling) spend(tb testing.TB, buckets int) {
 	var verdicts [1]rule.Verdict
 	var charges [1]rule.Charge
 	for i := range buckets {
-		charges[0] = rule.Charge{Bucket: f.id(i), Rule: f.rule, Cost: 1 + f.rng.Int64N(16)}
+		charges[0] = rule.Charge{Bucket: f.id(i), Rule: f.rule, Cost: 1 + f.rng.Int64N(16), Tenant: f.tenant}
 		if o, _ := f.l.Take(f.now, charges[:], verdicts[:], nil, &out); o != rule.Admitted {
 			tb.Fatalf("bucket %d: %+v", i, verdicts[0])
 		}
@@ -178,6 +182,9 @@ func (f *filling) footprint(tb testing.TB, before uint64, buckets int) (heap, in
 	}
 	heap = float64(heapBytes()-before) / float64(buckets)
 	inFile = float64(8*(mapped.HeaderWords+f.l.Records.Words[table.WordUsed]*mapped.SlotWords)) / float64(buckets)
+	if f.tenant != 0 {
+		inFile += 4 * float64(f.l.Records.Words[table.WordUsed]) / float64(buckets)
+	}
 	runtime.KeepAlive(f)
 	return heap, inFile
 }
@@ -201,6 +208,7 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 	const buckets = 1_000_000
 	before := heapBytes()
 	f := newFilling(t, buckets, 2)
+	f.tenant = 7
 	f.inTokens(t)
 	check := func(what string) {
 		t.Helper()
@@ -226,6 +234,7 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 	const buckets = 1_000_000
 	before := heapBytes()
 	f := newFilling(t, buckets, 2)
+	f.tenant = 7
 	check := func(what string) {
 		t.Helper()
 		heap, mapped := f.footprint(t, before, buckets)
@@ -419,6 +428,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 func BenchmarkTake_Packed(b *testing.B) {
 	const buckets = 200_000
 	f := newFilling(b, buckets, 2)
+	f.tenant = 7
 	f.spend(b, buckets)
 	f.hear(buckets)
 	ids := make([]rule.BucketID, buckets)
@@ -431,7 +441,7 @@ func BenchmarkTake_Packed(b *testing.B) {
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
-		c[0] = rule.Charge{Bucket: ids[i], Rule: rule.Rule{Limit: 0, Window: f.rule.Window, Algorithm: f.rule.Algorithm}, Cost: 1}
+		c[0] = rule.Charge{Bucket: ids[i], Rule: rule.Rule{Limit: 0, Window: f.rule.Window, Algorithm: f.rule.Algorithm}, Cost: 1, Tenant: f.tenant}
 		f.l.Take(f.now, c[:], v[:], nil, &out)
 		if i++; i == buckets {
 			i = 0

@@ -162,7 +162,7 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 // appendName appends the start of a packed bucket that has no slot: the first byte, the ID, the tenant and the window length.
 func (b *Bucket) appendName(p []byte) []byte {
 	first := len(p)
-	if p = append(append(p, byte(b.Alg)), b.ID[:]...); b.Tenant != 0 {
+	if p = append(append(p, byte(b.Alg)), b.ID[:]...); b.Tenant != 0 || b.NoTenant {
 		p = appendTenant(p, first, b.Tenant)
 	}
 	return binary.AppendUvarint(p, uint64(b.Span.Window()))
@@ -294,6 +294,7 @@ func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
 // Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
 func (r *recordFile) Unpack(p []byte, b *Bucket) {
 	b.ID, b.Tenant = r.PackedID(p), r.packedTenant(p)
+	b.NoTenant = b.Tenant == 0 && p[0]&(packedOwn|packedSlot) == packedOwn
 	tenantLen := int(flagIf(p[0]&packedOwn != 0, 4))
 	b.Alg = rule.Algorithm(p[0] & packedAlg)
 	u := unpacker{p[1:]}

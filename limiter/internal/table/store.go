@@ -12,7 +12,7 @@ const (
 	// trimTries limits how many buckets one call of Trim examines.
 	trimTries = 8
 	// warmSpares limits how many unused Bucket structs a shard keeps for reuse. It keeps the most recently freed structs.
-	warmSpares = 64
+	warmSpares = 48
 	// keepEvery says how often PackNewest lets a bucket stay unpacked: once in this many calls.
 	keepEvery = 32
 )

@@ -216,7 +216,7 @@ type shardStats struct {
 	Received       uint64 // milliunits that peers transferred to this node
 	Merged         uint64 // bucket reports that this node took from the peers' gossip
 	Overflow       uint64 // decisions that used an overflow bucket
-	OverflowFull   uint64 // decisions for which not even an overflow bucket was available
+	OverflowFull   uint64 // decisions that found no room, neither in the tenant's part nor in an overflow bucket
 	AsksUnanswered uint64 // this node's requests for a loan that timed out
 	Answers        uint64 // answers to this node's requests for a loan
 	Audit          AuditStats
@@ -240,12 +240,12 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 // The parameter remote is true if a peer's packet needs the bucket. Such a call may fill only seven eighths of the room, and
 // returns nil instead of an overflow bucket.
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.Tenant, remote bool) *Bucket {
-	b := sh.Get(id)
+	b, tenantless := sh.Get(id), tenant == 0 && !remote && rl.Algorithm == rule.TokenBucket
 	if b != nil {
 		if tenant != b.Tenant && tenant != 0 && (b.Tenant == 0 || !remote) && tb.Room.Admits(tenant, remote) {
 			sh.assign(b, tenant)
 		}
-		b.Requested = b.Requested || !remote && b.Tenant == tenant
+		b.NoTenant = b.Tenant == 0 && (b.NoTenant || tenantless)
 		return b
 	}
 	fits := tb.fits(sh, id, tenant, remote)
@@ -258,7 +258,7 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.
 	}
 	switch {
 	case b != nil:
-		b.Requested = !remote
+		b.NoTenant = tenantless
 		tb.ChargeOverflow(sh, b)
 	case !remote && tenant == 0:
 		return overflowBucket(tb, sh, id, rl)

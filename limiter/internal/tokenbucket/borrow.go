@@ -336,7 +336,7 @@ func (bs *Buckets) askTokens(
 	k.AskSent, k.AskWant, k.AskSilent = t.Mono, want, false
 	sh.Stats.Asks++
 	m := wire.LeaseAsk{
-		Receiver: r.Hashes[pos], TokenName: wire.TokenName{ID: b.ID, Rule: *rl, Tenant: bs.PublicTenant(b)},
+		Receiver: r.Hashes[pos], TokenName: bs.withTenant(wire.TokenName{ID: b.ID, Rule: *rl}, b),
 		Ask: k.AskSeq, Want: want, More: more, Content: b.Tokens.Content,
 	}
 	h := bs.Header(wire.TypeLeaseAsk, t)

@@ -75,7 +75,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	}
 	defer bs.Trim(sh, t.Mono)
 	defer bs.PackNewest(sh, t.Mono)
-	b := bs.Obtain(sh, &e.ID, e.Rule, e.Tenant, true)
+	b := bs.obtainNamed(sh, &e.TokenName)
 	if b == nil || !b.Is(&e.Rule) {
 		return
 	}
@@ -98,8 +98,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	if p.Count == 0 {
 		bs.BeginPacket(p, t)
 	}
-	name := tokenName(b)
-	name.Tenant = bs.PublicTenant(b)
+	name := bs.withTenant(tokenName(b), b)
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
 	}

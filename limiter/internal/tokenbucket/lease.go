@@ -22,7 +22,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 		return
 	}
 	bs.Advance(sh, t.Millis)
-	b := bs.Obtain(sh, &m.ID, m.Rule, m.Tenant, true)
+	b := bs.obtainNamed(sh, &m.TokenName)
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
 		own := bs.refill(b, ps, &m.Rule, t.Mono)

@@ -81,12 +81,6 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	}
 }
 
-// spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
-// it. A bucket that a packet without a tenant has made may be anybody's.
-func (bs *Buckets) spared(b *table.Bucket, tag uint64) bool {
-	return (b.Tenant != 0 || b.Requested) && bs.TokenFile.Spares(tag, b.Tenant)
-}
-
 // replay computes the milliunits that b holds now, assuming that nothing was spent since the moment that p describes. It starts
 // with p.content, and adds the refill under each roster since then. For a few seconds after each roster change (see
 // [Buckets.pauseMillis]), the smaller of the old and new shares applies.

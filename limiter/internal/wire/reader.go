@@ -93,20 +93,20 @@ func (r *Reader) bucketID() (id rule.BucketID) {
 	return id
 }
 
-// tenant reads the tenant that may follow a bucket's ID. It returns 0 if none follows.
-func (r *Reader) tenant() (tenant rule.Tenant) {
+// tenant reads the tenant that may follow a bucket's ID. It returns 0 if none follows. The result none is true if the packet names
+// the tenant 0.
+func (r *Reader) tenant() (tenant rule.Tenant, none bool) {
 	if len(r.B) < 5 || r.B[0] != 0 {
-		return 0
+		return 0, false
 	}
-	if tenant, r.B = rule.Tenant(binary.LittleEndian.Uint32(r.B[1:])), r.B[5:]; tenant == 0 {
-		r.fail()
-	}
-	return tenant
+	tenant, r.B = rule.Tenant(binary.LittleEndian.Uint32(r.B[1:])), r.B[5:]
+	return tenant, tenant == 0
 }
 
 // Bucket reads the fields that [AppendBucket] wrote.
 func (r *Reader) Bucket() BucketName {
-	m := BucketName{ID: r.bucketID(), Tenant: r.tenant()}
+	m := BucketName{ID: r.bucketID()}
+	m.Tenant, _ = r.tenant()
 	m.Rule.Window = r.Bounded(math.MaxInt32)
 	m.Rule.Algorithm = rule.Algorithm(r.Byte())
 	if !rule.ValidRule(&m.Rule) {

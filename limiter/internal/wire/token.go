@@ -48,9 +48,10 @@ const LevelNanos = int64(1e6)
 
 // TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
 type TokenName struct {
-	ID     rule.BucketID
-	Rule   rule.Rule
-	Tenant rule.Tenant // 0 if the sender does not name one
+	ID       rule.BucketID
+	Rule     rule.Rule
+	Tenant   rule.Tenant // 0 if the sender does not name one
+	NoTenant bool        // true if the sender knows that the bucket has no tenant
 }
 
 // LeaseAsk asks a peer to lend tokens.
@@ -101,7 +102,7 @@ type LevelEntry struct {
 }
 
 func appendToken(b []byte, m *TokenName) []byte {
-	b = appendName(b, &m.ID, m.Tenant, m.Rule.Window)
+	b = appendName(b, &m.ID, m.Tenant, m.NoTenant, m.Rule.Window)
 	b = binary.AppendUvarint(b, uint64(m.Rule.Limit))
 	return binary.AppendUvarint(b, uint64(m.Rule.Burst))
 }
@@ -152,7 +153,8 @@ func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
 
 // token reads the fields that appendToken wrote.
 func (r *Reader) token() TokenName {
-	m := TokenName{ID: r.bucketID(), Tenant: r.tenant()}
+	m := TokenName{ID: r.bucketID()}
+	m.Tenant, m.NoTenant = r.tenant()
 	m.Rule = rule.Rule{
 		Algorithm: rule.TokenBucket, Window: r.Bounded(rule.MaxWindow), Limit: r.Bounded(rule.MaxLimit), Burst: r.Bounded(rule.MaxLimit),
 	}

@@ -2,6 +2,7 @@ package wire_test
 
 import (
 	"encoding/hex"
+	"strings"
 	"testing"
 
 	"sluice/limiter/internal/rule"
@@ -12,7 +13,7 @@ import (
 // The bytes of the packets of token buckets, there and back.
 func TestTokenWire_Golden(t *testing.T) {
 	t.Parallel()
-	name := wire.TokenName{rule.BucketID{1, 2, 3, 15: 9}, rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
+	name := wire.TokenName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
 	const bucket = "01020300000000000000000000000009" + "3c" + "64" + "14"
 	head := func(kind string) string {
 		return "01" + kind + "0500000000000000" + "0200000000000000" + "8403000000000000" + "0201000000000000"
@@ -70,7 +71,7 @@ func TestTokenWire_Golden(t *testing.T) {
 func TestTokenWire_RefusesNonsense(t *testing.T) {
 	t.Parallel()
 	a, b := rule.NodeHash("a"), rule.NodeHash("b")
-	name := wire.TokenName{rule.BucketID{15: 9}, rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
+	name := wire.TokenName{ID: rule.BucketID{15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
 	empty := name
 	empty.Rule.Burst = 0
 	answer := func(flags uint8, lent int64) []byte {
@@ -95,5 +96,29 @@ func TestTokenWire_RefusesNonsense(t *testing.T) {
 		if l.Malformed.Load() != 1 || len(out.To) > 0 {
 			t.Errorf("%s: refused %d times, %d packets answered", what, l.Malformed.Load(), len(out.To))
 		}
+	}
+}
+
+// A name says whose the bucket is, that it is nobody's, or nothing.
+func TestWire_Tenants(t *testing.T) {
+	t.Parallel()
+	const id = "01000000000000000000000000000000"
+	rl := rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}
+	for want, name := range map[string]wire.TokenName{
+		id + "3c6414":           {},
+		id + "00040302013c6414": {Tenant: 0x01020304},
+		id + "00000000003c6414": {NoTenant: true},
+	} {
+		name.ID, name.Rule = rule.BucketID{1}, rl
+		packet := wire.AppendLeaseEnd(nil, wire.Header{}, &wire.LeaseEnd{TokenName: name, Ask: 1})[wire.HeaderLen:]
+		r := wire.Reader{B: packet}
+		if got := hex.EncodeToString(packet[8:]); !strings.HasPrefix(got, want) || r.LeaseEnd().TokenName != name || !r.Done() {
+			t.Errorf("%+v is written as %s, want %s…, or is read differently", name, got, want)
+		}
+	}
+	name := wire.BucketName{ID: rule.BucketID{1}, Rule: rule.Rule{Window: 60, Algorithm: rule.FixedWindow}, N: 1, Tenant: 0x01020304}
+	r := wire.Reader{B: wire.AppendBucket(nil, &name)}
+	if got := hex.EncodeToString(r.B); got != id+"00040302013c0102" || r.Bucket() != name || !r.Done() {
+		t.Errorf("%+v is written as %s, or is read differently", name, got)
 	}
 }

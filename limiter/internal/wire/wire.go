@@ -20,7 +20,7 @@ import (
 //
 //	header     version (1) · type (1) · sender's node hash (8) · sender's incarnation (8) · sequence number (8) ·
 //	           sender's clock in Unix milliseconds (8)
-//	name       ID (16) · only with a tenant: 0 (1) and the tenant (4) · window length in seconds
+//	name       ID (16) · if a tenant is named: 0 (1) and the tenant (4) · window length in seconds
 //	bucket     name · algorithm (1) · subwindow number (zigzag)
 //	counters   limit · counts
 //	counts     flags (1) · base · wait (1) · set of inexact subwindows · set of used subwindows · used amount of each ·
@@ -177,8 +177,9 @@ func AppendHeader(b []byte, h Header) []byte {
 }
 
 // appendName appends a bucket's ID, tenant and window length to b. No window has the length 0, so that value announces a tenant.
-func appendName(b []byte, id *rule.BucketID, tenant rule.Tenant, window int64) []byte {
-	if b = append(b, id[:]...); tenant != 0 {
+// The tenant 0 is left out, unless the parameter none is true.
+func appendName(b []byte, id *rule.BucketID, tenant rule.Tenant, none bool, window int64) []byte {
+	if b = append(b, id[:]...); tenant != 0 || none {
 		b = binary.LittleEndian.AppendUint32(append(b, 0), uint32(tenant))
 	}
 	return binary.AppendUvarint(b, uint64(window))
@@ -186,7 +187,7 @@ func appendName(b []byte, id *rule.BucketID, tenant rule.Tenant, window int64) [
 
 // AppendBucket appends the bucket's ID, tenant, window length, algorithm and subwindow number to b.
 func AppendBucket(b []byte, m *BucketName) []byte {
-	b = append(appendName(b, &m.ID, m.Tenant, m.Rule.Window), byte(m.Rule.Algorithm))
+	b = append(appendName(b, &m.ID, m.Tenant, false, m.Rule.Window), byte(m.Rule.Algorithm))
 	return binary.AppendVarint(b, m.N)
 }
 

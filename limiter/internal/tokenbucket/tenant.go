@@ -1,0 +1,27 @@
+package tokenbucket
+
+import (
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+// withTenant returns the name for a packet that may make the receiver create the bucket b. The name then says whose b is.
+func (bs *Buckets) withTenant(name wire.TokenName, b *table.Bucket) wire.TokenName {
+	name.Tenant, name.NoTenant = bs.PublicTenant(b), b.NoTenant && bs.TenantsKnown.Load()
+	return name
+}
+
+// obtainNamed returns the bucket that a peer's packet names, and creates it if there is room. Otherwise it returns nil.
+func (bs *Buckets) obtainNamed(sh *table.Shard, name *wire.TokenName) *table.Bucket {
+	b := bs.Obtain(sh, &name.ID, name.Rule, name.Tenant, true)
+	if b != nil && b.Tenant == 0 && name.NoTenant && b.Is(&name.Rule) {
+		b.NoTenant = true
+	}
+	return b
+}
+
+// spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
+// it. A bucket whose tenant is unknown may be anybody's.
+func (bs *Buckets) spared(b *table.Bucket, tag uint64) bool {
+	return (b.Tenant != 0 || b.NoTenant) && bs.TokenFile.Spares(tag, b.Tenant)
+}
