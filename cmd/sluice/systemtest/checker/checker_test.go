@@ -60,6 +60,7 @@ func TestCheck_Limits(t *testing.T) {
 		{"more than announced", fixed, []Request{one(60, 1), one(21, 10)}, []Restore{third}, true},
 		{"more than announced for this window", fixed, []Request{one(60, 1), one(21, 10)}, []Restore{listed}, true},
 		{"a configured limit that is not listed", Limit{Algorithm: Fixed, Units: 60, Window: time.Minute, Configured: true}, []Request{one(60, 1), one(1, 10)}, []Restore{listed}, true},
+		{"too much before the restore", fixed, []Request{one(61, 1), one(1, 10)}, []Restore{third}, true},
 		{"two restores", fixed, []Request{one(60, 1), one(40, 10)}, []Restore{third, third}, false},
 		{"a window after the restore", fixed, []Request{one(1, 1), one(61, 17)}, []Restore{third}, true},
 		{"a window before the restore", fixed, []Request{one(61, -1)}, []Restore{third}, true},

@@ -154,10 +154,15 @@ func (b *bucket) fullestWindow(restores []Restore) period {
 	}
 	fullest := period{bound: l.Units}
 	lastPart := func(r *Request) int64 { return l.part(r.Return.Add(margin)) }
+	// A restore does not excuse what was admitted before it.
+	begun := func(by *Request) []Restore {
+		n, _ := slices.BinarySearchFunc(restores, by.Return, func(r Restore, t time.Time) int { return r.Call.Compare(t) })
+		return restores[:n]
+	}
 	for i, newest := range b.admitted {
 		last := lastPart(newest)
-		if i+1 < len(b.admitted) && lastPart(b.admitted[i+1]) == last {
-			continue
+		if i+1 < len(b.admitted) && lastPart(b.admitted[i+1]) == last && len(begun(b.admitted[i+1])) == len(begun(newest)) {
+			continue // the next admission gives a fuller period with the same bound
 		}
 		first, p := last-l.parts()+1, period{Span: newest.Span, bound: l.Units}
 		for j := i; j >= 0 && lastPart(b.admitted[j]) >= first; j-- {
@@ -165,8 +170,8 @@ func (b *bucket) fullestWindow(restores []Restore) period {
 				p.units, p.Call = p.units+r.Cost, r.Call
 			}
 		}
-		for _, r := range restores {
-			if l.part(r.Call) <= last && l.part(r.Return) >= first {
+		for _, r := range begun(newest) {
+			if l.part(r.Return) >= first {
 				p.bound += r.excess(l)
 			}
 		}

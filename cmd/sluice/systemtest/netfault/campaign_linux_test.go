@@ -154,7 +154,7 @@ func (c *campaign) keepEvidence() {
 func (c *campaign) logTail(m *member) string {
 	log, _ := os.ReadFile(c.path(m.machine, "log"))
 	lines := slices.Collect(strings.Lines(string(log)))
-	return strings.Join(lines[max(len(lines)-30, 0):], "")
+	return strings.Join(lines[max(len(lines)-15, 0):], "")
 }
 
 func (c *campaign) logf(format string, args ...any) {

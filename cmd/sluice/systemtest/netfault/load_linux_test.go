@@ -43,8 +43,8 @@ var loadLimits = []loadLimit{
 	{checker.Limit{Name: "sliding-day", Algorithm: checker.Sliding, Units: 60, Window: day, Greedy: true}, openCheck, 4},
 	{checker.Limit{Name: "fixed", Algorithm: checker.Fixed, Units: 60, Window: 10 * time.Second, Greedy: true}, namedCheck, 5},
 	{checker.Limit{Name: "sliding", Algorithm: checker.Sliding, Units: 60, Window: 10 * time.Second, Greedy: true}, namedCheck, 5},
-	{checker.Limit{Name: "fixed-minute", Algorithm: checker.Fixed, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 2},
-	{checker.Limit{Name: "sliding-minute", Algorithm: checker.Sliding, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 2},
+	{checker.Limit{Name: "fixed-minute", Algorithm: checker.Fixed, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 3},
+	{checker.Limit{Name: "sliding-minute", Algorithm: checker.Sliding, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 3},
 	{checker.Limit{Name: "tokens", Algorithm: checker.TokenBucket, Units: 20, Window: 10 * time.Second, Burst: 24, Greedy: true}, namedCheck, 4},
 	{checker.Limit{Name: "anonymous", Algorithm: checker.Sliding, Units: anonymousLimit, Window: anonymousWindow, Greedy: true}, anonymous, 3},
 	{checker.Limit{Name: "steady-fixed", Algorithm: checker.Fixed, Units: 60, Window: time.Minute}, openCheck, 0.8},
@@ -68,8 +68,10 @@ func limitTables() string {
 	return tables
 }
 
-// long reports whether a window outlasts the run. The client of such a limit keeps taking new buckets.
-func (l *loadLimit) long() bool { return l.Window == day || l.Window == checker.Month }
+// renews reports whether the client keeps taking new buckets, because a bucket would never be full again.
+func (l *loadLimit) renews() bool {
+	return l.Window == day || l.Window == checker.Month || l.Greedy && l.Burst > 0
+}
 
 // target is a node as clients know it.
 type target struct {
@@ -238,13 +240,13 @@ func (l *load) newBucket(limit *loadLimit, at target) (b loadBucket, err error) 
 }
 
 // spend is the client of one limit. For some seconds it stays on one node, so that shares must move, and then it spreads its requests.
-// With a long window it takes a new bucket now and then, and keeps trying those that it has used up.
+// If it takes new buckets, it also keeps trying those that it has used up.
 func (l *load) spend(limit *loadLimit, rng *rand.Rand) {
 	var buckets []loadBucket
 	var renewAt time.Time
 	sticky := -1
 	for l.pause(time.Duration(float64(time.Second) / limit.perSecond)) {
-		if len(buckets) == 0 || limit.long() && time.Now().After(renewAt) {
+		if len(buckets) == 0 || limit.renews() && time.Now().After(renewAt) {
 			if b, err := l.newBucket(limit, l.target(rng.Int())); err == nil {
 				buckets, renewAt = append(buckets, b), time.Now().Add(25*time.Second)
 			} else if renewAt = time.Now().Add(3 * time.Second); len(buckets) == 0 {
