@@ -184,7 +184,7 @@ func (co *Collector) collectAccount(q *queue, now int64, peers []uint16) {
 // collectOne pays as much of d as it can, and sends the new amount to the peers. It returns the work done, in points. If the
 // process crashes after the payment but before d is saved, the units are paid twice. That error is safe, because it admits less.
 func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
-	t, sh := co.Now(), co.Debts.Shard(&d.Bucket)
+	t, sh := co.Now(), d.shard
 	sh.mu.Lock()
 	before, units := d.DebtNote, int64(0)
 	if sh.has(d) {

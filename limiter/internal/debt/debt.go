@@ -45,6 +45,9 @@ type debt struct {
 	slot   int    // the debt's index in debtShard.slots, which also determines its position in the file
 	sentAt int64  // the monotonic time at which this node last sent, received or asked for a report of the debt
 
+	// shard is set by Debts.Put and never changes, so it can be read without a lock, unlike the note.
+	shard *debtShard
+
 	review  task // the entry in Debts.reviews
 	payment task // the entry in Debts.payments
 }
@@ -129,7 +132,7 @@ func (ds *Debts) Put(d *debt) {
 	for len(sh.slots) <= d.slot {
 		sh.slots = append(sh.slots, nil)
 	}
-	sh.slots[d.slot] = d
+	sh.slots[d.slot], d.shard = d, sh
 	sh.buckets[d.Bucket] = append(sh.buckets[d.Bucket], d)
 	sh.hold(d, 1)
 	sh.count.Add(1)

@@ -43,7 +43,7 @@ func (co *Collector) reviewDebts(t rule.Instant, peers []uint16) {
 // reviewOne reviews d, and sets the time of its next review. round is the time that a node needs to report all debts of d's
 // account, in nanoseconds.
 func (co *Collector) reviewOne(t rule.Instant, d *debt, round int64, r *review) {
-	ds, sh, v := &co.Debts, co.Debts.Shard(&d.Bucket), co.Ledger.View.Load()
+	ds, sh, v := &co.Debts, d.shard, co.Ledger.View.Load()
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	next := t.Mono
@@ -79,7 +79,7 @@ func (co *Collector) sendAgain(t rule.Instant, debts []*debt, peers []uint16) {
 	kind := co.notesKind()
 	b := wire.AppendHeader(nil, co.Ledger.Header(kind, t))
 	for _, d := range debts {
-		sh := co.Debts.Shard(&d.Bucket)
+		sh := d.shard
 		sh.mu.Lock()
 		if sh.has(d) {
 			b = appendNote(b, kind, &d.DebtNote)
