@@ -2,6 +2,7 @@ package departure
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -26,10 +27,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter) {
 	defer cancel()
 	for failing := false; wait.Pause(ctx, lossPause); {
 		if d.fsm.Level() >= state.LevelOf(state.TypeReportLosses) && !lim.Leaving() {
-			err := d.adoptRemoved(ctx)
-			if err == nil {
-				err = d.reportLosses(ctx, lim.Losses())
-			}
+			err := errors.Join(d.adoptRemoved(ctx), d.reportLosses(ctx, lim.Losses()))
 			if err != nil && !failing && ctx.Err() == nil {
 				d.log.Info("lost shares are not reported yet", "error", err)
 			}
