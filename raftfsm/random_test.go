@@ -42,7 +42,7 @@ func randomLog(t testing.TB, seed uint64, size int) []*raft.Log {
 		}
 		events := []state.AuditEvent{fsmtest.Event(string(rune('a'+i%26))+string(rune('a'+i/26%26))+string(rune('a'+i/676)), pick("org_", 6), pick("kind.", 3), now)}
 		var c state.Command
-		switch random.IntN(28) {
+		switch random.IntN(30) {
 		case 0:
 			c = fsmtest.Registration(pick("", 6), now)
 		case 1:
@@ -92,6 +92,11 @@ func randomLog(t testing.TB, seed uint64, size int) []*raft.Log {
 			c = state.RecordKeyUse{Keys: []state.KeyUses{{KeyID: pick("key_", 20), At: now, IP: pick("192.0.2.", 3), Count: int64(random.IntN(3))}, {KeyID: pick("key_", 20), At: now}}}
 		case 23:
 			c = state.RevokeKeyBySecret{Hash: secret(), At: now, Previous: random.IntN(2) == 0, Audit: events}
+		case 24:
+			marks := []state.LossMark{{Millis: int64(random.IntN(3))}, {Millis: now}}
+			c = state.ReportLosses{Losses: []state.Loss{{Node: pick("node_", 8), Recorded: now, Short: now, Empty: now, Marks: marks}}}
+		case 25:
+			c = state.RestoreShares{Seen: uint64(max(i-random.IntN(60), 0)), Refill: random.IntN(2) == 0, Audit: events}
 		default:
 			c = randomOrgChange(random, now, events)
 		}
