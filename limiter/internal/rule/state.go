@@ -77,8 +77,8 @@ type State struct {
 	Leaves []Leave
 	// Losses holds the missing counters that nodes have reported, at most one element for each node.
 	Losses []Loss
-	// Refill is the log index of the latest order to fill all token buckets, or 0. A process obeys an order only if it has seen an
-	// earlier state. So the first state after a start must hold all that was committed before the start.
+	// Refill is the log index of the latest order to fill all token buckets, or 0. A restarted node obeys an order only if it had
+	// reported its Loss before, so it never obeys one twice.
 	Refill uint64
 	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
 	Quotas bool

@@ -1,6 +1,8 @@
 package tokenbucket
 
 import (
+	"slices"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -33,6 +35,40 @@ func (bs *Buckets) EmptySince(v *roster.View, t rule.Instant) int64 {
 	}
 	bs.emptySince.Store(since)
 	return max(since, 0)
+}
+
+// obeysRefill reports whether this node must fill its share of all token buckets at t, and notes the order in q. The parameter p
+// holds the phases so far, and q is their successor.
+func (bs *Buckets) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
+	q.Refill, q.Refilled = p.Refill, p.Refilled
+	v := q.View
+	switch {
+	case v.State.Refill <= p.Refill:
+		return false
+	case !bs.RanBefore && p.View == nil, !bs.orderedAfterStart(v):
+		q.Refill = v.State.Refill
+		return false
+	case t.Millis < v.UnlistedUntil+bs.pauseMillis():
+		// A node that was removed without a handoff still holds its share. If the others filled theirs now, that share would come
+		// to them empty.
+		return false
+	}
+	q.Refill, q.Refilled = v.State.Refill, true
+	return true
+}
+
+// orderedAfterStart reports whether the log showed the end of all earlier processes before the latest order to fill the token
+// buckets. Otherwise one of them may have obeyed the order already, because a restarted node can apply a log entry again.
+func (bs *Buckets) orderedAfterStart(v *roster.View) bool {
+	epochs := bs.History.Load().Epochs
+	for i := range epochs {
+		epoch := &epochs[i]
+		reported := func(m rule.Mark) bool { return m.Millis >= epoch.To && m.Index < v.State.Refill }
+		if epoch.EarlierProcess && (v.OwnLoss == nil || !slices.ContainsFunc(v.OwnLoss.Marks, reported)) {
+			return false
+		}
+	}
+	return true
 }
 
 // refillShare adds this node's own capacity to b's content, at the start of a phase whose field Full is set.

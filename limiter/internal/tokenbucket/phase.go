@@ -107,8 +107,7 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	if inherits(rosters) && !heir {
 		q.UntilMono = q.HeirMono
 	}
-	refill := p.View != nil && v.State.Refill > p.Refill
-	q.Refill, q.Refilled = max(p.Refill, v.State.Refill), p.Refilled || refill
+	refill := bs.obeysRefill(p, q, t)
 	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Inherits && !refill {
 		return q
 	}
