@@ -331,13 +331,24 @@ func (co *Collector) DeductDebts(charges []rule.Charge, verdicts []rule.Verdict)
 // ExplainDebt sets e.Debt to the bucket's unpaid units. If the debts would refuse a request, it also sets e.NextMillis to the
 // time at which a request can pass again.
 func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
-	c := rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1}
+	c := rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1, Tenant: co.Debts.tenant(e.Bucket)}
 	owed := co.Owed(t, &c)
 	if e.Debt = owed.units; e.Debt > 0 {
 		if v := co.PeekOwing(t, c, owed); v.Outcome == rule.Refused {
 			e.NextMillis = v.ResetAt * 1000
 		}
 	}
+}
+
+// tenant returns the tenant that the debts of the given bucket name, or 0.
+func (ds *Debts) tenant(id rule.BucketID) (tenant rule.Tenant) {
+	sh := ds.Shard(&id)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	for _, d := range sh.buckets[id] {
+		tenant = max(tenant, d.Tenant)
+	}
+	return tenant
 }
 
 // Rule returns the rule that is stored with the debts of the given bucket. It returns the zero Rule if the bucket has no debts.
