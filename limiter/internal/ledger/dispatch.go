@@ -144,7 +144,7 @@ func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.O
 		switch h.Kind {
 		case wire.TypeAsk, wire.TypeAnswer, wire.TypeTransfers:
 			understood = l.Windows.Receive(t, from, h, r, out)
-		case wire.TypeLeaseAsk, wire.TypeLeaseAnswer, wire.TypeLeaseEnd, wire.TypeClock:
+		case wire.TypeLeaseAsk, wire.TypeLeaseAnswer, wire.TypeLeaseEnd, wire.TypeRefill, wire.TypeClock:
 			understood = l.Tokens.Receive(t, from, h, r, out)
 		case wire.TypeUpdates:
 			understood = l.onUpdates(t, from, h, r)

@@ -198,9 +198,9 @@ func (l *Ledger) ExpectPeers(mono int64) {
 }
 
 // Steady reports whether the ledger needs no gossip rounds until a request or a packet arrives. It is false during a change of
-// the roster. It is also false in large clusters, where nodes forward updates for others.
+// the roster, and while token buckets claim refill. It is also false in large clusters, where nodes forward updates for others.
 func (l *Ledger) Steady(t rule.Instant) bool {
 	phases := l.Tokens.Governing(l.View.Load(), t)
-	return phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever &&
+	return phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever && !l.Tokens.Claiming() &&
 		len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
 }

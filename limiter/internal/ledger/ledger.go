@@ -137,9 +137,6 @@ func (l *Ledger) decide(
 		if outcome == rule.Refused && !pending && (w == nil || w.Waited) {
 			l.Tokens.NoteLoss(charges, verdicts, w, t)
 		}
-		for i := 0; i < len(charges) && !pending; i++ {
-			l.Tokens.ReturnUnused(&charges[i], t, out)
-		}
 	} else {
 		for i := range charges {
 			l.commit(v, &charges[i], t, out)
@@ -162,6 +159,9 @@ func (l *Ledger) decide(
 		outcome = leaveToOthers(outcome, verdicts[:len(charges)])
 		for i := range charges {
 			l.count(&charges[i], outcome, verdicts[i].Reason, t)
+			if outcome != rule.Admitted {
+				l.Tokens.ReturnUnused(&charges[i], t, out) // Only now, or the verdict would miss the tokens that are on their way back.
+			}
 		}
 	}
 	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if

@@ -96,6 +96,12 @@ func FuzzReceive(f *testing.F) {
 	for _, p := range sim.SamplePackets() {
 		f.Add(p)
 	}
+	name := wire.TokenName{Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
+	for inc := range uint64(2) {
+		f.Add(wire.AppendRefill(nil, wire.Header{Kind: wire.TypeRefill, Sender: rule.NodeHash("a"), Inc: 1, Seq: 1}, &wire.RefillMessage{
+			Receiver: rule.NodeHash("b"), ReceiverInc: inc, Entries: []wire.RefillEntry{{TokenName: name, Birth: 1, Until: 9, Amount: 9, Age: 1e9}},
+		}))
+	}
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		l := sim.NewTestLedger("b", 1)
 		now := rule.Instant{Millis: 28_333_334 * 60_000}

@@ -79,6 +79,12 @@ const (
 	RostersOverlap
 	// RefundWithinRoom: a refund never leaves a token bucket with more tokens than it would hold without the charge.
 	RefundWithinRoom
+	// ClaimSpill: a node whose share of a token bucket is not full claims the refill that the full shares of its peers spill.
+	ClaimSpill
+	// SpillOnce: a node gives the refill that it has spilled in a period to only one claim.
+	SpillOnce
+	// SpillIntoOldRoom: spilled refill fills only room that has been free since it was spilled.
+	SpillIntoOldRoom
 	// RecordSpentTokens: a node records a token bucket's content after it spends tokens.
 	RecordSpentTokens
 	// RecordLentTokens: a node records a token bucket's content after it lends tokens.

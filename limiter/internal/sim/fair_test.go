@@ -47,7 +47,8 @@ const yieldingClient = 1344
 func TestLedger_NeverUnfairInRaces(t *testing.T) {
 	t.Parallel()
 	for _, client := range append([]uint64{yieldingClient}, gatherClients...) {
-		if failure := raceSchedule(client, rule.TokenBucket, 0); failure != "" {
+		// The seeds give these events only without the packets that claim spilled refill.
+		if failure := raceSchedule(client, rule.TokenBucket, rule.ClaimSpill) + raceSchedule(client, rule.TokenBucket, 0); failure != "" {
 			t.Errorf("%s; client %d", failure, client)
 		}
 	}

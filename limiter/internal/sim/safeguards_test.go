@@ -40,6 +40,9 @@ var without = map[rule.Safeguards]string{
 	rule.LeaseExpires:          "leases without an end",
 	rule.RostersOverlap:        "token rosters at once",
 	rule.RefundWithinRoom:      "refunds beyond the room",
+	rule.ClaimSpill:            "spilled refill is lost",
+	rule.SpillOnce:             "spilled refill given twice",
+	rule.SpillIntoOldRoom:      "spilled refill in new room",
 	rule.RecordSpentTokens:     "no record of tokens",
 	rule.RecordLentTokens:      "no record of lent tokens",
 	rule.RecordCrowdedTokens:   "no room for a record",
@@ -91,16 +94,24 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == rule.NoteLateAnswers {
 				for _, alg := range []rule.Algorithm{rule.SlidingWindow, rule.TokenBucket} {
-					wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(seed, alg, s) })
+					wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(seed, alg, s|rule.ClaimSpill) })
 				}
 				return
 			}
 			if s == rule.AwaitRoundTrips {
-				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(gatherClients[0]+seed, rule.TokenBucket, s) })
+				wantFailure(t, "I6", func(seed uint64) string {
+					return raceSchedule(gatherClients[0]+seed, rule.TokenBucket, s|rule.ClaimSpill)
+				})
 				return
 			}
 			if s == rule.AwaitProgress {
-				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(yieldingClient+seed, rule.TokenBucket, s) })
+				wantFailure(t, "I6", func(seed uint64) string {
+					return raceSchedule(yieldingClient+seed, rule.TokenBucket, s|rule.ClaimSpill)
+				})
+				return
+			}
+			if s == rule.ClaimSpill {
+				wantFailure(t, "ideal", func(seed uint64) string { return idealTokenSchedule(seed, s).Failure })
 				return
 			}
 			if s == rule.InvalidateHeadroom {
@@ -135,6 +146,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			plan := RandomSchedule
 			if s&tokenSafeguards != 0 {
 				plan = SceneSchedule
+			} else if s&(rule.SpillOnce|rule.SpillIntoOldRoom) != 0 {
+				plan = spillSchedule
 			} else if s&partSafeguards != 0 {
 				plan = partSchedule
 			} else if s&slowSafeguards != 0 {

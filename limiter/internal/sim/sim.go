@@ -358,6 +358,7 @@ func (s *Sim) CommitRoster() {
 		st = s.Log[len(s.Log)-1]
 	}
 	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon}
+	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}

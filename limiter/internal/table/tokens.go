@@ -45,6 +45,8 @@ type Tokens struct {
 	// to leave out tokens that have already come back. For example, a request takes 5 tokens from a full bucket, and 3 are
 	// refilled. A refund then returns only 2.
 	Filled int64
+	// Spilled is for how many nanoseconds before At the portion was full, without a peer having claimed the refill. Packing drops it.
+	Spilled int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64
 	// Generation identifies the latest reset for which this bucket was emptied. After a reset, the client's requests go to a

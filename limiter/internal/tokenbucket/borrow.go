@@ -19,7 +19,7 @@ import (
 // answer. A repeated ask keeps its sequence number, so it gets the same lease, and the borrower accepts that lease only once.
 //
 // Nodes lend only tokens, not their refill rate. If a client moved to another node, a borrowed rate would stay unused until the
-// lease ended.
+// lease ended. Refill that a node could not use is handed over afterwards instead (see spill.go).
 
 const (
 	// maxAsks bounds the number of peers that a node asks for tokens at once. It is this high because the fractions of one token
@@ -241,7 +241,8 @@ func (bs *Buckets) Borrow(
 //
 // A node that has lost the peers' tokens to a competing node stops borrowing for a while (see contest.go). The result is then
 // false, unless the parameter begun is true, which means that the request has already begun to borrow. Such a request has drained
-// the peers itself, and must not mistake that for competition.
+// the peers itself, and must not mistake that for competition. A client that has waited for its Retry-After is not held back
+// either.
 func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
@@ -250,7 +251,7 @@ func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rul
 	need := cost + b.Ask.Waiting - b.Tokens.Content
 	var buf [maxAsks]lender
 	_, sum := bs.lenders(b, ps.Roster(), rl, t, buf[:0])
-	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono))
+	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono) || bs.WithinLimit(b, t))
 }
 
 // askLenders asks peers for loans. The parameter need is the number of milliunits that this node lacks. Amounts that it has
@@ -281,6 +282,7 @@ func (bs *Buckets) askLenders(
 	if need <= 0 || len(tr.In) >= maxLeases {
 		return
 	}
+	bs.claimBeforeAsking(b, ps, need, t, out)
 	var buf [maxAsks]lender
 	best, sum := bs.lenders(b, r, rl, t, buf[:0])
 	search := sum < need

@@ -21,8 +21,8 @@ import (
 // TestRelay_BytesGrowLinearly_Long measure the traffic of up to 200 nodes.
 const MaxDirectPeers = 16
 
-// Receive processes a lease packet or a clock packet. The parameter from is the sender's node ID, h is the packet's header, and r
-// holds the rest of the packet. Receive reports false if the packet has another type or is malformed.
+// Receive processes a packet about a lease, spilled refill or a clock. The parameter from is the sender's node ID, h is the
+// packet's header, and r holds the rest of the packet. Receive reports false if the packet has another type or is malformed.
 func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Reader, out *wire.Outbox) bool {
 	switch h.Kind {
 	case wire.TypeLeaseAsk:
@@ -48,6 +48,15 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		}
 		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
 			bs.onLeaseEnd(t, p, h, &m)
+		}
+	case wire.TypeRefill:
+		var entries [wire.MaxRefillEntries]wire.RefillEntry
+		m := r.Refill(&entries)
+		if !r.Done() {
+			return false
+		}
+		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+			bs.onRefill(t, p, h, &m, out)
 		}
 	case wire.TypeClock:
 		m := r.Clock()
@@ -85,6 +94,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	k := EnsureLevel(b.Tokens.EnsureLoans(), from)
 	if k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At)) {
 		bs.mergeCount(b, k, &e.Rule, e.Counted, e.Age, mono)
+		bs.watch(b, ps, max(t.Mono, b.Tokens.At))
 	}
 }
 
@@ -101,6 +111,7 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	name := bs.withTenant(tokenName(b), b)
 	if ps := bs.Governing(bs.View.Load(), t); ps != nil {
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
+		bs.watch(b, ps, b.Tokens.At)
 	}
 	e := wire.LevelEntry{TokenName: name, Content: b.Tokens.Content}
 	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {

@@ -243,22 +243,32 @@ func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.In
 	return b, bs.refill(b, ps, &rl, t.Mono)
 }
 
-// Tick does the periodic work, and must be called several times a second. It notices roster changes, and ends the borrowed leases
-// that no request waits for any more.
+// Tick does the periodic work, and must be called several times a second. It notices roster changes, ends the borrowed leases
+// that no request waits for any more, and claims the refill that peers have spilled.
 func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	v := bs.View.Load()
 	if ps := bs.Governing(v, t); ps == nil {
 		return
 	}
 	bs.ticked.Store(t.Mono)
+	bs.claimSoon.Store(false)
+	var claims []addressedClaim
+	// Start at a different shard each time, so that no shard starves if the budget is too small for all of them.
+	budget, first := claimBudget, int(rule.Mix64(uint64(t.Mono))%rule.ShardCount)
 	for i := range bs.Shards {
-		sh := &bs.Shards[i]
+		shard := (first + i) % rule.ShardCount
+		sh := &bs.Shards[shard]
 		sh.Mu.Lock()
-		if len(sh.Borrowers) > 0 && !sh.Closed {
+		if !sh.Closed {
 			bs.returnLoans(sh, v, t, out)
+			claims = bs.dueClaims(claims, shard, v, t, &budget)
 		}
 		sh.Mu.Unlock()
 	}
+	if budget <= 0 {
+		bs.claimSoon.Store(true)
+	}
+	bs.sendClaims(claims, t, out)
 }
 
 // returnLoans ends the leases that this node has borrowed for the shard's buckets. A bucket with waiting requests keeps its

@@ -143,6 +143,7 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
 		bs.announceRestored(b)
+		tk.Spilled = min(tk.Spilled, tk.At-bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos
 	}
 	tk := b.Tokens
@@ -170,8 +171,10 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		forgetCounts(tk)
 		if !tk.Spent && !hasLoans(tk) {
 			tk.Highest = burst
+			tk.Filled += tk.Missing // An answer to an earlier claim must find no room.
 			bs.fillUntouched(b, ps, now)
 		}
+		tk.Spilled = 0
 		applyCap(tk, bs.ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 	}
 	clearIfFull(tk)
@@ -195,7 +198,7 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 	if tk := b.Tokens; tk.Generation < g.Number {
 		tk.Generation = g.Number
 		tk.Missing += tk.Content
-		tk.Content, tk.Frac = 0, 0
+		tk.Content, tk.Frac, tk.Spilled = 0, 0, 0
 		noteSpent(tk)
 	}
 	return true
@@ -247,7 +250,10 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 			// the old and new capacities, and the lower of the two rates.
 			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
 		}
-		accrue(tk, to-tk.At, rate, b.Span.Nanos(), own+Borrowed(tk))
+		capacity := own + Borrowed(tk)
+		lacked := capacity - tk.Content
+		accrue(tk, to-tk.At, rate, b.Span.Nanos(), capacity)
+		noteSpill(tk, lacked, to-tk.At, rate, b.Span.Nanos())
 		tk.At = to
 		if tk.Loans != nil && expireLoans(tk.Loans, to, bs.Disabled&rule.LeaseExpires != 0) {
 			noteSpent(tk)
@@ -310,7 +316,7 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
-	tk.Content, tk.Frac, tk.At = 0, 0, first.Mono
+	tk.Content, tk.Frac, tk.At, tk.Spilled = 0, 0, first.Mono, 0
 	own := bs.ownCap(b, first, tk.Limit, tk.Burst)
 	if first.Full {
 		tk.Content = own
@@ -339,6 +345,7 @@ func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	if b.Overflow || b.Tenant != 0 || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
 		return
 	}
+	b.Tokens.Spilled = 0 // The overflow bucket may have used the refill.
 	bs.advance(overflow, ps, max(b.Tokens.At, overflow.Tokens.At), overflow.Tokens.Limit, overflow.Tokens.Burst)
 	if tk := b.Tokens; overflow.Tokens.Spent && !refilledByNow(overflow.Tokens, b.Span.Nanos()) {
 		tk.Spent, tk.SpentAt, tk.SpentLimit = true, overflow.Tokens.SpentAt, overflow.Tokens.SpentLimit

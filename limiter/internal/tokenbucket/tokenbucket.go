@@ -1,11 +1,12 @@
 // Package tokenbucket decides for token buckets, and lends their tokens between nodes. Start at [Buckets.Try], then read
-// refill.go and borrow.go.
+// refill.go, borrow.go and spill.go.
 //
 // The guarantees:
 //   - The nodes' capacities add up to at most the burst, and their refill rates to at most the limit. So in any time t, the
 //     cluster admits at most burst + rate · t. While the roster changes, this requires clocks within the skew bound.
 //   - Tokens are lent as a lease, which ends earlier for the borrower than for the donor. A lost, repeated or late packet
 //     therefore never creates a token.
+//   - The refill that a full share spills goes to at most one peer, and only into room that was free when it was spilled.
 //   - After a restart or a change of the roster, a node holds only the tokens that it can prove are unspent.
 //
 // Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The
@@ -45,6 +46,10 @@ type Buckets struct {
 	// InheritedSummary tells when removed nodes last spent from each bucket. Those nodes handed the summary to this node, their
 	// heir. It is nil if no node has done so.
 	InheritedSummary atomic.Pointer[roster.SpendSummary]
+	// claims lists, for each shard, the buckets for which this node claims the refill that its peers spill (see claim.go).
+	claims [rule.ShardCount]claimList
+	// claimSoon is the result of Claiming.
+	claimSoon atomic.Bool
 }
 
 // Try takes the cost of the charge c from the bucket b, if this node holds enough tokens. It writes no record and sends nothing.
@@ -61,6 +66,9 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	tk := b.Tokens
 	if !b.Overflow && !underCurrentName(bs, v, b, t) || c.Cost*rule.Unit > tk.Content {
 		return rule.Refused
+	}
+	if tk.Missing > 0 && tk.At-tk.SpentAt >= pauseNanos && tk.Missing+c.Cost*rule.Unit > minorLack(tk) && bs.mayClaim(b, ps) {
+		bs.listClaim(b, ps) // Afterwards, the bucket no longer shows how long its present room has been free.
 	}
 	count(tk, c.Cost, b.Span.Nanos())
 	spend(tk, c.Cost*rule.Unit)
@@ -150,7 +158,8 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	}
 	verdict.Remaining = min(verdict.Remaining, c.Cost-1)
 	// A request that costs more than the burst can never pass, so its verdict gives the time at which the bucket is full.
-	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
+	need := min(c.Cost, c.Rule.Burst)
+	wait := max(bs.refillWait(b, ps, need*rule.Unit, after(need)), 1)
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	switch {

@@ -2,6 +2,9 @@ package wire_test
 
 import (
 	"encoding/hex"
+	"math"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,6 +53,11 @@ func TestTokenWire_Golden(t *testing.T) {
 	if got := r.Clock(); got != clock || !r.Done() {
 		t.Fatalf("got %+v, want %+v", got, clock)
 	}
+	refill := wire.RefillMessage{Receiver: 77, ReceiverInc: 3, Entries: []wire.RefillEntry{{name, 9, 1200, 5, 700, 300}}}
+	r = check(wire.AppendRefill(nil, h(wire.TypeRefill), &refill), head("18")+"4d00000000000000"+"03"+"01"+bucket+"09"+"b009"+"05"+"bc05"+"ac02")
+	if got := r.Refill(new([wire.MaxRefillEntries]wire.RefillEntry)); !reflect.DeepEqual(got, refill) || !r.Done() {
+		t.Fatalf("got %+v, want %+v", got, refill)
+	}
 	level := wire.LevelEntry{TokenName: name, Content: 300, Counted: 5, Age: 700}
 	r = check(sim.AppendLevels(nil, h(wire.TypeLevels), 258, &level), head("08")+"00"+"01"+
 		"0500000000000000"+"02"+"8407"+"8404"+"0201000000000000"+"01"+bucket+"ac02"+"05"+"bc05")
@@ -87,6 +95,7 @@ func TestTokenWire_RefusesNonsense(t *testing.T) {
 		"an unknown flag of an over": wire.AppendLeaseEnd(nil, wire.Header{wire.TypeLeaseEnd, a, 1, 1, 0}, &wire.LeaseEnd{Receiver: b, TokenName: name, Ask: 3, Flags: 1}),
 		"a question that answers":    wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Echo: 1, Mono: 1}),
 		"a clock before its start":   wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Mono: -1}),
+		"a claim for no bucket":      wire.AppendRefill(nil, wire.Header{wire.TypeRefill, a, 1, 1, 0}, &wire.RefillMessage{Receiver: b}),
 		"levels cut short":           sim.AppendLevels(nil, wire.Header{wire.TypeLevels, a, 1, 1, 0}, 5, &wire.LevelEntry{TokenName: name})[:100],
 		"an unknown type":            wire.AppendHeader(nil, wire.Header{wire.TypeClock + 1, a, 1, 1, 0}),
 	} {
@@ -120,5 +129,15 @@ func TestWire_Tenants(t *testing.T) {
 	r := wire.Reader{B: wire.AppendBucket(nil, &name)}
 	if got := hex.EncodeToString(r.B); got != id+"00040302013c0102" || r.Bucket() != name || !r.Done() {
 		t.Errorf("%+v is written as %s, or is read differently", name, got)
+	}
+}
+
+func TestTokenWire_LargestRefillFits(t *testing.T) {
+	t.Parallel()
+	name := wire.TokenName{Rule: rule.Rule{Limit: rule.MaxLimit, Window: rule.MaxWindow, Burst: rule.MaxLimit}, Tenant: 1}
+	e := wire.RefillEntry{name, wire.MaxRefillNumber, wire.MaxRefillNumber, rule.MaxWireUnit, rule.MaxRefill, rule.MaxWireUnit}
+	m := wire.RefillMessage{ReceiverInc: math.MaxUint64, Entries: slices.Repeat([]wire.RefillEntry{e}, wire.MaxRefillEntries)}
+	if n := len(wire.AppendRefill(nil, wire.Header{}, &m)); n > rule.MaxPacket {
+		t.Errorf("the packet has %d bytes, want %d at most", n, rule.MaxPacket)
 	}
 }

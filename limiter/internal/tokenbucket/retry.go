@@ -1,0 +1,73 @@
+package tokenbucket
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+)
+
+// This file computes when a refused request will pass.
+
+// retryWaitNanos is how long a retried request can be relied on to wait for the last fractions of a token.
+const retryWaitNanos = int64(10e6)
+
+// refillWait returns the nanoseconds until the cluster holds "need" milliunits of b. The parameter ideal is the time that one
+// central bucket would take. The caller must have just refilled b.
+func (bs *Buckets) refillWait(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
+	r, window := ps.Roster(), b.Span.Nanos()
+	if r == nil || b.Overflow || len(r.Peers) == 1 || ideal == 0 {
+		return ideal
+	}
+	wait := bs.waitWithSpill(b, ps, need, ideal)
+	// Each node rounds its tokens down, and the estimate of a peer's tokens can be a milliunit too high.
+	rounding := max(NanosUntil(2*int64(r.Size), 0, b.Tokens.Limit*rule.Unit, window)-retryWaitNanos, 0)
+	if wait <= window {
+		return min(wait+rounding, window)
+	}
+	return wait + rounding
+}
+
+// waitWithSpill is like refillWait, but leaves out the errors of rounding. The wait is longer than ideal if a share becomes full
+// meanwhile, because spilled refill arrives late or not at all.
+func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
+	tk, r := b.Tokens, ps.Roster()
+	if need*int64(r.Size) < tk.Burst*rule.Unit {
+		return ideal // No share becomes full.
+	}
+	wait := bs.waitWithoutSpill(b, ps, need, ideal)
+	if wait == ideal || !ps.View.State.Quotas {
+		return wait
+	}
+	// If only this node's share lacks tokens, it claims them even if they are few. Peers do not know that a client waits.
+	elsewhere := lackElsewhere(b, r, tk.At)
+	if tk.Missing+elsewhere <= minorLack(tk) && elsewhere > 0 || bs.mayClaim(b, ps) && !bs.listClaim(b, ps) {
+		return wait
+	}
+	return min(wait, ideal+2*(bs.claims[rule.ShardOf(&b.ID)].claimInterval(b, r)+int64(rule.DefaultGossipInterval)))
+}
+
+// waitWithoutSpill returns the nanoseconds until the cluster holds "need" milliunits of b if each share refills only at its own
+// rate. The result is at least the parameter ideal.
+func (bs *Buckets) waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
+	tk, r, nanos := b.Tokens, ps.Roster(), b.Span.Nanos()
+	rl, ownRate := tokenName(b).Rule, bs.minPortion(b, ps.At(tk.At), tk.Limit)
+	wait, longest := ideal, max(ideal, NanosUntil(tk.Burst*rule.Unit, 0, tk.Limit*rule.Unit, nanos))
+	// Each round extends the wait, assuming that the shares that are not full at its end do not become full.
+	for range r.Peers {
+		own := table.Tokens{Content: tk.Content, Frac: tk.Frac}
+		accrue(&own, wait, ownRate, nanos, tk.Content+tk.Missing)
+		held, rate := own.Content, ownRate*int64(rule.Bit(own.Missing > 0))
+		for pos, peer := range r.Peers {
+			if pos != r.Self && !r.Left(pos) {
+				has := expected(b, r, pos, levelOf(tk, peer), &rl, tk.At+wait)
+				held += has
+				rate += portionOf(r, pos, rl.Limit) * int64(rule.Bit(has < portionOf(r, pos, rl.Burst)))
+			}
+		}
+		if need-held <= int64(r.Size) || rate == 0 {
+			break
+		}
+		wait = min(wait+NanosUntil(need-held, 0, rate, nanos), longest)
+	}
+	return wait
+}

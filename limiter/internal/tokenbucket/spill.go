@@ -1,0 +1,134 @@
+package tokenbucket
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+// This file moves spilled refill between nodes. claim.go decides when a node claims it.
+//
+// Each node refills its share at its share of the rate. A full share spills its refill. So if a client spends at one of three
+// nodes, two thirds of the rate are spilled while that node refills. The node therefore claims them: "I have had room for 4 tokens
+// for the last 2 s." Each peer answers with what it has spilled in those 2 s, and never gives the same period twice. The claimant
+// adds the answer, as far as the room has stayed free until the answer arrives.
+//
+// The limit holds because the result is the same as if the claimant had refilled at the peer's rate in that period, and the peer
+// not at all. No capacity moves, so no lease is needed, and the delay of a packet does not matter. The peer counts the period back
+// from the claim's arrival, so the clocks need not agree. A lost packet loses only refill that was spilled anyway.
+
+// onRefill handles a peer's claims for spilled refill, or its answers to this node's claims.
+func (bs *Buckets) onRefill(t rule.Instant, from uint16, h wire.Header, m *wire.RefillMessage, out *wire.Outbox) {
+	if m.ReceiverInc != 0 {
+		for i := 0; i < len(m.Entries) && m.ReceiverInc == bs.Inc; i++ {
+			bs.onSpill(t, from, h, &m.Entries[i])
+		}
+		return
+	}
+	// Take the sequence number first, so that the answer does not replace an update with a newer content.
+	header := bs.Header(wire.TypeRefill, t)
+	answer := wire.RefillMessage{Receiver: h.Sender, ReceiverInc: h.Inc, Entries: m.Entries[:0]}
+	for _, e := range m.Entries {
+		if bs.onClaim(t, &e) {
+			answer.Entries = append(answer.Entries, e)
+		}
+	}
+	if len(answer.Entries) > 0 {
+		out.Add(from, func(buf []byte) []byte { return wire.AppendRefill(buf, header, &answer) })
+	}
+}
+
+// onClaim turns the claim e into its answer. It returns false if this node cannot answer.
+func (bs *Buckets) onClaim(t rule.Instant, e *wire.RefillEntry) bool {
+	sh := &bs.Shards[rule.ShardOf(&e.ID)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	v := bs.View.Load()
+	ps := bs.Governing(v, t)
+	if sh.Closed || sh.Left || ps == nil {
+		return false
+	}
+	defer bs.Trim(sh, t.Mono)
+	bs.Advance(sh, t.Millis)
+	b := bs.obtainNamed(sh, &e.TokenName)
+	if b == nil || !b.Is(&e.Rule) {
+		return false
+	}
+	// No request stands behind a claim, so its rule may be out of date. It does not replace the bucket's rule.
+	rl := e.Rule
+	if b.Tokens != nil {
+		rl = tokenName(b).Rule
+	}
+	bs.refill(b, ps, &rl, t.Mono)
+	if !underCurrentName(bs, v, b, t) {
+		return false
+	}
+	e.Amount, e.Age, e.Content = bs.giveSpill(b, ps, e), 0, b.Tokens.Content
+	return true
+}
+
+// giveSpill returns the milliunits of spilled refill that b gives for the claim e. The caller must have just refilled b.
+func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillEntry) int64 {
+	tk, p := b.Tokens, &ps.List[len(ps.List)-1]
+	period := min(tk.Spilled, tk.At-p.Mono)
+	if bs.Disabled&rule.SpillIntoOldRoom == 0 {
+		period = min(period, e.Age-e.Age/roster.DriftDivisor)
+	}
+	rate := bs.minPortion(b, p, min(tk.Limit, e.Rule.Limit))
+	x := min(e.Amount, rule.MulFloor(max(period, 0), rate, b.Span.Nanos()))
+	if x == 0 {
+		return 0
+	}
+	if bs.Disabled&rule.SpillOnce == 0 {
+		tk.Spilled = period - NanosUntil(x, 0, rate, b.Span.Nanos())
+	}
+	// Under a higher burst, the share might not have been full, and would have needed this refill. So the bucket counts as spent
+	// under a higher burst. If the burst is then raised, the new capacity starts empty.
+	noteSpent(tk)
+	tk.Highest = max(tk.Highest, tk.Burst+1, tk.Limit)
+	bs.recordTokens(b, &b.ID)
+	return x
+}
+
+// onSpill adds the spilled refill that a peer has given in the answer e. A duplicate of the answer adds nothing.
+func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.RefillEntry) {
+	sh := &bs.Shards[rule.ShardOf(&e.ID)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	defer bs.Trim(sh, t.Mono)
+	b, _ := bs.leasedBucket(sh, &e.TokenName, t)
+	if b == nil || b.Tokens.Birth != e.Birth {
+		return
+	}
+	tk := b.Tokens
+	if !EnsureLevel(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At) || tk.Limit != e.Rule.Limit {
+		return
+	}
+	x := min(e.Amount, tk.Missing)
+	if bs.Disabled&rule.SpillIntoOldRoom == 0 {
+		x = min(x, e.Until-tk.Filled)
+	}
+	if x <= 0 {
+		return
+	}
+	tk.Content += x
+	applyCap(tk, tk.Content-x+tk.Missing)
+	clearIfFull(tk)
+	bs.recordTokens(b, &b.ID)
+	markDirty(sh, b)
+	b.Wake()
+}
+
+// noteSpill updates tk.Spilled after accrue has covered the elapsed nanoseconds. The parameter lacked is the milliunits that the
+// share lacked to be full before, and rate and nanos are as for accrue.
+func noteSpill(tk *table.Tokens, lacked, elapsed, rate, nanos int64) {
+	switch {
+	case lacked <= 0:
+		tk.Spilled += elapsed
+	case tk.Missing == 0:
+		tk.Spilled = max(elapsed-NanosUntil(lacked, 0, rate, nanos), 0)
+	default:
+		tk.Spilled = 0
+	}
+}
