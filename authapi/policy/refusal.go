@@ -36,7 +36,7 @@ func Postponed(v *limiter.Verdict) string {
 	case limiter.ReasonWait:
 		return "the limit may have units left, but other nodes hold them and did not hand them over in time"
 	case limiter.ReasonRoom:
-		return "too many quotas are in use, so this one cannot start"
+		return "the account or policy has too many quotas or rates in use, so there is no room for this one"
 	case limiter.ReasonQueue:
 		return "too many requests are waiting for units of their limits"
 	}

@@ -238,8 +238,11 @@ type KeyVerdicts struct {
 // LimitAnswer defines model for LimitAnswer.
 type LimitAnswer struct {
 	// Allowed In an atomic batch: whether it would pass by itself.
-	Allowed bool  `json:"allowed"`
-	Limit   int64 `json:"limit"`
+	Allowed bool `json:"allowed"`
+
+	// Detail For people: why the check is refused, if the cause is not what the key has spent.
+	Detail string `json:"detail,omitzero"`
+	Limit  int64  `json:"limit"`
 
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
