@@ -44,6 +44,11 @@ func (s *Server) RequestDurations() []RequestDurations { return s.edge.Traffic()
 // CredentialCache calls [edge.Edge.CredentialCache].
 func (s *Server) CredentialCache() CacheCount { return s.edge.CredentialCache() }
 
+// ForeignCustomer calls [credential.Store.ForeignCustomer].
+func (s *Server) ForeignCustomer(tenant limiter.Tenant) (issuer, name string) {
+	return s.credentials.ForeignCustomer(tenant)
+}
+
 // Upstreams calls [gateway.Gateway.Upstreams].
 func (s *Server) Upstreams() []UpstreamCount { return s.gateway.Upstreams() }
 

@@ -14,6 +14,7 @@ import (
 	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/consolesession"
+	"sluice/node/crowding"
 	"sluice/node/datadir"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
@@ -56,6 +57,10 @@ func (n *Node) build() {
 	})
 	n.history = history.New(n.opts.clock, n.network.Client(), n.membership)
 	n.diagnosis = diagnosis.New(n.opts.clock, n.network.Client(), n.membership)
+	n.crowding = crowding.New(crowding.Config{
+		Log: n.log.With("component", "limiter"), Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Membership: n.membership,
+		Limits: n.limits, API: n.publicAPI, Context: n.ctx, Spawn: n.wg.Go,
+	})
 	n.rates = rates.New(rates.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Replica: n.replica, Membership: n.membership,
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
@@ -87,6 +92,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.history.Register(s)
 	n.inquiry.Register(s)
 	n.rates.Register(s)
+	n.crowding.Register(s)
 	n.diagnosis.Register(s)
 	return s
 }
@@ -127,7 +133,7 @@ func (n *Node) openAdmin() error {
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
-		History: n.history, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		History: n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 	})
 	sources.Admin = server
 	n.diagnosis.Start(debugSources(n, server))

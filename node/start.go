@@ -22,6 +22,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/consolesession"
+	"sluice/node/crowding"
 	"sluice/node/datadir"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
@@ -95,6 +96,7 @@ type Node struct {
 	history    *history.Recorder
 	inquiry    *admin.Inquiry
 	rates      *rates.Service
+	crowding   *crowding.Service
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -429,6 +431,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			n.wg.Go(func() { n.pruneQuotas(ctx) })
+			n.wg.Go(func() { n.crowding.Watch(ctx) })
 			n.wg.Go(func() { quotas.Report(ctx, n.data.NodeID, l, n.replica) })
 			n.wg.Go(func() { n.rates.Watch(ctx) })
 			if l.Leaving() {

@@ -2,6 +2,7 @@ package credential
 
 import (
 	"encoding/binary"
+	"slices"
 	"sync"
 )
 
@@ -147,6 +148,19 @@ func (s *cacheShard[T]) compact() {
 	for i := range s.items {
 		s.items[i].value = s.items[i].value.copyTo(&s.blocks)
 	}
+}
+
+// find returns a value that matches. It may be out of date.
+func (c *cache[T]) find(matches func(T) bool) (value T, ok bool) {
+	for i := 0; i < len(c.shards) && !ok; i++ {
+		s := &c.shards[i]
+		s.mu.Lock()
+		if at := slices.IndexFunc(s.items, func(item cacheItem[T]) bool { return matches(item.value) }); at >= 0 {
+			value, ok = s.items[at].value, true
+		}
+		s.mu.Unlock()
+	}
+	return value, ok
 }
 
 // addTo adds the cache's figures to size. usual is the size of a typical value.

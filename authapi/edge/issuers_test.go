@@ -18,6 +18,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
@@ -93,6 +94,10 @@ func TestIssuers_NoAccountHere(t *testing.T) {
 		if a := check(credential); !strings.Contains(a.Body, fmt.Sprintf(`"allowed":%v`, n < 3)) {
 			t.Errorf("check %d: %s", n, a.Body)
 		}
+	}
+	customer := policy.TenantOf(e.Limits, i.Name+"\x02org_1")
+	if issuer, name := e.Server.ForeignCustomer(customer); issuer != i.Name || name != "org_1" {
+		t.Errorf("the customer of the last checks is %q of %q", name, issuer)
 	}
 	e.Want(check(i.Token(issuertest.M{"scp": nil})), 403, "insufficient_scope")
 }

@@ -103,7 +103,7 @@ type Quota struct {
 // Silent is the value of Quota.Refusing and of Doubt.Cause if nodes hold units and do not answer.
 const Silent = "nodes_silent"
 
-// NoRoom is the value of Quota.Refusing if the quota has just been refused because too many quotas are in use.
+// NoRoom is the value of Refusing if the limit has just been refused because too many quotas or rates are in use.
 const NoRoom = "no_room"
 
 // Doubt is an allowance or a share whose node has not reported how much of it was spent. Its units cannot be spent.

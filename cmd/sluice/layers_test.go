@@ -37,7 +37,7 @@ var layers = []area{
 			".",
 			"metrics",
 			"admin",
-			"adminaccounts adminconsole recovery",
+			"adminaccounts adminconsole crowding recovery",
 			"rates",
 			"adminhttp backup departure quotas rotation settings",
 			"membership",

@@ -305,6 +305,18 @@ groups:
           action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
 
+      # A customer has as many buckets or debts as it may have. It may be flooding, or it has more clients than there is room for.
+      - alert: SluiceCustomerFillsRoom
+        expr: sluice_limit_crowding_customers > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A customer has filled its room on {{ $labels.instance }}"
+          description: "Its requests that need more may be refused. Other customers are not affected."
+          action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-customer-fills-the-memory"
+
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
       - alert: SluiceBackupOld

@@ -64,6 +64,8 @@ tests:
         values: '1024x30'
       - series: 'sluice_limit_overflow_decisions_total{job="sluice",instance="a"}'
         values: '0x30'
+      - series: 'sluice_limit_crowding_customers{job="sluice",instance="a"}'
+        values: '0x30'
       - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="0.001"}'
         values: '0+990x30'
       - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="0.002"}'
@@ -85,6 +87,7 @@ tests:
       - {eval_time: 30m, alertname: SluiceMarkFailing, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceRecordsFull, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceBucketsFull, exp_alerts: []}
+      - {eval_time: 30m, alertname: SluiceCustomerFillsRoom, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceBackupOld, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceDiskLow, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceDiskFilling, exp_alerts: []}
@@ -154,6 +157,8 @@ tests:
         values: '1024x30'
       - series: 'sluice_limit_overflow_decisions_total{job="sluice",instance="a"}'
         values: '0+60x30'
+      - series: 'sluice_limit_crowding_customers{job="sluice",instance="a"}'
+        values: '1x30'
       - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="0.01"}'
         values: '0+980x30'
       - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="0.02"}'
@@ -271,6 +276,15 @@ tests:
               description: "1 decisions a second are made in shared cells: stricter than they should be."
               action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
+      - eval_time: 30m
+        alertname: SluiceCustomerFillsRoom
+        exp_alerts:
+          - exp_labels: {instance: a, job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "A customer has filled its room on a"
+              description: "Its requests that need more may be refused. Other customers are not affected."
+              action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-customer-fills-the-memory"
       - eval_time: 30m
         alertname: SluiceBackupOld
         exp_alerts:

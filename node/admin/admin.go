@@ -31,6 +31,7 @@ import (
 	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
+	"sluice/node/crowding"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
 	"sluice/node/gossip"
@@ -85,6 +86,7 @@ type Config struct {
 	Access       *adminhttp.Access
 	History      *history.Recorder
 	Inquiry      *Inquiry
+	Crowding     *crowding.Service
 	Diagnosis    *diagnosis.Collector
 	PublicURL    string // where clients reach the API
 	API          *authapi.Server
@@ -115,6 +117,7 @@ type Server struct {
 	backups      *backup.Service
 	access       *adminhttp.Access
 	inquiry      *Inquiry
+	crowding     *crowding.Service
 	diagnosis    *diagnosis.Collector
 	console      adminconsole.Config
 	api          *authapi.Server
@@ -134,7 +137,7 @@ func New(c Config) *Server {
 		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
 		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
 		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
-		diagnosis: c.Diagnosis,
+		diagnosis: c.Diagnosis, crowding: c.Crowding,
 	}
 	a.console = adminconsole.Config{
 		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,

@@ -141,6 +141,7 @@ func (v survey) advise() {
 			v.adviseLink(&v.Nodes[j], &v.Nodes[i])
 		}
 	}
+	v.adviseCrowding()
 	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
 		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
 	}

@@ -145,6 +145,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	v := survey{&s, seen}
 	a.addShortfalls(ctx, v, members)
+	a.addCrowding(ctx, v, members)
 	v.countSpare()
 	v.advise()
 	return s, nil

@@ -48,7 +48,7 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonRoster:   "the node does not know yet who holds shares",
 	limiter.ReasonHorizon:  "the node does not receive the cluster's log, and may not open a new window",
 	limiter.ReasonGone:     "the window is long over: the node's clock stepped back",
-	limiter.ReasonRoom:     "there is nowhere left to count",
+	limiter.ReasonRoom:     "the account or policy has too many rates in use, so there is no room for this one",
 	limiter.ReasonOpenNext: "the node's clock was ahead: it acted in the next window already",
 	limiter.ReasonClosed:   "the node is being shut down",
 	limiter.ReasonPledge:   "the node has used what it pledged of a calendar window, and waits for the cluster's log",
@@ -258,6 +258,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 		noteNoRoom(&p, *unixMillis(views[0].At))
 	} else {
 		explainRate(&p, ids, parts, account, names)
+		noteNoBucket(&p, *unixMillis(parts[0].AtMillis))
 	}
 	return p
 }

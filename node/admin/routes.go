@@ -34,6 +34,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.ExplainLimits, a.explainLimits),
 		adminhttp.JSON(adminapi.ResetLimits, a.resetLimits),
 		adminhttp.JSON(adminapi.RestoreLimits, a.restoreLimits),
+		adminhttp.JSON(adminapi.FreeLimits, a.freeLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),

@@ -343,6 +343,8 @@ func (r *runbook) accounts() {
 	out := r.do("sluice key show - --config FILE <leaked", 0, "made .* by "+a.userID)
 	r.values["KEYID"], r.values["ORGID"] = r.first(`^id +(key_\w+)`, out), r.first(`organization +(org_\w+)`, out)
 	r.do("sluice audit --actor KEYID --config FILE", 0, "")
+	r.values["CUSTOMER"] = a.organization
+	r.do("sluice limits free CUSTOMER --config FILE", 0, "(?s)^customer "+a.userID+".*start again")
 	r.do("sluice user show USER --config FILE", 0, "^"+a.userID)
 	r.do("sluice audit --actor USERID --since TIME --config FILE", 0, "user.registered")
 	r.do("sluice key revoke KEYID --note 'found in a public repository' --config FILE", 0, "revoked")

@@ -25,6 +25,7 @@ type LimitsCommand struct {
 	Explain limitsExplainCommand `cmd:"" help:"Show what is spent of a limit, what each node holds, what is in doubt, why the last request was refused, and when the next one passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
 	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows."`
+	Free    limitsFreeCommand    `cmd:"" help:"Remove all buckets and debts of a customer who fills the memory, on every node. The customer's rates start again."`
 }
 
 // limitsTarget is whom a command is about.

@@ -1,0 +1,44 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"sluice/authapi/explain"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
+	"sluice/node/datadir"
+)
+
+func (a *Server) freeLimits(r *http.Request, in adminapi.FreeCustomer) (adminapi.FreedCustomer, error) {
+	return a.crowding.Free(r.Context(), adminhttp.Operator(r), in.Subject)
+}
+
+// addCrowding tells a status who fills the room for buckets or debts.
+func (a *Server) addCrowding(ctx context.Context, s survey, members []datadir.Member) {
+	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return s.seen[m.ID].Err != nil })
+	s.Crowding = a.crowding.Survey(ctx, answering)
+	for _, c := range s.Crowding {
+		s.Problems = append(s.Problems, fmt.Sprintf("the customer %s has filled its room on %d of %d nodes, with %d buckets and %d debts: its requests that need more may be refused",
+			c.Customer, len(c.Nodes), len(s.Nodes), c.Buckets, c.Debts))
+	}
+}
+
+// adviseCrowding names only ids, so that no text of a user is part of a command.
+func (v survey) adviseCrowding() {
+	for _, c := range v.Crowding {
+		v.add("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/runbook.md)", c.Customer.ID)
+	}
+}
+
+// noteNoBucket marks a rate as refusing if a node has just found no room for its bucket, and still lacks the bucket.
+func noteNoBucket(p *adminapi.PolicyExplained, now time.Time) {
+	for _, n := range p.Nodes {
+		if r := n.LastRefusal; r != nil && r.Reason == explain.NoRoom && now.Sub(r.At) < noRoomShown && !n.Known && p.Rate.Refusing == "" {
+			p.Rate.Refusing, p.Rate.Detail, p.NextPass = r.Reason, r.Detail, nil
+		}
+	}
+}

@@ -1,0 +1,9 @@
+package crowding_test
+
+import (
+	"testing"
+
+	"sluice/node/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }
