@@ -185,7 +185,7 @@ func checkTokenModel(t *testing.T, data []byte) {
 			t.Fatalf("at %d: %+v: outcome %d (pending %v, %d packets), want %d", now, charges, got, pending, len(out.To), want)
 		}
 		for i, b := range on {
-			checkTokenVerdict(t, models[b], rules[b], at, charges[i].Cost, wants[i], verdicts[i])
+			checkTokenVerdict(t, models[b], rules[b], at, charges[i].Cost, rule.TotalCost(charges, i), wants[i], verdicts[i])
 		}
 		if got == rule.Admitted && s.Below(4) == 0 {
 			// Given back at once, as if it had not been.
@@ -197,7 +197,8 @@ func checkTokenModel(t *testing.T, data []byte) {
 	}
 }
 
-func checkTokenVerdict(t *testing.T, m *tokenModel, rl rule.Rule, at rule.Instant, cost int64, want rule.Outcome, v rule.Verdict) {
+// A refused request waits for total, the sum of all its charges to the bucket.
+func checkTokenVerdict(t *testing.T, m *tokenModel, rl rule.Rule, at rule.Instant, cost, total int64, want rule.Outcome, v rule.Verdict) {
 	t.Helper()
 	if rl.Limit == 0 {
 		if v.Outcome != rule.Refused || v.Remaining != 0 || v.RetryAfter != rl.Window {
@@ -209,11 +210,11 @@ func checkTokenVerdict(t *testing.T, m *tokenModel, rl rule.Rule, at rule.Instan
 	retry := int64(0)
 	if want == rule.Refused {
 		remaining = min(remaining, cost-1)
-		retry = max(clampRefill(m.after(min(cost, rl.Burst)), 1e9), 1)
+		retry = max(clampRefill(m.after(min(total, rl.Burst)), 1e9), 1)
 	}
 	full := (at.Millis + clampRefill(m.after(rl.Burst), 1e6) + 999) / 1000
 	if want == rule.Refused {
-		full = (at.Millis + max(clampRefill(m.after(min(cost, rl.Burst)), 1e6), 1) + 999) / 1000
+		full = (at.Millis + max(clampRefill(m.after(min(total, rl.Burst)), 1e6), 1) + 999) / 1000
 	}
 	if v.Outcome != want || v.Remaining != remaining || v.Limit != rl.Limit || v.ResetAt != full || v.RetryAfter != retry || v.Waited {
 		t.Fatalf("at %+v: %+v of %+v, want outcome %d, %d remaining, full at %d, retry after %d", at, v, rl, want, remaining, full, retry)
