@@ -33,7 +33,7 @@ func (l *Ledger) handoffLists(waived *rule.Loss) (own *roster.HandoffList, other
 	list := l.History.Load().Epochs
 	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
 	for _, epoch := range list {
-		if epoch.EarlierProcess && !waived.Waives(epoch.To, 0) {
+		if epoch.EarlierProcess && !waived.Waives(l.Mark(&epoch), 0) {
 			own.LostThrough = max(own.LostThrough, l.UnprovenThrough(&epoch))
 		}
 		// Tell the heir how far this node's clock has advanced. The heir needs that time to know which old windows this node may

@@ -24,9 +24,13 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 		if !epoch.EarlierProcess || !epochs[0].EarlierProcess && epoch.To == epochs[0].To {
 			continue
 		}
-		own.Marks = append(own.Marks, rule.Mark{Millis: epoch.To})
-		if !v.OwnLoss.Waives(epoch.To, 0) {
-			own.ShortMillis, own.RecordedMillis = max(own.ShortMillis, epoch.To), max(own.RecordedMillis, l.UnprovenThrough(epoch))
+		own.Marks = append(own.Marks, rule.Mark{Millis: l.Mark(epoch)})
+		if !v.OwnLoss.Waives(l.Mark(epoch), 0) {
+			through := l.UnprovenThrough(epoch)
+			if through != 0 && through < epoch.To {
+				through++ // The process ran on after records were lost, so the time must differ from every mark (see rule.Loss).
+			}
+			own.ShortMillis, own.RecordedMillis = max(own.ShortMillis, epoch.To), max(own.RecordedMillis, through)
 		}
 	}
 	slices.SortFunc(own.Marks, func(a, b rule.Mark) int { return cmp.Compare(a.Millis, b.Millis) })

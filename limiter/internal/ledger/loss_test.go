@@ -52,7 +52,6 @@ func account(s *sim.Sim) (text string) {
 	return text
 }
 
-// Nothing was spent before the loss, so the simulator's check of the limit also holds after the restore.
 func TestLoss_IsListedAndRestored(t *testing.T) {
 	t.Parallel()
 	powerCut := func(s *sim.Sim, n *sim.SimNode) {
@@ -122,7 +121,7 @@ func TestLoss_IsListedAndRestored(t *testing.T) {
 					if cure == "restore" && account(s) != "" {
 						t.Errorf("the account is still %q", account(s))
 					}
-					if s.Failure != "" && rl.Algorithm != rule.TokenBucket { // filling a token bucket exceeds its bound, as announced
+					if s.Failure != "" {
 						t.Error(s.Failure)
 					}
 				})

@@ -1,6 +1,10 @@
 package roster
 
-import "sluice/limiter/internal/rule"
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
 
 // applyLosses fills in the parts of v that depend on the reported losses. The leaves must have been applied.
 func (v *View) applyLosses(peers *PeerTable, self string) {
@@ -110,4 +114,22 @@ func (v *View) Reach(peers *PeerTable, from, to, mono int64) rule.Reason {
 		return rule.ReasonUnreachable
 	}
 	return rule.ReasonSilent
+}
+
+// HeldShare reports whether a roster gave the node a share at any time from "from" to "to", in Unix milliseconds.
+func (v *View) HeldShare(node string, from, to int64) bool {
+	for i := max(v.IndexAt(from), 0); i <= v.IndexAt(to); i++ {
+		replaced := i+1 < len(v.Rosters) && v.Rosters[i+1].From == v.Rosters[i].From // before it took effect
+		if !replaced && slices.Contains(v.Rosters[i].IDs, node) {
+			return true
+		}
+	}
+	return false
+}
+
+// EndedSince reports whether a process that has ended may have acted at the time ms or later, in Unix milliseconds.
+func (v *View) EndedSince(ms int64) bool {
+	return slices.ContainsFunc(v.State.Losses, func(l rule.Loss) bool {
+		return slices.ContainsFunc(l.Marks, func(m rule.Mark) bool { return m.Millis >= ms })
+	})
 }

@@ -19,7 +19,8 @@ const RecordedMillis = int64(60_000)
 // node whose shares it has inherited. Times are Unix milliseconds, and 0 means that nothing is lost.
 type Loss struct {
 	Node string
-	// RecordedMillis applies to windows of a minute or more. The node's share is lost in those that began by this time.
+	// RecordedMillis applies to windows of a minute or more. The node's share is lost in those that began by this time. If it is
+	// not one of the Marks, the records of later processes are incomplete too, in the whole windows that began by this time.
 	RecordedMillis int64
 	// ShortMillis is the same for shorter windows.
 	ShortMillis int64
@@ -94,6 +95,9 @@ func (s *State) LastLost(node string, g Grid, generation uint64) int64 {
 			if leave != nil {
 				// A handoff says in whole windows which counters it lacks.
 				n = min(n|(g.Subwindows-1), g.At(leave.MarkMillis))
+			} else if through != 0 && !slices.ContainsFunc(l.Marks, func(m Mark) bool { return m.Millis == through }) {
+				through = max(through, l.ShortMillis)
+				n = min(n|(g.Subwindows-1), g.At(through))
 			}
 			if through != 0 && !l.waivesFrom(through, generation) {
 				last = max(last, n)

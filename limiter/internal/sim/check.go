@@ -12,6 +12,9 @@ func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
 	for i := range r.Charges {
 		s.checkVerdict(n, r, i, outcome)
 	}
+	if s.opt.afterRequest != nil {
+		defer s.opt.afterRequest(s, n, r)
+	}
 	switch outcome {
 	case rule.Admitted:
 		s.Admitted++
@@ -111,7 +114,7 @@ func (s *Sim) check(k SimKey) {
 				used, limit = used+t.Used, max(limit, t.limit)
 			}
 		}
-		if used > limit {
+		if used > limit && used > limit+s.announced(rl, end.N, limit) {
 			s.fail("I1: the run up to %+v (%+v): used %d, limit %d", end, rl, used, limit)
 		}
 	}

@@ -91,6 +91,8 @@ func (c *idealClient) send(n *SimNode, cost int64) rule.Verdict {
 	case settled && v.Remaining != max(left, 0):
 		wrong("remaining")
 	case cost > rl.Limit: // No wait helps.
+	case settled && v.Reason != rule.ReasonUsedUp:
+		wrong("reason")
 	case v.RetryAfter > rule.CeilDiv(retry-at, 1000):
 		wrong("late retry")
 	case settled && c.Now+v.RetryAfter*1000 < retry:

@@ -19,13 +19,24 @@ func (s *Sim) commit(change func(st *rule.State, index uint64)) {
 	}
 }
 
-// Adopt makes heir the heir of n, which was removed without a handoff. The newest roster must not list n.
+// Adopt makes heir the heir of n, which was removed without a handoff and gets no more of the log. It does nothing if n holds a
+// share under the newest roster, or under none.
 func (s *Sim) Adopt(n, heir *SimNode) {
-	n.left = true
-	s.commit(func(st *rule.State, index uint64) {
-		mark := st.Rosters[len(st.Rosters)-1].FromMillis
-		st.Leaves = append(st.Leaves, rule.Leave{Index: index, Leaver: n.ID, Heir: heir.ID, MarkMillis: mark})
-	})
+	st, mark := s.Log[len(s.Log)-1], int64(0)
+	for i, r := range st.Rosters {
+		if slices.ContainsFunc(r.Nodes, func(id string) bool { return rule.FinalHeir(st.Leaves, id) == n.ID }) {
+			if i+1 == len(st.Rosters) {
+				return
+			}
+			mark = st.Rosters[i+1].FromMillis
+		}
+	}
+	if mark != 0 {
+		n.left, n.removed = true, true
+		s.commit(func(st *rule.State, index uint64) {
+			st.Leaves = append(st.Leaves, rule.Leave{Index: index, Leaver: n.ID, Heir: heir.ID, MarkMillis: mark})
+		})
+	}
 }
 
 // ReportLosses lets each running node commit the losses that it knows of, by the rules of package raftfsm/shares.
@@ -54,6 +65,7 @@ func (s *Sim) ReportLosses() {
 
 // RestoreShares gives all reported losses back, and fills the token buckets.
 func (s *Sim) RestoreShares() {
+	s.restores = append(s.restores, s.Log[len(s.Log)-1])
 	s.commit(func(st *rule.State, index uint64) {
 		st.Refill = index
 		for i, loss := range st.Losses {
@@ -64,4 +76,15 @@ func (s *Sim) RestoreShares() {
 			}
 		}
 	})
+}
+
+// announced returns by how many units the restores allow a limit to be exceeded, in the window of rl that ends with subwindow n.
+// Each restore allows the shares that the account listed as lost before it.
+func (s *Sim) announced(rl rule.Rule, n, limit int64) (excess int64) {
+	for i := range s.restores {
+		for _, f := range s.restores[i].Shortfalls(rl, rule.GridOf(&rl).Begin(n), func(string) bool { return false }) {
+			excess += rule.CeilDiv(limit, int64(f.Nodes))
+		}
+	}
+	return excess
 }

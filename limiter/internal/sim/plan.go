@@ -54,13 +54,20 @@ const (
 	opGovern                 // time advances to `a` milliseconds after the newest roster takes effect
 	opSummarize              // Node asks all nodes that it reaches when they last spent from their token buckets
 	opWriteOff               // node `other` inherits the part of the removed Node's shares that Node has not pledged
+
+	// These operations need SimOptions.afterStep (see loss_test.go).
+
+	opAdopt   // node `other` becomes the heir of Node, which was removed without a handoff
+	opReport  // the running nodes report their losses
+	opRestore // an operator restores the lost shares
+	opRecover // all faults end, an operator restores the lost shares, and clients get their limits
 )
 
 var opNames = [...]string{
 	"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late", "limit", "crash",
 	"start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset",
 	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census",
-	"write off",
+	"write off", "adopt", "report", "restore", "recover",
 }
 
 // In an opTake step, these values of Step.Node spread the requests over several nodes.
@@ -106,7 +113,9 @@ func (p *schedule) Run(tracing bool) *Sim {
 		if s.tracing {
 			s.Trace = append(s.Trace, fmt.Sprintf("%d %s", s.Now, st))
 		}
-		s.Do(st)
+		if s.Do(st); p.Opt.afterStep != nil {
+			p.Opt.afterStep(s, st)
+		}
 		if s.Failure != "" {
 			return s
 		}
@@ -188,7 +197,7 @@ func (s *Sim) Do(st Step) {
 	case opCrash:
 		s.Kill(n)
 	case opStart:
-		if !n.Up {
+		if !n.Up && !n.removed {
 			n.Applied = max(min(n.Applied, 1), n.Applied-int(st.b))
 			s.Start(n, int(st.a))
 		}

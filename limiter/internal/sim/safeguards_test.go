@@ -184,6 +184,15 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			wantMissed(t, SceneSchedule, change)
 		})
 	}
+	t.Run("restores not announced", func(t *testing.T) {
+		t.Parallel()
+		wantMissed(t, restoreSchedule, func(o *SimOptions) {
+			o.afterStep = func(s *Sim, st Step) {
+				lossStep(s, st)
+				s.restores = nil
+			}
+		})
+	})
 	t.Run("pledges after the removal", func(t *testing.T) {
 		t.Parallel()
 		wantMissed(t, CalendarSchedule, func(o *SimOptions) { o.unfenced = true })

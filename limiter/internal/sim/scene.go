@@ -17,7 +17,7 @@ func (s *Sim) Drain(b int) {
 			r := s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 			r.W = nil
 			// The loop is bounded, because after the limit was lowered, an old loan can cover billions of requests.
-			for left := 1000; left > 0 && s.Failure == "" && s.Attempt(n, r) == rule.Admitted; left-- {
+			for left := 1000; left > 0 && n.Up && s.Failure == "" && s.Attempt(n, r) == rule.Admitted; left-- {
 				r = s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
 				r.W = nil
 			}

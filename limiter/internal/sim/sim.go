@@ -60,6 +60,10 @@ type SimOptions struct {
 	// started is like Unsafely, but belongs to the schedule.
 	started func(l *ledger.Ledger)
 
+	// afterStep and afterRequest, if not nil, let a test add operations and checks.
+	afterStep    func(s *Sim, st Step)
+	afterRequest func(s *Sim, n *SimNode, r *simRequest)
+
 	anyBoot       bool // true if nodes wrongly trust their records after a reboot
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
 	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
@@ -116,6 +120,7 @@ type SimNode struct {
 	corpse   []uint64            // the contents of the records file at the write at which the node was killed
 	Leaving  bool                // true if the node has stored on disk that it is leaving
 	left     bool                // true if the log has committed the node's leave
+	removed  bool                // true if the node was removed without a handoff, so that it gets no more of the log
 	offers   []simOffer          // the node's handoffs that an heir has acknowledged, oldest first
 	pledges  []rule.Pledge       // the node's pledges that the log has committed
 	handoffs map[[32]byte][]byte // the files of the handoffs that the node has stored, by SHA-256
@@ -132,6 +137,7 @@ type simSaid struct{ n, remaining, ms, limit int64 }
 // simTally is the simulator's own, exact count for one subwindow of a bucket.
 type simTally struct {
 	Used  int64 // the units that all nodes have admitted, less refunds
+	void  int64 // the units that nodes may have reported as used, although they were refunded or never answered
 	limit int64 // the highest limit that was in force in the subwindow
 }
 
@@ -169,6 +175,8 @@ type Sim struct {
 	audits  int    // counts the calls of Advance, each of which audits the next node
 	packed  [2]int // how often Audit found a packed (serialized) window bucket (index 0) or token bucket (index 1)
 	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
+
+	restores []rule.State // the replicated state before each restore of lost shares
 
 	Admitted, Refused, Undecided int // the number of requests with each outcome
 	RefusedLate                  int // the number of requests that were refused after they had waited
@@ -370,7 +378,7 @@ func (s *Sim) CommitRoster() {
 // learn makes n apply the next entries of the log, at most the given number.
 func (s *Sim) learn(n *SimNode, count int) {
 	to := min(n.Applied+count, len(s.Log))
-	if to == n.Applied || !n.Up || n.paused {
+	if to == n.Applied || !n.Up || n.paused || n.removed {
 		return
 	}
 	n.Applied = to
@@ -446,6 +454,9 @@ func (s *Sim) Attempt(n *SimNode, r *simRequest) rule.Outcome {
 	var out wire.Outbox
 	outcome, pending := n.Led.Take(t, r.Charges, r.Verdicts, w, &out)
 	if s.died(n) {
+		for i, k := range r.windows {
+			s.At(k).void += r.Charges[i].Cost
+		}
 		return 0
 	}
 	s.Transmit(n, &out)
@@ -512,6 +523,7 @@ func (s *Sim) Refund(n *SimNode) {
 			s.tokens[r.windows[i].SimName].sorted = false
 		} else {
 			s.At(r.windows[i]).Used -= r.Charges[i].Cost
+			s.At(r.windows[i]).void += r.Charges[i].Cost
 		}
 	}
 	n.Led.Refund(r.Charges)

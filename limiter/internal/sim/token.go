@@ -24,6 +24,7 @@ type simExact struct {
 	limit, burst int64
 	content      int64 // the tokens in the bucket, in milliunits
 	frac         int64 // the remainder of the division in the last refill
+	refilled     int64 // the milliunits that restores of lost shares have added
 	at           int64 // the true time of the last admission in nanoseconds, or 0 if the bucket is full at the next one
 }
 
@@ -162,7 +163,7 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 		}
 		full := x.burst * rule.Unit
 		if x.at == 0 {
-			x.content, x.frac, x.at = full, 0, sp.at
+			x.content, x.frac, x.refilled, x.at = full, 0, 0, sp.at
 		}
 		hi, lo := bits.Mul64(uint64(sp.at-x.at), uint64(x.limit*rule.Unit))
 		lo, carry := bits.Add64(lo, uint64(x.frac), 0)
@@ -177,7 +178,9 @@ func draw(s *Sim, name SimName, k *simTokens, sp *simSpend) {
 			x.content, x.frac = full, 0
 		}
 		x.at = sp.at
-		if x.content -= sp.cost * rule.Unit; x.content < 0 {
+		x.content -= sp.cost * rule.Unit
+		more := min(max(-x.content, 0), int64(len(s.restores))*full-x.refilled) // Each restore allows one more burst.
+		if x.content, x.refilled = x.content+more, x.refilled+more; x.content < 0 {
 			s.fail("I1: %+v (%+v): %d grains more than burst + rate · t admitted at %d, "+
 				"where %d and a burst of %d were the highest in force",
 				name, s.Buckets[name.Bucket].Rule, -x.content, sp.at, x.limit, x.burst)

@@ -114,7 +114,7 @@ func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
 		for n := first; n <= last; n++ {
 			unproven := epoch.EarlierProcess &&
 				(g.Length() < rule.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough) &&
-				!v.OwnLoss.Waives(epoch.To, v.Generation(&b.ID))
+				!v.OwnLoss.Waives(tb.Mark(epoch), v.Generation(&b.ID))
 			if !unproven && epoch.Ended < g.End(n)+g.Length()+tb.SlackMillis {
 				break
 			}
@@ -132,6 +132,12 @@ func (tb *Table) UnprovenThrough(epoch *clock.Epoch) int64 {
 		return epoch.To
 	}
 	return min(epoch.To, tb.LostThrough)
+}
+
+// Mark returns the mark that stands for an earlier process in this node's rule.Loss. It is a different one while the process's
+// records exist. So a restore does not waive records that go missing later.
+func (tb *Table) Mark(epoch *clock.Epoch) int64 {
+	return epoch.To + int64(rule.Bit(tb.UnprovenThrough(epoch) < epoch.To))
 }
 
 // noView is a view that waives no loss.

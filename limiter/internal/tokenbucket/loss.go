@@ -77,9 +77,7 @@ func (bs *Buckets) refillShare(b *table.Bucket, p *roster.Phase, limit, burst in
 	own := bs.ownCap(b, p, limit, burst)
 	tk.Content += own
 	applyCap(tk, own+Borrowed(tk))
-	if tk.Spent {
-		markInexact(tk, limit, b.Span.Nanos())
-	}
+	markInexact(tk, limit, b.Span.Nanos()) // Even if this node has spent nothing, its peers may have.
 }
 
 // lacksLostTokens reports whether c might have passed if no node had lost its tokens. The cluster holds the given milliunits. A
@@ -87,7 +85,8 @@ func (bs *Buckets) refillShare(b *table.Bucket, p *roster.Phase, limit, burst in
 func lacksLostTokens(v *roster.View, b *table.Bucket, c *rule.Charge, held int64, t rule.Instant) bool {
 	fill := NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()) / 1e6
 	for i := range v.State.Losses {
-		if since := v.State.Losses[i].EmptyMillis; since != 0 && t.Millis < since+fill {
+		if since := v.State.Losses[i].EmptyMillis; since != 0 && t.Millis < since+fill &&
+			v.HeldShare(v.State.Losses[i].Node, t.Millis-fill, t.Millis) {
 			nodes := int64(max(v.Rosters[max(v.IndexAt(since-1), 0)].Size, 1))
 			held += rule.MulFloor(c.Rule.Burst*rule.Unit/nodes, min(since+fill-t.Millis, fill), max(fill, 1))
 		}

@@ -165,8 +165,12 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	switch {
 	case held >= c.Cost*rule.Unit:
 		why = v.Reach(bs.Peers, t.Millis, t.Millis, t.Mono)
-	case own == 0 && t.Mono < bs.EmptyUntil || lacksLostTokens(v, b, c, held, t):
+	case lacksLostTokens(v, b, c, held, t):
 		why = rule.ReasonLost
+	case own == 0 && t.Mono < bs.EmptyUntil:
+		// The node has just started. It gets its recorded tokens back when its earlier leases have ended.
+		why, verdict.RetryAfter = rule.ReasonWait, 1
+		rule.SetReset(verdict, t.Millis+1)
 	default:
 		why = rule.ReasonUsedUp
 	}

@@ -56,7 +56,7 @@ func (ws *Windows) MayBorrow(
 
 // Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to pay for the request w
 // and for all requests that already wait. If the peers have not reported enough spare units, Borrow starts a search: it asks
-// every node that holds a share (see stranded.go).
+// every node that may hold units (see stranded.go).
 func (ws *Windows) Borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
@@ -92,13 +92,20 @@ func (ws *Windows) Borrow(
 	// The peers' reports seem out of date: they show too few spare units, or a peer lent less than it had reported. So ask the
 	// peers again. Even a request for 0 units is answered with the peer's current counters.
 	b.Ask.Missed = false
+	poll := func(peer uint16) {
+		k := EnsurePeer(b, peer)
+		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(peer, k, n, t) {
+			ws.SendAsk(sh, v, b, peer, &m, t, out)
+		}
+	}
 	holders(v, g, n, func(of *roster.Version, pos int) {
-		k := EnsurePeer(b, of.Peers[pos])
-		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(k.Peer, k, n, t) &&
-			(m.Search || of == r && ws.peerSpare(v, b, r, pos, n, limit, t) > 0) {
-			ws.SendAsk(sh, v, b, k.Peer, &m, t, out)
+		if m.Search || of == r && ws.peerSpare(v, b, r, pos, n, limit, t) > 0 {
+			poll(of.Peers[pos])
 		}
 	})
+	if m.Search {
+		guests(v, g, n, poll)
+	}
 }
 
 // awaited returns the milliunits that this node expects from its unanswered loan requests for subwindow n. It also abandons any

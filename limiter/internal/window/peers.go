@@ -300,8 +300,8 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 // parameter s is this node's allowance in n. The result lost is true if the forecast lacks a lost share.
 func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast, lost bool) {
 	g := b.Grid()
-	f, lost = ws.ownForecast(sh, v, b, s, n, limit), s.lost
 	r := v.Governing(g.Begin(n))
+	f, lost = ws.ownForecast(sh, v, b, s, n, limit), s.lost && r != nil && r.Self >= 0 // a node without a share has lost none
 	if r == nil || b.Overflow {
 		return f, lost
 	}
@@ -317,9 +317,14 @@ func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s 
 			f.add(g, n, o, nil)
 		}
 	}
-	for i := max(v.IndexAt(g.Begin(g.First(n))), 0); !lost && v.MayLack(g, n) && i <= v.IndexAt(g.Begin(n)); i++ {
-		for pos := range v.Rosters[i].Peers {
-			units, _ := v.Lost(&v.Rosters[i], pos, &b.ID, g, n, limit)
+	var checked *roster.Version
+	for i := g.First(n); !lost && v.MayLack(g, n) && i <= n; i++ {
+		if r = v.Governing(g.Begin(i)); r == nil || r == checked {
+			continue
+		}
+		checked = r
+		for pos := range r.Peers {
+			units, _ := v.Lost(r, pos, &b.ID, g, n, limit)
 			lost = lost || units > 0
 		}
 	}

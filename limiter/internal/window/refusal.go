@@ -1,9 +1,12 @@
 package window
 
 import (
+	"slices"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
 )
 
 // searchesUntilLost is the number of failed searches after which missing units count as lost, if all peers answer. Such units
@@ -24,7 +27,7 @@ func (ws *Windows) refusal(
 		reach := v.Reach(ws.Peers, g.Begin(g.First(n)), g.Begin(n), t.Mono)
 		// After a roster change, the forecast lacks the units that the previous holders can still grant.
 		settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
-		lost = lost && (settled || reach == rule.ReasonWait) || reach == rule.ReasonWait && b.Ask.FailedSearches >= searchesUntilLost
+		lost = lost && (settled || reach == rule.ReasonWait) || reach == rule.ReasonWait && ws.lacksLoan(sh, v, b, c, n)
 		if why = reach; lost && f[0] < c.Cost*rule.Unit {
 			why = rule.ReasonLost
 		}
@@ -33,6 +36,26 @@ func (ws *Windows) refusal(
 		return why, t.Millis + 1
 	}
 	return why, max(f.When(g, n, c.Cost*rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, c.Cost*rule.Unit), t.Millis+1)
+}
+
+// lacksLoan reports whether the units that c needs in subwindow n were lent to a process that has ended. The nodes' reports then
+// show more lent than received, and searches find nothing.
+func (ws *Windows) lacksLoan(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, n int64) bool {
+	g := b.Grid()
+	if b.Ask.FailedSearches < searchesUntilLost || !v.EndedSince(g.Begin(g.First(n))) {
+		return false
+	}
+	var own wire.Counters
+	ws.ownCounts(&own, sh, v, b, n)
+	_, load, net := own.SumWindow(g, n)
+	taken := load + net
+	for i := range b.Peers {
+		if k := &b.Peers[i]; !slices.Contains(v.Leavers, k.Peer) {
+			_, load, net = k.SumWindow(g, n)
+			taken = min(taken+load+net, table.MaxSum)
+		}
+	}
+	return taken > (c.Rule.Limit-c.Cost)*rule.Unit
 }
 
 // usable returns the units that clients can still get in subwindow n, as far as this node knows. Unlike [Windows.remaining], it

@@ -9,8 +9,9 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Units are stranded if the cluster as a whole has not used them, but no node may spend them. There are three causes:
+// Units are stranded if the cluster as a whole has not used them, but no node may spend them. There are four causes:
 //
+//   - A node without a share has borrowed more than it needed. It lends the rest on, but only a search asks it.
 //   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
 //     donor.
 //   - The roster changed less than a window ago. For example, C joins A and B under a limit of 12. Windows that begin before the
@@ -20,7 +21,7 @@ import (
 //   - The packet with a loan, a return or a grant was lost.
 //
 // No timer looks for stranded units. A node passes them on whenever it sends or receives a loan request. If a request needs
-// stranded units, its node starts a search: it asks every node that holds a share. Each of those nodes also resends its earlier
+// stranded units, its node starts a search: it asks every node that may hold units. Each of those nodes also resends its earlier
 // transfers. A search also finds units that have moved since the last gossip.
 //
 // A return is booked like a loan in the opposite direction, in the subwindow of the original loan.
@@ -59,6 +60,22 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 	}
 }
 
+// guests calls visit for each peer that is in the newest roster, but has no share in the window ending with subwindow n. Such a
+// peer may hold the unused rest of a loan.
+func guests(v *roster.View, g rule.Grid, n int64, visit func(peer uint16)) {
+	first, last := max(v.IndexAt(g.Begin(g.First(n))), 0), v.IndexAt(g.Begin(n))
+	newest := &v.Rosters[len(v.Rosters)-1]
+	for pos := 0; pos < len(newest.Peers) && last+1 < len(v.Rosters); pos++ {
+		skip := pos == newest.Self || newest.Left(pos)
+		for i := first; i <= last && !skip; i++ {
+			skip = v.Rosters[i].Position(newest.Peers[pos]) >= 0
+		}
+		if !skip {
+			visit(newest.Peers[pos])
+		}
+	}
+}
+
 // worthSearch reports whether it is worth asking all peers for units of subwindow n (a search). The parameter need is what the
 // request needs, and left is what the cluster has not used, both in milliunits. Enough must be left without the units that are
 // out of reach: those of nodes that have lost their counters, and of peers that cannot be asked now. During the pause after a
@@ -86,6 +103,7 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n,
 			reachable = true
 		}
 	})
+	guests(v, g, n, func(peer uint16) { reachable = reachable || ws.askable(peer, peerState(b, peer), n, t) })
 	return reachable && left >= need
 }
 
