@@ -82,3 +82,20 @@ func TestShouldRateLimit_ChargeFillsAnOwnLimit(t *testing.T) {
 		t.Errorf("%+v, %v; want the bucket in debt and that of the rule", got, err)
 	}
 }
+
+// If only its cost is too high, a refused call is told what is left.
+func TestShouldRateLimit_RemainingIfOnlyTheCostIsTooHigh(t *testing.T) {
+	t.Parallel()
+	for _, rule := range []limiter.Rule{
+		{Limit: 50, Window: 60, Algorithm: limiter.FixedWindow},
+		{Limit: 50, Window: 60, Algorithm: limiter.SlidingWindow},
+		{Limit: 50, Window: 60, Algorithm: limiter.TokenBucket, Burst: 50},
+	} {
+		s := newBudget(t, func(p *authapi.Policy) { p.Rule, p.Charge = rule, "before" })
+		for _, call := range []struct{ hits, left uint32 }{{30, 20}, {30, 20}, {5, 15}} {
+			if got := s.ask(call.hits, descriptor("user", "a")).GetStatuses()[0].GetLimitRemaining(); got != call.left {
+				t.Errorf("%+v: %d remaining after %d hits, want %d", rule, got, call.hits, call.left)
+			}
+		}
+	}
+}
