@@ -130,13 +130,14 @@ func (l *Limiter) gossip() {
 	}
 	l.ledger.Gossip(t, int(int64(l.cfg.GossipBytes)*int64(l.cfg.GossipInterval)/int64(time.Second)), send)
 	l.ledger.SendHeartbeats(t, send)
+	l.standIns.tend()
 }
 
 // sendGossip sends a packet to a peer, and counts it as gossip in the statistics.
 func (l *Limiter) sendGossip(peer uint16, packet []byte) {
 	l.gossipBytes.Add(uint64(len(packet)))
 	l.gossipPackets.Add(1)
-	l.cfg.Transport.Send(l.ledger.Peers.At(peer).ID, packet)
+	l.standIns.send(l.ledger.Peers.At(peer).ID, packet)
 }
 
 // tick does the periodic work of the token buckets: it applies any change of the roster, and returns unused loans.

@@ -18,6 +18,7 @@
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding].
+//   - Restarts: [StandIn], [StandIns], [Limiter.StandIns].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
 //   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit],
@@ -59,7 +60,8 @@ type Limiter struct {
 	collector debt.Collector
 	stop      chan struct{} // Close closes this channel to stop the goroutines
 
-	quotas QuotaLog
+	quotas   QuotaLog
+	standIns StandIns
 
 	cfg       Config
 	clock     func() time.Time
@@ -129,7 +131,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.left.Store(true)
 	}
 	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.quotas.open(l),
-		l.quotas.loadReported(), l.raiseHighWater())
+		l.quotas.loadReported(), l.standIns.open(l), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -270,7 +272,7 @@ func (l *Limiter) flush(out *wire.Outbox) {
 	l.transferPackets.Add(uint64(len(out.To)))
 	l.transferBytes.Add(uint64(len(out.Data)))
 	for _, p := range out.To {
-		l.cfg.Transport.Send(l.ledger.Peers.At(p.Peer).ID, out.Data[p.Start:p.End])
+		l.standIns.send(l.ledger.Peers.At(p.Peer).ID, out.Data[p.Start:p.End])
 	}
 }
 
@@ -305,6 +307,7 @@ func (l *Limiter) Refund(charges []Charge) {
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)
+	l.standIns.follow()
 	l.collector.SetState(&s)
 	if s.Quotas && l.quotas.node != nil {
 		l.quotas.upgrade.once.Do(l.quotas.begin)
@@ -324,7 +327,8 @@ func (l *Limiter) SetState(s State) {
 func (l *Limiter) Receive(from string, packet []byte) {
 	l.packetsIn.Add(1)
 	l.bytesIn.Add(uint64(len(packet)))
-	if l.collector.ReceiveDebts(from, packet) {
+	from, own := l.standIns.receive(from, packet)
+	if !own || l.collector.ReceiveDebts(from, packet) {
 		return
 	}
 	var out wire.Outbox
@@ -340,6 +344,7 @@ func (l *Limiter) Close() error {
 	l.stopped.Do(func() {
 		close(l.stop)
 		l.done.Wait()
+		l.standIns.close()
 		l.ledger.Close()
 		if l.quotas.node != nil {
 			l.quotas.node.Close()

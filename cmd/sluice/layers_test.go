@@ -73,7 +73,7 @@ var layers = []area{
 		folder: "limiter",
 		rows: []string{
 			". internal/sim",
-			"internal/debt quota",
+			"internal/debt internal/standin quota",
 			"internal/ledger",
 			"internal/tokenbucket internal/window",
 			"internal/table",

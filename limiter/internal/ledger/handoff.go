@@ -184,6 +184,12 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 		// because the heir does not use a node's share unless it knows what that node has spent.
 		others = others[len(others)-roster.MaxLists+1:]
 	}
+	mark := l.History.Load().LatestWindow()
+	if a := l.Absence.Load(); a != nil {
+		// If the counters of a minute did not come back from a stand-in, the heir must take them for dropped.
+		gone := 2*rule.RecordedMillis + l.SlackMillis
+		mark, own.Ended = max(mark, a.To), max(own.Ended, min(a.Ended, a.To+gone), a.Lost[1]+gone)
+	}
 	out.Bytes([]byte(roster.HandoffMagic))
 	out.Bytes(binary.LittleEndian.AppendUint16(nil, uint16(1+len(others))))
 	out.Head(own)
@@ -203,7 +209,7 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	if out.Err == nil {
 		out.Err = out.W.Flush()
 	}
-	bequest = roster.Bequest{MarkMillis: l.History.Load().LatestWindow(), Applied: applied, Bytes: out.Count}
+	bequest = roster.Bequest{MarkMillis: mark, Applied: applied, Bytes: out.Count}
 	out.Digest.Sum(bequest.List[:0])
 	return bequest, out.Err
 }

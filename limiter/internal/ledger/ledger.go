@@ -285,8 +285,18 @@ func (l *Ledger) SetState(s rule.State) {
 			return
 		}
 		if l.View.CompareAndSwap(old, v) {
+			l.noteStandIns(&v.State)
 			l.announce(old, v)
 			return
+		}
+	}
+}
+
+// noteStandIns notes for which peers a stand-in speaks.
+func (l *Ledger) noteStandIns(s *rule.State) {
+	for _, in := range s.StandIns {
+		if p, ok := l.Peers.Find(in.Node); ok {
+			l.Peers.At(p).StandInFor.Store(in.Incarnation * uint64(rule.Bit(in.Holder != "")))
 		}
 	}
 }

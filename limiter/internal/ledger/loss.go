@@ -17,7 +17,7 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 		}
 	}
 	own := rule.Loss{Node: l.Self, EmptyMillis: l.Tokens.EmptySince(v, t)}
-	epochs := l.History.Load().Epochs
+	epochs, absence := l.History.Load().Epochs, l.Absence.Load()
 	for i := range epochs {
 		epoch := &epochs[i]
 		// A mark must not name the running process as well, or restoring would waive what that process loses later.
@@ -33,8 +33,19 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 			own.ShortMillis, own.RecordedMillis = max(own.ShortMillis, epoch.To), max(own.RecordedMillis, through)
 		}
 	}
+	if absence != nil {
+		own.ShortMillis *= int64(rule.Bit(!absence.Complete))
+		for i, field := range []*int64{&own.ShortMillis, &own.MinuteMillis} {
+			if lost := absence.Lost[i]; lost != 0 {
+				own.Marks = append(own.Marks, rule.Mark{Millis: lost})
+				*field = max(*field, lost*int64(rule.Bit(!v.OwnLoss.Waives(lost, 0))))
+			}
+		}
+	}
 	slices.SortFunc(own.Marks, func(a, b rule.Mark) int { return cmp.Compare(a.Millis, b.Millis) })
-	report(own)
+	if own.Marks = slices.Compact(own.Marks); absence == nil || !absence.Pending { // the shares may still come back
+		report(own)
+	}
 	for k := range v.InheritedLeaves {
 		leave := &v.InheritedLeaves[k]
 		loss := rule.Loss{Node: l.Peers.At(leave.Leaver).ID, Marks: []rule.Mark{{Millis: leave.Mark()}}}

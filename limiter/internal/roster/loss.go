@@ -25,7 +25,7 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 	}
 	for i := range v.State.Losses {
 		loss := &v.State.Losses[i]
-		v.recordedLost, v.shortLost = max(v.recordedLost, loss.RecordedMillis), max(v.shortLost, loss.ShortMillis)
+		v.recordedLost, v.shortLost = max(v.recordedLost, loss.RecordedMillis, loss.MinuteMillis), max(v.shortLost, loss.ShortMillis)
 		for _, m := range loss.Marks {
 			if m.Restored {
 				v.RestoredMarks++
@@ -77,7 +77,7 @@ func (v *View) Restored(r *Version, pos int) bool {
 		return false
 	}
 	loss := v.State.LossOf(r.IDs[pos])
-	return loss != nil && loss.ShortMillis == 0
+	return loss != nil && loss.ShortMillis == 0 && loss.MinuteMillis == 0 && loss.RecordedMillis == 0
 }
 
 // Reach returns why this node got no loan at the monotonic time mono, although the cluster has units left. The units belong to the
@@ -86,7 +86,7 @@ func (v *View) Restored(r *Version, pos int) bool {
 // It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. This node then hears no
 // holder, although the leader keeps one in the newest roster. In addition, it holds no share itself or hears no other node at all.
 // Otherwise the result is rule.ReasonSilent.
-func (v *View) Reach(peers *PeerTable, from, to, mono int64) rule.Reason {
+func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rule.Reason {
 	var silent, heard, holds, kept bool
 	newest := &v.Rosters[len(v.Rosters)-1]
 	for i := max(v.IndexAt(from), 0); i <= v.IndexAt(to); i++ {
@@ -96,7 +96,7 @@ func (v *View) Reach(peers *PeerTable, from, to, mono int64) rule.Reason {
 			case r.Left(pos):
 			case pos == r.Self:
 				holds = true
-			case peers.At(peer).Silent(mono):
+			case peers.At(peer).Silent(mono) || peers.At(peer).Stopped(span):
 				silent, kept = true, kept || newest.Position(peer) >= 0
 			default:
 				heard = true

@@ -39,6 +39,8 @@ type Peer struct {
 	Hash uint64 // the rule.NodeHash of ID
 	// Inc is the highest incarnation seen in the peer's packets. A node's incarnation is a number that rises with each start.
 	Inc atomic.Uint64
+	// StandInFor is the incarnation in whose name a stand-in lends the peer's shares of short windows, or 0.
+	StandInFor atomic.Uint64
 	// unanswered counts the loan requests that got no answer since the peer's last packet. It does not count them while the peer
 	// may merely be busy (see NoteUnanswered).
 	unanswered atomic.Int32
@@ -130,6 +132,16 @@ func (p *Peer) Unheard(mono int64) bool {
 func (p *Peer) Silent(mono int64) bool {
 	return p.Unheard(mono) || p.Suspect(mono) || p.silence.Load() >= LongWait
 }
+
+// Stopped reports whether the peer's shares of windows of this length are out of reach, although packets arrive in its name. Those
+// packets come from its stand-in.
+func (p *Peer) Stopped(span rule.Span) bool {
+	inc := p.StandInFor.Load()
+	return inc != 0 && !span.Short() && p.Inc.Load() <= inc
+}
+
+// Avoid reports whether the peer should not be asked or given units of a window of this length at the monotonic time mono.
+func (p *Peer) Avoid(span rule.Span, mono int64) bool { return p.Suspect(mono) || p.Stopped(span) }
 
 // PeerTable assigns a small index to each node ID. An index never changes. Reads take no lock.
 type PeerTable struct {

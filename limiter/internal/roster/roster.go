@@ -206,6 +206,8 @@ type Phase struct {
 	Rosters []Version
 	// Inherits is true if the node also holds the shares that it has inherited from removed nodes.
 	Inherits bool
+	// Away is true if the node has no share of short buckets, because its stand-in may lend from them.
+	Away bool
 }
 
 // Phases is the recent history of this node's share of the token buckets, as an immutable list of periods (see [Phase]). The last
@@ -237,6 +239,8 @@ type Phases struct {
 	// Refill is the highest rule.State.Refill that the node has seen, and Refilled is true if this process has obeyed one.
 	Refill   uint64
 	Refilled bool
+	// AwayUntil is when Phase.Away ends, in Unix milliseconds.
+	AwayUntil int64
 	// Wall is the Unix time, in milliseconds, at which the monotonic clock was 0.
 	Wall int64
 }

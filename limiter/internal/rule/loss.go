@@ -24,6 +24,8 @@ type Loss struct {
 	RecordedMillis int64
 	// ShortMillis is the same for shorter windows.
 	ShortMillis int64
+	// MinuteMillis is the same for windows of exactly a minute. They are lost with a stand-in, unlike longer ones.
+	MinuteMillis int64
 	// EmptyMillis is when the node's share of all token buckets was taken to be empty. It has refilled since.
 	EmptyMillis int64
 	// Marks has the high-water mark of each of the node's earlier processes. A node that has left has one mark, that of its Leave.
@@ -52,7 +54,7 @@ func (l *Loss) Waives(markMillis int64, generation uint64) bool {
 // Reports reports whether l already says all that the given report says. l may be nil.
 func (l *Loss) Reports(report *Loss) bool {
 	return l != nil && l.RecordedMillis == report.RecordedMillis && l.ShortMillis == report.ShortMillis &&
-		l.EmptyMillis == report.EmptyMillis &&
+		l.MinuteMillis == report.MinuteMillis && l.EmptyMillis == report.EmptyMillis &&
 		slices.EqualFunc(l.Marks, report.Marks, func(a, b Mark) bool { return a.Millis == b.Millis })
 }
 
@@ -90,6 +92,8 @@ func (s *State) LastLost(node string, g Grid, generation uint64) int64 {
 			through := l.RecordedMillis
 			if g.Length() < RecordedMillis {
 				through = l.ShortMillis
+			} else if g.Span.Short() {
+				through = max(through, l.MinuteMillis)
 			}
 			n := g.At(through)
 			if leave != nil {
@@ -151,7 +155,7 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 			f := Shortfall{Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Percent: max(100/len(r.Nodes), 1)}
 			if lostUntil := s.lostUntil(node, &rl, first); lostUntil > ms {
 				f.Reason, f.UntilMillis = ReasonLost, min(lostUntil, cmp.Or(untilMillis, lostUntil))
-			} else if silent(f.Holder) {
+			} else if s.outOfReach(f.Holder, &rl, silent) {
 				f.Reason, f.UntilMillis = ReasonSilent, untilMillis
 			} else {
 				continue
@@ -187,6 +191,8 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 	since := l.EmptyMillis
 	if g.Length() < RecordedMillis {
 		since = max(since, l.ShortMillis)
+	} else if g.Span.Short() {
+		since = max(since, l.MinuteMillis)
 	}
 	return int64(Bit(since != 0)) * (since + fillMillis(rl))
 }

@@ -80,6 +80,8 @@ type State struct {
 	// Refill is the log index of the latest order to fill all token buckets, or 0. A restarted node obeys an order only if it had
 	// reported its Loss before, so it never obeys one twice.
 	Refill uint64
+	// StandIns has at most one element for each node. It must be read at the same log index as the horizon.
+	StandIns []StandIn
 	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
 	Quotas bool
 }

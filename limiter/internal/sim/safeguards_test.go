@@ -65,6 +65,9 @@ var without = map[rule.Safeguards]string{
 	rule.RepeatNotes:           "debts told once",
 	rule.NewestNote:            "notes in any order",
 	rule.ExpireUnused:          "units pay two debts",
+	rule.AwaitStandIn:          "shares used beside a stand-in",
+	rule.MoveTransfers:         "stand-in without the loans",
+	rule.ForgetMovedLoans:      "moved loans spent twice",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -141,6 +144,14 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s&(rule.SaveDebts|rule.RepeatNotes|rule.NewestNote|rule.ExpireUnused) != 0 {
 				wantFailure(t, "debt", func(seed uint64) string { return DebtSchedule(seed, s) })
+				return
+			}
+			if s == rule.ForgetMovedLoans {
+				wantFailure(t, "I1", func(seed uint64) string { return movedLoanSchedule(seed, s) })
+				return
+			}
+			if s&(rule.AwaitStandIn|rule.MoveTransfers) != 0 {
+				wantFailure(t, "I1", func(seed uint64) string { return restartSchedule(seed, s, false).Failure })
 				return
 			}
 			plan := RandomSchedule

@@ -65,7 +65,9 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 // Gone reports whether subwindow n of b is so old that its counters may have been dropped. They are kept for one window length
 // plus SlackMillis after the subwindow ends. Afterwards the node must not act in the subwindow, because it has forgotten its
 // loans there: a repeated packet would credit a loan twice.
-func (tb *Table) Gone(b *Bucket, n int64) bool { return tb.GoneBy(b.Grid(), n) != nil }
+func (tb *Table) Gone(b *Bucket, n int64) bool {
+	return tb.GoneBy(b.Grid(), n) != nil || tb.Absence.Load().Gone(tb.History.Load(), b.Grid(), n, tb.SlackMillis)
+}
 
 // GoneBy returns the clock epoch (a period without a jump of the wall clock) in which the counters of subwindow n may have been
 // dropped because of their age. It returns nil if they cannot have been dropped yet.
@@ -83,7 +85,8 @@ func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
 // Acted reports whether this node may have spent or lent in subwindow n of b, judging by the times that its clock has shown.
 func (tb *Table) Acted(b *Bucket, n int64) bool {
 	epochs := tb.History.Load().Epochs
-	return slices.ContainsFunc(epochs, func(epoch clock.Epoch) bool { return epoch.Touches(b.Grid(), n, n, tb.SkewMillis) })
+	return tb.Absence.Load().Touches(b.Grid(), n) ||
+		slices.ContainsFunc(epochs, func(epoch clock.Epoch) bool { return epoch.Touches(b.Grid(), n, n, tb.SkewMillis) })
 }
 
 // expired reports whether the counters of subwindow n may be dropped. Normally they may be dropped one window length plus
@@ -103,8 +106,8 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 // lost if the node may have spent or lent in it but has no counters. This happens if an earlier process left no valid record, or
 // if the counters were dropped because of their age. An earlier process does not count if the replicated state waives its loss.
 func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
-	g, found := b.Grid(), first-1
-	epochs := tb.History.Load().Epochs
+	g, history, absence := b.Grid(), tb.History.Load(), tb.Absence.Load()
+	epochs, found := history.Epochs, absence.LastLost(history, g, first, last, tb.SlackMillis, v.OwnLoss, v.Generation(&b.ID))
 	goneAt := g.End(first) + g.Length() + tb.SlackMillis
 	for i := 0; i < len(epochs) && tb.Disabled&rule.RememberPastStarts == 0; i++ {
 		epoch := &epochs[i]
@@ -112,7 +115,7 @@ func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
 			continue
 		}
 		for n := first; n <= last; n++ {
-			unproven := epoch.EarlierProcess &&
+			unproven := epoch.EarlierProcess && !absence.Replaces(g) &&
 				(g.Length() < rule.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough) &&
 				!v.OwnLoss.Waives(tb.Mark(epoch), v.Generation(&b.ID))
 			if !unproven && epoch.Ended < g.End(n)+g.Length()+tb.SlackMillis {
@@ -155,7 +158,7 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
 		w := b.Find(n)
-		lost := w != nil && w.Lost || w == nil && tb.lostWindow(b, n)
+		lost := w != nil && w.Lost || (w == nil || tb.Absence.Load().Touches(g, n)) && tb.lostWindow(b, n)
 		if lost && v.OwnLoss != nil && tb.lostWindow(b, n) {
 			lost = tb.lastLost(v, b, n, n) == n
 		}

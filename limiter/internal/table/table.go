@@ -84,6 +84,10 @@ type Table struct {
 
 	// History says at which wall-clock times the node may act now, and at which it may have acted before.
 	History atomic.Pointer[clock.History]
+	// Absence says what this node knows of the time in which a stand-in held its shares. It is nil if none ever did.
+	Absence atomic.Pointer[clock.Absence]
+	// ShortOnly is true in the table that a stand-in keeps for a stopped node. It has no buckets with longer windows.
+	ShortOnly bool
 	// View is the node's current view of the replicated state: the rosters, the horizon and the resets.
 	View atomic.Pointer[roster.View]
 	// Peers assigns a number to each node, and tracks when each node last sent a packet.
@@ -247,6 +251,9 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.
 		}
 		b.NoTenant = b.Tenant == 0 && (b.NoTenant || tenantless)
 		return b
+	}
+	if tb.ShortOnly && !rule.SpanOf(rl.Window).Short() {
+		return nil
 	}
 	fits := tb.fits(sh, id, tenant, remote)
 	if !fits {

@@ -177,7 +177,7 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 			sum += max(k.AskWant, spare*int64(rule.Bit(withinLimit)))
 			continue
 		}
-		if k != nil && t.Mono < k.BackoffUntil || bs.Peers.At(peer).Suspect(t.Mono) {
+		if k != nil && t.Mono < k.BackoffUntil || bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
 			continue
 		}
 		if k != nil && k.AskSeq != 0 && t.Mono < k.AskMono+rule.LeaseNanos/2 {
@@ -300,7 +300,7 @@ func (bs *Buckets) askLenders(
 	for pos, peer := range r.Peers {
 		k := level(tr, peer)
 		if search && k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos &&
-			!r.Left(pos) && !bs.Peers.At(peer).Suspect(t.Mono) {
+			!r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
 			bs.askTokens(sh, b, r, pos, rl, need, 0, t, out)
 		}
 	}

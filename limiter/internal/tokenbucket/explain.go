@@ -57,7 +57,7 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 		k := &tr.Levels[i]
 		p := bs.Peers.At(k.Peer)
 		view := rule.PeerView{
-			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
+			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		}
 		if r != nil && r.Position(k.Peer) >= 0 {
 			view.Base = rule.Milli(portionOf(r, r.Position(k.Peer), e.Rule.Burst))

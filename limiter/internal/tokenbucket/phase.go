@@ -64,7 +64,8 @@ func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
 		p := bs.Phases.Load()
-		if t.Mono < bs.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono {
+		if t.Mono < bs.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono &&
+			p.AwayUntil == bs.awayUntil() {
 			return p
 		}
 		q := bs.nextPhase(p, v, t)
@@ -108,7 +109,12 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 		q.UntilMono = q.HeirMono
 	}
 	refill := bs.obeysRefill(p, q, t)
-	if q.First == p.First && q.Last == p.Last && heir == p.List[len(p.List)-1].Inherits && !refill {
+	q.AwayUntil = bs.awayUntil()
+	away, last := t.Millis < q.AwayUntil, &p.List[len(p.List)-1]
+	if away {
+		q.Until = min(q.Until, q.AwayUntil)
+	}
+	if q.First == p.First && q.Last == p.Last && heir == last.Inherits && away == last.Away && !refill {
 		return q
 	}
 	list := append(make([]roster.Phase, 0, len(p.List)+2), p.List...)
@@ -129,7 +135,7 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 			list = append(list, roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Inherits: heir && was})
 		}
 	}
-	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir})
+	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir, Away: away})
 	q.List = list[max(len(list)-maxPhases, 0):]
 	return q
 }

@@ -62,6 +62,9 @@ func (bs *Buckets) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burs
 	} else if set.Overflow.Within(2, tk.At+f.Ahead) && !bs.spared(b, tag) && bs.Disabled&rule.RecordCrowdedTokens == 0 {
 		p.at = max(p.at, set.Overflow.At.Load()-f.Ahead+loan)
 	}
+	if back := monoAt(ps, ps.AwayUntil); b.Span.Short() && p.at < back {
+		p.content, p.at = 0, back // a stand-in may have lent the recorded tokens
+	}
 	content := bs.replay(b, ps, p)
 	for _, c := range bs.Summaries() {
 		if p.at > c.At || c.At > tk.At {

@@ -111,7 +111,7 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, uni
 // minPortion returns this node's share of a limit or a burst, in milliunits. The parameter units is the whole limit or burst. If
 // p.Rosters holds several rosters, as it does after a roster change, the smallest share applies. If it is empty, the result is 0.
 func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
-	if len(p.Rosters) == 0 {
+	if len(p.Rosters) == 0 || p.Away && b.Span.Short() {
 		return 0
 	}
 	share := bs.portion(b, &p.Rosters[0], units, p.Inherits)
@@ -326,6 +326,7 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	if !bs.provesMore(ps, first.Mono, tk.At) { // If provesMore is true, bs.advance has already called raiseToProven.
 		bs.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
+	bs.raiseToReceived(b, ps)
 }
 
 // refilledByNow reports whether enough time has passed since the last spending to fill even an empty bucket. It assumes the

@@ -36,6 +36,8 @@ type Buckets struct {
 	ticked atomic.Int64
 	// emptySince caches the result of EmptySince, so that it does not vary. It is 0 before the first call, and -1 for a result of 0.
 	emptySince atomic.Int64
+	// received is what this process has taken over from a stopped node or from its stand-in, or nil.
+	received atomic.Pointer[received]
 	// births counts the token buckets that this process has created. Each takes the count as its serial number (Tokens.Birth).
 	births atomic.Int64
 	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
@@ -164,7 +166,7 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	switch {
 	case held >= c.Cost*rule.Unit:
-		why = v.Reach(bs.Peers, t.Millis, t.Millis, t.Mono)
+		why = v.Reach(bs.Peers, b.Span, t.Millis, t.Millis, t.Mono)
 	case lacksLostTokens(v, b, c, held, t):
 		why = rule.ReasonLost
 	case own == 0 && t.Mono < bs.EmptyUntil:

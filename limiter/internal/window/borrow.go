@@ -94,7 +94,7 @@ func (ws *Windows) Borrow(
 	b.Ask.Missed = false
 	poll := func(peer uint16) {
 		k := EnsurePeer(b, peer)
-		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(peer, k, n, t) {
+		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(b, peer, k, n, t) {
 			ws.SendAsk(sh, v, b, peer, &m, t, out)
 		}
 	}

@@ -68,7 +68,7 @@ func (ws *Windows) loweredRetryMillis(sh *table.Shard, v *roster.View, b *table.
 // fresh report.
 func (ws *Windows) needsRecheck(b *table.Bucket, k *table.PeerState, n int64, t rule.Instant) bool {
 	used, _, _ := k.SumWindow(b.Grid(), n)
-	return used > 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= recheckNanos) && ws.askable(k.Peer, k, n, t)
+	return used > 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= recheckNanos) && ws.askable(b, k.Peer, k, n, t)
 }
 
 // awaitsRecheck reports whether the request w should wait for fresh reports before a lowered limit refuses it. w may be nil.

@@ -166,15 +166,15 @@ func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 
 // askable reports whether this node may ask the peer for a loan in subwindow n now. The result is false if the peer is suspected
 // to be down, or has recently denied a loan for n. k is the peer's state, or nil.
-func (ws *Windows) askable(peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
-	return !ws.Peers.At(peer).Suspect(t.Mono) && (k == nil || t.Mono >= k.BackoffUntil || k.AskSubwindow != n)
+func (ws *Windows) askable(b *table.Bucket, peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
+	return !ws.Peers.At(peer).Avoid(b.Span, t.Mono) && (k == nil || t.Mono >= k.BackoffUntil || k.AskSubwindow != n)
 }
 
 // peerSpare returns the milliunits that the peer at position pos of r can lend, according to its last update. It returns 0 if
 // the position is this node's, or if the peer has left or may not be asked now.
 func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version, pos int, n, limit int64, t rule.Instant) int64 {
 	k := peerState(b, r.Peers[pos])
-	if pos == r.Self || r.Left(pos) || !ws.askable(r.Peers[pos], k, n, t) {
+	if pos == r.Self || r.Left(pos) || !ws.askable(b, r.Peers[pos], k, n, t) {
 		return 0
 	}
 	o := peerShareOf(v, b, r, pos, k, n, limit)

@@ -24,7 +24,7 @@ func (ws *Windows) refusal(
 	f, lost := ws.forecast(sh, v, b, &s, n, limit)
 	why = rule.ReasonUsedUp
 	if left >= c.Cost {
-		reach := v.Reach(ws.Peers, g.Begin(g.First(n)), g.Begin(n), t.Mono)
+		reach := v.Reach(ws.Peers, b.Span, g.Begin(g.First(n)), g.Begin(n), t.Mono)
 		// After a roster change, the forecast lacks the units that the previous holders can still grant.
 		settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
 		lost = lost && (settled || reach == rule.ReasonWait) || reach == rule.ReasonWait && ws.lacksLoan(sh, v, b, c, n)

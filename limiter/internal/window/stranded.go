@@ -97,13 +97,13 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n,
 		switch {
 		case o.lost:
 			left -= o.full
-		case !ws.askable(peer, k, n, t) || r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos:
+		case !ws.askable(b, peer, k, n, t) || r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos:
 			left -= o.spare(g, k, n)
 		default:
 			reachable = true
 		}
 	})
-	guests(v, g, n, func(peer uint16) { reachable = reachable || ws.askable(peer, peerState(b, peer), n, t) })
+	guests(v, g, n, func(peer uint16) { reachable = reachable || ws.askable(b, peer, peerState(b, peer), n, t) })
 	return reachable && left >= need
 }
 
@@ -247,7 +247,7 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 func (ws *Windows) transfer(
 	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64, t rule.Instant, out *wire.Outbox,
 ) bool {
-	if ws.Peers.At(to.Peer).Suspect(t.Mono) {
+	if ws.Peers.At(to.Peer).Avoid(b.Span, t.Mono) {
 		return false
 	}
 	c := ws.debit(sh, b, w, to, amount)

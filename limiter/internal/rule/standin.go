@@ -1,0 +1,42 @@
+package rule
+
+// StandIn says which node lends the shares of a stopped node. It does so only for rules whose window is [Span.Short].
+type StandIn struct {
+	// Node is the ID of the node that stopped.
+	Node string
+	// Incarnation is the number of the process that stopped.
+	Incarnation uint64
+	// Holder is the ID of the stand-in. It is "" once the shares of that process may no longer be lent.
+	Holder string
+	// UntilMillis is a time in Unix milliseconds. A stand-in lends nothing in a window that begins then or later.
+	UntilMillis int64
+}
+
+// Short reports whether the window lasts a minute or less. A stand-in takes over only such windows, because little is lost if it
+// fails. The shares of longer windows stay in the files of the stopped node.
+func (w Span) Short() bool { return int64(w) <= RecordedMillis }
+
+// StandInFor returns the newest StandIn of a node, or the zero value if the node has had none.
+func (s *State) StandInFor(node string) StandIn {
+	for _, in := range s.StandIns {
+		if in.Node == node {
+			return in
+		}
+	}
+	return StandIn{}
+}
+
+// Revoked reports whether no stand-in may lend the shares of this process of a node any longer.
+func (s *State) Revoked(node string, incarnation uint64) bool {
+	in := s.StandInFor(node)
+	return in.Incarnation > incarnation || in.Incarnation == incarnation && in.Holder == "" || s.leaveOf(node) != nil
+}
+
+// outOfReach reports whether a node's shares of a rule are out of reach. It allows for a stand-in. The function silent reports
+// whether a node does not answer.
+func (s *State) outOfReach(node string, rl *Rule, silent func(node string) bool) bool {
+	if in := s.StandInFor(node); in.Holder != "" {
+		return !SpanOf(rl.Window).Short() || silent(in.Holder)
+	}
+	return silent(node)
+}

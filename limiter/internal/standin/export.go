@@ -1,0 +1,246 @@
+package standin
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/tokenbucket"
+	"sluice/limiter/internal/wire"
+)
+
+// An export has this format. All numbers are unsigned varints, and a name is its length and its bytes. Capitalized words are fields
+// of clock.Absence, tokenbucket.Holding, tokenbucket.Stock, table.Subwindow and wire.TransferCounter.
+//
+//	export     magic · Incarnation · sequence number · end of the stand-in · To · Ended · both of Lost · TokensTo ·
+//	           First · Last · Refilled · Births · Refill · number of nodes · their names, first that of the shares' node ·
+//	           buckets
+//	bucket     ID (16 bytes) · tenant · window in seconds · algorithm · Limit · tokens, or the number of subwindows and each subwindow
+//	tokens     Burst · Highest · Generation · Content · Lent
+//	subwindow  N · Used · Given · Received · Lost · number of transfer counters · each counter
+//	counter    the peer's position among the names · Inc · Value · Out · Kind · After
+
+const (
+	magic = "SLSTAND1"
+	// seqMargin is added to the sequence number, because a stopped ledger may still number packets that it does not send.
+	seqMargin = 1 << 24
+)
+
+// Export stops l from spending and lending, and returns its shares of short windows. The parameter untilMillis is when the stand-in
+// must stop. From before the call, no packet of l may be sent. Export returns ErrFull if an overflow bucket counts in such a window.
+func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, err error) {
+	Pause(l, true)
+	v, holding := l.View.Load(), l.Tokens.Holding(t)
+	var body []byte
+	eachShort(l, func(b *table.Bucket) {
+		if b.Overflow {
+			err = ErrFull
+		} else if b.Tokens != nil || len(b.Subwindows) > 0 {
+			body = appendBucket(body, l, v, b, t)
+		}
+	})
+	if after := l.Tokens.Holding(t); after.First != holding.First || after.Last != holding.Last || after.Refill != holding.Refill {
+		holding.Last, holding.Refill = 0, after.Refill
+	}
+	// The clock's history is read last, because it tells which counters may have been dropped meanwhile.
+	a := absenceOf(l, v.OwnLoss)
+	peers := *l.Peers.List.Load()
+	data = appendNumbers([]byte(magic), int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis, a.To, a.Ended, a.Lost[0], a.Lost[1],
+		a.TokensTo, int64(holding.First), int64(holding.Last), holding.Refilled, holding.Births, int64(holding.Refill), int64(len(peers)))
+	for _, p := range peers {
+		data = append(appendNumbers(data, int64(len(p.ID))), p.ID...)
+	}
+	return append(data, body...), err
+}
+
+// absenceOf returns when l and its predecessors may have used the shares, and which of their counters l lacks.
+func absenceOf(l *ledger.Ledger, waived *rule.Loss) (a clock.Absence) {
+	if before := l.Absence.Load(); before != nil {
+		a = *before
+		for i, lost := range a.Lost {
+			a.Lost[i] = lost * int64(rule.Bit(!waived.Waives(lost, 0)))
+		}
+	}
+	for _, epoch := range l.History.Load().Epochs {
+		a.To, a.Ended = max(a.To, epoch.To), max(a.Ended, epoch.Ended)
+		if epoch.EarlierProcess && !a.Complete && !waived.Waives(epoch.To, 0) {
+			a.Lost = [2]int64{max(a.Lost[0], epoch.To), max(a.Lost[1], unrecorded(l, &epoch))}
+		}
+	}
+	return a
+}
+
+func appendNumbers(b []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+func appendBucket(out []byte, l *ledger.Ledger, v *roster.View, b *table.Bucket, t rule.Instant) []byte {
+	out = appendNumbers(append(out, b.ID[:]...), int64(b.Tenant), b.Span.Window(), int64(b.Alg))
+	if b.Tokens != nil {
+		s := l.Tokens.Stock(b, t)
+		return appendNumbers(out, s.Limit, s.Burst, s.Highest, int64(s.Generation), s.Content, s.Lent)
+	}
+	out = appendNumbers(out, b.Limit, int64(len(b.Subwindows)))
+	for i := range b.Subwindows {
+		w := &b.Subwindows[i]
+		out = appendNumbers(out, w.N, w.Used, w.Given, w.Received, int64(rule.Bit(w.Lost && l.LostFor(v, b, w.N) > 0)), int64(len(w.Transfers)))
+		for _, c := range w.Transfers {
+			out = appendNumbers(out, int64(c.Peer), int64(c.Inc), c.Value, int64(rule.Bit(c.Out)), int64(c.Kind), int64(c.After))
+		}
+	}
+	return out
+}
+
+// reader reads an export. It checks every value, because the bytes come from another node or from a disk.
+type reader struct {
+	wire.Reader
+	node    string
+	names   []string
+	seq     uint64
+	until   int64
+	absence clock.Absence
+	holding tokenbucket.Holding
+}
+
+// readHead reads an export up to its first bucket.
+func readHead(data []byte) (*reader, error) {
+	data, ok := bytes.CutPrefix(data, []byte(magic))
+	in := &reader{Reader: wire.Reader{B: data}}
+	in.absence.Incarnation, in.seq, in.until = in.Uvarint(), in.Uvarint(), in.amount()
+	for _, field := range []*int64{&in.absence.To, &in.absence.Ended, &in.absence.Lost[0], &in.absence.Lost[1], &in.absence.TokensTo} {
+		*field = in.amount()
+	}
+	in.holding = tokenbucket.Holding{
+		First: in.Uvarint(), Last: in.Uvarint(), Refilled: in.Bounded(rule.MaxRefill), Births: in.amount(), Refill: in.Uvarint(),
+	}
+	for range in.Bounded(roster.MaxPeers) {
+		in.names = append(in.names, string(in.bytes(int(in.Bounded(math.MaxUint8)))))
+	}
+	if !ok || in.Bad || len(in.names) == 0 || in.absence.Incarnation == 0 {
+		return nil, ErrMalformed
+	}
+	in.node = in.names[0]
+	return in, nil
+}
+
+// amount reads milliunits, or a time in milliseconds.
+func (in *reader) amount() int64 { return in.Bounded(rule.MaxWireUnit) }
+
+// bytes reads n bytes. It returns zeros if fewer are left.
+func (in *reader) bytes(n int) (b []byte) {
+	if len(in.B) < n {
+		in.Bad, in.B = true, nil
+		return make([]byte, n)
+	}
+	b, in.B = in.B[:n], in.B[n:]
+	return b
+}
+
+// fill puts the rest of the export into l.
+func (in *reader) fill(l *ledger.Ledger, t rule.Instant) error {
+	a := in.absence
+	a.Complete, a.Boot = true, l.Boot
+	// Under other rosters, the tokens may exceed the share. The buckets then start empty, once all leases have ended.
+	fits := l.Tokens.ReceiveHolding(in.holding, t)
+	if !fits {
+		a.TokensTo = max(a.TokensTo, t.Millis)
+	}
+	l.Absence.Store(&a)
+	for len(in.B) > 0 {
+		name := wire.BucketName{ID: rule.BucketID(in.bytes(len(rule.BucketID{}))), Tenant: rule.Tenant(in.Bounded(math.MaxUint32))}
+		rl := rule.Rule{Window: in.Bounded(rule.RecordedMillis / 1000), Algorithm: rule.Algorithm(in.Bounded(math.MaxUint8))}
+		rl.Limit = in.Bounded(rule.MaxLimit)
+		var stock tokenbucket.Stock
+		if rl.Algorithm == rule.TokenBucket {
+			rl.Burst = in.Bounded(rule.MaxLimit)
+			stock = tokenbucket.Stock{
+				Limit: rl.Limit, Burst: rl.Burst, Highest: in.Bounded(2 * rule.MaxLimit), Generation: in.Uvarint(),
+				Content: in.amount(), Lent: in.amount(),
+			}
+		}
+		if in.Bad || !rule.ValidRule(&rl) {
+			return ErrMalformed
+		}
+		if rl.Algorithm == rule.TokenBucket && !fits {
+			continue
+		}
+		name.Rule = rl
+		if err := in.fillBucket(l, &name, &stock, t); err != nil {
+			return err
+		}
+	}
+	if in.Bad {
+		return ErrMalformed
+	}
+	return nil
+}
+
+// fillBucket sets one bucket of l. For a window, it reads the subwindows.
+func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tokenbucket.Stock, t rule.Instant) error {
+	sh := &l.Shards[rule.ShardOf(&name.ID)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	defer l.Trim(sh, t.Mono)
+	b := l.ObtainRemote(sh, name, name.Rule.Limit, t)
+	if b == nil && !sh.Closed && sh.Get(&name.ID) == nil {
+		// The giver had room for the bucket. Whoever has filled its room must not cost the others their shares.
+		b = sh.Add(&name.ID, rule.SpanOf(name.Rule.Window), name.Rule.Algorithm, name.Tenant)
+	}
+	if b == nil {
+		return ErrFull
+	}
+	if b.Alg == rule.TokenBucket {
+		l.Tokens.SetStock(sh, b, stock, t)
+		return nil
+	}
+	b.Limit = max(b.Limit, name.Rule.Limit)
+	for range in.Bounded(math.MaxUint16) {
+		got := table.Subwindow{N: in.Bounded(1 << 40), Used: in.amount(), Given: in.amount(), Received: in.amount(), Lost: in.Bounded(1) == 1}
+		for range in.Bounded(math.MaxUint16) {
+			if err := in.transfer(l, &got); err != nil {
+				return err
+			}
+		}
+		if in.Bad || slices.ContainsFunc([]int64{got.Used, got.Given, got.Received}, func(x int64) bool { return x%rule.Unit != 0 }) {
+			return ErrMalformed
+		}
+		if l.Gone(b, got.N) {
+			continue
+		}
+		// A restarted node has counters from its records already. They only rise, so that a crash cannot leave them too low.
+		w := b.Open(got.N)
+		w.Used, w.Lost, w.Inexact, w.Transfers = max(w.Used, got.Used), w.Lost || got.Lost, true, got.Transfers
+		more := got.Net() - w.Net()
+		w.Given, w.Received = w.Given+max(more, 0), w.Received+max(-more, 0)
+		l.Persist(b, w)
+	}
+	sh.MarkDirtyNormal(b)
+	return nil
+}
+
+// transfer reads a transfer counter, and adds it to w if it holds for l.
+func (in *reader) transfer(l *ledger.Ledger, w *table.Subwindow) error {
+	name := in.names[in.Bounded(int64(len(in.names)-1))]
+	c := wire.TransferCounter{
+		Inc: in.Uvarint(), Value: in.amount(), Out: in.Bounded(1) == 1, Kind: wire.TransferKind(in.Bounded(1)),
+		After: uint8(in.Bounded(math.MaxUint8)),
+	}
+	var known bool
+	if c.Peer, known = l.Peers.Add(name); !known || in.Bad || c.Value%rule.Unit != 0 {
+		return ErrMalformed
+	}
+	// The total of a loan belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not.
+	if c.Kind == wire.TransferGrant || l.Inc == in.absence.Incarnation && l.Disabled&rule.MoveTransfers == 0 {
+		w.Transfers = append(w.Transfers, c)
+	}
+	return nil
+}
