@@ -28,7 +28,7 @@ func (f *FSM) Limiter() state.LimiterState {
 	for i := range l.Leaves {
 		l.Leaves[i].List = slices.Clone(l.Leaves[i].List)
 	}
-	l.Losses = slices.Clone(l.Losses)
+	l.Losses, l.StandIns = slices.Clone(l.Losses), slices.Clone(l.StandIns)
 	for i := range l.Losses {
 		l.Losses[i].Marks = slices.Clone(l.Losses[i].Marks)
 	}

@@ -93,6 +93,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return reportLedger(b, c)
 	case state.ReportLosses:
 		return reportLosses(b, c)
+	case state.SetStandIn:
+		return setStandIn(b, c)
 	case state.RestoreShares:
 		return restoreShares(b, c)
 	case state.ResetBucket:

@@ -67,3 +67,15 @@ func restoreShares(b *Batch, c state.RestoreShares) state.Result {
 	audit(b, c.Audit)
 	return state.Result{}
 }
+
+func setStandIn(b *Batch, c state.SetStandIn) state.Result {
+	if in := c.StandIn; !validID(in.Node) || in.Holder != "" && !validID(in.Holder) || in.Holder == in.Node {
+		return refuse(state.CodeInvalid)
+	}
+	limiter := loadLimiter(b)
+	if !shares.SetStandIn(&limiter, c) {
+		return refuse(state.CodeConflict)
+	}
+	storeLimiter(b, limiter)
+	return state.Result{}
+}

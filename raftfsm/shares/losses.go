@@ -46,7 +46,7 @@ func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
 	}
 	for i := range l.Losses {
 		loss := &l.Losses[i]
-		loss.Recorded, loss.Short, loss.Empty = 0, 0, 0
+		loss.Recorded, loss.Short, loss.Minute, loss.Empty = 0, 0, 0, 0
 		for j := range loss.Marks {
 			loss.Marks[j].Restored = true
 		}

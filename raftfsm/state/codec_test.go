@@ -41,7 +41,7 @@ var samples = []state.Command{
 	&state.StartSession{},
 	&state.PutSettings{},
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ReportLedger{},
-	&state.ReportLosses{}, &state.RestoreShares{},
+	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{},
 	&state.PutGossipKeyring{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{},

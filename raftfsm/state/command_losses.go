@@ -7,6 +7,7 @@ type Loss struct {
 	Short    int64      `cbor:"3,keyasint"`
 	Empty    int64      `cbor:"4,keyasint"`
 	Marks    []LossMark `cbor:"5,keyasint"`
+	Minute   int64      `cbor:"7,keyasint,omitempty"`
 	Index    uint64     `cbor:"6,keyasint"` // of the log entry that reported it last; a report leaves it 0
 }
 

@@ -81,6 +81,7 @@ const (
 
 	TypeReportLosses  uint16 = 160
 	TypeRestoreShares uint16 = 161
+	TypeSetStandIn    uint16 = 165
 
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
@@ -174,6 +175,7 @@ var commands = table(
 	define[ReportLedger](5, essential),
 	define[ReportLosses](5, essential),
 	define[RestoreShares](5, essential),
+	define[SetStandIn](5, essential),
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.

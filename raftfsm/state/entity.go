@@ -283,6 +283,8 @@ type LimiterState struct {
 	// Losses has at most one element for each node. It is kept while the node is a member, or a roster or a leave names it.
 	Losses []Loss `cbor:"4,keyasint,omitempty" level:"5"`
 	Refill uint64 `cbor:"5,keyasint,omitempty" level:"5"` // index of the last RestoreShares that filled the token buckets
+	// StandIns has at most one element for each node. It is kept until some minutes after the stand-in has ended.
+	StandIns []StandIn `cbor:"6,keyasint,omitempty" level:"5"`
 }
 
 // Reset is the present generation of one bucket of the limiter.
