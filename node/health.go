@@ -144,6 +144,10 @@ func checkLimiter(lim *limiter.Limiter, maxBuckets int) authapi.HealthCheck {
 		c.Err = errors.New("this node leaves the cluster")
 		return c
 	}
+	if lim.StandIns().Away() {
+		c.Err = errors.New("a stand-in has this node's shares")
+		return c
+	}
 	if stats.Held {
 		c.Err = errors.New("the clock has moved on or jumped, and its mark is being written")
 		return c

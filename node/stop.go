@@ -22,13 +22,14 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// Drain makes the node unready, waits drain_delay, finishes the requests in flight within drain_timeout, and hands the
-// leadership over. The node stays in the Raft configuration. Close still has to be called. The error tells what was not
-// finished in time; ctx cuts all of it short.
+// Drain makes the node unready, waits drain_delay, finishes the requests in flight within drain_timeout, and hands its
+// shares of short windows and the leadership over. The node stays in the Raft configuration. Close still has to be called. The
+// error tells what was not finished in time; ctx cuts all of it short.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		errs := []error{n.stopServing(ctx)}
 		n.sendLastCounts(ctx, lastCountsStopping)
+		n.departure.FindStandIn(ctx) // before an election can delay its entry
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		if err := n.membership.HandOver(timeout, "", peer.SpaceLow); err != nil {

@@ -12,6 +12,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/raftfsm/state"
 )
 
 func (a *Server) cluster(r *http.Request) (adminapi.ClusterStatus, error) {
@@ -126,6 +127,8 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		}
 		if s.Roster.Index != 0 && !node.InRoster {
 			problem("is not in the roster: it gets no base share in new windows")
+		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() {
+			problem("has no base share until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
 		}
 		s.Nodes = append(s.Nodes, node)
 	}
@@ -149,6 +152,21 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	v.countSpare()
 	v.advise()
 	return s, nil
+}
+
+// returnsAt returns when the roster takes effect with which a node last came back, in Unix milliseconds. It returns 0 if the node has
+// never left the roster.
+func returnsAt(rosters []state.Roster, node string) (from int64) {
+	listed := false
+	for i, r := range rosters {
+		if slices.Contains(r.Nodes, node) {
+			if listed && !slices.Contains(rosters[i-1].Nodes, node) {
+				from = r.From
+			}
+			listed = true
+		}
+	}
+	return from
 }
 
 func unixMillis(ms int64) *time.Time {

@@ -77,4 +77,5 @@ func (d *Departure) Register(s *peer.Server) {
 	peer.HandlePost(s, pathLeave, peer.Members, d.serveLeave)
 	s.HandleRequest("POST "+pathBequest, peer.Members, d.receivePart)
 	d.registerCensus(s)
+	d.registerStandIn(s)
 }

@@ -22,7 +22,8 @@
 //
 // If another voter dies meanwhile, the leader may refuse step 5. The node then stays as a voter without a share, and retries.
 //
-// A normal stop hands nothing over: a restarted node knows what it has spent, and would otherwise have to join again.
+// A normal stop names no heir: a restarted node knows what it has spent, and would otherwise have to join again. It only lends
+// its shares of short windows to a stand-in (see standin.go).
 package departure
 
 import (
@@ -232,6 +233,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 		if heir, err = d.bequeath(ctx, lim, req.By); err != nil {
 			d.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
 		}
+		d.FindStandIn(ctx) // for the stopped nodes whose shares this node holds
 		if err := d.removeSelf(ctx, req); err != nil {
 			return heir, err
 		}

@@ -54,7 +54,7 @@ func (d *Departure) changes() (_ <-chan struct{}, cancel func()) {
 func (d *Departure) reportLosses(ctx context.Context, losses []limiter.Loss) error {
 	var cmd state.ReportLosses
 	for _, l := range losses {
-		loss := state.Loss{Node: l.Node, Recorded: l.RecordedMillis, Short: l.ShortMillis, Empty: l.EmptyMillis}
+		loss := state.Loss{Node: l.Node, Recorded: l.RecordedMillis, Short: l.ShortMillis, Minute: l.MinuteMillis, Empty: l.EmptyMillis}
 		for _, m := range l.Marks {
 			loss.Marks = append(loss.Marks, state.LossMark(m))
 		}

@@ -17,6 +17,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm"
+	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
@@ -211,6 +212,14 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 		previous = limits.Rosters[l-1]
 	}
 	next := ll.wanted(servers, previous)
+	// A node that has stopped in order keeps its place for a while, as long as its stand-in answers.
+	for _, m := range servers {
+		holder := shares.KeptInRosterBy(&limits, m.ID, ll.now().UnixMilli())
+		if slices.Contains(previous.Nodes, m.ID) && !slices.Contains(next, m.ID) && slices.Contains(next, holder) && ll.silence(holder) == 0 {
+			next = append(next, m.ID)
+		}
+	}
+	slices.Sort(next)
 	// A node that left for good has an heir.
 	next = slices.DeleteFunc(next, func(id string) bool {
 		return slices.ContainsFunc(limits.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == id })

@@ -184,8 +184,12 @@ func LimiterState(l state.LimiterState, resets []state.Reset) limiter.State {
 			marks[i] = limiter.Mark(m)
 		}
 		out.Losses = append(out.Losses, limiter.Loss{
-			Node: loss.Node, RecordedMillis: loss.Recorded, ShortMillis: loss.Short, EmptyMillis: loss.Empty, Marks: marks,
+			Node: loss.Node, RecordedMillis: loss.Recorded, ShortMillis: loss.Short, MinuteMillis: loss.Minute,
+			EmptyMillis: loss.Empty, Marks: marks,
 		})
+	}
+	for _, in := range l.StandIns {
+		out.StandIns = append(out.StandIns, limiter.StandIn(in))
 	}
 	if len(resets) > 0 {
 		out.Resets = make([]limiter.Reset, len(resets))

@@ -1,0 +1,118 @@
+package systemtest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// steadyClient sends evenly spaced checks, at 90 % of its limit.
+type steadyClient struct {
+	check         object
+	window        time.Duration
+	perWindow     int
+	sent, refused int
+}
+
+// run sends until stop is closed. The function ask sends one check, and reports whether it was allowed. If the machine stalls, the
+// client does not catch up, so it never has more than perWindow checks in a window.
+func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
+	answered := make([]time.Time, c.perWindow)
+	pace := time.NewTicker(c.window / time.Duration(c.perWindow))
+	defer pace.Stop()
+	for ; ; c.sent++ {
+		earlier := &answered[c.sent%c.perWindow]
+		select {
+		case <-time.After(time.Until(earlier.Add(c.window))):
+		case <-stop:
+			return
+		}
+		if !ask(c.check) {
+			c.refused++
+		}
+		*earlier = time.Now()
+		select {
+		case <-pace.C:
+		case <-stop:
+			c.sent++
+			return
+		}
+	}
+}
+
+// TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/upgrade.md says. Each is down for ten seconds.
+func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
+	t.Parallel()
+	s := startSeller(t, 3)
+	key := s.newKey(1, "", ampleQuota)
+	clean := func() {
+		eventually(t, 3*readyWithin, "the status is clean", func() error {
+			if stdout, stderr, err := s.command(t, 1, "cluster", "status"); err != nil {
+				return fmt.Errorf("%w: %s%s", err, stdout, stderr)
+			}
+			return nil
+		})
+	}
+	clean()
+	var down atomic.Int64
+	ask := func(check object) bool {
+		node := 1 + rand.IntN(3)
+		if node == int(down.Load()) {
+			node = 1 + (node+rand.IntN(2))%3
+		}
+		allowed, err := s.checkMany(node, key, check)
+		if err != nil {
+			t.Errorf("%v at node%d: %v", check, node, err)
+		} else if allowed == 0 {
+			t.Logf("%s: %v is refused at node%d", time.Now().UTC().Format(time.StampMilli), check, node)
+		}
+		return allowed == 1
+	}
+	var clients []*steadyClient
+	var running sync.WaitGroup
+	stop := make(chan struct{})
+	end := sync.OnceFunc(func() { close(stop); running.Wait() })
+	defer end()
+	begin := func() {
+		for _, algorithm := range []string{"fixed_window", "sliding_window", "token_bucket"} {
+			for _, r := range []struct{ limit, seconds int }{{20, 1}, {100, 60}, {10, 60}} {
+				c := &steadyClient{
+					check:  object{"key": unique("steady"), "limit": r.limit, "window_seconds": r.seconds, "algorithm": algorithm},
+					window: time.Duration(r.seconds) * time.Second, perWindow: r.limit * 9 / 10,
+				}
+				clients = append(clients, c)
+				running.Go(func() { c.run(stop, ask) })
+			}
+		}
+	}
+	begin()
+	for node := 1; node <= 3; node++ {
+		<-time.After(3 * time.Second) // as an operator waits
+		down.Store(int64(node))
+		stopping := time.Now()
+		s.end(syscall.SIGTERM, node)
+		stopped := time.Since(stopping)
+		if node == 1 {
+			begin() // these clients are new to the stopped node
+		}
+		<-time.After(10 * time.Second) // the time for which the node is down
+		starting := time.Now()
+		s.start(node)
+		down.Store(0)
+		clean()
+		t.Logf("node%d: stopped in %v, clean status %v after its start", node, stopped, time.Since(starting))
+	}
+	<-time.After(3 * time.Second)
+	end()
+	sent := 0
+	for _, c := range clients {
+		if sent += c.sent; c.refused > 0 || c.sent < 5 {
+			t.Errorf("%v: %d of %d refused", c.check, c.refused, c.sent)
+		}
+	}
+	t.Logf("%d checks", sent)
+}

@@ -1,0 +1,234 @@
+package departure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/limiter"
+	"sluice/node/peer"
+	"sluice/node/wait"
+	"sluice/raftfsm/shares"
+	"sluice/raftfsm/state"
+)
+
+// A node that stops in order gives its shares of short windows to a stand-in (see limiter.StandIns):
+//
+//  1. It finds a member that is not stopping itself.
+//  2. One log entry names that member. The peers then send their requests for loans to both, and the node stays in the roster.
+//  3. It sends the shares. The call is never repeated, because the shares must not be in two places.
+//
+// After its restart, the node takes the shares back before it becomes ready. Another entry then ends the stand-in.
+
+const (
+	pathStandInAsk     = "/v1/standin/ask"
+	pathStandInHold    = "/v1/standin/hold"
+	pathStandInRelease = "/v1/standin/release"
+
+	// maxShares bounds the bytes of a node's shares. That is enough for about two million buckets.
+	maxShares = 128 << 20
+	// standInTimeout is the most that finding a stand-in adds to a stop, and askTimeout is the time for one member's consent.
+	standInTimeout = 4 * time.Second
+	askTimeout     = 500 * time.Millisecond
+	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them.
+	takeBackTimeout = 5 * time.Second
+	takeBackPause   = 20 * time.Millisecond
+	// emptyTimeout is how long the log may name this node as a stand-in although it does not have the shares.
+	emptyTimeout = 2 * standInTimeout
+)
+
+// errStopping is the answer of a node that cannot be a stand-in.
+var errStopping = &peer.RefusedError{Reason: "this node goes down itself"}
+
+// FindStandIn gives this node's shares of short windows to another member, together with those that it holds as a stand-in. Call it
+// when the node has stopped serving. If it fails, the node's shares stay unused while it is down.
+func (d *Departure) FindStandIn(ctx context.Context) {
+	lim := d.limiter()
+	if lim == nil || d.replica.LeaderID() == "" || d.fsm.Level() < state.LevelOf(state.TypeSetStandIn) || !d.majorityStays() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
+	defer cancel()
+	holder := d.willingMember(ctx)
+	if holder == "" {
+		return
+	}
+	s := lim.StandIns()
+	err := s.Check()
+	if err == nil {
+		in := state.StandIn{Node: d.self, Incarnation: s.Incarnation(), Holder: holder, UntilMillis: d.clock().UnixMilli() + shares.StandInMillis}
+		err = d.move(ctx, s, state.SetStandIn{StandIn: in}, func() ([]byte, error) { return s.Give(in.UntilMillis) })
+	}
+	if err != nil && !lim.Leaving() {
+		d.log.Info("no stand-in: this node's shares stay unused while it is down", "error", err)
+	}
+	for _, in := range d.fsm.Limiter().StandIns {
+		if in.Holder != d.self || !s.Holds(in.Node) {
+			continue
+		}
+		in.Holder = holder
+		err := d.move(ctx, s, state.SetStandIn{StandIn: in, Previous: d.self}, func() ([]byte, error) { return s.Release(in.Node), nil })
+		if err != nil {
+			d.log.Info("a stopped node's shares are not passed on", "node", in.Node, "error", err)
+		}
+	}
+}
+
+// majorityStays reports whether the other voters that run are a majority. Otherwise the cluster is going down, and each node's
+// shares are better kept in its own files.
+func (d *Departure) majorityStays() bool {
+	voters, staying := 0, 0
+	for _, m := range d.membership.Members() {
+		if m.Voter {
+			voters++
+			if m.ID != d.self && d.gossip.IsAlive(m.ID) {
+				staying++
+			}
+		}
+	}
+	return staying > voters/2
+}
+
+// willingMember returns a member that agrees to be a stand-in, or "". It prefers those that stand in for fewer nodes.
+func (d *Departure) willingMember(ctx context.Context) string {
+	load := map[string]int{}
+	for _, in := range d.fsm.Limiter().StandIns {
+		load[in.Holder]++
+	}
+	candidates := d.heirs(d.self)
+	slices.SortStableFunc(candidates, func(a, b string) int { return load[a] - load[b] })
+	for _, id := range candidates {
+		if !d.gossip.IsAlive(id) {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		_, err := peer.Call[struct{}](ctx, d.network.Client(), id, pathStandInAsk, uint64(0), peer.MaxSmallBody)
+		if cancel(); err == nil {
+			return id
+		}
+	}
+	return ""
+}
+
+// move commits c, and then sends the shares that give returns to the new holder.
+func (d *Departure) move(ctx context.Context, s *limiter.StandIns, c state.SetStandIn, give func() ([]byte, error)) error {
+	if err := d.commit(ctx, c); err != nil {
+		return fmt.Errorf("commit stand-in: %w", err)
+	}
+	// Peers that do not know the entry would not find the shares. They learn of it at about the same time as the holder.
+	for limits := d.fsm.Limiter(); shares.StandInFor(&limits, c.StandIn.Node) != c.StandIn; limits = d.fsm.Limiter() {
+		if !wait.Pause(ctx, takeBackPause) {
+			return context.Cause(ctx)
+		}
+	}
+	if _, err := peer.Call[struct{}](ctx, d.network.Client(), c.StandIn.Holder, pathStandInAsk, d.fsm.AppliedIndex(), peer.MaxSmallBody); err != nil {
+		return err
+	}
+	data, err := give()
+	if err != nil || data == nil {
+		return err
+	}
+	_, err = peer.Call[struct{}](ctx, d.network.Client(), c.StandIn.Holder, pathStandInHold, data, peer.MaxSmallBody)
+	if refused := (*peer.RefusedError)(nil); errors.As(err, &refused) || errors.Is(err, peer.ErrNotSent) {
+		return errors.Join(err, s.Keep(c.StandIn.Node, data))
+	}
+	if err == nil {
+		d.log.Info("shares given to a stand-in", "node", c.StandIn.Node, "stand_in", c.StandIn.Holder, "bytes", len(data))
+	}
+	return err
+}
+
+// KeepStandIns takes this node's shares back from its stand-in. Until ctx ends, it then ends the stand-ins that no longer lend: this
+// node's own, and those for which this node has no shares.
+func (d *Departure) KeepStandIns(ctx context.Context, lim *limiter.Limiter) {
+	changed, cancel := d.changes()
+	defer cancel()
+	s := lim.StandIns()
+	if s.Away() {
+		d.takeBack(ctx, s)
+	}
+	for emptySince := map[state.StandIn]time.Time{}; ctx.Err() == nil; {
+		empty := map[state.StandIn]time.Time{}
+		for _, in := range d.fsm.Limiter().StandIns {
+			end := state.SetStandIn{StandIn: state.StandIn{Node: in.Node, Incarnation: in.Incarnation}}
+			switch {
+			case in.Holder != "" && in.Node == d.self && in.Incarnation < s.Incarnation():
+			case in.Holder == d.self && !s.Holds(in.Node):
+				if empty[in] = emptySince[in]; empty[in].IsZero() {
+					empty[in] = time.Now()
+				}
+				if end.Previous = d.self; time.Since(empty[in]) < emptyTimeout {
+					continue
+				}
+			default:
+				continue
+			}
+			if err := d.commit(ctx, end); err != nil {
+				d.log.Debug("stand-in not ended yet", "node", in.Node, "error", err)
+			}
+		}
+		emptySince = empty
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// takeBack lets the limiter decide again, with the shares that its stand-in has held if that node can be reached.
+func (d *Departure) takeBack(ctx context.Context, s *limiter.StandIns) {
+	try, cancel := context.WithTimeout(ctx, takeBackTimeout)
+	defer cancel()
+	var data []byte
+	var err error
+	for !s.Kept() {
+		limits := d.fsm.Limiter()
+		holder := shares.StandInFor(&limits, d.self).Holder
+		// The stand-in goes on until this node can take its place, with a horizon and with gossip.
+		if limits.Horizon > d.clock().UnixMilli() && d.replica.LeaderID() != "" && (holder == "" || d.gossip.IsAlive(holder)) {
+			if holder != "" {
+				data, err = peer.Call[[]byte](try, d.network.Client(), holder, pathStandInRelease, struct{}{}, maxShares)
+			}
+			if err == nil || holder == "" {
+				break
+			}
+		}
+		if !wait.Pause(try, takeBackPause) {
+			break
+		}
+	}
+	if data == nil && ctx.Err() != nil {
+		return // the next process may still get them
+	}
+	kept := s.Kept()
+	if err = errors.Join(err, s.TakeBack(data)); err != nil || data == nil && !kept {
+		d.log.Info("this node's shares of windows of up to a minute did not come back from a stand-in", "error", err)
+	}
+}
+
+func (d *Departure) registerStandIn(s *peer.Server) {
+	peer.HandlePost(s, pathStandInAsk, peer.Members, func(ctx context.Context, _ string, index uint64) error {
+		if lim := d.limiter(); lim == nil || d.draining() || lim.StandIns().Away() {
+			return errStopping
+		}
+		return d.fsm.WaitApplied(ctx, index)
+	})
+	peer.Handle(s, pathStandInHold, peer.Members, maxShares, func(_ context.Context, _ string, data []byte) (struct{}, error) {
+		lim := d.limiter()
+		if lim == nil {
+			return struct{}{}, errStopping
+		}
+		if err := lim.StandIns().Hold(data); err != nil {
+			return struct{}{}, &peer.RefusedError{Reason: err.Error()}
+		}
+		return struct{}{}, nil
+	})
+	peer.Handle(s, pathStandInRelease, peer.Members, peer.MaxSmallBody, func(_ context.Context, caller string, _ struct{}) ([]byte, error) {
+		if lim := d.limiter(); lim != nil {
+			return lim.StandIns().Release(caller), nil
+		}
+		return nil, state.ErrUnavailable
+	})
+}
