@@ -169,7 +169,7 @@ function limitCard(l, e, wait) {
     figures([
       ['Limit', number(l.limit), `units per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units, on all nodes' : 'units, or more'],
-      ['Left', number(l.remaining), l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, on the nodes that answer', next ? 'warn' : undefined],
+      ['Left', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, on the nodes that answer', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
         : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.hold, 'unit')}` : 'if it costs one unit'],
