@@ -48,7 +48,7 @@ type Config struct {
 	Isolation Isolation
 	// MaxClockSkew is the most that the nodes' clocks are assumed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
-	// MaxBuckets is the maximum number of buckets. One tenant or policy can use a quarter of them.
+	// MaxBuckets is the maximum number of buckets. One tenant can use half of them, and one policy without tenants a quarter.
 	// A bucket takes about 50 bytes of memory (a token bucket about 100) and 52 bytes in the records files, which take disk space
 	// as they fill. 0 means DefaultMaxBuckets.
 	MaxBuckets int

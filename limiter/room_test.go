@@ -63,11 +63,11 @@ type flood struct {
 	costs          []int64 // all keys get the first cost, then all get the second
 }
 
-// run sends 1,300 new keys for each tenant. It returns how many requests were refused for lack of room.
+// run sends 2,200 new keys for each tenant. It returns how many requests were refused for lack of room.
 func (f *flood) run(c *tenantCluster, round int) (noRoom int) {
 	for tenant := range Tenant(f.tenants) {
 		for _, cost := range f.costs {
-			for i := range 1300 {
+			for i := range 2200 {
 				v := c.take(i%f.nodes, 1+tenant, f.rule(i), fmt.Sprint("/", round, "/", i), cost)
 				if v.Outcome == Undecided {
 					c.t.Fatalf("key %d of the flood is undecided: %+v", i, v)
@@ -191,7 +191,7 @@ func TestRoom_Free(t *testing.T) {
 		c.restart()
 		f.run(c, 1)
 		v := c.take(0, 1, ruleOf(FixedWindow, 3, 3600), "new", 1)
-		if s := c.node(0).Stats(); v.Reason != ReasonRoom || v.RetryAfter != 60 || s.Buckets > 1024+3 {
+		if s := c.node(0).Stats(); v.Reason != ReasonRoom || v.RetryAfter != 60 || s.Buckets > 2048+3 {
 			t.Errorf("after the restart, the node has %d buckets and says %+v", s.Buckets, v)
 		}
 		for i := range 3 {

@@ -229,7 +229,7 @@ var metrics = []metric{
 	{"sluice_limit_foreign_packets_total", kindCounter, "Packets that reached the limiter but were meant for another node, or named the wrong sender.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsForeign })},
 
 	{"sluice_limit_buckets", kindGauge, "Live buckets in memory.", ofLimiter(func(s *limiter.Stats) int { return s.Buckets })},
-	{"sluice_limit_buckets_max", kindGauge, "Maximum number of buckets (limits.max_buckets); one customer or policy may use a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
+	{"sluice_limit_buckets_max", kindGauge, "Maximum number of buckets (limits.max_buckets); one customer may use half, and one policy by address a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
 	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
 	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in an overflow cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
 	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that found no room for a bucket: the customer had filled its part, or the overflow cells were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},

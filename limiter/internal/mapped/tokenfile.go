@@ -111,7 +111,7 @@ type TokenFile struct {
 const tokenSetWords = int(unsafe.Sizeof(tokenSet{}) / 8)
 
 // TokenWords returns the size of a new token file in 64-bit words. The file gets space for about maxBuckets/2 records. That is
-// enough for two policies, because one policy may have at most maxBuckets/4 buckets.
+// as many buckets as one tenant can have.
 //
 // The whole file takes disk space, even if no policy uses token buckets. So a large table gets fewer records for each bucket:
 // plentyOfTokenRecords or maxBuckets/8, whichever is more.

@@ -1,12 +1,12 @@
 // Package room divides the table of buckets between tenants. Start at [Account.Admits].
 //
-// A tenant may hold a quarter of the table, like a policy. As the table fills, that bound falls: a tenant's part of the table
-// must stay below the square of the free part. So while a tenth is free, the tenants with more than a hundredth get no new
-// buckets, and all others do. Whoever holds most is stopped first, and shrinks as its buckets expire. Each further flood stops
-// sooner than the one before, and leaves room for smaller tenants.
+// Anybody may use free room, but a tenant's part of the table must stay below eight times the square of the free part. So a tenant
+// that is alone gets half of the table. While a tenth is free, the tenants with more than 8 % get no new buckets, and all others
+// do. Whoever holds most is stopped first, and shrinks as its buckets expire. Each further flood stops sooner than the one before,
+// and leaves room for smaller tenants.
 //
-// A quarter of the table is kept for the buckets without a tenant, and does not count as free. Those buckets in turn leave a
-// quarter to the tenants.
+// A quarter of the table is kept for the buckets without a tenant, and does not count as free. Beyond that quarter, those buckets
+// together have the same bound as one tenant.
 //
 // No bucket is evicted, and a request that finds no room is refused. So no count is forgotten, and a wrong or unknown tenant
 // cannot let a window's limit be exceeded.
@@ -22,6 +22,8 @@ import (
 )
 
 const (
+	// generosity is the factor by which a tenant's part of the table may exceed the square of the free part.
+	generosity = 8
 	// largeBuckets is the number of buckets above which a tenant is large. By default, gossip sends this many updates to two peers
 	// in a fifth of a second.
 	largeBuckets = 2048
@@ -62,10 +64,12 @@ func (h holding) weight() int64 { return max(int64(h.buckets), 2*int64(h.slots)/
 // allowed returns the weight at which a tenant gets no more room.
 func (a *Account) allowed() int64 {
 	all := int64(a.Max)
-	quarter := all / rule.ClassShare
-	free := max(all-a.tenants.Load()-max(a.policies.Load(), quarter), 0)
-	return min(rule.CeilDiv(free*free, all), quarter)
+	free := max(all-a.tenants.Load()-max(a.policies.Load(), a.reserved()), 0)
+	return rule.CeilDiv(generosity*free*free, all)
 }
+
+// reserved returns the room that is kept for the buckets without a tenant.
+func (a *Account) reserved() int64 { return int64(a.Max) / rule.ClassShare }
 
 // Add changes the numbers of buckets and of slots in the records file that the tenant holds. If a is nil, Add does nothing.
 func (a *Account) Add(tenant rule.Tenant, buckets, slots int) {
@@ -87,7 +91,7 @@ func (a *Account) update(tenant rule.Tenant, buckets, slots int) holding {
 	old := s.held[tenant]
 	h := holding{buckets: old.buckets + int32(buckets), slots: old.slots + int32(slots)}
 	a.tenants.Add(h.weight() - old.weight())
-	h.overdrawn = h.slots > 2*h.buckets && h.weight() >= a.allowed()
+	h.overdrawn = h.weight() > int64(h.buckets) && h.weight() >= 2*a.allowed()
 	track(&a.large[tenant%hints], old.buckets > largeBuckets, h.buckets > largeBuckets)
 	track(&a.overdrawn[tenant%hints], old.overdrawn, h.overdrawn)
 	switch {
@@ -126,7 +130,7 @@ func (a *Account) Admits(tenant rule.Tenant, remote bool) bool {
 }
 
 // Overdrawn reports whether the tenant may not even use the buckets that it has. A sliding window takes more slots of the records
-// file as its counts grow. A tenant is overdrawn if it has filled its room, and has more than two slots for each bucket.
+// file as its counts grow. A tenant is overdrawn if its slots outweigh its buckets, and it holds twice its bound.
 func (a *Account) Overdrawn(tenant rule.Tenant) bool {
 	return a.overdrawn[tenant%hints].Load() != 0 && tenant != 0 && a.update(tenant, 0, 0).overdrawn
 }
@@ -143,8 +147,8 @@ func (a *Account) Large(tenant rule.Tenant) bool {
 	return a.large[tenant%hints].Load() != 0
 }
 
-// Full reports whether the table has no room left at all.
-func (a *Account) Full() bool { return a.tenants.Load()+a.policies.Load() >= int64(a.Max) }
+// AdmitsPolicies reports whether there is room for another bucket without a tenant.
+func (a *Account) AdmitsPolicies() bool { return a.policies.Load()-a.reserved() < a.allowed() }
 
 // Buckets returns the number of the tenant's buckets.
 func (a *Account) Buckets(tenant rule.Tenant) int { return int(a.of(tenant).buckets) }

@@ -36,7 +36,7 @@ func floodSchedule(seed uint64) *schedule {
 		}
 	}
 	// A node can learn late that the cluster knows tenants, so some processes send and record none.
-	room, late := g.pick(40, 80, 400), g.chance(300)
+	room, late := g.pick(24, 40, 400), g.chance(300)
 	o.started = func(l *ledger.Ledger) {
 		l.Room.Max = room
 		l.TenantsKnown.Store(!late || (l.Inc+l.SelfHash)%2 == 0)

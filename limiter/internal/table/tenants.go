@@ -24,7 +24,7 @@ func (tb *Table) fits(sh *Shard, id *rule.BucketID, tenant rule.Tenant, remote b
 		capacity -= capacity / 8
 	}
 	return int(sh.classes[rule.Class(id)]) < max(capacity/rule.ClassShare, 1) && sh.ofPolicies < capacity-capacity/rule.ClassShare &&
-		!tb.Room.Full()
+		tb.Room.AdmitsPolicies()
 }
 
 // count adds n to the counts that include the bucket b.
