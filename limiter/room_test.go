@@ -213,3 +213,28 @@ func TestRoom_Free(t *testing.T) {
 		}
 	})
 }
+
+// The nodes do not free a tenant at the same moment, so one of them may hear again of what another has spent before.
+func TestRoom_FreeRaisesNoAlarm(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openTenantCluster(t)
+		rl := ruleOf(FixedWindow, 30, 3600)
+		c.wantAdmitted(1, 1, rl, "k", 30)
+		c.node(0).Free(1)
+		c.settle()
+		c.node(1).Free(1)
+		c.node(2).Free(1)
+		if v := c.take(0, 1, rl, "k", 1); v.Outcome != Admitted {
+			t.Fatalf("the freed tenant gets %+v", v)
+		}
+		for i := range 3 {
+			for range 5 {
+				c.settle()
+			}
+			if over := c.node(i).Stats().Audit.Overadmitted; over != 0 {
+				t.Errorf("the auditor of node %d finds an excess of %v", i, over)
+			}
+		}
+	})
+}

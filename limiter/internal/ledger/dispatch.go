@@ -184,9 +184,9 @@ func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 }
 
 // Audit checks that the cluster has admitted no more than b's limit, and counts the findings in sh.Stats. It skips overflow
-// buckets.
+// buckets. It also skips the tenants that this process has freed: they may spend a second time, and peers may still report the first.
 func (l *Ledger) Audit(sh *table.Shard, b *table.Bucket) {
-	if b.Overflow {
+	if b.Overflow || l.freed[rule.ShardOf(&b.ID)][b.Tenant] {
 		return
 	}
 	switch b.Alg {

@@ -34,6 +34,9 @@ type Ledger struct {
 	Relay     relay
 	Malformed atomic.Uint64 // counts the received packets that could not be parsed
 
+	// freed holds, for each shard and under its lock, the tenants for which [Ledger.Free] was called.
+	freed [rule.ShardCount]map[rule.Tenant]bool
+
 	handoffMu sync.Mutex
 	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leaving nodes sent to this node, by SHA-256; guarded by handoffMu
 }

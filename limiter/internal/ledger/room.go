@@ -40,6 +40,10 @@ func (l *Ledger) freeShard(i int, tenant rule.Tenant) (freed int) {
 	if sh.Closed {
 		return 0
 	}
+	if l.freed[i] == nil {
+		l.freed[i] = map[rule.Tenant]bool{}
+	}
+	l.freed[i][tenant] = true
 	before := sh.Live
 	for _, b := range sh.Slab {
 		if b != nil && b.Live && b.Tenant == tenant && b.Ask.Waiters == nil {
