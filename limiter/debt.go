@@ -27,6 +27,7 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		v.Outcome = Refused
 		return v
 	}
+	c = rule.OfDebt(c)
 	if *rule.TicketOf(&c) = (rule.Ticket{}); l.quotas.lockLedger([]Charge{c}) {
 		l.collector.Spend(c)
 		l.quotas.upgrade.deciding.RUnlock()

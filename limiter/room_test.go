@@ -238,3 +238,28 @@ func TestRoom_FreeRaisesNoAlarm(t *testing.T) {
 		}
 	})
 }
+
+// An older version stored debts without their tenants. Such a debt must not pass for that of an address, whose bucket starts full
+// although a tenant has crowded the token file.
+func TestRoom_DebtWithoutTenantFindsNoSpentTokens(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 1900
+		c := openTenantCluster(t)
+		rl := ruleOf(TokenBucket, 3, 2_678_400)
+		for i := range 3 * keys {
+			if v := c.take(i%3, 1, rl, fmt.Sprint(i/3), 1); v.Outcome != Admitted {
+				t.Fatalf("request %d: %+v", i, v)
+			}
+		}
+		c.restart()
+		l := c.node(0)
+		for i := range keys {
+			l.Spend(Charge{Bucket: l.Bucket("check", rl, fmt.Append(nil, Tenant(1), fmt.Sprint(i))), Rule: rl, Cost: 1})
+		}
+		c.settle()
+		if n := l.Stats().Admitted; n != 0 {
+			t.Errorf("%d debts were paid from empty buckets", n)
+		}
+	})
+}

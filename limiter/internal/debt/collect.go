@@ -79,7 +79,7 @@ func (co *Collector) pay(c rule.Charge) (paid, attempts int64) {
 
 // charge returns a charge of the given cost to n's bucket.
 func charge(n *wire.DebtNote, cost int64) rule.Charge {
-	return rule.Charge{Bucket: n.Bucket, Rule: n.Rule, Tenant: n.Tenant, Cost: cost}
+	return rule.OfDebt(rule.Charge{Bucket: n.Bucket, Rule: n.Rule, Tenant: n.Tenant, Cost: cost})
 }
 
 // schedule returns the monotonic time of d's next payment. It also sets d.Idle, the time from which the bucket's units would go

@@ -331,7 +331,7 @@ func (co *Collector) DeductDebts(charges []rule.Charge, verdicts []rule.Verdict)
 // ExplainDebt sets e.Debt to the bucket's unpaid units. If the debts would refuse a request, it also sets e.NextMillis to the
 // time at which a request can pass again.
 func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
-	c := rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1, Tenant: co.Debts.tenant(e.Bucket)}
+	c := rule.OfDebt(rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1, Tenant: co.Debts.tenant(e.Bucket)})
 	owed := co.Owed(t, &c)
 	if e.Debt = owed.units; e.Debt > 0 {
 		if v := co.PeekOwing(t, c, owed); v.Outcome == rule.Refused {

@@ -30,6 +30,7 @@ func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcom
 	case rule.FixedWindow, rule.SlidingWindow:
 		return l.Windows.Try(sh, v, b, c, t)
 	case rule.TokenBucket:
+		b.NoTenant = b.NoTenant || b.Tenant == 0 && rule.Tenantless(c)
 		return l.Tokens.Try(sh, v, b, c, t)
 	}
 	return rule.Undecided

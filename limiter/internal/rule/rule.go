@@ -45,8 +45,19 @@ type Charge struct {
 	// bucket must have the same Tenant.
 	Tenant Tenant
 
+	ofDebt bool // see OfDebt
 	ticket Ticket
 }
+
+// OfDebt returns c as a charge that pays or examines a debt. Its Tenant 0 proves nothing, because older versions stored no tenant
+// with a debt.
+func OfDebt(c Charge) Charge {
+	c.ofDebt = true
+	return c
+}
+
+// Tenantless reports whether c proves that its bucket has no tenant.
+func Tenantless(c *Charge) bool { return c.Tenant == 0 && !c.ofDebt }
 
 // Tenant identifies the customer on whose account a bucket or a debt takes up memory. All organizations of one user have the same
 // Tenant. It is 0 if no customer is behind the bucket, as for a limit by address. Such buckets are counted by their policy.

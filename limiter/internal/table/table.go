@@ -244,12 +244,12 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 // The parameter remote is true if a peer's packet needs the bucket. Such a call may fill only seven eighths of the room, and
 // returns nil instead of an overflow bucket.
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.Tenant, remote bool) *Bucket {
-	b, tenantless := sh.Get(id), tenant == 0 && !remote && rl.Algorithm == rule.TokenBucket
+	b := sh.Get(id)
 	if b != nil {
 		if tenant != b.Tenant && tenant != 0 && (b.Tenant == 0 || !remote) && tb.Room.Admits(tenant, remote) {
 			sh.assign(b, tenant)
 		}
-		b.NoTenant = b.Tenant == 0 && (b.NoTenant || tenantless)
+		b.NoTenant = b.NoTenant && tenant == 0
 		return b
 	}
 	if tb.ShortOnly && !rule.SpanOf(rl.Window).Short() {
@@ -265,7 +265,6 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.
 	}
 	switch {
 	case b != nil:
-		b.NoTenant = tenantless
 		tb.ChargeOverflow(sh, b)
 	case !remote && tenant == 0:
 		return overflowBucket(tb, sh, id, rl)
