@@ -263,3 +263,19 @@ func TestRoom_DebtWithoutTenantFindsNoSpentTokens(t *testing.T) {
 		}
 	})
 }
+
+// A flood of addresses crowds the token file. A tenant's new token buckets still start full after a restart.
+func TestRoom_AddressesSpareTenantsTokens(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openTenantCluster(t)
+		flood := ruleOf(TokenBucket, 3000, 2_678_400)
+		for i := range 4000 {
+			c.take(0, 0, flood, fmt.Sprint(i), 1)
+		}
+		c.restart()
+		for i := range 10 {
+			c.wantAdmitted(0, 7, ruleOf(TokenBucket, 3, 3600), fmt.Sprint(i), 3)
+		}
+	})
+}

@@ -35,8 +35,7 @@ func sparedBits(first int, tenant rule.Tenant) uint64 {
 	return 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63) | 1<<(h>>18&63)
 }
 
-// Spares reports whether the tenant has not used the shared record in the row of the given tag. The caller may pass the tenant 0
-// only if it knows that the bucket has no tenant.
+// Spares reports whether the tenant has not used the shared record in the row of the given tag. The tenant must not be 0.
 func (f *TokenFile) Spares(tag uint64, tenant rule.Tenant) bool {
 	first := f.firstTenant(tag)
 	return f.Tenants.Words != nil && f.Tenants.Words[(first+TokenWays)/2]&sparedBits(first, tenant) != 0

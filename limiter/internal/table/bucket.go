@@ -109,7 +109,7 @@ type Bucket struct {
 	// Index is the bucket's position in Shard.Slab.
 	Index int32
 	// Tenant is the customer whose room the bucket takes. It is 0 if the bucket has no tenant, or if the packet or record from
-	// which the bucket was made did not name one. For an overflow bucket, see noTenants.
+	// which the bucket was made did not name one. For an overflow bucket, see NoTenants.
 	Tenant rule.Tenant
 	// dirtyKind is the gossip queue, such as DirtyUrgent, in which the bucket waits while Dirty is true.
 	dirtyKind uint8

@@ -295,7 +295,7 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 	}
 	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
 	overflow := sh.Overflows[id]
-	if overflow == nil || b.Tenant != 0 && overflow.Tenant == noTenants {
+	if overflow == nil || b.Tenant != 0 && overflow.Tenant == NoTenants {
 		return
 	}
 	for i := range overflow.Subwindows {
@@ -330,7 +330,7 @@ func overflowBucket(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Buck
 	sh.Stats.Overflow++
 	b := sh.AddOverflow(overflowID, rule.SpanOf(rl.Window), rl.Algorithm)
 	if tb.TenantsKnown.Load() {
-		b.Tenant = noTenants
+		b.Tenant = NoTenants
 	}
 	return b
 }

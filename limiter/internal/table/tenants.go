@@ -10,9 +10,10 @@ import (
 
 // This file counts buckets and slots of the records file by tenant. Package room decides from the counts who gets more.
 
-// noTenants in the field Tenant of an overflow bucket says that it has counted no tenant's requests, so tenants' buckets do not
-// start with its counts. Versions that know no tenants count everybody's requests there.
-const noTenants = ^rule.Tenant(0)
+// NoTenants in the field Tenant of an overflow bucket says that it has counted no tenant's requests, so tenants' buckets do not
+// start with its counts. Versions that know no tenants count everybody's requests there. The token file names NoTenants for
+// the buckets that are known to have no tenant.
+const NoTenants = ^rule.Tenant(0)
 
 // fits reports whether there is room for a new bucket. The parameters are those of Obtain.
 func (tb *Table) fits(sh *Shard, id *rule.BucketID, tenant rule.Tenant, remote bool) bool {
@@ -60,7 +61,7 @@ func (sh *Shard) queue(kind int, tenant rule.Tenant) int {
 	return kind + DirtyLarge*int(rule.Bit(sh.room.Large(tenant)))
 }
 
-// PublicTenant returns the tenant that packets and the token file name for b. It is 0 while an older version may read them.
+// PublicTenant returns the tenant that packets name for b. It is 0 while an older version may read them.
 func (tb *Table) PublicTenant(b *Bucket) rule.Tenant {
 	if b.Overflow || !tb.TenantsKnown.Load() {
 		return 0

@@ -157,7 +157,7 @@ func (bs *Buckets) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	}
 	tk := b.Tokens
 	fileClock := tk.At + bs.TokenFile.Ahead
-	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), bs.PublicTenant(b), fileClock)
+	r, own := bs.TokenFile.Claim(mapped.TokenTag(id), bs.recordedTenant(b), fileClock)
 	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
 	if r.Within(2, fileClock) {
 		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))

@@ -1,6 +1,7 @@
 package tokenbucket
 
 import (
+	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
 )
@@ -23,5 +24,22 @@ func (bs *Buckets) obtainNamed(sh *table.Shard, name *wire.TokenName) *table.Buc
 // spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
 // it. A bucket whose tenant is unknown may be anybody's.
 func (bs *Buckets) spared(b *table.Bucket, tag uint64) bool {
-	return (b.Tenant != 0 || b.NoTenant) && bs.TokenFile.Spares(tag, b.Tenant)
+	tenant := fileTenant(b)
+	return tenant != 0 && bs.TokenFile.Spares(tag, tenant)
+}
+
+// recordedTenant returns the tenant under which b is written to the token file. It is 0 while an older version may use the file.
+func (bs *Buckets) recordedTenant(b *table.Bucket) rule.Tenant {
+	if !bs.TenantsKnown.Load() {
+		return 0
+	}
+	return fileTenant(b)
+}
+
+// fileTenant returns b's tenant, table.NoTenants if b is known to have none, or 0 if its tenant is unknown.
+func fileTenant(b *table.Bucket) rule.Tenant {
+	if b.NoTenant && !b.Overflow {
+		return table.NoTenants
+	}
+	return b.Tenant
 }
