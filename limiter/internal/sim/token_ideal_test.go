@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/wire"
 )
 
 // tokenClient sends requests to a token bucket of a connected cluster, and keeps one ideal, central bucket beside it. The ideal
@@ -263,6 +264,27 @@ func TestTokens_NoClaims(t *testing.T) {
 		if extra := bytes(tc.cost, tc.level5, 0) - bytes(tc.cost, tc.level5, rule.ClaimSpill); (extra != 0) != tc.claims {
 			t.Errorf("%+v: claims take %d bytes", tc, extra)
 		}
+	}
+}
+
+// One tenant has more buckets that claim refill than a shard can list. Another tenant's bucket still refills at the whole rate.
+func TestTokens_RefillBesideAFlood(t *testing.T) {
+	t.Parallel()
+	c := newTokenClient(1, 3, rule.Rule{Limit: 60, Window: 60, Burst: 12}, 0)
+	n, slow := c.Nodes[0], rule.Rule{Limit: 12, Window: 3600, Algorithm: rule.TokenBucket, Burst: 12}
+	n.Led.MaxPerShard = 10_000
+	for i := range 600 {
+		charge := rule.Charge{Bucket: c.Buckets[0].ID, Rule: slow, Cost: 2, Tenant: 7}
+		charge.Bucket[0], charge.Bucket[1], charge.Bucket[2] = byte(i), byte(i>>8), ^charge.Bucket[2]
+		if got, _ := n.Led.Take(c.Instant(n), []rule.Charge{charge}, make([]rule.Verdict, 1), nil, &wire.Outbox{}); got != rule.Admitted {
+			t.Fatalf("bucket %d of the flood: outcome %d", i, got)
+		}
+	}
+	c.pause(200)
+	c.take(0, 4)
+	c.pause(4500)
+	if v := c.take(0, 12); v.Outcome != rule.Admitted {
+		t.Errorf("after the refill: %+v", v)
 	}
 }
 
