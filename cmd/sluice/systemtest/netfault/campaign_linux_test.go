@@ -162,10 +162,10 @@ func (c *campaign) logf(format string, args ...any) {
 	c.t.Logf("%s %s", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
-// await is like eventually, but asks only twice a second.
+// await is like eventually, but asks only once a second, because each command starts a process.
 func (c *campaign) await(what string, check func() error) {
 	c.t.Helper()
-	tick := time.NewTicker(500 * time.Millisecond)
+	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	eventually(c.t, patience, what, func() error {
 		err := check()
