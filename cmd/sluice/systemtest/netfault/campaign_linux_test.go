@@ -72,7 +72,9 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	for time.Since(begun) < *campaignDuration || c.made < *campaignFaults {
 		c.suffer(faults.next())
 		c.heal()
-		c.recover()
+		if found := c.recover(); len(found) > 0 {
+			return found
+		}
 		c.readBack()
 		if found := c.check(); len(found) > 0 {
 			return found
@@ -121,7 +123,7 @@ func startCampaign(t *testing.T, program string) *campaign {
 	for range nodes {
 		c.addNode("")
 	}
-	c.recover()
+	c.recover() // the history is empty
 	c.load.start(rand.New(rand.NewPCG(*campaignSeed, 2)))
 	c.wantWholeLimit()
 	return c

@@ -43,9 +43,9 @@ var loadLimits = []loadLimit{
 	{checker.Limit{Name: "sliding-day", Algorithm: checker.Sliding, Units: 60, Window: day, Greedy: true}, openCheck, 4},
 	{checker.Limit{Name: "fixed", Algorithm: checker.Fixed, Units: 60, Window: 10 * time.Second, Greedy: true}, namedCheck, 5},
 	{checker.Limit{Name: "sliding", Algorithm: checker.Sliding, Units: 60, Window: 10 * time.Second, Greedy: true}, namedCheck, 5},
-	{checker.Limit{Name: "fixed-minute", Algorithm: checker.Fixed, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 3},
-	{checker.Limit{Name: "sliding-minute", Algorithm: checker.Sliding, Units: 120, Window: time.Minute, Greedy: true}, namedCheck, 3},
-	{checker.Limit{Name: "tokens", Algorithm: checker.TokenBucket, Units: 20, Window: 10 * time.Second, Burst: 24, Greedy: true}, namedCheck, 4},
+	{checker.Limit{Name: "fixed-minute", Algorithm: checker.Fixed, Units: 60, Window: time.Minute, Greedy: true}, namedCheck, 4},
+	{checker.Limit{Name: "sliding-minute", Algorithm: checker.Sliding, Units: 60, Window: time.Minute, Greedy: true}, namedCheck, 4},
+	{checker.Limit{Name: "tokens", Algorithm: checker.TokenBucket, Units: 20, Window: 10 * time.Second, Burst: 24, Greedy: true}, namedCheck, 6},
 	{checker.Limit{Name: "anonymous", Algorithm: checker.Sliding, Units: anonymousLimit, Window: anonymousWindow, Greedy: true}, anonymous, 3},
 	{checker.Limit{Name: "steady-fixed", Algorithm: checker.Fixed, Units: 60, Window: time.Minute}, openCheck, 0.8},
 	{checker.Limit{Name: "steady-sliding", Algorithm: checker.Sliding, Units: 60, Window: time.Minute}, openCheck, 0.8},
@@ -68,9 +68,9 @@ func limitTables() string {
 	return tables
 }
 
-// renews reports whether the client keeps taking new buckets, because a bucket would never be full again.
+// renews reports whether the client keeps taking new buckets, because a bucket that it has used up has little left to show.
 func (l *loadLimit) renews() bool {
-	return l.Window == day || l.Window == checker.Month || l.Greedy && l.Burst > 0
+	return l.Greedy && (l.Window >= time.Minute || l.Window == checker.Month || l.Burst > 0)
 }
 
 // target is a node as clients know it.

@@ -67,10 +67,16 @@ func (s status) clean(members []*member) bool {
 		!slices.ContainsFunc(members, func(m *member) bool { return !s.votes(m) || m.down || m.leaving })
 }
 
-// recover follows the advice of the status until it is clean at every node.
-func (c *campaign) recover() {
+// recover follows the advice of the status until it is clean at every node. A violation ends the wait, because it may be the
+// reason why the status stays as it is.
+func (c *campaign) recover() (found []checker.Violation) {
 	begun, turn := time.Now(), 0
 	c.await("the status is clean", func() error {
+		if time.Since(c.checked) > 20*time.Second {
+			if found = c.check(); len(found) > 0 {
+				return nil
+			}
+		}
 		c.wantNoCrash()
 		c.removeLeavers()
 		askable := c.healthy()
@@ -95,11 +101,15 @@ func (c *campaign) recover() {
 		}
 		return nil
 	})
+	if len(found) > 0 {
+		return found
+	}
 	c.wantNoCrash()
 	for _, m := range c.members {
 		*m = member{name: m.name, machine: m.machine}
 	}
 	c.logf("the status is clean after %v", time.Since(begun).Round(100*time.Millisecond))
+	return nil
 }
 
 // wantNoCrash fails if a node has ended for no reason that the campaign gave it.
