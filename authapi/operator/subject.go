@@ -29,7 +29,7 @@ var (
 // "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
-		return s.callersSubject(parts[0], parts[1], parts[2])
+		return callersSubject(s, parts[0], parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -58,7 +58,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 }
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
-func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
+func callersSubject(s *Service, kind, owner, key string) (policy.Subject, error) {
 	set, limits := s.settings.Live(), s.limits
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
