@@ -252,12 +252,18 @@ func TestRoom_DebtWithoutTenantFindsNoSpentTokens(t *testing.T) {
 				t.Fatalf("request %d: %+v", i, v)
 			}
 		}
-		c.restart()
+		// All nodes stop together, so that no peer can name the buckets' tenant.
+		for i := range 3 {
+			c.kill(t, i)
+		}
+		for i := range 3 {
+			c.open(t, i, c.dirs)
+		}
+		c.settle()
 		l := c.node(0)
 		for i := range keys {
 			l.Spend(Charge{Bucket: l.Bucket("check", rl, fmt.Append(nil, Tenant(1), fmt.Sprint(i))), Rule: rl, Cost: 1})
 		}
-		c.settle()
 		if n := l.Stats().Admitted; n != 0 {
 			t.Errorf("%d debts were paid from empty buckets", n)
 		}
