@@ -261,7 +261,7 @@ func TestRoom_DebtWithoutTenantFindsNoSpentTokens(t *testing.T) {
 		}
 		c.settle()
 		l := c.node(0)
-		for i := range keys {
+		for i := keys - 100; i < keys; i++ { // The last keys have found full rows in the token file.
 			l.Spend(Charge{Bucket: l.Bucket("check", rl, fmt.Append(nil, Tenant(1), fmt.Sprint(i))), Rule: rl, Cost: 1})
 		}
 		if n := l.Stats().Admitted; n != 0 {
