@@ -24,7 +24,8 @@ const MaxHolderSilence = int64(time.Second)
 //   - This node holds no share now (neither its own nor an inherited one), or held none when the current window began.
 //   - This node has not spent more than it holds.
 //   - Some node of the roster has been heard from within MaxHolderSilence.
-//   - According to their gossip, the running nodes have at least half of the limit left, and enough for c.
+//   - According to their gossip, the running nodes have at least half of the limit left, and enough for c. Lost shares
+//     do not count.
 func (ws *Windows) waitsWithoutShare(
 	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,
 ) bool {
@@ -43,6 +44,9 @@ func (ws *Windows) waitsWithoutShare(
 	for pos, peer := range r.Peers {
 		if pos != r.Self && ws.Absent(v, peer, t) {
 			left -= r.Holding(rule.LowHash(&b.ID), pos, c.Rule.Limit)
+		} else {
+			lost, _ := v.Lost(r, pos, &b.ID, g, n, c.Rule.Limit)
+			left -= lost
 		}
 	}
 	return left >= max(c.Cost, (c.Rule.Limit+1)/2)
