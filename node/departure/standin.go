@@ -91,7 +91,8 @@ func (d *Departure) majorityStays() bool {
 	return staying > voters/2
 }
 
-// willingMember returns a member that agrees to be a stand-in, or "". It prefers those that stand in for fewer nodes.
+// willingMember returns a member that agrees to be a stand-in and keeps up with the log, or "". It prefers those that stand in
+// for fewer nodes.
 func (d *Departure) willingMember(ctx context.Context) string {
 	load := map[string]int{}
 	for _, in := range d.fsm.Limiter().StandIns {
@@ -104,7 +105,7 @@ func (d *Departure) willingMember(ctx context.Context) string {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
-		_, err := peer.Call[struct{}](ctx, d.network.Client(), id, pathStandInAsk, uint64(0), peer.MaxSmallBody)
+		_, err := peer.Call[struct{}](ctx, d.network.Client(), id, pathStandInAsk, d.fsm.AppliedIndex(), peer.MaxSmallBody)
 		if cancel(); err == nil {
 			return id
 		}
