@@ -19,8 +19,6 @@ type (
 	BucketID = rule.BucketID
 	// Charge is the cost of one request under one policy. It names a Bucket, the bucket's Rule, and the Cost in units.
 	Charge = rule.Charge
-	// Tenant identifies the customer on whose account a bucket or a debt takes up memory.
-	Tenant = rule.Tenant
 	// Outcome is the result of a decision.
 	Outcome = rule.Outcome
 	// Verdict is the result of a decision for one policy. It has the values for the response's headers.
@@ -51,14 +49,6 @@ type (
 	Reset = rule.Reset
 	// Leave records that a node has left the cluster permanently, and which node has inherited its shares.
 	Leave = rule.Leave
-	// Loss says which counters of a node are missing.
-	Loss = rule.Loss
-	// Mark stands for an ended process of a node, in a Loss.
-	Mark = rule.Mark
-	// Shortfall is a part of a limit that clients cannot use now.
-	Shortfall = rule.Shortfall
-	// Holding is the part of a limit that one node holds.
-	Holding = rule.Holding
 	// Bequest describes a handoff: the list that tells a leaving node's heir what the node has spent.
 	Bequest = roster.Bequest
 	// Pledge is a node's promise, in the cluster's log, to use at most Pledge.Units of its share of a bucket in one window.
@@ -136,8 +126,6 @@ const (
 	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
 	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently
 	ReasonPledge   = rule.ReasonPledge   // the node has used what it pledged, and the log has not committed a higher pledge
-
-	ReasonUnreachable = rule.ReasonUnreachable // this node reaches none of the nodes that hold the remaining units
 )
 
 var (

@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"slices"
 
+	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
 )
 
 // crowdingTenants is the most tenants that Crowding names.
 const crowdingTenants = 5
+
+// Tenant identifies the customer on whose account a bucket or a debt takes up memory.
+type Tenant = rule.Tenant
 
 // TenantRoom is what one tenant holds on this node.
 type TenantRoom struct {
