@@ -16,7 +16,7 @@ const MaxCensus = tokenbucket.MaxSummary
 // Census returns this node's spend summary, which says when the node last spent from its token buckets. The summary is the input
 // for another node's TakeCensus or StoreCensus. Census returns nil if the node keeps no files.
 func (l *Limiter) Census() []byte {
-	if summary := l.ledger.Tokens.OwnSummary(l.instant()); summary != nil {
+	if summary := l.ledger.Tokens.Evidence.OwnSummary(l.instant()); summary != nil {
 		return tokenbucket.EncodeSummary(summary)
 	}
 	return nil
@@ -29,11 +29,11 @@ func (l *Limiter) Census() []byte {
 // If TakeCensus needs summaries, it calls the function ask. Within ten seconds, that function must call Census on all other nodes
 // and pass their answers to add, one at a time.
 func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) bool {
-	v, summaries := l.ledger.View.Load(), l.ledger.Tokens.Summaries()
+	v, summaries := l.ledger.View.Load(), l.ledger.Tokens.Evidence.Summaries()
 	if len(v.Rosters) < 2 || len(summaries) > 0 && summaries[0].Roster == v.Newest() {
 		return true
 	}
-	summary := l.ledger.Tokens.BeginSummary(l.instant())
+	summary := l.ledger.Tokens.Evidence.BeginSummary(l.instant())
 	if summary == nil {
 		return false
 	}
@@ -45,7 +45,7 @@ func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) boo
 		}
 	})
 	defer l.wakeGossip()
-	return l.ledger.Tokens.EndSummary(l.instant(), summary, running)
+	return l.ledger.Tokens.Evidence.EndSummary(l.instant(), summary, running)
 }
 
 // StoreCensus durably stores a leaving node's summary of when it last spent from its token buckets. The parameter leaver is that
@@ -63,7 +63,7 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	case summary == nil || summary.Nodes[0] != leaver:
 		return ErrBequest
 	}
-	l.ledger.Tokens.InheritSummary(l.instant(), summary)
+	l.ledger.Tokens.Evidence.InheritSummary(l.instant(), summary)
 	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(summary))
 }
 
@@ -77,6 +77,6 @@ func (l *Limiter) loadSummary() error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("read census: %w", err)
 	}
-	l.ledger.Tokens.InheritedSummary.Store(tokenbucket.DecodeSummary(b))
+	l.ledger.Tokens.Evidence.InheritedSummary.Store(tokenbucket.DecodeSummary(b))
 	return nil
 }

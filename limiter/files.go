@@ -170,7 +170,7 @@ func (l *Limiter) wakeHighWater() {
 func (l *Limiter) closeFiles() error {
 	errs := []error{l.collector.Debts.Close(), l.quotas.file.close()}
 	if l.ledger.Records != nil {
-		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.TokenFile.Unmap())
+		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.Evidence.TokenFile.Unmap())
 	}
 	if l.highWater != nil {
 		errs = append(errs, l.highWater.Close())
@@ -184,8 +184,8 @@ func (l *Limiter) noteCleanShutdown() error {
 	if l.highWater == nil {
 		return nil
 	}
-	l.ledger.Tokens.TokenFile.Stamp(l.instant(), clock.SinceBoot())
-	records, tokens := l.ledger.Records, l.ledger.Tokens.TokenFile
+	l.ledger.Tokens.Evidence.TokenFile.Stamp(l.instant(), clock.SinceBoot())
+	records, tokens := l.ledger.Records, l.ledger.Tokens.Evidence.TokenFile
 	if err := errors.Join(mapped.Sync(records.Words), mapped.Sync(records.Tenants.Words), mapped.Sync(tokens.Words),
 		mapped.Sync(tokens.Tenants.Words), l.quotas.file.sync()); err != nil {
 		return fmt.Errorf("sync records: %w", err)

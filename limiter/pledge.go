@@ -14,7 +14,7 @@ import (
 // The caller must read the pledges from the replicated state first, and the horizon (horizonMillis) second. The log drops pledges
 // that expire before the horizon, so the limiter must know up to which horizon some may be missing.
 func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
-	l.ledger.Windows.ResumePledges(l.instant(), list, horizonMillis)
+	l.ledger.Windows.Book.ResumePledges(l.instant(), list, horizonMillis)
 	l.wakeGossip()
 }
 
@@ -22,7 +22,7 @@ func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
 // must commit the pledges to the log, and then call Pledged. If ctx ends first, NextPledges returns nil.
 func (l *Limiter) NextPledges(ctx context.Context, most int) []Pledge {
 	for {
-		if list := l.ledger.Windows.NextPledges(most); list != nil {
+		if list := l.ledger.Windows.Book.NextPledges(most); list != nil {
 			return list
 		}
 		select {
@@ -34,7 +34,7 @@ func (l *Limiter) NextPledges(ctx context.Context, most int) []Pledge {
 }
 
 // Pledged tells the limiter that the log has committed the given pledges. The node may then spend up to those pledges.
-func (l *Limiter) Pledged(list []Pledge) { l.ledger.Windows.Pledged(l.instant(), list) }
+func (l *Limiter) Pledged(list []Pledge) { l.ledger.Windows.Book.Pledged(l.instant(), list) }
 
 // MayInherit reports whether this node can now inherit a removed node's shares through StorePledges. The node must use pledges,
 // must be in the newest roster, and must not be leaving.

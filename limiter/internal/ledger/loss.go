@@ -16,7 +16,7 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 			unreported = append(unreported, loss)
 		}
 	}
-	own := rule.Loss{Node: l.Self, EmptyMillis: l.Tokens.EmptySince(v, t)}
+	own := rule.Loss{Node: l.Self, EmptyMillis: l.Tokens.Evidence.EmptySince(v, t)}
 	epochs, absence := l.History.Load().Epochs, l.Absence.Load()
 	for i := range epochs {
 		epoch := &epochs[i]

@@ -59,7 +59,7 @@ func (l *Ledger) freeShard(i int, tenant rule.Tenant) (freed int) {
 			sh.Forget(b)
 		}
 	}
-	if f := l.Tokens.TokenFile; f != nil {
+	if f := l.Tokens.Evidence.TokenFile; f != nil {
 		f.Free(i, tenant)
 	}
 	return before - sh.Live

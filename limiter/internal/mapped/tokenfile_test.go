@@ -16,7 +16,7 @@ func FuzzTokenFile(f *testing.F) {
 		s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 8, Buckets: []sim.SimBucket{{ID: rule.BucketID{}, Rule: rl}}})
 		n := s.Nodes[0]
 		s.Attempt(n, s.One(0))
-		n.Led.Tokens.TokenFile.Words[int(at)+mapped.HeaderWords*sim.Btoi(!header)] = word
+		n.Led.Tokens.Evidence.TokenFile.Words[int(at)+mapped.HeaderWords*sim.Btoi(!header)] = word
 		s.Start(n, sim.StartKeep)
 		if v := n.Led.Peek(s.Instant(n), s.One(0).Charges[0]); v.Remaining < 0 || v.Remaining > rl.Burst {
 			t.Fatalf("got %+v", v)

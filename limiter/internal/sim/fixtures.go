@@ -292,8 +292,8 @@ func (s *Sim) CalmNet() {
 // SwitchOff returns a function that switches off the safeguards s in a ledger.
 func SwitchOff(s rule.Safeguards) func(*ledger.Ledger) {
 	return func(l *ledger.Ledger) {
-		if l.Disabled |= s; l.Tokens.TokenFile != nil {
-			l.Tokens.TokenFile.ForgetEvicted = l.Disabled&rule.CoverEvictedTokens != 0
+		if l.Disabled |= s; l.Tokens.Evidence.TokenFile != nil {
+			l.Tokens.Evidence.TokenFile.ForgetEvicted = l.Disabled&rule.CoverEvictedTokens != 0
 		}
 	}
 }

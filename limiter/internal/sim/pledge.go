@@ -19,12 +19,12 @@ func (s *Sim) Pledge(n *SimNode) {
 		return
 	}
 	if n.Led.Windows.Book.Resumed.Load() == 0 {
-		n.Led.Windows.ResumePledges(s.Instant(n), n.pledges, s.Horizon)
+		n.Led.Windows.Book.ResumePledges(s.Instant(n), n.pledges, s.Horizon)
 	}
 	if n.left && !s.opt.unfenced {
 		return
 	}
-	list := n.Led.Windows.NextPledges(64)
+	list := n.Led.Windows.Book.NextPledges(64)
 	for _, p := range list {
 		if i := slices.IndexFunc(n.pledges, func(q rule.Pledge) bool { return q.Bucket == p.Bucket && q.Number == p.Number }); i >= 0 {
 			n.pledges[i].Units = max(n.pledges[i].Units, p.Units)
@@ -32,7 +32,7 @@ func (s *Sim) Pledge(n *SimNode) {
 			n.pledges = append(n.pledges, p)
 		}
 	}
-	n.Led.Windows.Pledged(s.Instant(n), list)
+	n.Led.Windows.Book.Pledged(s.Instant(n), list)
 }
 
 // WriteOff makes heir inherit the part of n's shares that n has not pledged. n must have been removed from the roster, but may

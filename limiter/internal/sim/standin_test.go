@@ -212,7 +212,7 @@ func restartSchedule(seed uint64, off rule.Safeguards, tracing bool) *restarts {
 			do(Step{Op: op(g.pick(int(opGossip), int(opSweep), int(opRefund))), Node: i})
 		case 10:
 			// A held share has no token file, and takes no part in summaries.
-			if !slices.ContainsFunc(r.Nodes, func(n *SimNode) bool { return n.Led.Tokens.TokenFile == nil }) {
+			if !slices.ContainsFunc(r.Nodes, func(n *SimNode) bool { return n.Led.Tokens.Evidence.TokenFile == nil }) {
 				TakeSummary(r.Sim, r.Nodes[i])
 			}
 		}

@@ -23,8 +23,8 @@ func tokenFile(s *Sim, n *SimNode, how int, boot uint64) *mapped.TokenFile {
 		start.Uptime = 0
 	}
 	if n.Led != nil && how != startGone {
-		if f := mapped.OpenTokens(n.Led.Tokens.TokenFile.Words, start); f != nil {
-			f.Tenants = n.Led.Tokens.TokenFile.Tenants
+		if f := mapped.OpenTokens(n.Led.Tokens.Evidence.TokenFile.Words, start); f != nil {
+			f.Tenants = n.Led.Tokens.Evidence.TokenFile.Tenants
 			return f
 		}
 	}
@@ -43,7 +43,7 @@ func TakeSummary(s *Sim, n *SimNode) {
 	if !n.Up || n.paused {
 		return
 	}
-	summary := n.Led.Tokens.BeginSummary(s.Instant(n))
+	summary := n.Led.Tokens.Evidence.BeginSummary(s.Instant(n))
 	if summary == nil {
 		return
 	}
@@ -52,13 +52,13 @@ func TakeSummary(s *Sim, n *SimNode) {
 		if m == n || !m.Up || m.paused || s.Cut[[2]int{m.Index, n.Index}] {
 			continue
 		}
-		answer := tokenbucket.DecodeSummary(tokenbucket.EncodeSummary(m.Led.Tokens.OwnSummary(s.Instant(m))))
+		answer := tokenbucket.DecodeSummary(tokenbucket.EncodeSummary(m.Led.Tokens.Evidence.OwnSummary(s.Instant(m))))
 		summary.Merge(answer)
 		if running = append(running, m.ID); m.Leaving && !n.Leaving {
-			n.Led.Tokens.InheritSummary(s.Instant(n), answer)
+			n.Led.Tokens.Evidence.InheritSummary(s.Instant(n), answer)
 		}
 	}
-	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.EndSummary(s.Instant(n), summary, running))
+	s.logf("%s takes a census: %t", n.ID, n.Led.Tokens.Evidence.EndSummary(s.Instant(n), summary, running))
 }
 
 // SlowSchedule generates a schedule for a slowly refilling token bucket from a seed.

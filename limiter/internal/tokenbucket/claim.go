@@ -196,7 +196,7 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 	e := wire.RefillEntry{TokenName: tokenName(b), Birth: tk.Birth, Until: c.room.until, Age: age, Content: tk.Content}
 	e.TokenName = bs.withTenant(e.TokenName, b)
 	// wait is the time until the first share is full.
-	wait := NanosUntil(tk.Missing, 0, max(bs.minPortion(b, ps.At(tk.At), tk.Limit), 1), b.Span.Nanos())
+	wait := NanosUntil(tk.Missing, 0, max(minPortion(b, ps.At(tk.At), tk.Limit), 1), b.Span.Nanos())
 	for pos, peer := range r.Peers {
 		if pos == r.Self || r.Left(pos) {
 			continue

@@ -46,7 +46,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 			if b.Tokens.Content > 0 && !bs.OutranksAsker(b, h.Sender) {
 				// The asker may need the tokens that this node has borrowed, and no request that waits here has priority over it.
 				// A node may lend only its own tokens. So return the borrowed ones to their owners, where the asker can get them.
-				bs.giveBack(sh, b, bs.ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
+				bs.giveBack(sh, b, ownCap(b, ps.At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 			}
 		}
 		if answer.Lent > 0 {
@@ -95,7 +95,7 @@ func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16
 	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Amount: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
 	// The lease above lowers the capacity by x, and spend lowers the content by x. Their difference, tk.Missing, stays the same.
 	spend(tk, x)
-	bs.recordLoan(b, end)
+	bs.Evidence.recordLoan(b, end)
 	sh.Stats.Given += uint64(x)
 	markDirty(sh, b)
 	return x
@@ -174,7 +174,7 @@ func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.
 	}
 	tk.Loans.In = tk.Loans.In[:0]
 	applyCap(tk, own)
-	bs.recordTokens(b, &b.ID)
+	bs.Evidence.recordTokens(b, &b.ID)
 	markDirty(sh, b)
 }
 
@@ -185,7 +185,7 @@ func (bs *Buckets) ReturnUnused(c *rule.Charge, t rule.Instant, out *wire.Outbox
 	if b == nil || b.Tokens == nil || b.Ask.Queued > 0 || b.Tokens.Loans == nil || len(b.Tokens.Loans.In) == 0 {
 		return
 	}
-	bs.giveBack(sh, b, bs.ownCap(b, bs.Phases.Load().At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
+	bs.giveBack(sh, b, ownCap(b, bs.Phases.Load().At(b.Tokens.At), b.Tokens.Limit, b.Tokens.Burst), t, out)
 }
 
 // sendLeaseEnd queues a packet that tells the lender that the given lease has ended. The parameter back is the number of unused
@@ -221,9 +221,9 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	if back > 0 && m.Flags&wire.FlagInexact != 0 {
 		markInexact(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
 	}
-	applyCap(tk, bs.ownCap(b, bs.Phases.Load().At(tk.At), tk.Limit, tk.Burst)+Borrowed(tk))
+	applyCap(tk, ownCap(b, bs.Phases.Load().At(tk.At), tk.Limit, tk.Burst)+Borrowed(tk))
 	if back > 0 {
-		bs.recordTokens(b, &b.ID)
+		bs.Evidence.recordTokens(b, &b.ID)
 		markDirty(sh, b)
 		b.Wake()
 	}

@@ -11,20 +11,20 @@ import (
 // EmptySince returns when this node's share of all recorded token buckets was taken to be empty, in Unix milliseconds. That
 // happens when it starts without a valid token file. The result is 0 if it has not happened, or if an operator has had the buckets
 // filled since. EmptySince then notes that in the file, so that it outlasts a restart. The caller must hold no shard's lock.
-func (bs *Buckets) EmptySince(v *roster.View, t rule.Instant) int64 {
-	f, ps := bs.TokenFile, bs.Governing(v, t)
+func (ev *Evidence) EmptySince(v *roster.View, t rule.Instant) int64 {
+	f, ps := ev.TokenFile, ev.timeline.Governing(v, t)
 	if f == nil {
 		return 0
 	}
 	refilled := ps != nil && ps.Refilled
-	if since := bs.emptySince.Load(); since != 0 && (since < 0 || !refilled) {
+	if since := ev.emptySince.Load(); since != 0 && (since < 0 || !refilled) {
 		return max(since, 0)
 	}
-	for i := range bs.Shards {
-		bs.Shards[i].Mu.Lock()
+	for i := range ev.tb.Shards {
+		ev.tb.Shards[i].Mu.Lock()
 	}
-	defer bs.Unlock(1<<rule.ShardCount - 1)
-	if bs.Shards[0].Closed {
+	defer ev.tb.Unlock(1<<rule.ShardCount - 1)
+	if ev.tb.Shards[0].Closed {
 		return 0
 	}
 	since := int64(-1)
@@ -33,22 +33,22 @@ func (bs *Buckets) EmptySince(v *roster.View, t rule.Instant) int64 {
 	} else if f.Since > -rule.Forever {
 		since = t.Millis - (t.Mono+f.Ahead-f.Since)/1e6
 	}
-	bs.emptySince.Store(since)
+	ev.emptySince.Store(since)
 	return max(since, 0)
 }
 
 // obeysRefill reports whether this node must fill its share of all token buckets at t, and notes the order in q. The parameter p
 // holds the phases so far, and q is their successor.
-func (bs *Buckets) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
+func (tl *timeline) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
 	q.Refill, q.Refilled = p.Refill, p.Refilled
 	v := q.View
 	switch {
 	case v.State.Refill <= p.Refill:
 		return false
-	case !bs.RanBefore && p.View == nil, !bs.orderedAfterStart(v):
+	case !tl.tb.RanBefore && p.View == nil, !tl.orderedAfterStart(v):
 		q.Refill = v.State.Refill
 		return false
-	case t.Millis < v.UnlistedUntil+bs.pauseMillis():
+	case t.Millis < v.UnlistedUntil+tl.pauseMillis():
 		// A node that was removed without a handoff still holds its share. If the others filled theirs now, that share would come
 		// to them empty.
 		return false
@@ -59,8 +59,8 @@ func (bs *Buckets) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
 
 // orderedAfterStart reports whether the log showed the end of all earlier processes before the latest order to fill the token
 // buckets. Otherwise one of them may have obeyed the order already, because a restarted node can apply a log entry again.
-func (bs *Buckets) orderedAfterStart(v *roster.View) bool {
-	epochs := bs.History.Load().Epochs
+func (tl *timeline) orderedAfterStart(v *roster.View) bool {
+	epochs := tl.tb.History.Load().Epochs
 	for i := range epochs {
 		epoch := &epochs[i]
 		reported := func(m rule.Mark) bool { return m.Millis >= epoch.To && m.Index < v.State.Refill }
@@ -72,9 +72,9 @@ func (bs *Buckets) orderedAfterStart(v *roster.View) bool {
 }
 
 // refillShare adds this node's own capacity to b's content, at the start of a phase whose field Full is set.
-func (bs *Buckets) refillShare(b *table.Bucket, p *roster.Phase, limit, burst int64) {
+func refillShare(b *table.Bucket, p *roster.Phase, limit, burst int64) {
 	tk := b.Tokens
-	own := bs.ownCap(b, p, limit, burst)
+	own := ownCap(b, p, limit, burst)
 	tk.Content += own
 	applyCap(tk, own+Borrowed(tk))
 	markInexact(tk, limit, b.Span.Nanos()) // Even if this node has spent nothing, its peers may have.

@@ -1,6 +1,8 @@
 package tokenbucket
 
 import (
+	"sync/atomic"
+
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -16,13 +18,25 @@ const (
 	stepBack = int64(500)
 )
 
+// timeline tracks which rosters determine this node's share of the token buckets, and when the node has no share.
+type timeline struct {
+	tb *table.Table
+	// EmptyUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. The node waits because
+	// peers may still hold leases that it gave before the restart.
+	EmptyUntil int64
+	// Phases lists this node's recent phases. A phase is a period in which the same rosters determine the node's share of the
+	// token buckets.
+	Phases atomic.Pointer[roster.Phases]
+}
+
 // Restore initializes bs when the node starts. After a restart, peers may still hold tokens that the previous process lent them.
 // So the node's buckets stay empty until those leases have ended. Then each bucket gets only the tokens that are provably
 // unspent, according to the file in which the node records its token buckets.
 func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
-	bs.Table, bs.TokenFile = tb, c.Tokens
+	bs.Table, bs.tb = tb, tb
+	bs.Evidence.tb, bs.Evidence.timeline, bs.Evidence.TokenFile = tb, &bs.timeline, c.Tokens
 	mono := c.StartMono
-	if f := bs.TokenFile; f != nil && f.Continued {
+	if f := bs.Evidence.TokenFile; f != nil && f.Continued {
 		bs.EmptyUntil = f.Lent.Load() - f.Ahead
 	} else if bs.RanBefore {
 		bs.EmptyUntil = mono + rule.LeaseNanos + rule.GraceNanos
@@ -42,34 +56,34 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 //
 // A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides nothing beyond its
 // horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
-func (bs *Buckets) pauseMillis() int64 {
-	if bs.Disabled&rule.RostersOverlap != 0 {
+func (tl *timeline) pauseMillis() int64 {
+	if tl.tb.Disabled&rule.RostersOverlap != 0 {
 		return 0
 	}
-	return bs.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
+	return tl.tb.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
 }
 
 // Governing returns this node's phases (the periods with unchanged rosters) up to t, or nil if the node may not spend or lend
 // tokens at t. To spend or lend, the node must know the roster for t. Also, t must lie before the horizon, unless
 // limits.on_isolation is "available".
-func (bs *Buckets) Governing(v *roster.View, t rule.Instant) *roster.Phases {
-	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !bs.Available {
+func (tl *timeline) Governing(v *roster.View, t rule.Instant) *roster.Phases {
+	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !tl.tb.Available {
 		return nil
 	}
-	return bs.observe(v, t)
+	return tl.observe(v, t)
 }
 
 // observe returns this node's phases (the periods with unchanged rosters) up to t. If the rosters in force have changed, it first
 // adds a new phase. It is safe for concurrent use.
-func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
+func (tl *timeline) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
-		p := bs.Phases.Load()
-		if t.Mono < bs.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono &&
-			p.AwayUntil == bs.awayUntil() {
+		p := tl.Phases.Load()
+		if t.Mono < tl.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono &&
+			p.AwayUntil == tl.awayUntil() {
 			return p
 		}
-		q := bs.nextPhase(p, v, t)
-		if q == p || bs.Phases.CompareAndSwap(p, q) {
+		q := tl.nextPhase(p, v, t)
+		if q == p || tl.Phases.CompareAndSwap(p, q) {
 			return q
 		}
 	}
@@ -78,18 +92,18 @@ func (bs *Buckets) observe(v *roster.View, t rule.Instant) *roster.Phases {
 // nextPhase returns a copy of p that is up to date at the time t. The parameter p lists the node's phases, the periods with
 // unchanged rosters. The copy gets a new phase if the rosters in force have changed, or the shares that the node has inherited
 // from removed nodes.
-func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
+func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *roster.Phases {
 	newest := v.IndexAt(t.Millis)
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
 		newest++ // A clock that stepped back must not bring an old roster back.
 	}
-	oldest := v.IndexAt(t.Millis - bs.pauseMillis())
+	oldest := v.IndexAt(t.Millis - tl.pauseMillis())
 	q := &roster.Phases{List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6}
 	if newest+1 < len(v.Rosters) {
 		q.Until = v.Rosters[newest+1].From
 	}
 	if oldest+1 < len(v.Rosters) && oldest < newest {
-		q.Until = min(q.Until, v.Rosters[oldest+1].From+bs.pauseMillis())
+		q.Until = min(q.Until, v.Rosters[oldest+1].From+tl.pauseMillis())
 	}
 	var rosters []roster.Version
 	if oldest >= 0 {
@@ -101,15 +115,15 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	q.Leave, q.HeirMono, q.UntilMono = p.Leave, p.HeirMono, rule.Forever
 	if v.Leave != p.Leave {
 		// A node that was removed without a handoff may still run, and refill its share until its last roster has ended.
-		running := max(v.UnlistedUntil+bs.SlackMillis-t.Millis, 0) * 1e6
+		running := max(v.UnlistedUntil+tl.tb.SlackMillis-t.Millis, 0) * 1e6
 		q.Leave, q.HeirMono, was = v.Leave, t.Mono+running+rule.LeaseNanos+rule.GraceNanos, false
 	}
 	heir := inherits(rosters) && t.Mono >= q.HeirMono
 	if inherits(rosters) && !heir {
 		q.UntilMono = q.HeirMono
 	}
-	refill := bs.obeysRefill(p, q, t)
-	q.AwayUntil = bs.awayUntil()
+	refill := tl.obeysRefill(p, q, t)
+	q.AwayUntil = tl.awayUntil()
 	away, last := t.Millis < q.AwayUntil, &p.List[len(p.List)-1]
 	if away {
 		q.Until = min(q.Until, q.AwayUntil)
@@ -120,7 +134,8 @@ func (bs *Buckets) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) *
 	list := append(make([]roster.Phase, 0, len(p.List)+2), p.List...)
 	mono := max(t.Mono, list[len(list)-1].Mono)
 	switch {
-	case p.Last == 0 && len(list) == 1 && (!bs.RanBefore || bs.Disabled&rule.RestartEmpty != 0) && newest >= 0 && v.Rosters[0].From == 0:
+	case p.Last == 0 && len(list) == 1 && (!tl.tb.RanBefore || tl.tb.Disabled&rule.RestartEmpty != 0) &&
+		newest >= 0 && v.Rosters[0].From == 0:
 		// The node has never run before, and it knows every roster since the cluster began. No tokens of its share can have been
 		// spent, so its buckets start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}

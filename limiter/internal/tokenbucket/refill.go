@@ -71,7 +71,7 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 //
 // If heir is true, the result includes the shares that this node has inherited from removed nodes. An overflow bucket never
 // includes inherited shares.
-func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (share int64) {
+func portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (share int64) {
 	if r.Self < 0 {
 		return 0
 	}
@@ -79,10 +79,10 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir
 		if r.Self >= r.Size {
 			return 0
 		}
-		return bs.slotPortion(b, r, r.Self, units)
+		return slotPortion(b, r, r.Self, units)
 	}
 	for _, slot := range r.Holds[r.Self] {
-		share += bs.slotPortion(b, r, slot, units)
+		share += slotPortion(b, r, slot, units)
 	}
 	return share
 }
@@ -90,7 +90,7 @@ func (bs *Buckets) portion(b *table.Bucket, r *roster.Version, units int64, heir
 // slotPortion divides the given units among the nodes of the roster r, and returns the milliunits of the node r.Peers[slot]. Each
 // bucket sorts the nodes in its own order, and the first ones get the remainder: 1,000 milliunits on three nodes give 334, 333
 // and 333. An overflow bucket stands for many buckets with different orders, so it gets nothing of the remainder.
-func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
+func slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
 	n := int64(r.Size)
 	q, rest := units*rule.Unit/n, units*rule.Unit%n
 	if rest == 0 || b.Overflow {
@@ -110,24 +110,24 @@ func (bs *Buckets) slotPortion(b *table.Bucket, r *roster.Version, slot int, uni
 
 // minPortion returns this node's share of a limit or a burst, in milliunits. The parameter units is the whole limit or burst. If
 // p.Rosters holds several rosters, as it does after a roster change, the smallest share applies. If it is empty, the result is 0.
-func (bs *Buckets) minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
+func minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
 	if len(p.Rosters) == 0 || p.Away && b.Span.Short() {
 		return 0
 	}
-	share := bs.portion(b, &p.Rosters[0], units, p.Inherits)
+	share := portion(b, &p.Rosters[0], units, p.Inherits)
 	for i := 1; i < len(p.Rosters); i++ {
-		share = min(share, bs.portion(b, &p.Rosters[i], units, p.Inherits))
+		share = min(share, portion(b, &p.Rosters[i], units, p.Inherits))
 	}
 	return share
 }
 
 // ownCap returns this node's own capacity in milliunits: its share of the burst under the rosters of p, minus the tokens that it
 // has lent. Borrowed tokens are not included.
-func (bs *Buckets) ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
+func ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
 	}
-	return max(bs.minPortion(b, p, burst)-lent(b.Tokens), 0)
+	return max(minPortion(b, p, burst)-lent(b.Tokens), 0)
 }
 
 // refill adds the tokens that b has gained under the rule rl, up to the monotonic time mono. It creates b's token state if b is
@@ -142,7 +142,7 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		bs.fillUntouched(b, ps, mono)
 		bs.chargeOverflow(b, ps)
-		bs.announceRestored(b)
+		bs.Evidence.announceRestored(b)
 		tk.Spilled = min(tk.Spilled, tk.At-bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
 		tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos
 	}
@@ -175,10 +175,10 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 			bs.fillUntouched(b, ps, now)
 		}
 		tk.Spilled = 0
-		applyCap(tk, bs.ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
+		applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 	}
 	clearIfFull(tk)
-	return bs.ownCap(b, ps.At(now), limit, burst)
+	return ownCap(b, ps.At(now), limit, burst)
 }
 
 // underCurrentName reports whether the client's requests count under b's ID at the time t. After a reset they count under a
@@ -244,11 +244,11 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 			to = nextEnd(tk.Loans, tk.At, to)
 		}
 		p := &ps.List[i]
-		own, rate := bs.ownCap(b, p, limit, burst), bs.minPortion(b, p, limit)
+		own, rate := ownCap(b, p, limit, burst), minPortion(b, p, limit)
 		if next != nil {
 			// The next change of rosters was noticed at next.Mono, but may have happened at any time before. So use the lower of
 			// the old and new capacities, and the lower of the two rates.
-			own, rate = min(own, bs.ownCap(b, next, limit, burst)), min(rate, bs.minPortion(b, next, limit))
+			own, rate = min(own, ownCap(b, next, limit, burst)), min(rate, minPortion(b, next, limit))
 		}
 		capacity := own + Borrowed(tk)
 		lacked := capacity - tk.Content
@@ -260,7 +260,7 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		}
 		if next != nil && to == next.Mono {
 			if next.Full {
-				bs.refillShare(b, next, limit, burst)
+				refillShare(b, next, limit, burst)
 			}
 			i++
 			continue
@@ -269,9 +269,9 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 			break
 		}
 	}
-	applyCap(tk, bs.ownCap(b, &ps.List[i], limit, burst)+Borrowed(tk))
-	if bs.provesMore(ps, from, now) {
-		bs.raiseToProven(b, ps, limit, burst)
+	applyCap(tk, ownCap(b, &ps.List[i], limit, burst)+Borrowed(tk))
+	if bs.Evidence.provesMore(ps, from, now) {
+		bs.Evidence.raiseToProven(b, ps, limit, burst)
 	}
 }
 
@@ -317,14 +317,14 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	tk := b.Tokens
 	first := &ps.List[0]
 	tk.Content, tk.Frac, tk.At, tk.Spilled = 0, 0, first.Mono, 0
-	own := bs.ownCap(b, first, tk.Limit, tk.Burst)
+	own := ownCap(b, first, tk.Limit, tk.Burst)
 	if first.Full {
 		tk.Content = own
 	}
 	tk.Missing = own - tk.Content
 	bs.advance(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
-	if !bs.provesMore(ps, first.Mono, tk.At) { // If provesMore is true, bs.advance has already called raiseToProven.
-		bs.raiseToProven(b, ps, tk.Limit, tk.Burst)
+	if !bs.Evidence.provesMore(ps, first.Mono, tk.At) { // If provesMore is true, bs.advance has already called raiseToProven.
+		bs.Evidence.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
 	bs.raiseToReceived(b, ps)
 }

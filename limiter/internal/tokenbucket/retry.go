@@ -34,7 +34,7 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 	if need*int64(r.Size) < tk.Burst*rule.Unit {
 		return ideal // No share becomes full.
 	}
-	wait := bs.waitWithoutSpill(b, ps, need, ideal)
+	wait := waitWithoutSpill(b, ps, need, ideal)
 	if wait == ideal || !ps.View.State.Quotas {
 		return wait
 	}
@@ -48,9 +48,9 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 
 // waitWithoutSpill returns the nanoseconds until the cluster holds "need" milliunits of b if each share refills only at its own
 // rate. The result is at least the parameter ideal.
-func (bs *Buckets) waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
+func waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
 	tk, r, nanos := b.Tokens, ps.Roster(), b.Span.Nanos()
-	rl, ownRate := tokenName(b).Rule, bs.minPortion(b, ps.At(tk.At), tk.Limit)
+	rl, ownRate := tokenName(b).Rule, minPortion(b, ps.At(tk.At), tk.Limit)
 	wait, longest := ideal, max(ideal, NanosUntil(tk.Burst*rule.Unit, 0, tk.Limit*rule.Unit, nanos))
 	// Each round extends the wait, assuming that the shares that are not full at its end do not become full.
 	for range r.Peers {

@@ -75,7 +75,7 @@ func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillE
 	if bs.Disabled&rule.SpillIntoOldRoom == 0 {
 		period = min(period, e.Age-e.Age/roster.DriftDivisor)
 	}
-	rate := bs.minPortion(b, p, min(tk.Limit, e.Rule.Limit))
+	rate := minPortion(b, p, min(tk.Limit, e.Rule.Limit))
 	x := min(e.Amount, rule.MulFloor(max(period, 0), rate, b.Span.Nanos()))
 	if x == 0 {
 		return 0
@@ -87,7 +87,7 @@ func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillE
 	// under a higher burst. If the burst is then raised, the new capacity starts empty.
 	noteSpent(tk)
 	tk.Highest = max(tk.Highest, tk.Burst+1, tk.Limit)
-	bs.recordTokens(b, &b.ID)
+	bs.Evidence.recordTokens(b, &b.ID)
 	return x
 }
 
@@ -115,7 +115,7 @@ func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.R
 	tk.Content += x
 	applyCap(tk, tk.Content-x+tk.Missing)
 	clearIfFull(tk)
-	bs.recordTokens(b, &b.ID)
+	bs.Evidence.recordTokens(b, &b.ID)
 	markDirty(sh, b)
 	b.Wake()
 }

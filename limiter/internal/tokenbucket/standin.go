@@ -37,15 +37,15 @@ type received struct {
 }
 
 // awayUntil returns until when this node has no share of short buckets because of a stand-in, in Unix milliseconds, or 0.
-func (bs *Buckets) awayUntil() int64 {
-	if a := bs.Absence.Load(); a != nil && a.TokensTo != 0 && bs.Disabled&rule.AwaitStandIn == 0 {
-		return a.TokensTo + bs.pauseMillis()
+func (tl *timeline) awayUntil() int64 {
+	if a := tl.tb.Absence.Load(); a != nil && a.TokensTo != 0 && tl.tb.Disabled&rule.AwaitStandIn == 0 {
+		return a.TokensTo + tl.pauseMillis()
 	}
 	return 0
 }
 
 // Away reports whether a stand-in may still lend this node's tokens at the time t.
-func (bs *Buckets) Away(t rule.Instant) bool { return t.Millis < bs.awayUntil() }
+func (tl *timeline) Away(t rule.Instant) bool { return t.Millis < tl.awayUntil() }
 
 // Holding returns what this node holds at the time t of the short buckets that are not in its memory.
 func (bs *Buckets) Holding(t rule.Instant) Holding {
@@ -78,7 +78,7 @@ func (bs *Buckets) raiseToReceived(b *table.Bucket, ps *roster.Phases) {
 	if tk := b.Tokens; b.Span.Short() && !b.Overflow && bs.refilledSinceReceipt(ps, tk.At) > 0 {
 		var held table.Tokens
 		capacity := tk.Content + tk.Missing
-		accrue(&held, bs.refilledSinceReceipt(ps, tk.At), bs.minPortion(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
+		accrue(&held, bs.refilledSinceReceipt(ps, tk.At), minPortion(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
 		tk.Content = max(tk.Content, held.Content)
 		applyCap(tk, capacity)
 	}
@@ -122,12 +122,12 @@ func (bs *Buckets) SetStock(sh *table.Shard, b *table.Bucket, s *Stock, t rule.I
 	if s.Lent > 0 {
 		end := tk.At + rule.LeaseNanos + rule.GraceNanos
 		tk.EnsureLoans().Out = append(tk.EnsureLoans().Out, table.Lease{Amount: s.Lent, End: end})
-		bs.recordLoan(b, end)
+		bs.Evidence.recordLoan(b, end)
 	}
 	tk.Content, tk.Frac, tk.Highest, tk.Generation = s.Content, 0, s.Highest, s.Generation
 	applyCap(tk, max(own-s.Lent, 0))
 	noteSpent(tk)
 	markInexact(tk, s.Limit, b.Span.Nanos())
-	bs.recordTokens(b, &b.ID)
+	bs.Evidence.recordTokens(b, &b.ID)
 	markDirty(sh, b)
 }

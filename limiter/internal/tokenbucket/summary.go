@@ -114,26 +114,26 @@ func DecodeSummary(b []byte) *roster.SpendSummary {
 
 // OwnSummary returns a summary of when this node last spent from each bucket. It includes the summaries that removed nodes have
 // handed to this node. It returns nil if the node has no token file or is closed.
-func (bs *Buckets) OwnSummary(t rule.Instant) *roster.SpendSummary {
-	if bs.TokenFile == nil {
+func (ev *Evidence) OwnSummary(t rule.Instant) *roster.SpendSummary {
+	if ev.TokenFile == nil {
 		return nil
 	}
-	c := &roster.SpendSummary{Nodes: []string{bs.Self}, Taken: t.Millis, Ages: []byte{ageUntouched}}
-	for i := range bs.Shards {
-		if !bs.summarizeShard(i, t.Mono+bs.TokenFile.Ahead, c) {
+	c := &roster.SpendSummary{Nodes: []string{ev.tb.Self}, Taken: t.Millis, Ages: []byte{ageUntouched}}
+	for i := range ev.tb.Shards {
+		if !ev.summarizeShard(i, t.Mono+ev.TokenFile.Ahead, c) {
 			return nil
 		}
 	}
-	if left := bs.InheritedSummary.Load(); left != nil {
-		c.Merge(later(left, min(t.Millis, bs.View.Load().Horizon)-bs.SlackMillis))
+	if left := ev.InheritedSummary.Load(); left != nil {
+		c.Merge(later(left, min(t.Millis, ev.tb.View.Load().Horizon)-ev.tb.SlackMillis))
 	}
 	return c
 }
 
 // summarizeShard adds to the summary c when each of the shard's token buckets was last used. It reads these times from the token
 // buckets' file, which has its own clock; fileClock is that clock's current time. It returns false if the shard is closed.
-func (bs *Buckets) summarizeShard(shard int, fileClock int64, c *roster.SpendSummary) bool {
-	sh, f := &bs.Shards[shard], bs.TokenFile
+func (ev *Evidence) summarizeShard(shard int, fileClock int64, c *roster.SpendSummary) bool {
+	sh, f := &ev.tb.Shards[shard], ev.TokenFile
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
 	if sh.Closed {
@@ -161,8 +161,8 @@ func (bs *Buckets) summarizeShard(shard int, fileClock int64, c *roster.SpendSum
 }
 
 // Summaries returns the cluster's completed spend summaries, the newest first. The caller must not modify them.
-func (bs *Buckets) Summaries() []*roster.SpendSummary {
-	if list := bs.summaries.Load(); list != nil {
+func (ev *Evidence) Summaries() []*roster.SpendSummary {
+	if list := ev.summaries.Load(); list != nil {
 		return *list
 	}
 	return nil
@@ -171,12 +171,12 @@ func (bs *Buckets) Summaries() []*roster.SpendSummary {
 // BeginSummary starts a summary of when the whole cluster last spent from each bucket, and returns this node's contribution. It
 // returns nil while a roster change is pending or under way. The caller merges the other nodes' summaries into the result, and
 // then calls EndSummary.
-func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
-	v := bs.View.Load()
-	if ps := bs.Governing(v, t); ps == nil || ps.First != v.Newest()+1 {
+func (ev *Evidence) BeginSummary(t rule.Instant) *roster.SpendSummary {
+	v := ev.tb.View.Load()
+	if ps := ev.timeline.Governing(v, t); ps == nil || ps.First != v.Newest()+1 {
 		return nil
 	}
-	c := bs.OwnSummary(t)
+	c := ev.OwnSummary(t)
 	if c != nil {
 		c.At, c.Roster = t.Mono, v.Newest()
 	}
@@ -190,14 +190,14 @@ func (bs *Buckets) BeginSummary(t rule.Instant) *roster.SpendSummary {
 //
 // If c lacks the answer of a former member of the roster, that node may have spent any amount. The summary then reaches back only
 // to the end of that node's share.
-func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []string) bool {
-	v := bs.View.Load()
+func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running []string) bool {
+	v := ev.tb.View.Load()
 	if v.Newest() != c.Roster || t.Mono-c.At > mapped.RecordMargin/2 {
 		return false
 	}
 	lacks := func(r *roster.Version, nodes []string) bool {
-		return bs.Disabled&rule.SummaryOfAll == 0 &&
-			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, bs.Peers.At(p).ID) })
+		return ev.tb.Disabled&rule.SummaryOfAll == 0 &&
+			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, ev.tb.Peers.At(p).ID) })
 	}
 	i := len(v.Rosters) - 1
 	if lacks(&v.Rosters[i], running) {
@@ -207,28 +207,28 @@ func (bs *Buckets) EndSummary(t rule.Instant, c *roster.SpendSummary, running []
 		i--
 	}
 	if from := v.Rosters[i].From; from != 0 {
-		c.Known = min(c.Known, min(c.Taken-from-bs.pauseMillis(), rule.MaxRefill/1e6)*1e6)
+		c.Known = min(c.Known, min(c.Taken-from-ev.timeline.pauseMillis(), rule.MaxRefill/1e6)*1e6)
 	}
 	c.Ended = t.Mono + 1
 	list := []*roster.SpendSummary{c}
-	for _, old := range bs.Summaries() {
+	for _, old := range ev.Summaries() {
 		if len(list) < maxSummaries && old.Known+c.At-old.At > c.Known {
 			list = append(list, old)
 		}
 	}
-	bs.summaries.Store(&list)
+	ev.summaries.Store(&list)
 	if len(c.Ages) > 1 {
-		bs.MarkAllDirty() // The summary may have refilled buckets, so gossip their state again.
+		ev.tb.MarkAllDirty() // The summary may have refilled buckets, so gossip their state again.
 	}
 	return true
 }
 
 // InheritSummary takes over the spend summary c of a node that is being removed. It merges the previously inherited summary into
 // c, and keeps c. From then on, OwnSummary covers the removed node too.
-func (bs *Buckets) InheritSummary(t rule.Instant, c *roster.SpendSummary) {
+func (ev *Evidence) InheritSummary(t rule.Instant, c *roster.SpendSummary) {
 	c.Taken = max(c.Taken, t.Millis)
-	if left := bs.InheritedSummary.Load(); left != nil {
-		c.Merge(later(left, min(t.Millis, bs.View.Load().Horizon)-bs.SlackMillis))
+	if left := ev.InheritedSummary.Load(); left != nil {
+		c.Merge(later(left, min(t.Millis, ev.tb.View.Load().Horizon)-ev.tb.SlackMillis))
 	}
-	bs.InheritedSummary.Store(c)
+	ev.InheritedSummary.Store(c)
 }

@@ -23,14 +23,14 @@ func (bs *Buckets) obtainNamed(sh *table.Shard, name *wire.TokenName) *table.Buc
 
 // spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
 // it. A bucket whose tenant is unknown may be anybody's.
-func (bs *Buckets) spared(b *table.Bucket, tag uint64) bool {
+func (ev *Evidence) spared(b *table.Bucket, tag uint64) bool {
 	tenant := fileTenant(b)
-	return tenant != 0 && bs.TokenFile.Spares(tag, tenant)
+	return tenant != 0 && ev.TokenFile.Spares(tag, tenant)
 }
 
 // recordedTenant returns the tenant under which b is written to the token file. It is 0 while an older version may use the file.
-func (bs *Buckets) recordedTenant(b *table.Bucket) rule.Tenant {
-	if !bs.TenantsKnown.Load() {
+func (ev *Evidence) recordedTenant(b *table.Bucket) rule.Tenant {
+	if !ev.tb.TenantsKnown.Load() {
 		return 0
 	}
 	return fileTenant(b)

@@ -16,7 +16,6 @@ package tokenbucket
 import (
 	"sync/atomic"
 
-	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -26,28 +25,15 @@ import (
 // Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Restore] before any other method.
 type Buckets struct {
 	*table.Table
-	// EmptyUntil is the monotonic time, in nanoseconds, before which a restarted node holds no tokens. The node waits because
-	// peers may still hold leases that it gave before the restart.
-	EmptyUntil int64
-	// Phases lists this node's recent phases. A phase is a period in which the same rosters determine the node's share of the
-	// token buckets.
-	Phases atomic.Pointer[roster.Phases]
+	timeline
+	// Evidence records what this node spends, and proves which tokens are unspent.
+	Evidence Evidence
 	// ticked is the monotonic time, in nanoseconds, of the last call of Tick that found the node allowed to spend tokens.
 	ticked atomic.Int64
-	// emptySince caches the result of EmptySince, so that it does not vary. It is 0 before the first call, and -1 for a result of 0.
-	emptySince atomic.Int64
 	// received is what this process has taken over from a stopped node or from its stand-in, or nil.
 	received atomic.Pointer[received]
 	// births counts the token buckets that this process has created. Each takes the count as its serial number (Tokens.Birth).
 	births atomic.Int64
-	// TokenFile records the buckets' contents, so that they survive a restart. It is nil if the node keeps no files.
-	TokenFile *mapped.TokenFile
-	// summaries holds the cluster's completed spend summaries, the newest first. A spend summary tells when the nodes last spent
-	// from each bucket (see summary.go).
-	summaries atomic.Pointer[[]*roster.SpendSummary]
-	// InheritedSummary tells when removed nodes last spent from each bucket. Those nodes handed the summary to this node, their
-	// heir. It is nil if no node has done so.
-	InheritedSummary atomic.Pointer[roster.SpendSummary]
 	// claims lists, for each shard, the buckets for which this node claims the refill that its peers spill (see claim.go).
 	claims [rule.ShardCount]claimList
 	// claimSoon is the result of Claiming.
@@ -88,11 +74,11 @@ func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *r
 	markDirty(sh, b)
 	ps := bs.Phases.Load()
 	if tk := b.Tokens; tk.Loans != nil && len(tk.Loans.In) > 0 {
-		if own := bs.ownCap(b, ps.At(tk.At), tk.Limit, tk.Burst); tk.Content <= own {
+		if own := ownCap(b, ps.At(tk.At), tk.Limit, tk.Burst); tk.Content <= own {
 			bs.giveBack(sh, b, own, t, out)
 		}
 	}
-	bs.recordTokens(b, &rule.TicketOf(c).ID)
+	bs.Evidence.recordTokens(b, &rule.TicketOf(c).ID)
 	bs.borrowAhead(sh, v, b, c, t, out)
 }
 

@@ -73,8 +73,8 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 		if w := b.Find(n); w != nil {
 			s.available = -w.Net()
 		}
-		if taken, ok := ws.recoverable(sh, v, b, n, limit); ok {
-			base := ws.share(b, v.Governing(g.Begin(n)), limit) - taken
+		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok {
+			base := ownShare(b, v.Governing(g.Begin(n)), limit) - taken
 			s = allowance{base: base, available: s.available + base}
 		}
 		return s
@@ -85,7 +85,7 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	}
 	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
 	// same roster, and so the same share. They hold no more usage, because no subwindow after n has counters.
-	s := allowance{base: ws.share(b, r, limit)}
+	s := allowance{base: ownShare(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
 		if w := &b.Subwindows[i]; w.N == n {
@@ -151,7 +151,7 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 			s.used[w.N-s.first], s.net[w.N-s.first] = w.Used, w.Net()
 		}
 	}
-	ws.addInheritedUsage(s, v, b, n)
+	addInheritedUsage(ws.Table, s, v, b, n)
 	ws.addOtherID(s, sh, v, b, n)
 }
 
@@ -174,7 +174,7 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 			r = v.Governing(g.Begin(n))
 		}
 		if r != shareRoster {
-			shareRoster, share = r, ws.share(b, r, limit)+ws.inheritedShare(v, r, b, n, limit)
+			shareRoster, share = r, ownShare(b, r, limit)+inheritedShare(ws.Table, v, r, b, n, limit)
 		}
 		if i > 0 {
 			load += max(s.net[g.Subwindows-1+i], 0) - max(s.net[i-1], 0)
@@ -196,8 +196,8 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 	return free
 }
 
-// share returns this node's own share of limit under r, in milliunits. It does not include inherited shares.
-func (ws *Windows) share(b *table.Bucket, r *roster.Version, limit int64) int64 {
+// ownShare returns this node's own share of limit under r, in milliunits. It does not include inherited shares.
+func ownShare(b *table.Bucket, r *roster.Version, limit int64) int64 {
 	if r == nil || r.Self < 0 || r.Self >= r.Size {
 		return 0
 	}

@@ -37,7 +37,7 @@ func (ws *Windows) MayBorrow(
 	}
 	r := v.Governing(b.Grid().Begin(n))
 	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) ||
-		ws.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
+		ws.Book.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
 		if !w.Probe {
 			w.LongWait = true
 		}
@@ -298,8 +298,8 @@ func (ws *Windows) lend(
 	if ws.exceedsLowered(sh, v, b, &s, m.N, m.Limit, rule.Unit) {
 		s.available = 0
 	}
-	if need > 0 && ws.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
-		pledged, _ := ws.pledgedAvailable(sh, b, m.N, need, &s, t)
+	if need > 0 && ws.Book.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
+		pledged, _ := ws.Book.pledgedAvailable(sh, b, m.N, need, &s, t)
 		s.available = min(s.available, pledged)
 	}
 	if w := b.Ask.Waiters; w != nil && (s.available >= w.Cost || ws.OutranksAsker(b, h.Sender)) {

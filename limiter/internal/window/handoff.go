@@ -36,16 +36,16 @@ func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit
 // The share may have passed through several heirs that were removed in turn. Each earlier holder must have handed over its counts
 // for all windows that contain n. Without those counts, this node must assume that the whole share is spent,
 // unless the replicated state waives their loss.
-func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) bool {
+func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) bool {
 	g := b.Grid()
 	// An overflow bucket inherits no share. It counts many clients together, but the removed node may have counted each of them
 	// in a separate bucket. The overflow bucket's ID does not lead to those buckets, so their spending is unknown.
 	ok := !b.Overflow
-	for ; k >= 0 && ok && ws.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
+	for ; k >= 0 && ok && tb.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
 		leave := &v.InheritedLeaves[k]
 		if g.Begin(g.First(n)) <= leave.LatestWindow && !leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)) {
 			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
-			// enough to check the earliest subwindow of those windows.
+			// enough to check the earliest subwindow of those windotb.
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n))
 			eachInherited(leave, b, n, func(_ int64, e *roster.HandoffEntry) { ok = ok && !e.Lost })
 		}
@@ -55,7 +55,7 @@ func (ws *Windows) inherits(v *roster.View, k int, b *table.Bucket, n int64) boo
 
 // addInheritedUsage adds to s what removed nodes have spent from b, if this node has inherited their shares. The parameter s
 // holds b's usage in all windows that contain subwindow n.
-func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
+func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *table.Bucket, n int64) {
 	for k := range v.InheritedLeaves {
 		if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() {
 			// The removed node's pledge counts as spent. Add it to s.used, which lowers the remaining units that clients are
@@ -63,9 +63,9 @@ func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *tab
 			r := v.Governing(b.Span.Begin(n))
 			s.used[0] += min(taken(leave.List, b, n), r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit)*rule.Unit)
 			s.foreign = true
-		} else if ws.inherits(v, k, b, n) {
+		} else if inherits(tb, v, k, b, n) {
 			eachInherited(&v.InheritedLeaves[k], b, n, func(sub int64, e *roster.HandoffEntry) {
-				if sub > n && ws.Disabled&rule.CountSubwindowsAhead != 0 {
+				if sub > n && tb.Disabled&rule.CountSubwindowsAhead != 0 {
 					return
 				}
 				s.used[sub-s.first] += e.Used
@@ -78,14 +78,14 @@ func (ws *Windows) addInheritedUsage(s *usageBySubwindow, v *roster.View, b *tab
 
 // inheritedShare returns the sum of the shares that this node has inherited under the roster r, in milliunits. It counts only
 // what the node may use in subwindow n.
-func (ws *Windows) inheritedShare(v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {
+func inheritedShare(tb *table.Table, v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {
 	for i := 0; r != nil && i < len(r.InheritedSlots); i++ {
-		if slot := r.InheritedSlots[i]; ws.inherits(v, slot.Leave, b, n) {
+		if slot := r.InheritedSlots[i]; inherits(tb, v, slot.Leave, b, n) {
 			share := r.Share(rule.LowHash(&b.ID), slot.Slot, limit) * rule.Unit
-			if list := v.InheritedLeaves[slot.Leave].List; list.OfPledges() && ws.Disabled&rule.InheritUnpledged == 0 {
+			if list := v.InheritedLeaves[slot.Leave].List; list.OfPledges() && tb.Disabled&rule.InheritUnpledged == 0 {
 				share = max(share-taken(list, b, n), 0)
 			}
-			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && ws.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
+			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && tb.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
 				// The share came here through another heir, which was removed too. If that heir left only pledges and no counts,
 				// assume that it spent all that it pledged. Any amount above its own share came from the inherited share. For
 				// example, if its own share was 100 and it pledged 130, subtract 30.

@@ -27,7 +27,7 @@ import (
 func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
 	_, b := ws.BucketOf(c)
 	g, n := b.Grid(), rule.TicketOf(c).Charged-1
-	if b.Alg == rule.TokenBucket || b.Overflow || ws.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) || ws.NoHeadroom {
+	if b.Alg == rule.TokenBucket || b.Overflow || ws.Book.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) || ws.NoHeadroom {
 		return
 	}
 	available := rule.TicketOf(c).Spare - evenShare(v.Governing(g.Begin(n)), b.Limit)/table.AheadDivisor

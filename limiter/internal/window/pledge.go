@@ -38,14 +38,14 @@ const (
 )
 
 // needsPledge reports whether this node must pledge before it spends from b.
-func (ws *Windows) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && ws.Book.On }
+func (k *PledgeBook) needsPledge(b *table.Bucket) bool { return b.Span.Pledged() && k.On }
 
 // pledgedAvailable returns how many more milliunits this node may take from window n of b under its committed pledge. The second
 // result, late, is true if the node has requested a higher pledge and the log has not committed it within pledgeTimeout.
 //
 // The caller wants to take the milliunits in the parameter need. If that would nearly use up the pledge, pledgedAvailable queues
 // a higher one. A node never pledges more than it could take: what it has taken so far, plus s.available.
-func (ws *Windows) pledgedAvailable(
+func (k *PledgeBook) pledgedAvailable(
 	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
 ) (available int64, late bool) {
 	var net int64
@@ -62,9 +62,9 @@ func (ws *Windows) pledgedAvailable(
 		p.Step = max(min(2*p.Step, all), s.base/pledgeSteps, unpledged)
 		p.Wanted, p.At = rule.CeilUnits(min(max(net+need+p.Step, held+rule.Unit), all))*rule.Unit, t.Mono
 		setPledge(sh, key, p)
-		ws.Book.Enqueue(key)
+		k.Enqueue(key)
 	}
-	if ws.Disabled&rule.KeepPledges != 0 || ws.Available && t.Millis >= ws.View.Load().Horizon {
+	if k.tb.Disabled&rule.KeepPledges != 0 || k.tb.Available && t.Millis >= k.tb.View.Load().Horizon {
 		return s.available, false
 	}
 	return held - net, p.Wanted > p.Held && t.Mono-p.At >= pledgeTimeout
@@ -80,8 +80,8 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 // tryPledged checks a cost, in milliunits, against this node's committed pledge. The caller has already checked the cost against
 // the node's share. If the pledge is too low, the outcome is Refused, and the request may wait for a higher pledge. If the higher
 // pledge is overdue or the request cannot wait, the outcome is Undecided.
-func (ws *Windows) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
-	switch available, late := ws.pledgedAvailable(sh, b, n, cost, s, t); {
+func (k *PledgeBook) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
+	switch available, late := k.pledgedAvailable(sh, b, n, cost, s, t); {
 	case cost <= available:
 		return rule.Admitted
 	case late || b.Overflow: // requests cannot wait on an overflow bucket
@@ -108,22 +108,22 @@ func (ws *Windows) awaitsPledge(
 
 // recoverable returns the most milliunits that this node can have taken from window n before it lost its counters. The node's
 // pledges give this bound. The second result is false if the pledges are not known, or if the bound exceeds the node's share.
-func (ws *Windows) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
-	known := ws.Book.Resumed.Load()
-	if !ws.needsPledge(b) || b.Overflow || known == 0 && ws.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
+func (k *PledgeBook) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
+	known := k.Resumed.Load()
+	if !k.needsPledge(b) || b.Overflow || known == 0 && k.tb.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
 		return 0, false
 	}
 	own := sh.Pledges[table.PledgeKey{ID: b.ID, Span: b.Span, N: n}]
 	overflow := sh.Pledges[table.PledgeKey{ID: rule.OverflowID(&b.ID, b.Span, b.Alg), Span: b.Span, N: n}]
 	taken = max(unpledged, own.Held, overflow.Held)
-	return taken, taken <= ws.share(b, v.Governing(b.Span.Begin(n)), limit)
+	return taken, taken <= ownShare(b, v.Governing(b.Span.Begin(n)), limit)
 }
 
 // recoverLost gives this node its share of window n back after it has lost the window's counters. It assumes the worst case, and
 // counts everything that the node had pledged as used. It does nothing for a window without pledges. Call it before spending or
 // lending.
 func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
-	if !ws.needsPledge(b) {
+	if !ws.Book.needsPledge(b) {
 		return
 	}
 	if !ws.Book.Used.Load() {
@@ -132,7 +132,7 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 	if ws.LostFor(v, b, n) == 0 || ws.blockedBy(sh, v, b, n, t) != 0 {
 		return
 	}
-	if taken, ok := ws.recoverable(sh, v, b, n, limit); ok {
+	if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok {
 		if w := ws.Subwindow(b, n); w != nil {
 			w.Used, w.Lost, w.Inexact = w.Used+taken, false, true
 			ws.Persist(b, w)
@@ -143,19 +143,19 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 
 // NextPledges removes a limited number of pledges from the queue and returns them, so that the caller can propose them to the
 // log. About once a day, it also forgets the pledges of windows that are long over.
-func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
-	book, horizon := &ws.Book, ws.View.Load().Horizon
-	book.Mu.Lock()
-	keys := book.Queue[:min(len(book.Queue), most)]
-	book.Queue = book.Queue[len(keys):]
-	sweep := horizon > book.SweptAt+rule.DayMillis && book.Resumed.Load() != 0
+func (k *PledgeBook) NextPledges(most int) (list []rule.Pledge) {
+	horizon := k.tb.View.Load().Horizon
+	k.Mu.Lock()
+	keys := k.Queue[:min(len(k.Queue), most)]
+	k.Queue = k.Queue[len(keys):]
+	sweep := horizon > k.SweptAt+rule.DayMillis && k.Resumed.Load() != 0
 	if sweep {
-		book.SweptAt = horizon
-		book.Resumed.Store(max(horizon, book.Resumed.Load()))
+		k.SweptAt = horizon
+		k.Resumed.Store(max(horizon, k.Resumed.Load()))
 	}
-	book.Mu.Unlock()
+	k.Mu.Unlock()
 	for _, key := range keys {
-		sh := &ws.Shards[rule.ShardOf(&key.ID)]
+		sh := &k.tb.Shards[rule.ShardOf(&key.ID)]
 		sh.Mu.Lock()
 		list = append(list, rule.Pledge{
 			Bucket: key.ID, Window: key.Span.Window(), Number: key.N, Units: sh.Pledges[key].Wanted / rule.Unit,
@@ -163,7 +163,7 @@ func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 		sh.Mu.Unlock()
 	}
 	for i := 0; sweep && i < rule.ShardCount; i++ {
-		sh := &ws.Shards[i]
+		sh := &k.tb.Shards[i]
 		sh.Mu.Lock()
 		maps.DeleteFunc(sh.Pledges, func(key table.PledgeKey, _ table.Pledge) bool { return rule.PledgedUntil(key.Span, key.N) < horizon })
 		sh.Mu.Unlock()
@@ -172,12 +172,12 @@ func (ws *Windows) NextPledges(most int) (list []rule.Pledge) {
 }
 
 // Pledged stores pledges that the log has committed, and wakes the requests that wait for them.
-func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
+func (k *PledgeBook) Pledged(t rule.Instant, list []rule.Pledge) {
 	for _, c := range list {
 		if !rule.ValidPledge(c) {
 			continue
 		}
-		key, sh := table.PledgeKey{ID: c.Bucket, Span: rule.SpanOf(c.Window), N: c.Number}, &ws.Shards[rule.ShardOf(&c.Bucket)]
+		key, sh := table.PledgeKey{ID: c.Bucket, Span: rule.SpanOf(c.Window), N: c.Number}, &k.tb.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
 		p := sh.Pledges[key]
 		p.Held = max(p.Held, c.Units*rule.Unit)
@@ -186,7 +186,7 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 			if b := sh.Get(&key.ID); b != nil {
 				b.Wake()
 			}
-			ws.Trim(sh, t.Mono)
+			k.tb.Trim(sh, t.Mono)
 		}
 		setPledge(sh, key, p)
 		sh.Mu.Unlock()
@@ -199,11 +199,11 @@ func (ws *Windows) Pledged(t rule.Instant, list []rule.Pledge) {
 // The log drops a pledge once the horizon has passed the pledge's expiry. So the parameter horizon, in Unix milliseconds, tells
 // which pledges may be missing from the list. The caller must read the list first and the horizon second. Otherwise a pledge that
 // the log drops between the two reads would seem never to have existed.
-func (ws *Windows) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
-	ws.Pledged(t, list)
-	ws.Book.Resumed.Store(max(horizon, 1))
-	if ws.Book.Used.Load() {
-		ws.MarkAllDirty() // gossip again, because peers may have been told that this node has no share
+func (k *PledgeBook) ResumePledges(t rule.Instant, list []rule.Pledge, horizon int64) {
+	k.Pledged(t, list)
+	k.Resumed.Store(max(horizon, 1))
+	if k.Used.Load() {
+		k.tb.MarkAllDirty() // gossip again, because peers may have been told that this node has no share
 	}
 }
 

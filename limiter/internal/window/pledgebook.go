@@ -7,8 +7,10 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// PledgeBook holds the pledge state that all shards share, including the queue of pledges to commit.
+// PledgeBook keeps this node within its pledges (see pledge.go). It holds the state that all shards share, including the queue of
+// pledges to commit.
 type PledgeBook struct {
+	tb *table.Table
 	// On is true if pledges are enabled.
 	On bool
 	// Used is true once this node has tried to spend or lend in any window that needs pledges.

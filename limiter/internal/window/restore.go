@@ -7,7 +7,7 @@ import (
 
 // Restore initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
 func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
-	ws.Table = tb
+	ws.Table, ws.Book.tb = tb, tb
 	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
 	// A sliding window's records can have two formats. The current one (r.Sliding is true) has a count for each subwindow. The
 	// old one has a single count for the whole window. Restore the current format first, because an old count is merged into the

@@ -58,8 +58,8 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	if c.Cost*rule.Unit > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, c.Cost*rule.Unit) {
 		return rule.Refused
 	}
-	if ws.needsPledge(b) {
-		if outcome := ws.tryPledged(sh, b, n, c.Cost*rule.Unit, &s, t); outcome != rule.Admitted {
+	if ws.Book.needsPledge(b) {
+		if outcome := ws.Book.tryPledged(sh, b, n, c.Cost*rule.Unit, &s, t); outcome != rule.Admitted {
 			return outcome
 		}
 	}
