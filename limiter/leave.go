@@ -64,7 +64,7 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	if !l.left.Load() {
 		return Bequest{}, ErrNotLeaving
 	}
-	if l.ledger.Tokens.Away(l.instant()) {
+	if l.standIns.Away() || l.ledger.Tokens.Away(l.instant()) {
 		return Bequest{}, errors.New("a stand-in may still lend this node's shares")
 	}
 	return ledger.WriteHandoff(w, l.ledger)

@@ -173,15 +173,25 @@ func (s *StandIns) Check() error {
 func (s *StandIns) Give(untilMillis int64) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.muted.Load() {
-		return nil, standin.ErrUnsettled
+	if err := s.goAway(untilMillis); err != nil {
+		return nil, err
+	}
+	return standin.Export(s.l.ledger, s.l.instant(), untilMillis)
+}
+
+// goAway stores a pending absence and mutes the ledger. It fails after Leave, because the shares then go to an heir.
+func (s *StandIns) goAway(untilMillis int64) error {
+	s.l.highWaterMu.Lock() // keeps Leave out
+	defer s.l.highWaterMu.Unlock()
+	if s.muted.Load() || s.l.left.Load() {
+		return standin.ErrUnsettled
 	}
 	pending := standin.Pending(s.l.ledger.Inc, untilMillis)
 	if err := s.store(&pending); err != nil {
-		return nil, fmt.Errorf("write absence: %w", err)
+		return fmt.Errorf("write absence: %w", err)
 	}
 	s.muted.Store(true)
-	return standin.Export(s.l.ledger, s.l.instant(), untilMillis)
+	return nil
 }
 
 // Keep writes the shares of a node to disk, for this node's next process. They must be in no other place.
