@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
@@ -37,6 +38,7 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 		limiter.Rosters = append(limiter.Rosters, state.Roster{Index: b.at.Index, From: since, Nodes: lost})
 	}
 	limiter.Horizon = max(limiter.Horizon, c.Until)
+	shares.EndStandIns(&limiter)
 	storeLimiter(b, limiter)
 
 	for _, id := range c.Lost {

@@ -108,3 +108,18 @@ func TestRecoverCluster_LosesOnlyAllowances(t *testing.T) {
 		t.Errorf("after a reset, got %d units, want all 100: %+v", got, f.Quota(id))
 	}
 }
+
+// The lost nodes may have ended a stand-in and used its shares again. It must not lend them under the new horizon.
+func TestRecoverCluster_EndsStandIns(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(fsmtest.InitCluster("one"))
+	f.Must(state.RaiseLevel{Level: 5})
+	in := state.StandIn{Node: "nod_b", Incarnation: 1, Holder: "nod_a", UntilMillis: 300_000}
+	f.Must(state.SetStandIn{StandIn: in})
+	f.Must(state.RecoverCluster{Previous: "one", ClusterID: "two", Node: "nod_a", Lost: []string{"nod_b", "nod_c"}, Until: 9000})
+	in.Holder = ""
+	if got := f.FSM.Limiter().StandIns; len(got) != 1 || got[0] != in {
+		t.Errorf("stand-ins: %+v, want %+v", got, in)
+	}
+}

@@ -49,3 +49,10 @@ func SetStandIn(l *state.LimiterState, c state.SetStandIn) bool {
 	}), in)
 	return true
 }
+
+// EndStandIns ends all stand-ins. A recovery needs that: it raises the horizon, although the lost part of the log may have ended them.
+func EndStandIns(l *state.LimiterState) {
+	for i := range l.StandIns {
+		l.StandIns[i].Holder = ""
+	}
+}
