@@ -288,6 +288,31 @@ func TestTokens_RefillBesideAFlood(t *testing.T) {
 	}
 }
 
+// A client empties its bucket, and spends all refill under a lowered burst. A restart does not make the node forget that the
+// bucket is still nearly empty under the old burst.
+func TestTokens_BurstRaisedAgainAfterARestart(t *testing.T) {
+	t.Parallel()
+	for _, rl := range []rule.Rule{{Limit: 300, Window: 10, Burst: 300}, {Limit: 300, Window: 600, Burst: 900}} {
+		c := newTokenClient(1, 1, rl, 0)
+		c.take(0, rl.Burst)
+		c.Do(Step{Op: opLimit, a: rl.Limit, b: 30})
+		c.pause(c.millisFor(30 * rule.Unit))
+		c.take(0, 30)
+		c.Kill(c.Nodes[0])
+		c.Start(c.Nodes[0], StartKeep)
+		for range 12 {
+			c.pause(c.millisFor(30 * rule.Unit))
+			c.take(0, 30)
+		}
+		c.pause(c.millisFor(33 * rule.Unit))
+		c.sweep(c.Nodes[0])
+		c.Do(Step{Op: opLimit, a: rl.Limit, b: rl.Burst})
+		if c.take(0, 300).Outcome == rule.Admitted || c.take(0, 30).Outcome != rule.Admitted || c.Failure != "" {
+			t.Errorf("%+v: the bucket must hold at least 30 tokens and fewer than 300. %s", rl, c.Failure)
+		}
+	}
+}
+
 // spillSchedule keeps the shares of one or two nodes nearly empty while the others are full, so that all refill is claimed and
 // spent. Meanwhile packets are lost, repeated and delayed, nodes restart, and the roster and the rule change.
 func spillSchedule(seed uint64) *schedule {

@@ -3,6 +3,7 @@ package tokenbucket
 import (
 	"math/bits"
 
+	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -327,6 +328,37 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 		bs.Evidence.raiseToProven(b, ps, tk.Limit, tk.Burst)
 	}
 	bs.raiseToReceived(b, ps)
+	bs.recallHighest(b, ps)
+}
+
+// refilledFor returns for how many nanoseconds an untouched share has at least been refilled at the monotonic time mono.
+func refilledFor(ps *roster.Phases, mono int64) int64 {
+	first, last := &ps.List[0], &ps.List[len(ps.List)-1]
+	if last.Full || first.Full && len(ps.List) == 2 && len(first.Rosters) == 1 && first.Rosters[0].Index+1 == ps.Last {
+		return rule.MaxRefill
+	}
+	return max(mono-last.Mono, 0)
+}
+
+// recallHighest raises Tokens.Highest of the untouched bucket b if its burst may have been higher before this process got its
+// share. Otherwise b would count as unspent once it is full, and raising the burst again would credit the same refill twice.
+//
+// An earlier process's record tells the burst by its time to fill. A short bucket also assumes a burst as high as its limit. That
+// keeps it in memory for a window after its last use, which would cost too much with longer windows.
+func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases) {
+	tk, f := b.Tokens, bs.Evidence.TokenFile
+	if b.Overflow {
+		return
+	}
+	if b.Span.Short() && refilledFor(ps, tk.At) < b.Span.Nanos() {
+		tk.Highest = max(tk.Highest, tk.Limit)
+	}
+	if !bs.Evidence.recordsTokens(b) || !f.Continued {
+		return
+	}
+	if _, r := f.Find(mapped.TokenTag(&b.ID)); r != nil && r.At.Load()-f.Ahead <= ps.List[0].Mono && r.Within(1, tk.At+f.Ahead) {
+		tk.Highest = max(tk.Highest, min(rule.MulFloor(r.Fill.Load(), r.Limit.Load(), b.Span.Nanos()), rule.MaxLimit))
+	}
 }
 
 // refilledByNow reports whether enough time has passed since the last spending to fill even an empty bucket. It assumes the

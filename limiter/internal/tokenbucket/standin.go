@@ -54,12 +54,8 @@ func (bs *Buckets) Holding(t rule.Instant) Holding {
 	if ps == nil || bs.Away(t) {
 		return h
 	}
-	first, last := &ps.List[0], &ps.List[len(ps.List)-1]
-	h.First, h.Last, h.Refilled = ps.First, ps.Last, max(t.Mono-last.Mono, 0)
-	if last.Full || first.Full && len(ps.List) == 2 && len(first.Rosters) == 1 && first.Rosters[0].Index+1 == ps.Last {
-		h.Refilled = rule.MaxRefill
-	}
-	h.Refilled = max(h.Refilled, bs.refilledSinceReceipt(ps, t.Mono))
+	h.First, h.Last = ps.First, ps.Last
+	h.Refilled = max(refilledFor(ps, t.Mono), bs.refilledSinceReceipt(ps, t.Mono))
 	return h
 }
 
