@@ -47,6 +47,33 @@ func cured(t *testing.T, c *nodetest.Cluster) {
 	}
 }
 
+// A stand-in goes on sending packets in the name of the stopped node.
+func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
+	cured(t, c)
+	nodetest.WaitFor(t, "the level allows stand-ins", func() error {
+		for _, m := range c.Members {
+			if s, err := nodetest.ClusterStatus(m); err != nil || s.Level < 5 {
+				return fmt.Errorf("level %d, %v", s.Level, err)
+			}
+		}
+		return nil
+	})
+	if err := c.Members[0].Node.Drain(nodetest.Context(t)); err != nil {
+		t.Fatal(err)
+	}
+	c.Stop(0)
+	if !strings.Contains(c.Log(), "shares given to a stand-in") {
+		t.Fatal("the node has stopped without a stand-in")
+	}
+	for _, m := range c.Members[1:] {
+		advised(t, m, 0, c.Members[0].Config.Name, "start it again; if it or its data is gone")
+	}
+	c.Start(0)
+	cured(t, c)
+}
+
 func TestAdvice_FullDisk(t *testing.T) {
 	t.Parallel()
 	free := nodetest.NewSpaces(3)

@@ -68,9 +68,10 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	newest := s.CommitIndex
 	for i, h := range reports {
 		hellos[i] = h.MemberHello
-		seen[members[i].ID] = observed{
-			Report: h, heard: h.Err != nil && a.settings.HeardSince(ctx, members[i].ID, began), awaited: slices.Contains(awaited, members[i].ID),
-		}
+		id := members[i].ID
+		// A stand-in sends packets in the name of the stopped node, so they do not show that the node runs.
+		stopped := !a.gossip.IsAlive(id) && slices.ContainsFunc(limits.StandIns, func(in state.StandIn) bool { return in.Node == id && in.Holder != "" })
+		seen[id] = observed{Report: h, heard: h.Err != nil && !stopped && a.settings.HeardSince(ctx, id, began), awaited: slices.Contains(awaited, id)}
 		if h.Err == nil {
 			newest = max(newest, h.Reply.Applied)
 		}
