@@ -174,3 +174,36 @@ func TestLoss_OutOfReach(t *testing.T) {
 		}
 	}
 }
+
+// A node without a share hands over the unused rest of a loan. Its heir spends that, and then forgets it in a power cut.
+func TestLoss_RestoreGivesNoInheritedLoanTwice(t *testing.T) {
+	t.Parallel()
+	for _, rl := range dailyRules[:2] {
+		s := sim.LeaveSim(1, rl)
+		borrower := s.AddNode()
+		s.Start(borrower, sim.StartKeep)
+		s.Members = append(s.Members, borrower.Index)
+		s.CommitRoster()
+		pass(s, 1)
+		for range 10 {
+			for s.Attempt(borrower, s.One(0)); len(borrower.Waiting) > 0; {
+				s.Advance(1)
+			}
+		}
+		heir := s.Replace(t, borrower.Index, func(joined *sim.SimNode) *sim.SimNode { return joined })
+		pass(s, 5)
+		if exhaust(s, heir); s.Admitted != 300 {
+			t.Fatalf("%+v: %d pass before the power cut, want 300", rl, s.Admitted)
+		}
+		s.Kill(heir)
+		s.Advance(1000)
+		s.Start(heir, sim.StartReboot)
+		pass(s, 5)
+		listed := account(s)
+		s.RestoreShares()
+		pass(s, 1)
+		if got, _ := exhaust(s, heir); got != 0 || listed != "" {
+			t.Errorf("%+v: %d more pass after a restore of %q, want none", rl, got, listed)
+		}
+	}
+}

@@ -11,7 +11,16 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 	v.OwnLoss = v.State.LossOf(self)
 	for k := range v.InheritedLeaves {
 		leave := &v.InheritedLeaves[k]
-		leave.Loss = v.State.LossOf(peers.At(leave.Leaver).ID)
+		id := peers.At(leave.Leaver).ID
+		leave.Loss = v.State.LossOf(id)
+		// The marks of an heir that has left are gone. Then any restore since the leave counts, as the leaver's own mark shows.
+		witness := v.OwnLoss
+		if leave.Next >= 0 {
+			witness = leave.Loss
+		}
+		leave.LoansEnded = witness != nil && slices.ContainsFunc(v.State.Leaves, func(l rule.Leave) bool {
+			return l.Leaver == id && slices.ContainsFunc(witness.Marks, func(m rule.Mark) bool { return m.Restored && m.Index > l.Index })
+		})
 		v.InheritedUntil = max(v.InheritedUntil, leave.LatestWindow+1)
 	}
 	for i := range v.Rosters {

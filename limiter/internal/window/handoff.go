@@ -69,7 +69,9 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 					return
 				}
 				s.used[sub-s.first] += e.Used
-				s.net[sub-s.first] += rule.CeilUnits(e.Net) * rule.Unit
+				if e.Net > 0 || !leave.LoansEnded {
+					s.net[sub-s.first] += rule.CeilUnits(e.Net) * rule.Unit
+				}
 				s.foreign = true
 			})
 		}
