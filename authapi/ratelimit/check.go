@@ -419,8 +419,6 @@ func (s *checkSlot) append(b []byte, now int64) []byte {
 	b = time.Unix(reset, 0).UTC().AppendFormat(b, time.RFC3339)
 	b = append(b, `","retry_after":`...)
 	b = strconv.AppendInt(b, retry, 10)
-	if why := policy.Trouble(v); why != "" { // it needs no escaping
-		b = append(append(append(b, `,"detail":"`...), why...), '"')
-	}
-	return append(b, '}')
+	b = append(append(b, `,"detail":"`...), policy.Trouble(v)...) // it needs no escaping
+	return append(b, `"}`...)
 }

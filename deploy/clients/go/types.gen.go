@@ -240,8 +240,8 @@ type LimitAnswer struct {
 	// Allowed In an atomic batch: whether it would pass by itself.
 	Allowed bool `json:"allowed"`
 
-	// Detail For people: why the check is refused, if the cause is not what the key has spent.
-	Detail string `json:"detail,omitzero"`
+	// Detail For people: why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
+	Detail string `json:"detail"`
 	Limit  int64  `json:"limit"`
 
 	// Remaining Units left in the cluster as far as the node knows.

@@ -212,8 +212,8 @@ export interface components {
             reset_at: string;
             /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0. */
             retry_after: number;
-            /** @description For people: why the check is refused, if the cause is not what the key has spent. */
-            detail?: string;
+            /** @description For people: why the check is refused, if the cause is not what the key has spent. Otherwise it is empty. */
+            detail: string;
         };
         LimitAnswers: {
             /** @description Whether all checks are allowed; in an atomic batch, whether it was spent. */
