@@ -108,7 +108,7 @@ const (
 	ReasonUsedUp   = rule.ReasonUsedUp   // the cluster has used so much of the limit that the request does not fit
 	ReasonWait     = rule.ReasonWait     // the peers reported units to spare, but none arrived in time
 	ReasonCost     = rule.ReasonCost     // the request costs more than the limit
-	ReasonLost     = rule.ReasonLost     // the rest of the limit belongs to shares whose counters are missing
+	ReasonLost     = rule.ReasonLost     // the remaining units belong to shares whose counters are missing
 	ReasonOverflow = rule.ReasonOverflow // memory is full, and the overflow bucket that counts this client is exhausted
 	ReasonQueue    = rule.ReasonQueue    // too many requests wait for this bucket
 	ReasonSilent   = rule.ReasonSilent   // this node's share is used up, and some peers do not answer

@@ -11,7 +11,7 @@ import (
 // crowdingTenants is the most tenants that Crowding names.
 const crowdingTenants = 5
 
-// Tenant identifies the customer on whose account a bucket or a debt takes up memory.
+// Tenant identifies the customer whose memory a bucket or a debt uses.
 type Tenant = rule.Tenant
 
 // TenantRoom is what one tenant holds on this node.

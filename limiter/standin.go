@@ -21,7 +21,8 @@ import (
 const (
 	// absenceName is the name of the file that holds the node's clock.Absence.
 	absenceName = "limits.away"
-	// heldPrefix begins the name of a file with shares that this node held as a stand-in when it stopped. Their node's hash follows.
+	// heldPrefix begins the name of a file with shares that this node held as a stand-in when it stopped. The hash of the shares'
+	// owner follows.
 	heldPrefix = "limits.held-"
 )
 
@@ -61,7 +62,8 @@ type heldShare struct {
 // StandIns returns the part of the limiter that moves shares for a restart.
 func (l *Limiter) StandIns() *StandIns { return &l.standIns }
 
-// open reads what earlier processes left. It removes the files of shares, because they are out of date once those are lent from.
+// open reads what earlier processes left. It removes the files of shares, because a file is out of date once this node lends from
+// its shares.
 func (s *StandIns) open(l *Limiter) error {
 	s.l = l
 	s.routes.Store(&[]route{})
@@ -118,7 +120,7 @@ func (s *StandIns) store(a *clock.Absence) error {
 	return clock.ReplaceFile(s.l.cfg.Dir, absenceName, b)
 }
 
-// storeEnd writes the ledger's absence, which is no longer pending. If that fails, the next process takes the shares for lost.
+// storeEnd writes the ledger's absence, which is no longer pending. If that fails, the next process treats the shares as lost.
 func (s *StandIns) storeEnd() {
 	if err := s.store(s.l.ledger.Absence.Load()); err != nil {
 		s.l.log.Warn("the return of this node's shares cannot be written down", "error", err)
@@ -181,7 +183,7 @@ func (s *StandIns) Give(untilMillis int64) ([]byte, error) {
 
 // goAway stores a pending absence and mutes the ledger. It fails after Leave, because the shares then go to an heir.
 func (s *StandIns) goAway(untilMillis int64) error {
-	s.l.highWaterMu.Lock() // keeps Leave out
+	s.l.highWaterMu.Lock() // prevents a concurrent Leave
 	defer s.l.highWaterMu.Unlock()
 	if s.muted.Load() || s.l.left.Load() {
 		return standin.ErrUnsettled
@@ -280,7 +282,7 @@ func (s *StandIns) TakeBack(shares []byte) (err error) {
 		err = standin.TakeBack(s.l.ledger, shares, s.l.instant())
 	}
 	standin.Settle(s.l.ledger)
-	s.l.highWaterMu.Lock() // keeps Leave out
+	s.l.highWaterMu.Lock() // prevents a concurrent Leave
 	standin.Pause(s.l.ledger, s.l.left.Load())
 	s.l.highWaterMu.Unlock()
 	s.muted.Store(false)
@@ -305,7 +307,7 @@ func (s *StandIns) close() {
 	}
 }
 
-// addressee returns the hash of the node for which a packet is meant. For a packet that names none, it returns no node's hash.
+// addressee returns the hash of the node for which a packet is meant. If the packet names no node, the result matches no node.
 func addressee(packet []byte) uint64 {
 	if len(packet) < wire.HeaderLen+8 {
 		return 0

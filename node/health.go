@@ -191,7 +191,7 @@ func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) a
 }
 
 // checkGossip reports silent peers. Without gossip the shares stay correct, but move less between nodes. The check
-// fails only if this node then has nothing to spend, and another node has.
+// fails only if this node then has nothing to spend, while another node can still spend.
 func (n *Node) checkGossip() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "gossip"}
 	silent, all := n.unheard()
@@ -204,7 +204,7 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 	return c
 }
 
-// unheard describes each member whose gossip does not arrive. all is true if there is such a member, and no other is heard.
+// unheard describes each member whose gossip does not arrive. The result all is true if this node has peers and hears none of them.
 func (n *Node) unheard() (silent []string, all bool) {
 	lim := n.limits.Limiter()
 	if lim == nil {

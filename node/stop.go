@@ -23,8 +23,8 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Drain makes the node unready, waits drain_delay, finishes the requests in flight within drain_timeout, and hands its
-// shares of short windows and the leadership over. The node stays in the Raft configuration. Close still has to be called. The
-// error tells what was not finished in time; ctx cuts all of it short.
+// shares of short windows and the leadership over. The node stays in the Raft configuration. The caller must still call Close. The
+// error says what did not finish in time. If ctx ends, Drain stops waiting.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		errs := []error{n.stopServing(ctx)}

@@ -150,7 +150,7 @@ func (s *cacheShard[T]) compact() {
 	}
 }
 
-// find returns a value that matches. It may be out of date.
+// find returns a cached value that matches. The value may be out of date.
 func (c *cache[T]) find(matches func(T) bool) (value T, ok bool) {
 	for i := 0; i < len(c.shards) && !ok; i++ {
 		s := &c.shards[i]

@@ -7,7 +7,7 @@ import (
 )
 
 // ForeignCustomer returns the issuer and the name of the organization or subject that has this tenant. The state does not know the
-// customers of other issuers, so it searches the cached tokens. Both results are "" if it finds none.
+// customers of other issuers, so ForeignCustomer searches the cached tokens. Both results are "" if it finds none.
 func (s *Store) ForeignCustomer(tenant limiter.Tenant) (issuer, name string) {
 	e, ok := s.tokenEntries.find(func(e *Entry) bool {
 		return e.Principal.Foreign != nil && e.Payer.OrganizationTenant().Customer == tenant

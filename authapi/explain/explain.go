@@ -81,7 +81,7 @@ type Rate struct {
 	// Refusing is why the next request is refused, such as "used_up", "nodes_silent" or "window_lost". It is "" if the request
 	// passes.
 	Refusing string `json:"refusing"`
-	// Detail says that for people. It is "" unless the cause is in the cluster, and not in what the client has spent.
+	// Detail describes the refusal for people if its cause is in the cluster. It is "" if the cause is what the client has spent.
 	Detail string `json:"detail"`
 	// Missing lists the shares that are lost or out of reach. They are not part of the remaining units.
 	Missing []Doubt `json:"missing"`

@@ -15,7 +15,7 @@ type Tenant struct {
 	ID string
 	// Account is true if the subject is a key, owner, user or organization, and has no part that strangers can choose.
 	Account bool
-	// Customer is the result of [TenantOf] for the customer on whose account the bucket takes up memory, or 0 for none.
+	// Customer is the result of [TenantOf] for the customer whose memory the bucket uses, or 0 if there is no customer.
 	Customer limiter.Tenant
 }
 

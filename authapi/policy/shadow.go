@@ -79,7 +79,7 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 	return shadows
 }
 
-// Start makes set the set that is reported on, and starts the reports if set is the first set with a shadow policy.
+// Start makes the reports cover the given set of policies. It starts them with the first set that has a shadow policy.
 func (s *Shadows) Start(set *Set) {
 	shadows := set.shadows
 	s.now.Store(shadows)
@@ -134,7 +134,8 @@ func (d *Decision) takeShadow(s *Shadows) {
 	d.subject = of.buf[:0]
 }
 
-// later makes a decision that has to wait in a new goroutine. So it waits behind no other, and one commit can serve many quotas.
+// later makes a decision that has to wait in a new goroutine. So it does not wait for other decisions, and one commit can serve
+// many quotas.
 func (s *Shadows) later(counter *shadowCounter, charge limiter.Charge) {
 	tenant := strconv.FormatUint(uint64(charge.Tenant), 36)
 	s.mu.Lock()

@@ -9,16 +9,16 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// All customers share the limiter's memory, and whoever holds most of it yields first. The limiter knows a customer by a number,
+// All customers share the limiter's memory, and the one that holds most is refused first. The limiter knows a customer by a number,
 // which is the same on all nodes. A credential gets its numbers when it is looked up, so that a request computes no further hash.
 
 // CustomerOf returns the id of the customer for whom an organization's buckets count: the user who made it. So making more
-// organizations gains nothing. The owner would not do, because anybody can hand an organization to another user without asking.
+// organizations gains nothing. The owner is not used, because a user can transfer an organization to another user without asking.
 // An organization that no user made counts for itself.
 func CustomerOf(org *state.Organization) string { return cmp.Or(org.CreatedBy, org.ID) }
 
-// TenantOf returns the number by which the limiter knows a customer. The hash is keyed, so nobody can aim at another customer's
-// number. The result is 0 only if the limiter has not started.
+// TenantOf returns the number by which the limiter knows a customer. The hash is keyed, so a user cannot choose an id that has
+// another customer's number. The result is 0 only if the limiter has not started.
 func TenantOf(limits Limits, customer string) limiter.Tenant {
 	id := limits.Bucket("tenant", limiter.Rule{}, []byte(customer))
 	if id == (limiter.BucketID{}) {
@@ -27,7 +27,8 @@ func TenantOf(limits Limits, customer string) limiter.Tenant {
 	return limiter.Tenant(max(binary.LittleEndian.Uint32(id[4:]), 1)) // the first byte depends only on the policy
 }
 
-// WithCustomer returns the payer of a token with its numbers. customer is the one for whom the payer's organization counts.
+// WithCustomer returns the payer of a token with its tenants set. The parameter customer is the customer for whom the payer's
+// organization counts.
 func (p Payer) WithCustomer(limits Limits, customer string) Payer {
 	p.organizationTenant = TenantOf(limits, customer)
 	if p.userTenant = p.organizationTenant; p.user != customer {
@@ -43,7 +44,7 @@ func (p *Payer) OrganizationTenant() Tenant {
 
 // tenant returns the Tenant of the payer's own limit, and of its makers' limits.
 //
-// A user's own limit has no Customer, because a user cannot multiply its bucket. So if a thief fills the room with a stolen key,
+// A user's own limit has no Customer, because each user has only one such bucket. So if a thief fills the room with a stolen key,
 // the owner can still sign in and revoke the key.
 func (p *Payer) tenant() Tenant {
 	if p.key == "" {
@@ -68,7 +69,7 @@ func (p *Limit) tenant(s *subjectOf) Tenant {
 
 // OrganizationState is the part of the replicated state that has the organizations.
 type OrganizationState interface {
-	// Organization returns nil if there is none with this id.
+	// Organization returns the organization with this id, or nil.
 	Organization(id string) (*state.Organization, error)
 }
 

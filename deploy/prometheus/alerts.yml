@@ -38,7 +38,7 @@ groups:
           action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
           runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
-      # After a power cut, or the removal of a dead node. The losses that any crash causes have the cause "brief", and do not ring.
+      # After a power cut, or the removal of a dead node. The losses that any crash causes have the cause "brief", and do not fire this alert.
       - alert: SluiceSharesLost
         expr: max by (job) (sluice_limit_shortfall_ratio{cause="lost"}) > 0
         for: 2m

@@ -188,7 +188,7 @@ func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 
 func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRestoreShares) }
 
-// adviseLost names the way back if a share is lost.
+// adviseLost tells the operator how to restore a lost share.
 func (v survey) adviseLost() {
 	switch {
 	case !slices.ContainsFunc(v.Shortfalls, func(f adminapi.Shortfall) bool { return f.Cause == adminapi.CauseLost }):

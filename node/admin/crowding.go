@@ -17,7 +17,7 @@ func (a *Server) freeLimits(r *http.Request, in adminapi.FreeCustomer) (adminapi
 	return a.crowding.Free(r.Context(), adminhttp.Operator(r), in.Subject)
 }
 
-// addCrowding tells a status who fills the room for buckets or debts.
+// addCrowding adds to a status the customers who fill the room for buckets or debts.
 func (a *Server) addCrowding(ctx context.Context, s survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return s.seen[m.ID].Err != nil })
 	s.Crowding = a.crowding.Survey(ctx, answering)
@@ -27,7 +27,7 @@ func (a *Server) addCrowding(ctx context.Context, s survey, members []datadir.Me
 	}
 }
 
-// adviseCrowding names only ids, so that no text of a user is part of a command.
+// adviseCrowding names only ids, so that no text that a user chose becomes part of a command.
 func (v survey) adviseCrowding() {
 	for _, c := range v.Crowding {
 		v.add("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/runbook.md)", c.Customer.ID)

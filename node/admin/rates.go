@@ -21,7 +21,7 @@ func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (admi
 	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in.Confirm)
 }
 
-// addShortfalls tells a status, which already lists the nodes, what is missing of the rates.
+// addShortfalls adds the missing shares of the rates to a status. The status must already list the nodes.
 func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
 	account := a.inquiry.rates.Survey(ctx, answering)

@@ -41,7 +41,8 @@ type ClusterStatus struct {
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
 	// Warnings need no action: brief losses, and nodes whose stop would cost more than their part of a rate.
 	Warnings []string `json:"warnings"`
-	// Shortfalls lists what is lost or out of reach of the rates in use. Each is among Problems or, if it is brief, among Warnings.
+	// Shortfalls lists the lost and the unreachable parts of the rates in use. Each is among Problems or, if it is brief, among
+	// Warnings.
 	Shortfalls []Shortfall `json:"shortfalls"`
 	// IdleShares sums up Shortfalls for each configured rate.
 	IdleShares []IdleShare `json:"idle_shares"`
@@ -126,7 +127,7 @@ type RemovedNode struct {
 	Heir string `json:"heir"`
 	// LostAllowances is the number of quotas of which the node held units that it did not return. Those units count as spent.
 	LostAllowances int64 `json:"lost_allowances"`
-	// LostShares lists what is now lost of the rates' open windows, if the node handed nothing over.
+	// LostShares lists the parts of the rates' open windows that are now lost, if the node handed nothing over.
 	LostShares []RatePart `json:"lost_shares"`
 }
 

@@ -88,7 +88,7 @@ func (c Customer) String() string {
 	return text + " with " + strings.Join(shown, ", ")
 }
 
-// quoted makes a text that a user chose safe to show. The console would take what stands between backticks for a command.
+// quoted makes a text that a user chose safe to show. The console would show text between backticks as a command.
 func quoted(text string) string {
 	const mostRunes = 64
 	if runes := []rune(text); len(runes) > mostRunes {

@@ -76,7 +76,7 @@ type PolicyExplained struct {
 	Nodes       []NodeExplained   `json:"nodes"`        // by id
 	// Quota is nil for a rate.
 	Quota *explain.Quota `json:"quota,omitempty"`
-	// Rate is nil for a quota, and if no node could tell anything.
+	// Rate is nil for a quota, and if no node could explain the bucket.
 	Rate *explain.Rate `json:"rate,omitempty"`
 }
 

@@ -8,14 +8,15 @@ import (
 
 // The values of Shortfall.Cause.
 const (
-	CauseLost   = "lost"   // nobody knows what was spent of the share; RestoreLimits gives it back
+	CauseLost   = "lost"   // the share's counters are missing; RestoreLimits gives it back
 	CauseBrief  = "brief"  // like CauseLost, but in a window shorter than a minute, where any crash causes it
 	CauseSilent = "silent" // the share is on a node that does not answer, and returns with that node
 )
 
 // RatePart is a part of the open windows of some rates.
 type RatePart struct {
-	// Limits holds keys of the configuration, names of the guards of sign-ins, or a description of limits that keys and checks bring.
+	// Limits holds keys of the configuration, names of the guards of sign-ins, or a description of the limits that keys and checks
+	// define.
 	Limits        []string  `json:"limits"`
 	Algorithm     string    `json:"algorithm"`
 	WindowSeconds int64     `json:"window_seconds"`
@@ -36,7 +37,7 @@ func (p *RatePart) LossText() string {
 type Shortfall struct {
 	RatePart
 	Cause  string   `json:"cause"`
-	Nodes  []string `json:"nodes"`  // ids: whose shares are lost, or who does not answer
+	Nodes  []string `json:"nodes"`  // ids of the nodes whose shares are lost, or that do not answer
 	Detail string   `json:"detail"` // for people
 }
 

@@ -2,7 +2,7 @@
 //
 // Start with [Service.Survey] and [Service.Free]. The limiter knows a customer only by a keyed hash (policy.TenantOf). A node may
 // never have seen a request of that customer, because it was restarted or has only heard from its peers. So names.go finds the
-// name in the replicated state. That still has the ids of deleted accounts.
+// name in the replicated state. The state still has the ids of deleted accounts.
 //
 // Deleting an account or an organization frees nothing. All organizations of a user count together, so a user could otherwise
 // reset the limits of all of them by deleting one.

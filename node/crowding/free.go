@@ -87,7 +87,8 @@ func (s *Service) resolve(subject string) (target, error) {
 	if subject == "" {
 		return target{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "subject must name an organization or a user")
 	}
-	// FindUser comes first because it catches up with the leader. But an organization's id wins, because a user name can look like one.
+	// FindUser comes first because it catches up with the leader. But an organization's id takes precedence, because a user name can
+	// look like such an id.
 	user, userErr := s.cfg.API().FindUser(subject)
 	view := s.cfg.FSM.View()
 	org, err := view.Organization(subject)
@@ -105,7 +106,7 @@ func (s *Service) resolve(subject string) (target, error) {
 	case userErr != nil:
 		return target{}, userErr
 	}
-	// The event concerns all organizations of the user, so it goes into the log of the personal one.
+	// The event concerns all organizations of the user, so it goes into the log of the personal organization.
 	if maker, err := view.User(id); err == nil && maker != nil {
 		t.organization = maker.PersonalOrg
 	}

@@ -20,7 +20,8 @@ const (
 	maxOrganizations = 20
 	// searchPage is how many organizations are read at once.
 	searchPage = 1000
-	// keepFactor says for how many times its own duration the result of a search is used. So repeated searches take about 1 % of a core.
+	// keepFactor, multiplied by the duration of a search, is how long its result is reused. So repeated searches take about 1 % of a
+	// core.
 	keepFactor = 100
 )
 
@@ -50,7 +51,7 @@ type found map[limiter.Tenant]adminapi.Customer
 
 // search reads all organizations to find the customers with these tenants. Every user has made at least a personal organization.
 //
-// Two customers can have the same tenant, and are then one to the limiter. The result names the first, and lists the
+// Two customers can have the same tenant, and the limiter then treats them as one. The result names the first, and lists the
 // organizations of both.
 func (s *Service) search(tenants []limiter.Tenant) found {
 	result, view := found{}, s.cfg.FSM.View()
@@ -82,7 +83,7 @@ func (s *Service) search(tenants []limiter.Tenant) found {
 	return nil
 }
 
-// customer returns the customer with this id, without its organizations. If the user cannot be read, the id has to do.
+// customer returns the customer with this id, without its organizations. If the user cannot be read, the result has only the id.
 func (s *Service) customer(id string) adminapi.Customer {
 	c := adminapi.Customer{ID: id, Organizations: []adminapi.CustomerOrganization{}}
 	if user, err := s.cfg.FSM.View().User(id); err == nil && user != nil {
@@ -135,7 +136,8 @@ func (f found) covers(tenants []limiter.Tenant) bool {
 	return !slices.ContainsFunc(tenants, func(t limiter.Tenant) bool { _, ok := f[t]; return !ok })
 }
 
-// begin returns the end of the search to wait for, or nil if the last result will do. own is true if begin has started that search.
+// begin returns a channel that is closed when the search ends, or nil if the last result suffices. own is true if begin has started
+// that search.
 func (d *directory) begin(tenants []limiter.Tenant) (done chan struct{}, own bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

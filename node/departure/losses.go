@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// lossPause is the shortest time between two looks for losses, and lets the limiter learn of the state before each.
+	// lossPause is the shortest time between two checks for losses. It lets the limiter receive the new state before each check.
 	lossPause = 20 * time.Millisecond
 	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
 	longestRate = 2 * 31 * 24 * time.Hour

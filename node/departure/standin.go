@@ -14,11 +14,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A node that stops in order gives its shares of short windows to a stand-in (see limiter.StandIns):
+// A node that stops gracefully gives its shares of short windows to a stand-in (see limiter.StandIns):
 //
 //  1. It finds a member that is not stopping itself.
 //  2. One log entry names that member. The peers then send their requests for loans to both, and the node stays in the roster.
-//  3. It sends the shares. The call is never repeated, because the shares must not be in two places.
+//  3. It sends the shares. The call is never retried, because the shares must not be in two places.
 //
 // After its restart, the node takes the shares back before it becomes ready. Another entry then ends the stand-in.
 

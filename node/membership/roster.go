@@ -212,7 +212,7 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 		previous = limits.Rosters[l-1]
 	}
 	next := ll.wanted(servers, previous)
-	// A node that has stopped in order keeps its place for a while, as long as its stand-in answers.
+	// A node that has stopped gracefully keeps its place for a while, as long as its stand-in answers.
 	for _, m := range servers {
 		holder := shares.KeptInRosterBy(&limits, m.ID, ll.now().UnixMilli())
 		if slices.Contains(previous.Nodes, m.ID) && !slices.Contains(next, m.ID) && slices.Contains(next, holder) && ll.silence(holder) == 0 {

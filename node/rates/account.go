@@ -16,7 +16,7 @@ import (
 // recordedSeconds is the shortest window whose counters outlast a process.
 const recordedSeconds = 60
 
-// Account says what is missing of the rates in use at one instant. It is for one goroutine.
+// Account says which shares of the rates in use are missing at one instant. It is not safe for concurrent use.
 type Account struct {
 	State limiter.State
 	// Members holds the members' ids. The share of any other node is lost, even before an heir has reported that.
@@ -53,7 +53,7 @@ func (a *Account) Of(rule limiter.Rule) []limiter.Shortfall {
 	}
 	s := a.State
 	if pledged(rule) {
-		s.Losses = nil // the pledges stand in for lost counters
+		s.Losses = nil // the pledges replace lost counters
 	}
 	list := s.Shortfalls(rule, a.now.UnixMilli(), func(node string) bool {
 		unheard := slices.ContainsFunc(own, func(f limiter.Shortfall) bool { return f.Holder == node && f.Reason == limiter.ReasonSilent })
@@ -76,7 +76,7 @@ func percent(list []limiter.Shortfall) int {
 	return min(int(math.Ceil(sum-1e-6)), 100)
 }
 
-// part returns what the shares are of a rate. Its end is zero if that of any share is not known.
+// part returns the part of a rate that the shares make up. Its end is zero if the end of any share's shortfall is unknown.
 func (r rate) part(list []limiter.Shortfall) adminapi.RatePart {
 	p := adminapi.RatePart{
 		Limits: []string{r.name}, Algorithm: AlgorithmName(r.rule.Algorithm), WindowSeconds: r.rule.Length(), Percent: percent(list),
@@ -91,7 +91,7 @@ func (r rate) part(list []limiter.Shortfall) adminapi.RatePart {
 // second rounds Unix milliseconds up to a second.
 func second(ms int64) time.Time { return time.Unix((ms+999)/1000, 0).UTC() }
 
-// Shortfalls lists what is lost or out of reach. Rates that lack the same are listed together.
+// Shortfalls lists what is lost or out of reach. Rates that lack the same shares are listed together.
 func (a *Account) Shortfalls() []adminapi.Shortfall {
 	list := []adminapi.Shortfall{}
 	for _, r := range a.rates {
@@ -121,7 +121,7 @@ func (a *Account) Shortfalls() []adminapi.Shortfall {
 	return list
 }
 
-// Culprit returns the node that people should hear of: the one whose share is lost, or the one that does not answer.
+// Culprit returns the node to name in messages: the one whose share is lost, or the one that does not answer.
 func Culprit(f limiter.Shortfall) string {
 	if f.Reason == limiter.ReasonLost {
 		return f.Node
@@ -199,7 +199,7 @@ func (a *Account) IdleShares() []adminapi.IdleShare {
 }
 
 // Uneven returns a warning for each node that holds more than one and a half times its even part of a rate. It leaves out windows
-// that end before anybody could act on it.
+// that end before an operator could react.
 func (a *Account) Uneven() (warnings []string) {
 	if len(a.State.Rosters) == 0 {
 		return nil

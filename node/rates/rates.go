@@ -1,10 +1,11 @@
 // Package rates tells operators which shares of the rates in use are lost or out of reach, and gives lost shares back.
 //
-// Start with [Service.Account] and [Service.Restore]. The limiter's State says what is missing of one rule. An [Account] applies
-// that to all rates in use. The status, the metrics, the health checks, the log and the explanation of a limit all read an Account,
-// so they agree with each other and with the refusals.
+// Start with [Service.Account] and [Service.Restore]. The limiter's State says which shares of one rule are missing. An [Account]
+// applies that to all rates in use. The status, the metrics, the health checks, the log and the explanation of a limit all read an
+// Account, so they agree with each other and with the refusals.
 //
-// The rates in use are the configured ones, the guards of sign-ins, and a sample of the rules that requests have brought along.
+// The rates in use are the configured ones, the limits that slow down password guessing, and a sample of the rules that keys and
+// checks define.
 package rates
 
 import (
@@ -64,7 +65,7 @@ func New(c Config) *Service {
 
 // report is what only one node knows. Keys are on the wire between versions: never reuse a number.
 type report struct {
-	Rules  []limiter.Rule `cbor:"1,keyasint"` // a sample of what its requests have brought along
+	Rules  []limiter.Rule `cbor:"1,keyasint"` // a sample of the rules that its requests have used
 	Losses []limiter.Loss `cbor:"2,keyasint"` // those that are not in the log yet
 	Serves bool           `cbor:"3,keyasint"` // it is ready, and has its shares or can borrow
 }
@@ -98,7 +99,7 @@ func (s *Service) reports(ctx context.Context, members []datadir.Member) (list [
 	return list
 }
 
-// Account returns the account as this node knows it, without asking another.
+// Account returns the account as this node knows it, without asking other nodes.
 func (s *Service) Account() *Account { return s.account(s.ownReport()) }
 
 // Survey returns the account with what the given members know in addition.
@@ -113,7 +114,7 @@ func (s *Service) account(reports ...report) *Account {
 	for _, m := range s.c.Membership.Members() {
 		a.Members = append(a.Members, m.ID)
 	}
-	if len(a.Members) == 0 { // the node is starting, and would take all others for removed
+	if len(a.Members) == 0 { // the node is starting, and would treat all others as removed
 		a.State.Rosters = nil
 	}
 	for _, r := range reports {
@@ -149,7 +150,7 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 	return a
 }
 
-// use adds a rule that a request has brought along, unless a known rate has the same windows.
+// use adds a rule that a request has used, unless a known rate has the same windows.
 func (a *Account) use(rule limiter.Rule) {
 	if slices.ContainsFunc(a.rates, func(r rate) bool { return r.rule.Window == rule.Window && r.rule.Algorithm == rule.Algorithm }) {
 		return

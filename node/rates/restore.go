@@ -29,8 +29,9 @@ const (
 	longestMillis = policy.MaxWindow * 1000 * 17 / 16
 )
 
-// Settled is Survey of the members that gossip. It first waits briefly until the log has all losses. After a removal that takes
-// a new roster, an heir and the heir's report. removed is a node that has just been removed, which this node may not know yet, or "".
+// Settled is like Survey, and asks the members that gossip. It first waits briefly until the log has all losses. After a removal,
+// the log needs a new roster, an heir and the heir's report for that. The parameter removed is "", or a node that has just been
+// removed. This node may not know of the removal yet.
 func (s *Service) Settled(ctx context.Context, removed string) *Account {
 	for end := time.Now().Add(settleTimeout); ; {
 		var heard []limiter.PeerStats
@@ -57,7 +58,7 @@ func (a *Account) pending() bool {
 }
 
 // Restore says by how much limits can be exceeded if the lost shares are given back. With confirm, it gives them back. It restores
-// only the losses that its answer describes: if the log has got another meanwhile, the call is refused.
+// only the losses that its answer describes: if another loss has reached the log meanwhile, the call is refused.
 func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool) (adminapi.LimitsRestored, error) {
 	if err := s.c.Replica.UpToDate(ctx); err != nil {
 		return adminapi.LimitsRestored{}, err
@@ -117,7 +118,7 @@ func (a *Account) preview() adminapi.LimitsRestored {
 	return out
 }
 
-// within reports whether the time ms is set, and at most so many milliseconds ago.
+// within reports whether the time ms is set, and at most the given number of milliseconds ago.
 func (a *Account) within(ms, millis int64) bool { return ms != 0 && ms > a.now.UnixMilli()-millis }
 
 // mostLost returns the largest percentage that is lost of any rule, whether it is in use or not. A share counts if some open window

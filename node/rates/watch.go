@@ -69,7 +69,7 @@ func (s *Service) stranded() bool {
 		if r.rule.Algorithm == limiter.TokenBucket || r.rule.Length() < recordedSeconds {
 			return false // the node has its share soon
 		}
-		r.rule.Limit = max(r.rule.Limit, 1<<20) // of a small limit, a whole share can be 0
+		r.rule.Limit = max(r.rule.Limit, 1<<20) // with a small limit, a node's share can be 0
 		e, ok := lim.Explain(limiter.BucketID{}, r.rule)
 		return ok && e.Undecided == 0 && e.Base == 0
 	})

@@ -84,7 +84,7 @@ type Recovery struct {
 	Done          bool              `json:"done"`
 	// Quotas is true if the log keeps the quotas. NoSharesFrom and SharesFrom then concern only rates.
 	Quotas bool `json:"quotas"`
-	// LostShares lists what the recovery costs of each configured rate.
+	// LostShares lists the part of each configured rate that the recovery loses.
 	LostShares []adminapi.RatePart `json:"lost_shares"`
 }
 
@@ -186,7 +186,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	return report, nil
 }
 
-// lostShares returns what is lost of the rates once the recovery has added its rosters.
+// lostShares returns the parts of the rates that are lost once the recovery has added its rosters.
 func (s *recoveredStores) lostShares(cfg config.Config, r *Recovery, now time.Time) []adminapi.RatePart {
 	if kept := s.fsm.Settings(); len(kept) > 0 {
 		// If the live settings do not fit the file, the node says so at its start.

@@ -8,14 +8,14 @@ import (
 )
 
 // seenRules is a sample of the rates that requests have used. Keys and checks bring their own rules, so no list of them exists.
-// The sample has one rule for each algorithm and each power of two of the window. Rules that are so alike lose about the same.
+// The sample has one rule for each algorithm and each power of two of the window. Such similar rules lose about the same part.
 type seenRules [4][64]atomic.Pointer[limiter.Rule]
 
 // note adds the rules of decided charges. It writes only if a place is empty, or if a loss has made another rule refuse.
 func (s *seenRules) note(charges []limiter.Charge, verdicts []limiter.Verdict) {
 	for i := range charges {
 		c := &charges[i]
-		if c.Rule.Window < 60 || !c.Quota.IsZero() { // shorter windows recover before anybody could act
+		if c.Rule.Window < 60 || !c.Quota.IsZero() { // shorter windows recover before an operator could react
 			continue
 		}
 		place := &s[c.Rule.Algorithm%4][bits.Len64(uint64(c.Rule.Window))%64]

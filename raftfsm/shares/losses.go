@@ -39,7 +39,7 @@ func Seen(l *state.LimiterState) (index uint64) {
 	return index
 }
 
-// Restore applies c, which has this index in the log. It reports false and changes nothing if c does not know all losses.
+// Restore applies c, which has this index in the log. It reports false and changes nothing if a loss was reported after c.Seen.
 func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
 	if Seen(l) > c.Seen {
 		return false

@@ -1,4 +1,5 @@
-// Package shares has the changes of [state.LimiterState], which says who holds the shares of the rates: rosters, leaves and losses.
+// Package shares implements the changes to [state.LimiterState], which says who holds the shares of the rates: rosters, leaves and
+// losses.
 //
 // Its functions are pure. Package rules checks the commands, and reads and writes the record.
 package shares
@@ -10,15 +11,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Rosters are kept for as long as a window that they govern can count, whatever made them: a node that is restarted for ever makes two each
-// time. So that their number and size have an end, a new one governs later once there are many, and until then the next one takes
-// its place. They are part of the rules.
+// A roster is kept as long as a window that it governs can count. A node in a restart loop adds two rosters each time. To bound
+// their number and size, a new roster takes effect later once there are many. Until then, the next roster replaces it. These
+// constants are part of the state machine's rules.
 const (
-	rostersRoom  = 256 << 10               // weight of all rosters up to which a new one governs from the horizon on
-	rostersStep  = 16 << 10                // each of these more doubles how much later it governs,
-	firstDelay   = 60 * 1000               // from a minute
-	longestDelay = 2 * 24 * 60 * 60 * 1000 // to two days
-	// mostUnbounded is how many rosters there were at most before there was this bound: the cluster ended at the next one.
+	rostersRoom  = 256 << 10               // the total size of the rosters up to which a new roster takes effect at the horizon
+	rostersStep  = 16 << 10                // each further step of this size doubles the delay
+	firstDelay   = 60 * 1000               // the shortest delay: a minute
+	longestDelay = 2 * 24 * 60 * 60 * 1000 // the longest delay: two days
+	// mostUnbounded is the most rosters that a cluster could have before this bound existed. One more stopped the cluster.
 	mostUnbounded = 4096
 )
 
@@ -26,7 +27,7 @@ const (
 func rosterDelay(rosters []state.Roster) int64 {
 	size := 0
 	for _, r := range rosters {
-		size += 256 // what each costs beside its names
+		size += 256 // the size of a roster without its nodes' names
 		for _, node := range r.Nodes {
 			size += len(node) + 2
 		}
@@ -51,7 +52,7 @@ func AddRoster(limiter *state.LimiterState, nodes []string, index, level uint64)
 		roster.From = 0
 	case level < 3 && n <= mostUnbounded:
 	case n > 1 && limiter.Rosters[n-1].From > limiter.Horizon:
-		// The newest governs no window that was opened: this one takes its place.
+		// The newest roster governs no window that was opened, so the new roster replaces it.
 		roster.From = limiter.Rosters[n-1].From
 		limiter.Rosters = limiter.Rosters[:n-1]
 	default:
@@ -61,7 +62,7 @@ func AddRoster(limiter *state.LimiterState, nodes []string, index, level uint64)
 }
 
 // Prune drops the rosters that were superseded before the time keepFrom, and the leaves and losses that no longer matter. The
-// function member reports whether a node has not been removed. Such a node may come into a roster yet.
+// function member reports whether a node has not been removed. Such a node may still join a roster.
 func Prune(l *state.LimiterState, keepFrom int64, member func(id string) bool) {
 	// A roster is superseded at the From of the next one; the newest never is.
 	for len(l.Rosters) > 1 && l.Rosters[1].From < keepFrom {
@@ -101,7 +102,7 @@ func Named(l state.LimiterState) map[string]bool {
 }
 
 // Heirs sorts the candidates for a node's shares, best first. The best holds least under the rosters in which the leaver holds a
-// share. So if all machines are replaced, each new one inherits from one old one. Of equals, the first ID after the leaver's wins.
+// share. So if all machines are replaced, each new one inherits from one old one. In a tie, the first ID after the leaver's wins.
 func Heirs(l *state.LimiterState, leaver string, candidates []string) []string {
 	const whole = 1 << 32
 	heirs := make(map[string]string, len(l.Leaves))

@@ -9,8 +9,8 @@ import (
 const (
 	// StandInMillis is the longest time for which a stand-in lends the shares of a stopped node.
 	StandInMillis = 5 * 60 * 1000
-	// lastWindowsMillis is the end of that time, in which the stopped node no longer keeps its place in the roster. The stand-in
-	// then serves the windows that began before the next roster.
+	// lastWindowsMillis is the length of the last part of that time, in which the stopped node no longer keeps its place in the
+	// roster. The stand-in then serves the windows that began before the next roster.
 	lastWindowsMillis = 2 * 60 * 1000
 )
 

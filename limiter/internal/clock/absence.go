@@ -11,7 +11,7 @@ type Absence struct {
 	Pending bool `json:"pending"`
 	// To bounds the start of every window in which the shares were used before they came back.
 	To int64 `json:"to"`
-	// Ended is the latest Epoch.Ended of those who held the shares. They may have dropped the counters that were old by then.
+	// Ended is the latest Epoch.Ended of the processes that held the shares. They may have dropped the counters that were old by then.
 	Ended int64 `json:"ended"`
 	// Lost holds a time for windows under a minute, and one for those of a minute. The counters of the subwindows that began by
 	// then did not come back.

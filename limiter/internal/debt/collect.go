@@ -163,9 +163,9 @@ func (co *Collector) Collect() (sleep int64) {
 	return rule.CeilDiv(max(next-now, 0), int64(time.Millisecond))
 }
 
-// collectAccount makes the payments of one account that were due at the monotonic time now, as far as its budget reaches.
+// collectAccount makes the payments of one account that were due at the monotonic time now, until its budget is used up.
 func (co *Collector) collectAccount(q *queue, now int64, peers []uint16) {
-	defer co.Debts.wakeCollector() // which does not know yet when the account is due again
+	defer co.Debts.wakeCollector() // the collector does not know yet when the account is due again
 	defer co.Debts.payments.end(q)
 	for points := int64(0); ; {
 		d, _ := co.Debts.payments.next(q, now, points)

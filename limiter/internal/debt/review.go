@@ -61,7 +61,7 @@ func (co *Collector) reviewOne(t rule.Instant, d *debt, round int64, r *review) 
 			d.sentAt, r.own = t.Mono, append(r.own, d)
 		}
 	case t.Mono-d.sentAt < silentRounds*round:
-		// The account may shrink, and its rounds with it. So do not wait for all of them.
+		// The account may shrink, which makes its rounds shorter. So do not wait for all the rounds at their present length.
 		next += round - reviewNanos
 	case sh.Owed(d, 0, min(t.Millis, v.Horizon)) == 0:
 		ds.remove(sh, d)
@@ -108,7 +108,7 @@ func (co *Collector) SetState(s *rule.State) {
 		for _, d := range slices.Clone(sh.buckets[id]) {
 			if d.Generation < generation(v, id) {
 				co.Debts.remove(sh, d)
-				co.Debts.wakeCollector() // which saves the change
+				co.Debts.wakeCollector() // the collector saves the change
 			}
 		}
 		sh.mu.Unlock()

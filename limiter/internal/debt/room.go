@@ -7,11 +7,12 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// A node has room for as many debts as it has for buckets, and anybody may use free room. If a shard is full, one debt yields:
+// A node has room for as many debts as it has for buckets, and any tenant may use free room. If a shard is full, one debt is
+// evicted:
 //
 //  1. It is a debt of the tenant that holds most. So a flood ends no debt of another tenant.
-//  2. It is under the policy under which that tenant holds most. So debts that a tenant invents in the check API do not end what
-//     the tenant owes under the operator's policies.
+//  2. It belongs to the policy under which that tenant has the most debts. So debts that a tenant creates in the check API do not
+//     evict what the tenant owes under the operator's policies.
 //  3. It is the smallest debt there, which may be the new one.
 //
 // Peers' debts count like this node's own, so all nodes keep about the same debts.
@@ -51,7 +52,7 @@ func (sh *debtShard) assign(d *debt, to rule.Tenant) {
 
 func (ds *Debts) full(sh *debtShard) bool { return int(sh.count.Load()) >= ds.PerShard }
 
-// victim returns the debt that yields if fresh is added to the full shard. That may be fresh itself. The caller holds sh.mu.
+// victim returns the debt to evict if fresh is added to the full shard. That may be fresh itself. The caller holds sh.mu.
 func (sh *debtShard) victim(fresh *debt) *debt {
 	own := fresh.account().holder()
 	heaviest, most := own, sh.held[own]+1
@@ -76,7 +77,7 @@ func (sh *debtShard) victim(fresh *debt) *debt {
 			smallest[class] = d
 		}
 	}
-	count(fresh) // first, so that it yields to debts of the same size
+	count(fresh) // first, so that it is evicted before debts of the same size
 	for _, d := range sh.slots {
 		count(d)
 	}
@@ -84,7 +85,7 @@ func (sh *debtShard) victim(fresh *debt) *debt {
 }
 
 // add stores a new debt with the note n and returns it. origin is the hash of the owing node's ID. If the shard is full, add evicts
-// another debt, or returns nil if the new one must yield. The caller holds sh.mu.
+// another debt, or returns nil if the new debt is the one to evict. The caller holds sh.mu.
 func (ds *Debts) add(sh *debtShard, n wire.DebtNote, origin uint64) *debt {
 	d := &debt{DebtNote: n, Origin: origin}
 	if ds.full(sh) {

@@ -81,7 +81,8 @@ func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) 
 // report fills all fields of the verdict except its outcome and reason. It returns the reason why the charge is not admitted, or 0
 // if it is admitted.
 //
-// The parameter counted is false for a Peek, which the statistics do not count. The parameter last is true on a request's last try, after it has waited for a loan without success.
+// The parameter counted is false for a Peek, which the statistics do not count. The parameter last is true on a request's last try,
+// after it has waited for a loan without success.
 func (l *Ledger) report(
 	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool,
 ) rule.Reason {
@@ -185,7 +186,8 @@ func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
 }
 
 // Audit checks that the cluster has admitted no more than b's limit, and counts the findings in sh.Stats. It skips overflow
-// buckets. It also skips the tenants that this process has freed: they may spend a second time, and peers may still report the first.
+// buckets. It also skips the tenants that this process has freed: they may spend a second time, and peers may still report their
+// earlier spending.
 func (l *Ledger) Audit(sh *table.Shard, b *table.Bucket) {
 	if b.Overflow || l.freed[rule.ShardOf(&b.ID)][b.Tenant] {
 		return

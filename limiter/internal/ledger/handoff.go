@@ -186,7 +186,7 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	}
 	mark := l.History.Load().LatestWindow()
 	if a := l.Absence.Load(); a != nil {
-		// If the counters of a minute did not come back from a stand-in, the heir must take them for dropped.
+		// If the counters of a minute did not come back from a stand-in, the heir must treat them as dropped.
 		gone := 2*rule.RecordedMillis + l.SlackMillis
 		mark, own.Ended = max(mark, a.To), max(own.Ended, min(a.Ended, a.To+gone), a.Lost[1]+gone)
 	}

@@ -295,7 +295,7 @@ func (l *Ledger) SetState(s rule.State) {
 	}
 }
 
-// noteStandIns notes for which peers a stand-in speaks.
+// noteStandIns records which peers have a stand-in that sends packets in their name.
 func (l *Ledger) noteStandIns(s *rule.State) {
 	for _, in := range s.StandIns {
 		if p, ok := l.Peers.Find(in.Node); ok {

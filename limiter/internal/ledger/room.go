@@ -5,7 +5,7 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// roomRetrySeconds is the longest wait that a refusal for lack of room names. Nobody knows when there is room again.
+// roomRetrySeconds is the longest wait that a refusal for lack of room names. The true wait is unknown.
 const roomRetrySeconds = 60
 
 // reportNoRoom fills in the verdict of a charge whose tenant has filled its room, and returns the reason.
@@ -15,8 +15,8 @@ func reportNoRoom(c *rule.Charge, verdict *rule.Verdict, t rule.Instant) rule.Re
 	return rule.ReasonRoom
 }
 
-// blameRoom returns the reason to report for a charge that the algorithm has explained with why. Peers lend nothing for a new
-// bucket of a tenant that has nearly filled its room, so the cause of such a tenant's vain wait is its lack of room.
+// blameRoom returns the reason to report for a charge. The parameter why is the algorithm's reason. Peers lend nothing for a new
+// bucket of a tenant that has nearly filled its room, so if such a tenant gets no loan, the cause is its lack of room.
 func (l *Ledger) blameRoom(c *rule.Charge, why rule.Reason) rule.Reason {
 	if why == rule.ReasonWait && c.Tenant != 0 && !l.Room.Admits(c.Tenant, true) {
 		return rule.ReasonRoom

@@ -26,8 +26,8 @@ func TenantWords(n int) int { return (n + 1) / 2 }
 
 func tenantBytes(n int) int64 { return 8 * int64(TenantWords(n)) }
 
-// LoadTenants maps the list of n tenants that belongs to the file at path. It reserves disk space for as many entries as backed
-// says. If keep is true and a list of this size exists, its entries are kept. Otherwise all entries are 0.
+// LoadTenants maps the list of n tenants that belongs to the file at path. The parameter backed is the number of entries for which
+// it reserves disk space. If keep is true and a list of this size exists, its entries are kept. Otherwise all entries are 0.
 func LoadTenants(path string, n, backed int, keep bool) (t Tenants, err error) {
 	t.path = path + tenantsSuffix
 	if st, statErr := os.Stat(t.path); statErr == nil && keep && st.Size() == tenantBytes(n) {

@@ -101,7 +101,7 @@ type TokenFile struct {
 	Ahead int64
 	// Continued is true if the file was taken over from the previous process, which recorded all its spending in it.
 	Continued bool
-	// Tenants says whose the records are (see tokenrows.go).
+	// Tenants holds the tenant of each record (see tokenrows.go).
 	Tenants Tenants
 	// ForgetEvicted switches the safeguard rule.CoverEvictedTokens off. Only tests set it.
 	ForgetEvicted bool

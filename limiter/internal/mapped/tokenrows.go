@@ -83,8 +83,8 @@ func (f *TokenFile) Claim(tag uint64, tenant rule.Tenant, clock int64) (r *Token
 	return &s.ways[i], true
 }
 
-// evict frees a record of the full row s for the tenant, and returns the record's index. Of the tenant with the most records, it
-// takes the record that expires first. It returns -1 unless that tenant has at least two records more than the given one.
+// evict frees a record of the full row s for the tenant, and returns the record's index. It picks the tenant with the most records,
+// and frees the one that expires first. It returns -1 unless that tenant has at least two records more than the given one.
 func (f *TokenFile) evict(s *tokenSet, first int, tenant rule.Tenant, clock int64) int {
 	var tenants [TokenWays]rule.Tenant
 	for i := range tenants {

@@ -1,9 +1,9 @@
 // Package room divides the table of buckets between tenants. Start at [Account.Admits].
 //
-// Anybody may use free room, but a tenant's part of the table must stay below eight times the square of the free part. So a tenant
-// that is alone gets half of the table. While a tenth is free, the tenants with more than 8 % get no new buckets, and all others
-// do. Whoever holds most is stopped first, and shrinks as its buckets expire. Each further flood stops sooner than the one before,
-// and leaves room for smaller tenants.
+// Any tenant may use free room, but a tenant's part of the table must stay below eight times the square of the free part. So a
+// tenant that is alone gets half of the table. While a tenth is free, the tenants with more than 8 % get no new buckets, and all
+// others do. The tenant that holds most is refused first, and its part shrinks as its buckets expire. Each further flood stops
+// sooner than the one before, and leaves room for smaller tenants.
 //
 // A quarter of the table is kept for the buckets without a tenant, and does not count as free. Beyond that quarter, those buckets
 // together have the same bound as one tenant.
@@ -42,7 +42,7 @@ type Account struct {
 	tenants  atomic.Int64 // the sum of the tenants' weights
 	policies atomic.Int64 // the number of buckets without a tenant
 	stripes  [stripes]stripe
-	// large and overdrawn count the tenants that are so, by the tenant's number modulo hints.
+	// large and overdrawn count the large and the overdrawn tenants, by the tenant's number modulo hints.
 	large, overdrawn [hints]atomic.Int32
 }
 

@@ -38,7 +38,7 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 		for _, m := range loss.Marks {
 			if m.Restored {
 				v.RestoredMarks++
-				v.InheritedTo = max(v.InheritedTo, m.Millis+1) // the excess that an operator has allowed is not the auditor's concern
+				v.InheritedTo = max(v.InheritedTo, m.Millis+1) // the excess that an operator has allowed is not audited
 			}
 		}
 	}
@@ -92,8 +92,8 @@ func (v *View) Restored(r *Version, pos int) bool {
 // Reach returns why this node got no loan at the monotonic time mono, although the cluster has units left. The units belong to the
 // rosters in force between the times from and to, in Unix milliseconds. The result is rule.ReasonWait if all their nodes answer.
 //
-// It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. This node then hears no
-// holder, although the leader keeps one in the newest roster. In addition, it holds no share itself or hears no other node at all.
+// It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. That is the case if this
+// node hears no holder, although one is in the newest roster, and if it also holds no share itself or hears no other node at all.
 // Otherwise the result is rule.ReasonSilent.
 func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rule.Reason {
 	var silent, heard, holds, kept bool

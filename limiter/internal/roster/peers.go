@@ -122,7 +122,7 @@ func (p *Peer) Suspect(mono int64) bool {
 	return u != 0 && mono < u
 }
 
-// Unheard reports whether the peer has sent nothing for some heartbeats before the monotonic time mono.
+// Unheard reports whether the peer has missed several heartbeats before the monotonic time mono.
 func (p *Peer) Unheard(mono int64) bool {
 	since := max(p.HeardAt.Load(), p.AwaitedAt.Load())
 	return since == 0 || mono-since > unheardNanos

@@ -11,7 +11,8 @@ const (
 	ReasonWait Reason = 2
 	// ReasonCost means that the request costs more than the limit.
 	ReasonCost Reason = 3
-	// ReasonLost means that the limit is not used up, but its rest belongs to shares whose counters are missing (see [Loss]).
+	// ReasonLost means that the limit is not used up, but the remaining units belong to shares whose counters are missing (see
+	// [Loss]).
 	ReasonLost Reason = 4
 	// ReasonOverflow means that the memory for counters is full. The bucket therefore shares one counter with other buckets,
 	// and that counter has reached the limit.

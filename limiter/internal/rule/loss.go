@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// This file is the one account of the shares that clients cannot use. A share is lost if its node may have spent it, but has no
-// counters that say how much. It is out of reach if its node does not answer. Losses are part of the replicated state, so every
-// node computes the same account.
+// This file is the only place that computes which shares clients cannot use. A share is lost if its node may have spent it, but has
+// no counters that say how much. It is out of reach if its node does not answer. Losses are part of the replicated state, so every
+// node computes the same result.
 
 // RecordedMillis is one minute. Windows of this length or longer keep their counters in the records file, so they survive a
 // restart. In shorter windows, a restarted node has no share until a window begins after its old high-water mark. That takes some
@@ -24,9 +24,9 @@ type Loss struct {
 	RecordedMillis int64
 	// ShortMillis is the same for shorter windows.
 	ShortMillis int64
-	// MinuteMillis is the same for windows of exactly a minute. They are lost with a stand-in, unlike longer ones.
+	// MinuteMillis is the same for windows of exactly a minute. Unlike longer windows, they are lost if a stand-in fails.
 	MinuteMillis int64
-	// EmptyMillis is when the node's share of all token buckets was taken to be empty. It has refilled since.
+	// EmptyMillis is when the node's share of all token buckets was assumed to be empty. It has refilled since.
 	EmptyMillis int64
 	// Marks has the high-water mark of each of the node's earlier processes. A node that has left has one mark, that of its Leave.
 	Marks []Mark
@@ -42,7 +42,7 @@ type Mark struct {
 	Restored bool
 }
 
-// Waives reports whether the missing counters of the process with this high-water mark may be taken for 0. That is so if an
+// Waives reports whether the missing counters of the process with this high-water mark may be treated as 0. That is so if an
 // operator has restored its share. It is also so for a bucket that was reset after the process had ended, because the process
 // cannot have spent under the new ID. The parameter generation is the log index of that reset, or 0. l may be nil.
 func (l *Loss) Waives(markMillis int64, generation uint64) bool {
@@ -133,10 +133,10 @@ type Shortfall struct {
 	// Holder is the node that holds the part now: Node itself, or its heir.
 	Holder string
 	// Reason is ReasonLost if the part stays unusable until UntilMillis, unless an operator restores it. It is ReasonSilent if
-	// Holder does not answer. What Holder has not spent is usable again as soon as it does.
+	// Holder does not answer. What Holder has not spent is usable again as soon as Holder answers.
 	Reason Reason
-	// Nodes is the size of the roster, so the part is 1/Nodes of the limit, rounded up or down to whole units. Of a token bucket,
-	// it is that part of the burst at most.
+	// Nodes is the size of the roster, so the part is 1/Nodes of the limit, rounded up or down to whole units. For a token bucket, it
+	// is that part of the burst at most.
 	Nodes int
 	// Percent is the part as a percentage, rounded down, but at least 1.
 	Percent int

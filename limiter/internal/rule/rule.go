@@ -41,7 +41,7 @@ type Charge struct {
 	Cost   int64 // in units, at least 1
 	// Quota is set if the limit is a quota. The cluster's log then keeps its count, from State.Quotas on.
 	Quota QuotaID
-	// Tenant is the customer whose request this is. It decides who yields if memory is full. All charges to one
+	// Tenant is the customer whose request this is. It decides whose requests are refused if memory is full. All charges to one
 	// bucket must have the same Tenant.
 	Tenant Tenant
 
@@ -59,7 +59,7 @@ func OfDebt(c Charge) Charge {
 // Tenantless reports whether c proves that its bucket has no tenant.
 func Tenantless(c *Charge) bool { return c.Tenant == 0 && !c.ofDebt }
 
-// Tenant identifies the customer on whose account a bucket or a debt takes up memory. All organizations of one user have the same
+// Tenant identifies the customer whose memory a bucket or a debt uses. All organizations of one user have the same
 // Tenant. It is 0 if no customer is behind the bucket, as for a limit by address. Such buckets are counted by their policy.
 type Tenant uint32
 

@@ -136,7 +136,7 @@ const (
 	// ExpireUnused: a debt shrinks by itself when units of the bucket's limit expire unspent. But while one debt of a bucket is
 	// being paid, it takes all those units, so the bucket's other debts do not shrink.
 	ExpireUnused
-	// AwaitStandIn: if a node's shares do not come back from its stand-in, it does without them for as long as the stand-in may
+	// AwaitStandIn: if a node's shares do not come back from its stand-in, the node does not use them for as long as the stand-in may
 	// have lent.
 	AwaitStandIn
 	// MoveTransfers: a stand-in gets the totals of the stopped node's loans, so a repeated packet adds nothing.

@@ -33,7 +33,8 @@ const (
 )
 
 // Export stops l from spending and lending, and returns its shares of short windows. The parameter untilMillis is when the stand-in
-// must stop. From before the call, no packet of l may be sent. Export returns ErrFull if an overflow bucket counts in such a window.
+// must stop. The caller must have stopped sending l's packets. Export returns ErrFull if an overflow bucket counts in such a
+// window.
 func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, err error) {
 	Pause(l, true)
 	v, holding := l.View.Load(), l.Tokens.Holding(t)
@@ -192,7 +193,7 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 	defer l.Trim(sh, t.Mono)
 	b := l.ObtainRemote(sh, name, name.Rule.Limit, t)
 	if b == nil && !sh.Closed && sh.Get(&name.ID) == nil {
-		// The giver had room for the bucket. Whoever has filled its room must not cost the others their shares.
+		// The exporting node had room for the bucket. A tenant that has filled its room must not cost the others their shares.
 		b = sh.Add(&name.ID, rule.SpanOf(name.Rule.Window), name.Rule.Algorithm, name.Tenant)
 	}
 	if b == nil {

@@ -7,7 +7,7 @@
 // The guarantees:
 //   - The shares are in one place at a time. A ledger stops before it is exported, and the caller opens each export at most once.
 //   - If the export does not come back, the shares are lost in every window in which the stand-in may have lent. The stand-in stops
-//     at a fixed time, or as soon as the log revokes it. It learns of no later horizon without that entry.
+//     at a fixed time, or as soon as the log revokes it. It cannot learn of a later horizon without also seeing the revocation.
 //
 // Like the ledger, the package is deterministic.
 package standin
@@ -67,7 +67,7 @@ func (s *Share) Follow(state rule.State) bool {
 
 // Check returns why the shares of l should not be moved at the time t, or nil.
 func Check(l *ledger.Ledger, t rule.Instant) (err error) {
-	// If the clock was once far ahead, a stand-in would take the present windows for old ones.
+	// If the clock was once far ahead, a stand-in would mistake the current windows for old ones.
 	if l.Tokens.Holding(t).Last == 0 || l.History.Load().MaxMillis() > t.Millis+table.HighWaterLead.Milliseconds()+l.SlackMillis {
 		return ErrUnsettled
 	}

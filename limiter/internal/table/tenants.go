@@ -11,7 +11,7 @@ import (
 // This file counts buckets and slots of the records file by tenant. Package room decides from the counts who gets more.
 
 // NoTenants in the field Tenant of an overflow bucket says that it has counted no tenant's requests, so tenants' buckets do not
-// start with its counts. Versions that know no tenants count everybody's requests there. The token file names NoTenants for
+// start with its counts. Versions that know no tenants count all requests there. The token file names NoTenants for
 // the buckets that are known to have no tenant.
 const NoTenants = ^rule.Tenant(0)
 

@@ -45,7 +45,8 @@ type Tokens struct {
 	// to leave out tokens that have already come back. For example, a request takes 5 tokens from a full bucket, and 3 are
 	// refilled. A refund then returns only 2.
 	Filled int64
-	// Spilled is for how many nanoseconds before At the portion was full, without a peer having claimed the refill. Packing drops it.
+	// Spilled is how long the portion was full before At, in nanoseconds, excluding time whose refill a peer has claimed. Packing
+	// drops it.
 	Spilled int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64

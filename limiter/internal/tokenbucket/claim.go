@@ -167,7 +167,8 @@ func (bs *Buckets) listClaim(b *table.Bucket, ps *roster.Phases) bool {
 		return true
 	}
 	if len(l.list) >= maxClaims {
-		// An arbitrary entry most likely belongs to a tenant that has many. It yields if that tenant has more than b's.
+		// An arbitrary entry most likely belongs to a tenant that has many. It is evicted if that tenant has more entries than b's
+		// tenant.
 		i := int(rule.Mix64(rule.LowHash(&b.ID)^uint64(b.Tokens.At)) % maxClaims)
 		if l.held[l.list[i].tenant] <= l.held[b.Tenant]+1 {
 			return false

@@ -8,9 +8,9 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// EmptySince returns when this node's share of all recorded token buckets was taken to be empty, in Unix milliseconds. That
-// happens when it starts without a valid token file. The result is 0 if it has not happened, or if an operator has had the buckets
-// filled since. EmptySince then notes that in the file, so that it outlasts a restart. The caller must hold no shard's lock.
+// EmptySince returns when this node's share of all recorded token buckets was assumed to be empty, in Unix milliseconds. That
+// happens when it starts without a valid token file. The result is 0 if it has not happened, or if a restore has filled the buckets
+// since. EmptySince then notes that in the file, so that it outlasts a restart. The caller must hold no shard's lock.
 func (ev *Evidence) EmptySince(v *roster.View, t rule.Instant) int64 {
 	f, ps := ev.TokenFile, ev.timeline.Governing(v, t)
 	if f == nil {

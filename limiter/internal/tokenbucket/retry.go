@@ -8,7 +8,7 @@ import (
 
 // This file computes when a refused request will pass.
 
-// retryWaitNanos is how long a retried request can be relied on to wait for the last fractions of a token.
+// retryWaitNanos is the time for which a retried request is certain to wait for the last fractions of a token.
 const retryWaitNanos = int64(10e6)
 
 // refillWait returns the nanoseconds until the cluster holds "need" milliunits of b. The parameter ideal is the time that one

@@ -55,7 +55,7 @@ func (bs *Buckets) onClaim(t rule.Instant, e *wire.RefillEntry) bool {
 	if b == nil || !b.Is(&e.Rule) {
 		return false
 	}
-	// No request stands behind a claim, so its rule may be out of date. It does not replace the bucket's rule.
+	// A claim does not come from a request, so its rule may be out of date. It does not replace the bucket's rule.
 	rl := e.Rule
 	if b.Tokens != nil {
 		rl = tokenName(b).Rule

@@ -6,18 +6,18 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// This file moves a node's tokens to its stand-in and back (see package standin). The giver has stopped before the taker begins,
+// This file moves a node's tokens to its stand-in and back (see package standin). The sender stops before the receiver begins,
 // so the two need no common clock.
 
 // Holding describes the tokens that a node holds of all short buckets that are not in its memory.
 type Holding struct {
 	// First and Last identify the rosters in force, as in roster.Phases. Last is 0 if the node cannot use its tokens now.
 	First, Last uint64
-	// Refilled is for how many nanoseconds those buckets have at least been refilled.
+	// Refilled is the minimum time for which those buckets have been refilled, in nanoseconds.
 	Refilled int64
 	// Births is the highest serial number that a bucket has got. Packets name such numbers, so a stand-in continues after it.
 	Births int64
-	// Refill is the latest rule.State.Refill that the node may have obeyed. The taker must not obey it again.
+	// Refill is the latest rule.State.Refill that the node may have obeyed. The receiver must not obey it again.
 	Refill uint64
 }
 
@@ -93,7 +93,7 @@ func (bs *Buckets) Stock(b *table.Bucket, t rule.Instant) Stock {
 }
 
 // ReceiveHolding takes over h, and reports whether its tokens belong to the rosters that are in force on this node at the time t. If
-// so, call [Buckets.SetStock] for each bucket that the giver had in its memory.
+// so, call [Buckets.SetStock] for each bucket that the sender had in its memory.
 func (bs *Buckets) ReceiveHolding(h Holding, t rule.Instant) bool {
 	bs.births.Add(h.Births)
 	for done := false; !done; {

@@ -6,7 +6,7 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// withTenant returns the name for a packet that may make the receiver create the bucket b. The name then says whose b is.
+// withTenant returns the name for a packet that may make the receiver create the bucket b. The name then includes b's tenant.
 func (bs *Buckets) withTenant(name wire.TokenName, b *table.Bucket) wire.TokenName {
 	name.Tenant, name.NoTenant = bs.PublicTenant(b), b.NoTenant && bs.TenantsKnown.Load()
 	return name
@@ -22,7 +22,7 @@ func (bs *Buckets) obtainNamed(sh *table.Shard, name *wire.TokenName) *table.Buc
 }
 
 // spared reports whether the shared record in b's row of the token file cannot stand for b, because only other tenants have used
-// it. A bucket whose tenant is unknown may be anybody's.
+// it. A bucket whose tenant is unknown may belong to any tenant.
 func (ev *Evidence) spared(b *table.Bucket, tag uint64) bool {
 	tenant := fileTenant(b)
 	return tenant != 0 && ev.TokenFile.Spares(tag, tenant)

@@ -45,7 +45,7 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 		leave := &v.InheritedLeaves[k]
 		if g.Begin(g.First(n)) <= leave.LatestWindow && !leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)) {
 			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
-			// enough to check the earliest subwindow of those windotb.
+			// enough to check the earliest subwindow of those windows.
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n))
 			eachInherited(leave, b, n, func(_ int64, e *roster.HandoffEntry) { ok = ok && !e.Lost })
 		}

@@ -27,7 +27,7 @@ func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *allowance, n, l
 		return false
 	}
 	for i := range b.Peers {
-		// A peer that has learned of a lowered limit marks its counts as inexact. A peer that has not reports the higher limit.
+		// A peer that has learned of a lowered limit marks its counts as inexact. Any other peer still reports the higher limit.
 		k := &b.Peers[i]
 		if k.Limit <= limit && k.Inexact == 0 || slices.Contains(v.Leavers, k.Peer) {
 			continue

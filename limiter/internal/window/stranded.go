@@ -11,7 +11,7 @@ import (
 
 // Units are stranded if the cluster as a whole has not used them, but no node may spend them. There are four causes:
 //
-//   - A node without a share has borrowed more than it needed. It lends the rest on, but only a search asks it.
+//   - A node without a share has borrowed more than it needed. It can lend the rest, but is asked only during a search.
 //   - A loan was not used up in its subwindow. The borrower must return the rest, so that it no longer counts against the
 //     donor.
 //   - The roster changed less than a window ago. For example, C joins A and B under a limit of 12. Windows that begin before the

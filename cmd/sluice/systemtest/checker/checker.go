@@ -2,7 +2,7 @@
 //
 // Fill a [History], and call [History.Check]. A request is only known to have been decided between its call and its return, and a
 // request without an answer may or may not have had an effect. Each check resolves such doubts in favour of the cluster, so a
-// correct cluster never fails. [History.Unproven] says whether a history was demanding enough to mean anything.
+// correct cluster never fails. [History.Unproven] lists the promises that a history did not test.
 //
 // The clients and the nodes must share one clock.
 package checker
@@ -16,7 +16,7 @@ import (
 
 // History is what the clients saw, and what the command line announced to the operator.
 type History struct {
-	// Staleness is for how long a node may answer from an old state.
+	// Staleness is how long a node may answer from an old state.
 	Staleness time.Duration
 	Limits    []Limit
 	Requests  []Request
@@ -45,7 +45,7 @@ const (
 	Unsent  = -1 // the connection was refused
 )
 
-// Request is one request under a limit. It must be in the history from its call on.
+// Request is one request under a limit. It must be added to the history when it is sent.
 type Request struct {
 	Span
 	Node    string

@@ -22,7 +22,7 @@ const (
 	Use    Action = "use"    // 200, or 401 if the secret is not valid
 )
 
-// KeyCall is a call about a key whose creation was acknowledged. A change must be in the history from its call on.
+// KeyCall is a call about a key whose creation was acknowledged. A change must be added to the history when it is sent.
 type KeyCall struct {
 	Span
 	Node   string
@@ -101,7 +101,8 @@ func (h *History) relevant() map[string][]*KeyCall {
 	return byKey
 }
 
-// checkKeys lets a use succeed by a state that is as old as the staleness. Nothing else may be stale: a new secret works at once.
+// checkKeys accepts a successful use of a secret that was valid at most History.Staleness earlier. Nothing else may be stale: a new
+// secret works at once.
 func (h *History) checkKeys() (found []Violation) {
 	byKey := h.relevant()
 	for _, key := range slices.Sorted(maps.Keys(byKey)) {
@@ -127,7 +128,7 @@ func (h *History) checkKeys() (found []Violation) {
 	return found
 }
 
-// unprovenKeys wants a rotation and a revocation that each ended a secret which had worked.
+// unprovenKeys requires a rotation and a revocation that each ended a secret which had worked.
 func (h *History) unprovenKeys() (missing []string) {
 	seen := map[Action]bool{}
 	for _, calls := range h.relevant() {

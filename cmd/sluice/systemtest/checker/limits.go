@@ -54,7 +54,7 @@ type Excess struct {
 	Percent   int64    `json:"percent"`
 }
 
-// excess returns the units that r announces for a limit. It lists the configured limits, and MaxPercent holds for all others.
+// excess returns the units that r announces for a limit. r lists the configured limits, and MaxPercent applies to all others.
 func (r *Restore) excess(l *Limit) int64 {
 	switch {
 	case l.Quota:
@@ -114,7 +114,7 @@ func (h *History) buckets() []*bucket {
 	return all
 }
 
-// period is a time in which a bucket has certainly admitted so many units.
+// period is a time in which a bucket has certainly admitted the given number of units.
 type period struct {
 	Span
 	units, bound int64 // the bound includes the announced excess
@@ -222,7 +222,7 @@ func (h *History) checkLimits() (found []Violation) {
 	return found
 }
 
-// unprovenLimits wants each greedy limit to have a bucket that was refused, and had at most a tenth left. A token bucket gains
+// unprovenLimits requires each greedy limit to have a bucket that was refused, and had at most a tenth left. A token bucket gains
 // while requests are under way, so it may have a quarter left.
 func (h *History) unprovenLimits() (missing []string) {
 	proven := map[string]bool{}

@@ -111,7 +111,7 @@ func (h *History) checkUsage(since time.Time) (found []Violation) {
 	return found
 }
 
-// unprovenUsage wants a last report that has no gap, and that counts admissions and refusals.
+// unprovenUsage requires a last report that has no gap, and that counts admissions and refusals.
 func (h *History) unprovenUsage() []string {
 	if len(h.Reports) == 0 {
 		return []string{"no usage was reported"}
