@@ -175,23 +175,30 @@ func TestLoss_OutOfReach(t *testing.T) {
 	}
 }
 
+// inheritLoan returns an heir without a share. It has the unused rest of a loan from a node that has spent 10 units.
+func inheritLoan(t *testing.T, s *sim.Sim) *sim.SimNode {
+	t.Helper()
+	borrower := s.AddNode()
+	s.Start(borrower, sim.StartKeep)
+	s.Members = append(s.Members, borrower.Index)
+	s.CommitRoster()
+	pass(s, 1)
+	for range 10 {
+		for s.Attempt(borrower, s.One(0)); len(borrower.Waiting) > 0; {
+			s.Advance(1)
+		}
+	}
+	heir := s.Replace(t, borrower.Index, func(joined *sim.SimNode) *sim.SimNode { return joined })
+	pass(s, 5)
+	return heir
+}
+
 // A node without a share hands over the unused rest of a loan. Its heir spends that, and then forgets it in a power cut.
 func TestLoss_RestoreGivesNoInheritedLoanTwice(t *testing.T) {
 	t.Parallel()
 	for _, rl := range dailyRules[:2] {
 		s := sim.LeaveSim(1, rl)
-		borrower := s.AddNode()
-		s.Start(borrower, sim.StartKeep)
-		s.Members = append(s.Members, borrower.Index)
-		s.CommitRoster()
-		pass(s, 1)
-		for range 10 {
-			for s.Attempt(borrower, s.One(0)); len(borrower.Waiting) > 0; {
-				s.Advance(1)
-			}
-		}
-		heir := s.Replace(t, borrower.Index, func(joined *sim.SimNode) *sim.SimNode { return joined })
-		pass(s, 5)
+		heir := inheritLoan(t, s)
 		if exhaust(s, heir); s.Admitted != 300 {
 			t.Fatalf("%+v: %d pass before the power cut, want 300", rl, s.Admitted)
 		}
@@ -204,6 +211,24 @@ func TestLoss_RestoreGivesNoInheritedLoanTwice(t *testing.T) {
 		pass(s, 1)
 		if got, _ := exhaust(s, heir); got != 0 || listed != "" {
 			t.Errorf("%+v: %d more pass after a restore of %q, want none", rl, got, listed)
+		}
+	}
+}
+
+// The heir's records survive its restart, so a restore has no reason to end the loan.
+func TestLoss_RestoreKeepsTheLoanOfAnHeirWithRecords(t *testing.T) {
+	t.Parallel()
+	for _, rl := range dailyRules[:2] {
+		s := sim.LeaveSim(1, rl)
+		heir := inheritLoan(t, s)
+		s.Kill(heir)
+		s.Advance(1000)
+		s.Start(heir, sim.StartKeep)
+		pass(s, 5)
+		s.RestoreShares()
+		pass(s, 1)
+		if exhaust(s, heir); s.Admitted != 300 {
+			t.Errorf("%+v: %d pass, want 300", rl, s.Admitted)
 		}
 	}
 }

@@ -109,6 +109,12 @@ func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
 		(g.End(n)+g.Length() > l.Until || l.Entries.Load() != nil)
 }
 
+// Dropped reports whether the removed node had recorded subwindow n of the grid g, but may have dropped its counters since. That
+// concerns an open window if the node's clock was far ahead, or if a stand-in has not returned the counters. l may be nil.
+func (l *HandoffList) Dropped(g rule.Grid, n int64) bool {
+	return l != nil && !l.OfPledges() && g.Length() >= rule.RecordedMillis && g.End(n)+g.Length()+l.Slack <= l.Ended
+}
+
 // Of returns the entries of the bucket with the given ID, in the order of their subwindows.
 func (l *HandoffList) Of(id rule.BucketID) []HandoffEntry {
 	list := l.Entries.Load()
@@ -131,7 +137,7 @@ type InheritedLeave struct {
 	List         *HandoffList // what the leaver spent, or nil if this node does not have the list
 	// Loss is what the replicated state says about the leaver's missing counters, or nil.
 	Loss *rule.Loss
-	// LoansEnded is true if the unused loans in List count as spent. An heir may have spent them and lost its counters, and a
+	// LoansEnded is true if the unused loans in List may count as spent. An heir may have spent them and lost its counters, and a
 	// restore has since waived those counters. A restore gives back only shares, because it announces no more.
 	LoansEnded bool
 	// Next is -1 if the leaver handed its shares directly to this node. Otherwise they went to another heir that has left too,

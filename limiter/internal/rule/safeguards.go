@@ -143,6 +143,10 @@ const (
 	MoveTransfers
 	// ForgetMovedLoans: a restarted node does not spend the loans that went to its stand-in, although its records show them.
 	ForgetMovedLoans
+	// EndInheritedLoans: a restore does not give an heir the unused loans of a handoff again. It may have spent them.
+	EndInheritedLoans
+	// WaiveListedOnly: a restore gives an heir no share in a window whose counters the departed node had dropped as too old.
+	WaiveListedOnly
 
 	// SafeguardsEnd is the first unused bit.
 	SafeguardsEnd

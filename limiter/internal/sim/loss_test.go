@@ -264,6 +264,79 @@ func lossSchedule(seed uint64) *schedule {
 	return &g.p
 }
 
+// inheritSchedule lets nodes without a share borrow, leave and inherit. Few of its losses concern a share, so a restore announces
+// little, and any other excess shows.
+func inheritSchedule(seed uint64) *schedule {
+	g := &planner{rng: rand.New(rand.NewPCG(seed, 15)), p: schedule{Seed: seed}}
+	rl := rule.Rule{Limit: int64(g.pick(30, 100)), Window: 3600, Algorithm: rule.FixedWindow}
+	if g.chance(500) {
+		rl.Algorithm = rule.SlidingWindow
+	}
+	g.total = 1 + g.rng.IntN(2)
+	g.p.Opt = SimOptions{
+		Nodes: g.total, Delay: 1, Slots: 256, afterStep: lossStep,
+		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, nil), rl}},
+	}
+	pass := func(ms int64) {
+		for _, st := range []Step{{Op: opAdvance, a: ms}, {Op: opHorizon, a: 4000}, {Op: opAdvance, a: 2}, {Op: opReport}} {
+			g.add(st)
+		}
+		for node := range g.total {
+			g.add(Step{Op: opGossip, Node: node})
+		}
+		g.add(Step{Op: opAdvance, a: 2})
+	}
+	join := func() int {
+		g.add(Step{Op: OpJoin, Node: g.total})
+		g.total++
+		pass(1)
+		return g.total - 1
+	}
+	pass(1)
+	holder := 0
+	if g.chance(800) {
+		holder = join()
+	}
+	for range 2 + g.rng.IntN(4) {
+		for range g.rng.IntN(6) {
+			g.add(Step{Op: opHoard, Node: holder, a: int64(g.pick(1, 5))})
+			g.add(Step{Op: opAdvance, a: 4})
+		}
+		if g.chance(150) { // The holder's clock runs so far ahead that it drops its counters.
+			g.add(Step{Op: opClock, Node: holder, a: 4 * 3600_000})
+			for range 3 {
+				pass(40_000)
+				g.add(Step{Op: opSweep, Node: holder})
+			}
+			g.add(Step{Op: opClock, Node: holder})
+			pass(1)
+		}
+		if g.chance(600) {
+			heir := join()
+			for _, leave := range []op{opDepart, opHandOff, opLeave, OpRemove, opCrash} {
+				g.add(Step{Op: leave, Node: holder, other: heir})
+			}
+			holder = heir
+		} else {
+			g.add(Step{Op: opCrash, Node: holder})
+			g.add(Step{Op: opStart, Node: holder, a: int64(g.pick(StartKeep, StartReboot, StartReboot, startGone))})
+		}
+		pass(int64(g.pick(1, 6000)))
+		pass(1)
+		if g.chance(600) {
+			g.add(Step{Op: op(g.pick(int(opRestore), int(opRestore), int(opRestore), int(opReset)))})
+			pass(1)
+		}
+		if g.chance(700) {
+			g.add(Step{Op: opDrain})
+		}
+	}
+	g.add(Step{Op: opRestore})
+	pass(1)
+	g.add(Step{Op: opDrain})
+	return &g.p
+}
+
 // A node without a share borrows more than it needs. The client then turns to another node, and still gets its whole limit.
 func TestLedger_FairAfterALoanToANewNode(t *testing.T) {
 	t.Parallel()
@@ -317,7 +390,7 @@ func TestLedger_RareLosses(t *testing.T) {
 // A restore lets a limit be exceeded only by what the account has announced, and every refusal tells the truth.
 func TestLedger_NeverOverWithLosses(t *testing.T) {
 	t.Parallel()
-	for name, plan := range map[string]func(uint64) *schedule{"random": restoreSchedule, "scenes": lossSchedule} {
+	for name, plan := range map[string]func(uint64) *schedule{"random": restoreSchedule, "scenes": lossSchedule, "heirs": inheritSchedule} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if p, failure, _ := RunSchedules(*SimSchedules/(10+40*Btoi(RaceEnabled)), plan, nil); p != nil {

@@ -68,6 +68,8 @@ var without = map[rule.Safeguards]string{
 	rule.AwaitStandIn:          "shares used beside a stand-in",
 	rule.MoveTransfers:         "stand-in without the loans",
 	rule.ForgetMovedLoans:      "moved loans spent twice",
+	rule.EndInheritedLoans:     "inherited loans restored",
+	rule.WaiveListedOnly:       "dropped counters restored",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -171,6 +173,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = resetSchedule
 			} else if s == rule.ChargeLostHeir {
 				plan = HeirSchedule
+			} else if s&(rule.EndInheritedLoans|rule.WaiveListedOnly) != 0 {
+				plan = inheritSchedule
 			}
 			wantMissed(t, plan, func(o *SimOptions) { o.Unsafely = SwitchOff(s) })
 		})

@@ -43,7 +43,12 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 	ok := !b.Overflow
 	for ; k >= 0 && ok && tb.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
 		leave := &v.InheritedLeaves[k]
-		if g.Begin(g.First(n)) <= leave.LatestWindow && !leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)) {
+		switch {
+		case g.Begin(g.First(n)) > leave.LatestWindow:
+		case leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)):
+			// The account of losses does not list counts that were dropped, so a restore must not waive them.
+			ok = !leave.List.Dropped(g, g.First(n)) || tb.Disabled&rule.WaiveListedOnly != 0
+		default:
 			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
 			// enough to check the earliest subwindow of those windows.
 			ok = leave.List != nil && leave.List.Covers(g, g.First(n))
@@ -51,6 +56,19 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 		}
 	}
 	return ok
+}
+
+// loanEnded reports whether a removed node's unused loan in subwindow n of b counts as spent. It does not if the records of the
+// only heir show what became of it. In short windows a stand-in may have had the counters, so the records prove nothing.
+func loanEnded(tb *table.Table, leave *roster.InheritedLeave, b *table.Bucket, n int64) bool {
+	if !leave.LoansEnded || tb.Disabled&rule.EndInheritedLoans != 0 {
+		return false
+	}
+	ended, epochs := leave.Next >= 0 || b.Span.Short(), tb.History.Load().Epochs
+	for i := range epochs {
+		ended = ended || epochs[i].EarlierProcess && b.Grid().Aligned(n) <= tb.UnprovenThrough(&epochs[i])
+	}
+	return ended
 }
 
 // addInheritedUsage adds to s what removed nodes have spent from b, if this node has inherited their shares. The parameter s
@@ -69,7 +87,7 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 					return
 				}
 				s.used[sub-s.first] += e.Used
-				if e.Net > 0 || !leave.LoansEnded {
+				if e.Net > 0 || !loanEnded(tb, leave, b, sub) {
 					s.net[sub-s.first] += rule.CeilUnits(e.Net) * rule.Unit
 				}
 				s.foreign = true
