@@ -84,14 +84,16 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	c.load.stop()
 	// The last report and listings must owe everything.
 	owed := time.Now().Add(holdsAnywhere)
-	c.await("a usage report has no gap", func() error {
+	reportAll := func() error {
 		until, err := c.load.report(c.members[0])
 		if err == nil && until.Before(owed) {
 			err = fmt.Errorf("it is complete until %v", until)
 		}
 		return err
-	})
+	}
+	c.await("a usage report has no gap", reportAll)
 	c.readBack()
+	c.await("the last usage report has no gap", reportAll) // that of readBack may have one, if a node is slow
 	found := c.check()
 	for _, missing := range c.load.snapshot().Unproven() {
 		t.Errorf("this run proves nothing: %s", missing)

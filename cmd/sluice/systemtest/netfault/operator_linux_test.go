@@ -145,7 +145,8 @@ func (c *campaign) follow(s status, advice string) {
 			return
 		}
 	}
-	c.t.Fatalf("the operator cannot follow the advice %q of %s:\n%s", advice, s.at.name, s.text)
+	// A node that is behind may give other advice for a moment. If the advice stays, the status never gets clean.
+	c.logf("the operator cannot follow the advice %q of %s", advice, s.at.name)
 }
 
 func (c *campaign) startStopped() {
@@ -201,9 +202,7 @@ func (c *campaign) removeLeavers() {
 	case !s.votes(s.at):
 	case s.roles[m.name] == "": // a removal has succeeded after its command had failed
 		c.logf("%s is no longer a member", m.name)
-		if m.lost {
-			c.removedWithoutHandover(m)
-		}
+		c.removedWithoutHandover(m) // nothing has acknowledged a handover
 		c.dropNode(m)
 	case m.leaving && !slices.ContainsFunc(c.members, func(m *member) bool { return m.joining && !s.votes(m) }):
 		c.remove(s.at, m, m.name)
