@@ -56,6 +56,9 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		names[info.ID] = info.Name
 	}
 	for _, l := range limits.Leaves {
+		if [32]byte(l.List) == [32]byte{} {
+			continue // the node was removed without a handoff, so its heir cannot use its share
+		}
 		s.Leaves = append(s.Leaves, adminapi.LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
 	awaited, err := a.awaitedLedgers()

@@ -224,7 +224,9 @@ func TestDeadNode_IsOutOfReachThenLost(t *testing.T) {
 	if out := restore(t, m, true); !out.Restored || out.MaxPercent != 34 {
 		t.Errorf("restored %+v", out)
 	}
-	clean(t, m)
+	if s := clean(t, m); len(s.Leaves) > 0 {
+		t.Errorf("the status says that the dead node has handed its share over: %+v", s.Leaves)
+	}
 	clean(t, c.Members[followers[1]])
 	if got := nodetest.Spend(t, c, client, 3, leader, followers[1]); got != 2 {
 		t.Errorf("%d more passed after the restore, want 2", got)
