@@ -3,7 +3,6 @@ package rates
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -47,11 +46,21 @@ func pledged(rule limiter.Rule) bool { return rule.IsQuota(false) }
 
 // Of returns the shares of one rule that clients cannot use.
 func (a *Account) Of(rule limiter.Rule) []limiter.Shortfall {
-	var own []limiter.Shortfall
-	if a.limiter != nil {
-		own = a.limiter.Shortfalls(rule)
+	return a.under(a.State.Rosters, rule, a.seenByLimiter(rule))
+}
+
+// seenByLimiter returns the shortfalls of a rule as this node's limiter sees them.
+func (a *Account) seenByLimiter(rule limiter.Rule) []limiter.Shortfall {
+	if a.limiter == nil {
+		return nil
 	}
+	return a.limiter.Shortfalls(rule)
+}
+
+// under is Of for the given rosters. own is the result of seenByLimiter.
+func (a *Account) under(rosters []limiter.Roster, rule limiter.Rule, own []limiter.Shortfall) []limiter.Shortfall {
 	s := a.State
+	s.Rosters = rosters
 	if pledged(rule) {
 		s.Losses = nil // the pledges replace lost counters
 	}
@@ -67,19 +76,30 @@ func (a *Account) Of(rule limiter.Rule) []limiter.Shortfall {
 	return list
 }
 
-// percent returns the sum of the shares, rounded up, so that it is a bound.
-func percent(list []limiter.Shortfall) int {
-	sum := 0.0
-	for _, f := range list {
-		sum += 100 / float64(f.Nodes)
+// percent returns the percentage that some shares make up in a roster of the given size. It rounds up, so that it is a bound.
+func percent(shares, size int) int { return (100*shares + size - 1) / max(size, 1) }
+
+// mostMissing returns the largest percentage that one window of a rule lacks because of the listed shares. Each window is divided
+// by one roster, so shares of different rosters do not add up.
+func (a *Account) mostMissing(rule limiter.Rule, list []limiter.Shortfall) (most int) {
+	own := a.seenByLimiter(rule)
+	for i, r := range a.State.Rosters {
+		alone := []limiter.Roster{r}
+		if i+1 < len(a.State.Rosters) {
+			alone = append(alone, limiter.Roster{FromMillis: a.State.Rosters[i+1].FromMillis}) // it only ends r
+		}
+		shares := slices.DeleteFunc(a.under(alone, rule, own), func(f limiter.Shortfall) bool {
+			return !slices.ContainsFunc(list, func(o limiter.Shortfall) bool { return o.Node == f.Node && o.Reason == f.Reason })
+		})
+		most = max(most, percent(len(shares), len(r.Nodes)))
 	}
-	return min(int(math.Ceil(sum-1e-6)), 100)
+	return most
 }
 
 // part returns the part of a rate that the shares make up. Its end is zero if the end of any share's shortfall is unknown.
-func (r rate) part(list []limiter.Shortfall) adminapi.RatePart {
+func (a *Account) part(r rate, list []limiter.Shortfall) adminapi.RatePart {
 	p := adminapi.RatePart{
-		Limits: []string{r.name}, Algorithm: AlgorithmName(r.rule.Algorithm), WindowSeconds: r.rule.Length(), Percent: percent(list),
+		Limits: []string{r.name}, Algorithm: AlgorithmName(r.rule.Algorithm), WindowSeconds: r.rule.Length(), Percent: a.mostMissing(r.rule, list),
 	}
 	byEnd := func(x, y limiter.Shortfall) int { return cmp.Compare(x.UntilMillis, y.UntilMillis) }
 	if slices.MinFunc(list, byEnd).UntilMillis != 0 {
@@ -101,7 +121,7 @@ func (a *Account) Shortfalls() []adminapi.Shortfall {
 			if len(shares) == 0 {
 				continue
 			}
-			f := adminapi.Shortfall{RatePart: r.part(shares), Cause: adminapi.CauseLost}
+			f := adminapi.Shortfall{RatePart: a.part(r, shares), Cause: adminapi.CauseLost}
 			if reason == limiter.ReasonSilent {
 				f.Cause = adminapi.CauseSilent
 			} else if r.rule.Length() < recordedSeconds {
@@ -183,7 +203,7 @@ func (a *Account) IdleShares() []adminapi.IdleShare {
 		if !r.configured || len(shares) == 0 {
 			continue
 		}
-		p := r.part(shares)
+		p := a.part(r, shares)
 		idle := adminapi.IdleShare{Limits: p.Limits, Percent: p.Percent, Until: p.Until, Returns: pledged(r.rule)}
 		i := slices.IndexFunc(list, func(o adminapi.IdleShare) bool {
 			return o.Percent == idle.Percent && o.Until.Equal(idle.Until) && o.Returns == idle.Returns

@@ -50,3 +50,76 @@ func TestAccount_Losses(t *testing.T) {
 		}
 	}
 }
+
+// accountAt returns the account of the default rates at the current level. The members are those of the newest roster.
+func accountAt(now time.Time, shares state.LimiterState) *Account {
+	cfg := config.Default()
+	a := NewAccount(shares, &cfg, state.LevelOf(state.TypeRestoreShares), now)
+	a.Members = shares.Rosters[len(shares.Rosters)-1].Nodes
+	return a
+}
+
+// A sliding week reaches into two rosters. One node of each has left without a handoff.
+func TestAccount_RostersDoNotAddUp(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)
+	ago := func(days int64) int64 { return now.UnixMilli() - days*86400_000 }
+	shares := state.LimiterState{Rosters: []state.Roster{
+		{Index: 1, Nodes: []string{"a", "b", "c"}},
+		{Index: 2, From: ago(4), Nodes: []string{"b", "c", "d", "e"}},
+		{Index: 3, From: ago(2), Nodes: []string{"b", "c", "e"}},
+	}}
+	for node, ms := range map[string]int64{"a": ago(4), "d": ago(2)} {
+		shares.Leaves = append(shares.Leaves, state.LeaveInfo{Leaver: node, Heir: "b", Mark: ms, List: make([]byte, 32)})
+		shares.Losses = append(shares.Losses, state.Loss{Node: node, Recorded: ms, Short: ms, Marks: []state.LossMark{{Millis: ms + 1}}})
+	}
+	a := accountAt(now, shares)
+	a.use(limiter.Rule{Limit: 9, Window: 7 * 86400, Algorithm: limiter.SlidingWindow})
+	if list := a.Shortfalls(); len(list) != 1 || list[0].Percent != 34 || len(list[0].Nodes) != 2 {
+		t.Errorf("shortfalls %+v, want 34 %% because of two nodes", list)
+	}
+	if most := a.preview().MaxPercent; most != 34 {
+		t.Errorf("a restore announces %d %%, want 34", most)
+	}
+}
+
+// The node b lost its records and ran on, while the cluster shrank. No rate in use has a window that is long enough to show it.
+func TestAccount_BoundsRulesThatAreNotInUse(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)
+	ago := func(days int64) int64 { return now.UnixMilli() - days*86400_000 }
+	a := accountAt(now, state.LimiterState{
+		Rosters: []state.Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}, {Index: 2, From: ago(9), Nodes: []string{"a", "b"}}},
+		Leaves:  []state.LeaveInfo{{Leaver: "c", Heir: "a", Mark: ago(9), List: slices.Repeat([]byte{1}, 32)}},
+		Losses:  []state.Loss{{Node: "b", Recorded: ago(10), Short: ago(2), Marks: []state.LossMark{{Millis: ago(2)}}}},
+	})
+	announced, most := a.preview().MaxPercent, 0
+	for days := range int64(31) {
+		rule := limiter.Rule{Limit: 9, Window: (days + 1) * 86400, Algorithm: limiter.SlidingWindow}
+		most = max(most, a.mostMissing(rule, a.Of(rule)))
+	}
+	if announced != 50 || most != 50 {
+		t.Errorf("a restore announces %d %%, and windows lack up to %d %%, want 50 for both", announced, most)
+	}
+}
+
+// After a restore, a node reports its empty token buckets until it has filled them. Another node has not seen the restore yet.
+func TestAccount_RestoredLossIsReportedAgain(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)
+	ms := now.UnixMilli() - 1000
+	marks := []state.LossMark{{Millis: ms, Index: 5, Restored: true}}
+	a := accountAt(now, state.LimiterState{
+		Rosters: []state.Roster{{Index: 1, Nodes: []string{"a", "b"}}}, Refill: 6,
+		Losses: []state.Loss{{Node: "a", Empty: ms, Marks: marks}, {Node: "b", Marks: marks}},
+	})
+	a.use(limiter.Rule{Limit: 9, Burst: 9, Window: 3600, Algorithm: limiter.TokenBucket})
+	a.addUnreported(limiter.Loss{Node: "b", RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []limiter.Mark{{Millis: ms}}})
+	if out := a.preview(); len(a.Shortfalls()) > 0 || out.MaxPercent != 0 || out.RefillsTokenBuckets || len(out.Notes) > 0 {
+		t.Errorf("shortfalls %+v, and a restore announces %+v, want nothing", a.Shortfalls(), out)
+	}
+	a.addUnreported(limiter.Loss{Node: "b", EmptyMillis: ms + 1, Marks: []limiter.Mark{{Millis: ms}, {Millis: ms + 1}}})
+	if out := a.preview(); out.MaxPercent != 50 || !out.RefillsTokenBuckets {
+		t.Errorf("after another loss, a restore announces %+v, want 50 %% and a refill", out)
+	}
+}

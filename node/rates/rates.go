@@ -122,11 +122,25 @@ func (s *Service) account(reports ...report) *Account {
 			a.use(rule)
 		}
 		for _, loss := range r.Losses {
-			a.unreported = true
-			a.State.Losses = append(slices.DeleteFunc(a.State.Losses, func(o limiter.Loss) bool { return o.Node == loss.Node }), loss)
+			a.addUnreported(loss)
 		}
 	}
 	return a
+}
+
+// addUnreported adds a loss that its node has not seen in the log yet.
+func (a *Account) addUnreported(loss limiter.Loss) {
+	if !a.restored(&loss) {
+		a.unreported = true
+		a.State.Losses = append(slices.DeleteFunc(a.State.Losses, func(o limiter.Loss) bool { return o.Node == loss.Node }), loss)
+	}
+}
+
+// restored reports whether an operator has given back all that a loss is about. Its node can report it once more, because it lags
+// behind the log or has not filled its token buckets yet. Another restore would not help, and would allow another burst.
+func (a *Account) restored(loss *limiter.Loss) bool {
+	logged := a.State.LossOf(loss.Node)
+	return len(loss.Marks) > 0 && !slices.ContainsFunc(loss.Marks, func(m limiter.Mark) bool { return !logged.Waives(m.Millis, 0) })
 }
 
 // NewAccount returns the account of the configured rates and the guards of sign-ins. Set Members next.
@@ -134,6 +148,11 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 	a := &Account{
 		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
 		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
+	}
+	for i := range a.State.Losses {
+		if loss := &a.State.Losses[i]; a.restored(loss) {
+			*loss = limiter.Loss{Node: loss.Node, Marks: loss.Marks}
+		}
 	}
 	// Once the log keeps the quotas, those have no shares.
 	rules := cfg.Rates

@@ -123,27 +123,33 @@ func (a *Account) within(ms, millis int64) bool { return ms != 0 && ms > a.now.U
 
 // mostLost returns the largest percentage that is lost of any rule, whether it is in use or not. A share counts if some open window
 // can have begun under its roster, and before its loss.
-func (a *Account) mostLost() int {
-	var lost []limiter.Shortfall
+func (a *Account) mostLost() (most int) {
 	for i, r := range a.State.Rosters {
 		matters := func(through, length int64) bool {
 			return a.within(through, length) && r.FromMillis <= through &&
 				(i+1 == len(a.State.Rosters) || a.within(a.State.Rosters[i+1].FromMillis, length))
 		}
+		lost := 0
 		for _, node := range r.Nodes {
-			if !slices.ContainsFunc(a.lossesOf(node), func(l *limiter.Loss) bool {
-				return matters(max(l.RecordedMillis, l.EmptyMillis), longestMillis) || matters(l.ShortMillis, recordedSeconds*1000*17/16)
+			if slices.ContainsFunc(a.lossesOf(node), func(l *limiter.Loss) bool {
+				return matters(max(recordedThrough(l), l.EmptyMillis), longestMillis) ||
+					matters(max(l.ShortMillis, l.MinuteMillis), recordedSeconds*1000*17/16)
 			}) {
-				continue
-			}
-			if j := slices.IndexFunc(lost, func(f limiter.Shortfall) bool { return f.Node == node }); j >= 0 {
-				lost[j].Nodes = min(lost[j].Nodes, len(r.Nodes))
-			} else {
-				lost = append(lost, limiter.Shortfall{Node: node, Nodes: len(r.Nodes)})
+				lost++
 			}
 		}
+		most = max(most, percent(lost, len(r.Nodes)))
 	}
-	return percent(lost)
+	return most
+}
+
+// recordedThrough returns until when a node's counters of long windows can be missing, or 0. If the node ran on after it had lost
+// them, they are missing until the end of a whole window (see [limiter.Loss]).
+func recordedThrough(l *limiter.Loss) int64 {
+	if l.RecordedMillis == 0 || slices.ContainsFunc(l.Marks, func(m limiter.Mark) bool { return m.Millis == l.RecordedMillis }) {
+		return l.RecordedMillis
+	}
+	return max(l.RecordedMillis, min(l.ShortMillis, l.RecordedMillis+policy.MaxWindow*1000))
 }
 
 // lossesOf returns the losses of a node and of its heirs.
