@@ -10,6 +10,7 @@ import (
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/standin"
+	"sluice/limiter/internal/wire"
 )
 
 // restarts adds orderly restarts to a simulation, as limiter.StandIns and package departure carry them out. While a stand-in holds
@@ -280,6 +281,46 @@ func TestStandIn_MovedLoanIsSpentOnce(t *testing.T) {
 		if failure := movedLoanSchedule(seed, 0); failure != "" {
 			t.Errorf("schedule %d: %s", seed, failure)
 		}
+	}
+}
+
+// A node joins, and the stand-in of an old node grants it units. The old node must not send that grant again after its restart.
+func TestStandIn_GrantIsCreditedOnce(t *testing.T) {
+	t.Parallel()
+	rl := rule.Rule{Limit: 60, Window: 60, Algorithm: rule.SlidingWindow}
+	r := newRestarts(1, SimOptions{Nodes: 2, Slots: 64, Delay: 1, Buckets: []SimBucket{{rule.BucketID{1}, rl}}}, 0)
+	for range 30 {
+		r.Attempt(r.Nodes[1], r.One(0))
+	}
+	Tick(r.Sim, 30)
+	r.Do(Step{Op: OpJoin, Node: 2})
+	r.HorizonAt(r.Now + 120_000)
+	r.Advance(15_000)
+	r.Heartbeats()
+	r.stop(0, 300_000, 3)
+	r.hold(0, r.Nodes[1])
+	pour := func(requests int) {
+		for range requests {
+			r.tend(true)
+			r.Attempt(r.Nodes[2], r.One(0))
+			Tick(r.Sim, 30)
+		}
+	}
+	if pour(25); r.Admitted != 55 {
+		t.Fatalf("%d of 55 pass %s", r.Admitted, r.Failure)
+	}
+	r.release(0)
+	if !r.start(0, StartKeep) {
+		t.Fatal("the shares have not come back")
+	}
+	r.settle(r.Nodes[0])
+	var out wire.Outbox
+	n, id := r.Nodes[0], &r.Buckets[0].ID
+	n.Led.Windows.ResendTransfers(n.Led.Shards[rule.ShardOf(id)].Get(id), rule.GridOf(&rl).At(r.Now), r.Instant(n), &out)
+	r.Transmit(n, &out)
+	pour(30)
+	if r.useUp(0); r.Failure != "" || r.Admitted != 60 {
+		t.Errorf("%d pass, want 60 %s", r.Admitted, r.Failure)
 	}
 }
 

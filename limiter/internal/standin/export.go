@@ -239,8 +239,9 @@ func (in *reader) transfer(l *ledger.Ledger, w *table.Subwindow) error {
 	if c.Peer, known = l.Peers.Add(name); !known || in.Bad || c.Value%rule.Unit != 0 {
 		return ErrMalformed
 	}
-	// The total of a loan belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not.
-	if c.Kind == wire.TransferGrant || l.Inc == in.absence.Incarnation && l.Disabled&rule.MoveTransfers == 0 {
+	// The total of a transfer belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not. If
+	// it sent an old total again, the peer would credit it again. Only a grant that the node has received stays valid.
+	if c.Kind == wire.TransferGrant && !c.Out || l.Inc == in.absence.Incarnation && l.Disabled&rule.MoveTransfers == 0 {
 		w.Transfers = append(w.Transfers, c)
 	}
 	return nil
