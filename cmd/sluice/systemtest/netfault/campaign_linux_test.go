@@ -30,13 +30,14 @@ type member struct {
 	name    string
 	machine int
 	// These describe what the campaign has done to the node since the last clean status.
-	down    bool // it was killed or told to stop, and not started again
-	paused  bool
-	cutOff  bool
-	starved bool // its disk was full, which may end the process
-	lost    bool // its disk is gone
-	joining bool
-	leaving bool
+	down     bool // it was killed or told to stop, and not started again
+	paused   bool
+	cutOff   bool
+	starved  bool // its disk was full, which may end the process
+	lost     bool // its disk is gone
+	joining  bool
+	leaving  bool
+	removing bool // the operator has tried to remove it
 }
 
 // campaign is a cluster under load, with the operator who looks after it. Only the test's goroutine uses it.

@@ -171,6 +171,7 @@ func (c *campaign) startOrReplace(s status, match []string) {
 
 // remove reports whether `sluice cluster remove` has succeeded. name is the node's name or id.
 func (c *campaign) remove(at, m *member, name string) bool {
+	m.removing = true
 	out, err := c.cli(at, "cluster", "remove", name, "--timeout", "20s")
 	if err != nil {
 		c.logf("%v", err)
@@ -200,6 +201,7 @@ func (c *campaign) removeLeavers() {
 	m, s := c.members[i], c.status(askable[0])
 	switch {
 	case !s.votes(s.at):
+	case s.roles[m.name] == "" && !m.removing: // the node that was asked is behind, and does not know m yet
 	case s.roles[m.name] == "": // a removal has succeeded after its command had failed
 		c.logf("%s is no longer a member", m.name)
 		c.removedWithoutHandover(m) // nothing has acknowledged a handover
