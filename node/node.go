@@ -76,6 +76,7 @@ import (
 	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/node/trust"
 )
 
 // AdminProblem is an error of the admin API. See [web.AdminProblem].
@@ -166,10 +167,10 @@ type (
 	// GossipConfig is memberlist's listener, UDP and TCP, encrypted.
 	GossipConfig = config.GossipConfig
 	// AdminConfig is the operators' listener: /metrics, /livez, /readyz, and the admin API.
-	AdminConfig = config.AdminConfig
+	AdminConfig = trust.AdminConfig
 	// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
 	// API.
-	GRPCConfig = config.GRPCConfig
+	GRPCConfig = trust.GRPCConfig
 	// GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.
 	GubernatorConfig = config.GubernatorConfig
 	// DescriptorConfig is one [[limits.descriptors]] entry: which policy counts descriptors of Envoy's rate-limit service.
@@ -177,7 +178,7 @@ type (
 	// DescriptorEntryConfig is a part of a descriptor.
 	DescriptorEntryConfig = config.DescriptorEntryConfig
 	// SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
-	SecretsConfig = config.SecretsConfig
+	SecretsConfig = trust.SecretsConfig
 	// LogConfig configures the log on standard error.
 	LogConfig = config.LogConfig
 	// RaftConfig tunes consensus.
@@ -199,11 +200,11 @@ type (
 	// Argon2Config holds the parameters of new password hashes and the size of the hashing queue.
 	Argon2Config = config.Argon2Config
 	// OAuthConfig lists the providers.
-	OAuthConfig = config.OAuthConfig
+	OAuthConfig = trust.OAuthConfig
 	// ProviderConfig is one OAuth provider; off while ClientID is "".
-	ProviderConfig = config.ProviderConfig
+	ProviderConfig = trust.ProviderConfig
 	// NamedProviderConfig is one [oauth.providers.<name>]: nothing about it is built in.
-	NamedProviderConfig = config.NamedProviderConfig
+	NamedProviderConfig = trust.NamedProviderConfig
 	// ScopesConfig is the catalogue of resources that scopes may name.
 	ScopesConfig = config.ScopesConfig
 	// RouteConfig is one [[routes]] entry.

@@ -42,7 +42,7 @@ var layers = []area{
 			"adminhttp backup departure quotas rotation settings",
 			"membership",
 			"config", // above consensus, gossip and peer, which have their own small Config
-			"consensus consolesession diagnosis gossip history",
+			"consensus consolesession diagnosis gossip history trust",
 			"issuers peer privilege routes",
 			"adminapi datadir netname tomlfile",
 			"backupfile clustertime logging secret tracing wait",

@@ -10,8 +10,8 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/adminhttp"
-	"sluice/node/config"
 	"sluice/node/privilege"
+	"sluice/node/trust"
 )
 
 func TestRoutes_ServeEveryDeclaredCall(t *testing.T) {
@@ -31,7 +31,7 @@ func TestRoutes_ServeEveryDeclaredCall(t *testing.T) {
 func TestRoutes_AnotherMethodIsNotFound(t *testing.T) {
 	t.Parallel()
 	log := slog.New(slog.DiscardHandler)
-	access, err := adminhttp.NewAccess(config.AdminConfig{LocalRole: "operate"}, nil, log)
+	access, err := adminhttp.NewAccess(trust.AdminConfig{LocalRole: "operate"}, nil, log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,9 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
-	"sluice/node/config"
 	"sluice/node/consolesession"
 	"sluice/node/privilege"
+	"sluice/node/trust"
 )
 
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
@@ -53,7 +53,7 @@ var refusalNames = [...]string{"no_token", "wrong_token", "role", "origin"}
 const refusedLogEvery = time.Second
 
 // NewAccess reads the tokens that the configuration names. If sessions is nil, the console's cookies are ignored.
-func NewAccess(c config.AdminConfig, sessions *consolesession.Store, log *slog.Logger) (*Access, error) {
+func NewAccess(c trust.AdminConfig, sessions *consolesession.Store, log *slog.Logger) (*Access, error) {
 	access := &Access{local: adminapi.Open, sessions: sessions, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
 	case "operate":
@@ -68,7 +68,7 @@ func NewAccess(c config.AdminConfig, sessions *consolesession.Store, log *slog.L
 func (a *Access) LocalRole() adminapi.Role { return a.local }
 
 // Load replaces the tokens with those of c. On an error the previous tokens stay valid.
-func (a *Access) Load(c config.AdminConfig) error {
+func (a *Access) Load(c trust.AdminConfig) error {
 	tokens, err := c.ReadTokens()
 	if err != nil {
 		return err

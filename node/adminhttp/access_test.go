@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"sluice/node/adminapi"
-	"sluice/node/config"
 	"sluice/node/secret"
+	"sluice/node/trust"
 )
 
-func accessOf(t *testing.T, c config.AdminConfig) *Access {
+func accessOf(t *testing.T, c trust.AdminConfig) *Access {
 	t.Helper()
 	a, err := NewAccess(c, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -111,7 +111,7 @@ var adminRoles = map[string]adminapi.Role{
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	t.Parallel()
 	read, operate := secret.New(), secret.New()
-	a := accessOf(t, config.AdminConfig{LocalRole: "none", ReadToken: secret.Secret(read), Token: secret.Secret(operate)})
+	a := accessOf(t, trust.AdminConfig{LocalRole: "none", ReadToken: secret.Secret(read), Token: secret.Secret(operate)})
 	var routes []Route
 	seen := map[string]bool{}
 	for _, e := range adminapi.Endpoints() {
@@ -192,7 +192,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 		{"operate", "@", true, "X-Forwarded-For", 401},
 		{"operate", "@", false, "", 401},
 	} {
-		a := accessOf(t, config.AdminConfig{LocalRole: test.local, Token: secret.Secret(token)})
+		a := accessOf(t, trust.AdminConfig{LocalRole: test.local, Token: secret.Secret(token)})
 		r := httptest.NewRequest(http.MethodPost, "http://localhost/v1/thing", nil)
 		r.RemoteAddr = test.path
 		if test.socket {
@@ -227,7 +227,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 		}
 	}
 	write(old)
-	cfg := config.AdminConfig{TokenFile: file, ReadToken: secret.Secret(third)}
+	cfg := trust.AdminConfig{TokenFile: file, ReadToken: secret.Secret(third)}
 	a := accessOf(t, cfg)
 	write(fresh, "", old)
 	if err := a.Load(cfg); err != nil {
@@ -256,7 +256,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 func TestAdminAccess_RefusalsAreLogged(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
-	a, err := NewAccess(config.AdminConfig{LocalRole: "none"}, nil, slog.New(slog.NewJSONHandler(&log, nil)))
+	a, err := NewAccess(trust.AdminConfig{LocalRole: "none"}, nil, slog.New(slog.NewJSONHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

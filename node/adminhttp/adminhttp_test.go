@@ -16,14 +16,15 @@ import (
 	"sluice/node/config"
 	"sluice/node/peer"
 	"sluice/node/secret"
+	"sluice/node/trust"
 	"sluice/raftfsm/state"
 )
 
 func TestAdminAccess_WhoMayCall(t *testing.T) {
 	t.Parallel()
 	token := secret.New()
-	without := accessOf(t, config.AdminConfig{LocalRole: "operate"})
-	with := accessOf(t, config.AdminConfig{LocalRole: "operate", Token: secret.Secret(token)})
+	without := accessOf(t, trust.AdminConfig{LocalRole: "operate"})
+	with := accessOf(t, trust.AdminConfig{LocalRole: "operate", Token: secret.Secret(token)})
 	for _, test := range []struct {
 		name, peer, host, header, value string
 		none, set                       int // status without a token configured and with one; 0: may call
@@ -90,7 +91,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 		}
 		return map[string]string{"removed": in.Node}, nil
 	})
-	mux := NewMux(accessOf(t, config.AdminConfig{LocalRole: "operate"}), slog.New(slog.DiscardHandler), []Route{route})
+	mux := NewMux(accessOf(t, trust.AdminConfig{LocalRole: "operate"}), slog.New(slog.DiscardHandler), []Route{route})
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	long := `{"node":"` + strings.Repeat("x", maxBody) + `"}`
@@ -173,7 +174,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if err != nil || cfg.Admin.TokenFile != "" {
 		t.Errorf("the variable does not replace the file: %v", err)
 	}
-	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != adminapi.Open || none.tokenOf(token).Role != adminapi.Open {
+	if none := accessOf(t, trust.AdminConfig{}); none.tokenOf("").Role != adminapi.Open || none.tokenOf(token).Role != adminapi.Open {
 		t.Error("no token opens something")
 	}
 	for _, test := range []struct{ text, variable, want string }{

@@ -11,12 +11,12 @@ import (
 	"syscall"
 	"time"
 
-	"sluice/node/config"
 	"sluice/node/netname"
+	"sluice/node/trust"
 )
 
 // Listen opens the operators' listener, without TLS.
-func Listen(c config.AdminConfig) (net.Listener, error) {
+func Listen(c trust.AdminConfig) (net.Listener, error) {
 	path, ok := netname.SocketPath(c.Listen)
 	if !ok {
 		ln, err := net.Listen("tcp", c.Listen)

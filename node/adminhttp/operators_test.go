@@ -18,9 +18,9 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/node/adminapi"
-	"sluice/node/config"
 	"sluice/node/privilege"
 	"sluice/node/secret"
+	"sluice/node/trust"
 )
 
 // TestOperators_HaveNames calls the listener in each way that names its caller, and looks at what the audit log gets.
@@ -35,7 +35,7 @@ func TestOperators_HaveNames(t *testing.T) {
 		return path
 	}
 	ada, old, mailer, viewer, nameless := secret.New(), secret.New(), secret.New(), secret.New(), secret.New()
-	cfg := config.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []privilege.Entry{
+	cfg := trust.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []privilege.Entry{
 		{Name: "ada", File: file("ada", ada, old)},
 		{Name: "mailer", File: file("mailer", mailer), Calls: []string{"POST /v1/users/{user}/password"}},
 		{Name: "viewer", File: file("viewer", viewer), Calls: []string{"read"}},
@@ -93,11 +93,11 @@ func TestOperators_OnTheSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := Listen(config.AdminConfig{Listen: "unix:" + filepath.Join(t.TempDir(), "s"), SocketMode: "0600"})
+	ln, err := Listen(trust.AdminConfig{Listen: "unix:" + filepath.Join(t.TempDir(), "s"), SocketMode: "0600"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := accessOf(t, config.AdminConfig{LocalRole: "operate"})
+	a := accessOf(t, trust.AdminConfig{LocalRole: "operate"})
 	names := make(chan string, 1)
 	server := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { names <- a.operator(r).Name })}
 	go server.Serve(ln)

@@ -11,7 +11,8 @@
 //
 // Each section has one file, such as auth.go. The file holds the section's struct, its defaults, its checks, and its translation
 // for the package that uses it. A default that the other package knows too is a constant of that package. The sections of the
-// peer network, gossip and consensus need no translation, because those packages declare them (cluster.go).
+// peer network, gossip and consensus need no translation, because those packages declare them (cluster.go). Routes are in
+// package routes, and the sections with secrets in package trust.
 //
 // # Live settings
 //
@@ -42,6 +43,7 @@ import (
 	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/node/trust"
 )
 
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
@@ -68,17 +70,17 @@ type Config struct {
 	// set too, the node joins only if a cluster already exists or if it is not an initial member.
 	Join []string `toml:"join"`
 
-	HTTP   HTTPConfig   `toml:"http"`
-	CORS   CORSConfig   `toml:"cors"`
-	Peer   PeerConfig   `toml:"peer"`
-	Gossip GossipConfig `toml:"gossip"`
-	Admin  AdminConfig  `toml:"admin"`
-	GRPC   GRPCConfig   `toml:"grpc"`
+	HTTP   HTTPConfig        `toml:"http"`
+	CORS   CORSConfig        `toml:"cors"`
+	Peer   PeerConfig        `toml:"peer"`
+	Gossip GossipConfig      `toml:"gossip"`
+	Admin  trust.AdminConfig `toml:"admin"`
+	GRPC   trust.GRPCConfig  `toml:"grpc"`
 
 	Gubernator GubernatorConfig `toml:"gubernator"`
 	Console    ConsoleConfig    `toml:"console"`
 
-	Secrets    SecretsConfig         `toml:"secrets"`
+	Secrets    trust.SecretsConfig   `toml:"secrets"`
 	Log        LogConfig             `toml:"log"`
 	Raft       RaftConfig            `toml:"raft"`
 	Tracing    TracingConfig         `toml:"tracing"`
@@ -87,7 +89,7 @@ type Config struct {
 	Backup     BackupConfig          `toml:"backup"`
 	Limits     LimitsConfig          `toml:"limits"`
 	Auth       AuthConfig            `toml:"auth"`
-	OAuth      OAuthConfig           `toml:"oauth"`
+	OAuth      trust.OAuthConfig     `toml:"oauth"`
 	Plans      map[string]RuleConfig `toml:"plans"`
 	Scopes     ScopesConfig          `toml:"scopes"`
 	Routes     []routes.Entry        `toml:"routes"`
@@ -116,8 +118,8 @@ func Default() Config {
 		CORS:            defaultCORS(),
 		Peer:            peer.DefaultSettings(),
 		Gossip:          gossip.DefaultSettings(),
-		Admin:           defaultAdmin(),
-		GRPC:            defaultGRPC,
+		Admin:           trust.DefaultAdmin(),
+		GRPC:            trust.DefaultGRPC(),
 		Console:         defaultConsole,
 		Log:             defaultLog,
 		Raft:            consensus.DefaultRaftSettings(),
@@ -127,7 +129,7 @@ func Default() Config {
 		Backup:          defaultBackup,
 		Limits:          defaultLimits(),
 		Auth:            defaultAuth(),
-		OAuth:           defaultOAuth(),
+		OAuth:           trust.DefaultOAuth(),
 		Plans:           map[string]RuleConfig{},
 		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources()},
 		Routes:          []routes.Entry{},

@@ -19,6 +19,7 @@ import (
 	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/node/trust"
 )
 
 const examplePath = "../../cluster.example.toml"
@@ -107,7 +108,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	if len(missing) > 0 {
 		t.Errorf("settings without a line in cluster.example.toml: %s", strings.Join(missing, ", "))
 	}
-	cfg.Secrets = SecretsConfig{Cluster: secret.Secret(secret.New()), Key: secret.Secret(secret.New())}
+	cfg.Secrets = trust.SecretsConfig{Cluster: secret.Secret(secret.New()), Key: secret.Secret(secret.New())}
 	cfg.InitialMembers, cfg.Peer.Advertise = []string{"10.0.0.1:7100"}, "10.0.0.1:7100"
 	acme := cfg.OAuth.Providers["acme"]
 	acme.ClientSecretFile = write(t, "the secret of a client\n") // there is none where the example says
@@ -479,7 +480,7 @@ func TestConfig_ShowCanBeReadAgain(t *testing.T) {
 		t.Fatalf("%v in\n%s", err, out.String())
 	}
 	for _, c := range []*Config{&cfg, &again} {
-		c.origins, c.Secrets = nil, SecretsConfig{}
+		c.origins, c.Secrets = nil, trust.SecretsConfig{}
 	}
 	if !reflect.DeepEqual(cfg, again) {
 		t.Errorf("got %+v, want %+v", again, cfg)
@@ -569,10 +570,10 @@ func FuzzLoadConfig(f *testing.F) {
 			problems = append(problems, cfg.override([]string{names[len(data)%len(names)] + "=" + value})...)
 		}
 		cfg.fillEntries()
-		cfg.Secrets = SecretsConfig{} // no files of the fuzzer's choice
-		for _, p := range cfg.oauthProviders() {
+		cfg.Secrets = trust.SecretsConfig{} // no files of the fuzzer's choice
+		for _, p := range cfg.OAuth.All() {
 			p.ClientSecretFile = ""
-			p.put()
+			p.Put()
 		}
 		problems = append(problems, cfg.problems()...)
 		lines := bytes.Count(data, []byte("\n")) + 1

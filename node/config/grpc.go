@@ -1,53 +1,14 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 
 	"sluice/authapi"
-	"sluice/authapi/grpcapi"
 	"sluice/node/logging"
 	"sluice/node/netname"
-	"sluice/node/secret"
 )
-
-// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
-// API. Authorized callers are trusted.
-type GRPCConfig struct {
-	Listen   string `toml:"listen"`    // "": off
-	TLSCert  string `toml:"tls_cert"`  // PEM, with the chain; "" with TLSKey: plain HTTP/2
-	TLSKey   string `toml:"tls_key"`   // PEM
-	ClientCA string `toml:"client_ca"` // PEM; authorities of the required client certificates; "": not required
-	// TokenFile or Token holds the callers' token. If neither is set, no token is required.
-	TokenFile       string        `toml:"token_file"`
-	Token           secret.Secret `toml:"token"`
-	MaxConns        int           `toml:"max_connections"`
-	MaxStreams      int           `toml:"max_streams"`      // calls at once of one connection
-	ResponseHeaders bool          `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
-}
-
-var defaultGRPC = GRPCConfig{MaxConns: grpcapi.DefaultMaxConns, MaxStreams: grpcapi.DefaultMaxStreams, ResponseHeaders: true}
-
-// BearerToken returns the token that callers must present, or "" if none is configured. It reads the token file.
-func (c GRPCConfig) BearerToken() (string, error) {
-	if c.Token == "" && c.TokenFile == "" {
-		return "", nil
-	}
-	token, err := secret.ReadText("grpc.token", c.Token, c.TokenFile)
-	if err == nil && strings.ContainsAny(token, "\r\n") {
-		return "", errors.New("grpc.token: it has several lines, and no caller can present such a token: keep the token alone")
-	}
-	return token, err
-}
-
-// Load translates the section for package grpcapi. It reads the token file. The caller adds TLS and the parts of the running node.
-func (c GRPCConfig) Load() (grpcapi.Config, error) {
-	token, err := c.BearerToken()
-	return grpcapi.Config{Token: token, MaxStreams: c.MaxStreams, MaxConns: c.MaxConns, NoHeaders: !c.ResponseHeaders}, err
-}
 
 // GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.
 type GubernatorConfig struct {
@@ -85,22 +46,6 @@ func (c Config) openNotes() []string {
 		notes = append(notes, fmt.Sprintf("gubernator.listen is %s, and whoever reaches it may spend from any of its limits: keep it in a private network", address))
 	}
 	return notes
-}
-
-// grpc checks the listeners for gRPC and for Gubernator's clients, except for their addresses.
-func (v *validator) grpc() {
-	g := v.c.GRPC
-	v.certificate("grpc", g.TLSCert, g.TLSKey)
-	if g.ClientCA != "" {
-		if g.TLSCert == "" {
-			v.fail("grpc.client_ca", "is of TLS, and %s is missing", v.also("grpc.tls_cert"))
-		}
-		if _, err := secret.LoadPool(g.ClientCA); err != nil {
-			v.fail("grpc.client_ca", "%v", err)
-		}
-	}
-	v.count("grpc.max_connections", int64(g.MaxConns), 1, 1<<20)
-	v.count("grpc.max_streams", int64(g.MaxStreams), 1, 1<<20)
 }
 
 // descriptors checks limits.descriptors.

@@ -127,7 +127,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	if !kept && slices.Contains(sections, "plans") {
 		v.planLimits()
 	}
-	v.redirects()
+	v.trust().Redirects()
 	v.scopes()
 	v.issuers(c.Auth.Issuers)
 	v.routes()

@@ -304,9 +304,9 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 		{"grpc.token", "grpc.token_file", &c.GRPC.Token, &c.GRPC.TokenFile},
 		{"admin.read_token", "admin.read_token_file", &c.Admin.ReadToken, &c.Admin.ReadTokenFile},
 	}
-	for _, p := range c.oauthProviders() {
-		pairs = append(pairs, pair{p.key + ".client_secret", p.key + ".client_secret_file", &p.ClientSecret, &p.ClientSecretFile})
-		defer p.put()
+	for _, p := range c.OAuth.All() {
+		pairs = append(pairs, pair{p.Key + ".client_secret", p.Key + ".client_secret_file", &p.ClientSecret, &p.ClientSecretFile})
+		defer p.Put()
 	}
 	for _, pair := range pairs {
 		value, file := c.origins.Of(pair.value), c.origins.Of(pair.file)

@@ -77,11 +77,11 @@ func (c Config) Notes() []string {
 		notes = append(notes, fmt.Sprintf("auth.max_staleness is %s and a failover may take longer than %s: nodes will refuse credentials for a moment whenever the leader is lost",
 			c.Auth.MaxStaleness, failover))
 	}
-	if on := c.oauthOn(); len(on) > 0 && c.PublicURL == "" {
+	if on := c.OAuth.Enabled(); len(on) > 0 && c.PublicURL == "" {
 		notes = append(notes, fmt.Sprintf("%s is configured and public_url is not: callbacks will be of http and the name that each client used",
-			on[0].key))
+			on[0].Key))
 	}
-	notes = append(notes, c.providerNotes()...)
+	notes = append(notes, c.OAuth.Notes()...)
 	notes = append(notes, c.openNotes()...)
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.doorNotes()...)

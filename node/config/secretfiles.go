@@ -31,8 +31,8 @@ func (c *Config) SecretFileNotes() []string {
 		"secrets.cluster": c.Secrets.Cluster, "secrets.key": c.Secrets.Key, "secrets.previous_key": c.Secrets.PreviousKey,
 		"admin.token": c.Admin.Token, "admin.read_token": c.Admin.ReadToken, "grpc.token": c.GRPC.Token,
 	}
-	for _, p := range c.oauthProviders() {
-		files[p.key+".client_secret_file"], values[p.key+".client_secret"] = p.ClientSecretFile, p.ClientSecret
+	for _, p := range c.OAuth.All() {
+		files[p.Key+".client_secret_file"], values[p.Key+".client_secret"] = p.ClientSecretFile, p.ClientSecret
 	}
 	for i, e := range c.Auth.Issuers {
 		files[issuerKey(i)+".introspection.client_secret_file"] = e.Introspection.ClientSecretFile

@@ -21,9 +21,9 @@ func (c Config) Show(w io.Writer) error {
 		*hidden = secret.Secret(hidden.String())
 	}
 	c.OAuth.Providers = maps.Clone(c.OAuth.Providers) // the caller's keep their secrets
-	for _, p := range c.oauthProviders() {
+	for _, p := range c.OAuth.All() {
 		p.ClientSecret = secret.Secret(p.ClientSecret.String())
-		p.put()
+		p.Put()
 	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)

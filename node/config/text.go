@@ -6,30 +6,11 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"sluice/authapi/textfile"
 	"sluice/node/logging"
 	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
-
-// wordProblem is tomlfile.TextProblem for a text that is compared exactly by another system, such as a client id or a URL: it has
-// no space, quote or look-alike of a plain character in it.
-func wordProblem(text string) string {
-	if problem := tomlfile.TextProblem(text); problem != "" {
-		return problem
-	}
-	for _, r := range text {
-		name := textfile.Lookalike(r)
-		switch {
-		case name != "":
-			return fmt.Sprintf("U+%04X is %s", r, name)
-		case strings.ContainsRune(" \"`<>\\", r):
-			return fmt.Sprintf("there is %q in it: take it out", r)
-		}
-	}
-	return ""
-}
 
 // pathProblem returns what is wrong with a path that was meant for a shell, "" for nothing.
 func pathProblem(path string) string {
@@ -86,9 +67,9 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	for i := range c.Routes {
 		fn(fmt.Sprintf("routes[%d].upstream_ca_file", i), &c.Routes[i].UpstreamCAFile)
 	}
-	for _, p := range c.oauthProviders() {
-		fn(p.key+".client_secret_file", &p.ClientSecretFile)
-		p.put() // what a map holds has no address
+	for _, p := range c.OAuth.All() {
+		fn(p.Key+".client_secret_file", &p.ClientSecretFile)
+		p.Put() // what a map holds has no address
 	}
 	if socket, ok := netname.SocketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {
 		fn("admin.listen", &socket)

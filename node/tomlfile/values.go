@@ -8,6 +8,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"sluice/authapi/textfile"
 )
 
 // Texts is a list of texts. A single text may be written without brackets.
@@ -87,3 +89,21 @@ func TextProblem(text string) string {
 }
 
 func unseen(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+
+// WordProblem is TextProblem for a text that is compared exactly by another system, such as a client id or a URL: it has
+// no space, quote or look-alike of a plain character in it.
+func WordProblem(text string) string {
+	if problem := TextProblem(text); problem != "" {
+		return problem
+	}
+	for _, r := range text {
+		name := textfile.Lookalike(r)
+		switch {
+		case name != "":
+			return fmt.Sprintf("U+%04X is %s", r, name)
+		case strings.ContainsRune(" \"`<>\\", r):
+			return fmt.Sprintf("there is %q in it: take it out", r)
+		}
+	}
+	return ""
+}

@@ -1,4 +1,4 @@
-package config
+package trust
 
 import (
 	"cmp"
@@ -47,7 +47,8 @@ type NamedProviderConfig struct {
 	TrustEmail bool `toml:"trust_email"` // its addresses count as verified, whatever it says
 }
 
-func defaultOAuth() OAuthConfig {
+// DefaultOAuth returns the section of an empty file.
+func DefaultOAuth() OAuthConfig {
 	return OAuthConfig{
 		RedirectURIs: []string{},
 		Google:       ProviderConfig{PreviousIssuers: []string{}, Scopes: []string{}},
@@ -56,60 +57,61 @@ func defaultOAuth() OAuthConfig {
 	}
 }
 
-// oauthProvider is one provider of a configuration, with its key.
-type oauthProvider struct {
+// Provider is one provider of a configuration, with its key.
+type Provider struct {
 	*ProviderConfig
-	key, name, kind string
-	trustEmail      bool
-	put             func() // writes changes back
+	Key        string // as in "oauth.google"
+	name, kind string
+	trustEmail bool
+	Put        func() // writes changes back
 }
 
-// oauthProviders lists all that the configuration has a table for, the built-in ones first.
-func (c *Config) oauthProviders() []oauthProvider {
-	list := []oauthProvider{
-		{&c.OAuth.Google, "oauth.google", authapi.ProviderGoogle, authapi.KindOIDC, false, func() {}},
-		{&c.OAuth.GitHub, "oauth.github", authapi.ProviderGitHub, authapi.KindGitHub, false, func() {}},
+// All lists all that the configuration has a table for, the built-in ones first.
+func (c *OAuthConfig) All() []Provider {
+	list := []Provider{
+		{&c.Google, "oauth.google", authapi.ProviderGoogle, authapi.KindOIDC, false, func() {}},
+		{&c.GitHub, "oauth.github", authapi.ProviderGitHub, authapi.KindGitHub, false, func() {}},
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.OAuth.Providers)) {
-		p := c.OAuth.Providers[name]
-		list = append(list, oauthProvider{&p.ProviderConfig, "oauth.providers." + name, name, p.Kind, p.TrustEmail, func() { c.OAuth.Providers[name] = p }})
+	for _, name := range slices.Sorted(maps.Keys(c.Providers)) {
+		p := c.Providers[name]
+		list = append(list, Provider{&p.ProviderConfig, "oauth.providers." + name, name, p.Kind, p.TrustEmail, func() { c.Providers[name] = p }})
 	}
 	return list
 }
 
-// oauthOn lists the providers that users may sign in with.
-func (c *Config) oauthOn() []oauthProvider {
-	return slices.DeleteFunc(c.oauthProviders(), func(p oauthProvider) bool { return p.ClientID == "" })
+// Enabled lists the providers that users may sign in with.
+func (c *OAuthConfig) Enabled() []Provider {
+	return slices.DeleteFunc(c.All(), func(p Provider) bool { return p.ClientID == "" })
 }
 
 // clientSecret is a provider's secret, from the value or the file. The error never quotes it.
-func (p *oauthProvider) clientSecret() (string, error) {
+func (p *Provider) clientSecret() (string, error) {
 	switch {
 	case p.ClientSecret != "" && p.ClientSecretFile != "":
-		return "", fmt.Errorf("%s.client_secret and %s.client_secret_file are both set", p.key, p.key)
+		return "", fmt.Errorf("%s.client_secret and %s.client_secret_file are both set", p.Key, p.Key)
 	case p.ClientSecretFile != "":
 		data, err := textfile.ReadFile(p.ClientSecretFile)
 		if err != nil {
-			return "", fmt.Errorf("read %s.client_secret_file: %w", p.key, err)
+			return "", fmt.Errorf("read %s.client_secret_file: %w", p.Key, err)
 		}
 		text, problem := secret.ClientSecretIn(data)
 		if problem != "" {
-			return "", fmt.Errorf("%s.client_secret_file: %s", p.key, problem)
+			return "", fmt.Errorf("%s.client_secret_file: %s", p.Key, problem)
 		}
 		return text, nil
 	case p.ClientSecret == "":
 		return "", errors.New("neither client_secret nor client_secret_file is set")
 	}
 	if problem := secret.ClientSecretProblem(string(p.ClientSecret)); problem != "" {
-		return "", fmt.Errorf("%s.client_secret: %s", p.key, problem)
+		return "", fmt.Errorf("%s.client_secret: %s", p.Key, problem)
 	}
 	return string(p.ClientSecret), nil
 }
 
-// APIOAuth translates the enabled providers for package authapi. It reads their secret files.
-func (c *Config) APIOAuth() (authapi.OAuthConfig, error) {
-	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.OAuth.RedirectURIs)}
-	for _, p := range c.oauthOn() {
+// Load translates the enabled providers for package authapi. It reads their secret files.
+func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
+	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.RedirectURIs)}
+	for _, p := range c.Enabled() {
 		secret, err := p.clientSecret()
 		if err != nil {
 			return out, err
@@ -123,9 +125,9 @@ func (c *Config) APIOAuth() (authapi.OAuthConfig, error) {
 	return out, nil
 }
 
-// providerNotes names the providers that are known not to work.
-func (c *Config) providerNotes() (notes []string) {
-	for _, p := range c.oauthOn() {
+// Notes names the providers that are known not to work.
+func (c *OAuthConfig) Notes() (notes []string) {
+	for _, p := range c.Enabled() {
 		issuer, err := url.Parse(p.Issuer)
 		if err != nil {
 			continue
@@ -139,66 +141,67 @@ func (c *Config) providerNotes() (notes []string) {
 		default:
 			continue
 		}
-		notes = append(notes, p.key+".issuer: sign-ins there fail: "+why)
+		notes = append(notes, p.Key+".issuer: sign-ins there fail: "+why)
 	}
 	return notes
 }
 
-func (v *validator) oauth() {
-	v.redirects()
-	for _, p := range v.c.oauthProviders() {
+func (v *Checker) oauth() {
+	v.Redirects()
+	for _, p := range v.OAuth.All() {
 		v.provider(p)
 	}
 }
 
-func (v *validator) redirects() {
-	secure := strings.HasPrefix(strings.ToLower(v.c.PublicURL), "https://")
-	for i, uri := range v.c.OAuth.RedirectURIs {
+// Redirects checks oauth.redirect_uris, which is a live setting too.
+func (v *Checker) Redirects() {
+	secure := strings.HasPrefix(strings.ToLower(v.PublicURL), "https://")
+	for i, uri := range v.OAuth.RedirectURIs {
 		key := fmt.Sprintf("oauth.redirect_uris[%d]", i)
 		if err := authapi.CheckRedirectURI(uri, secure); err != nil {
-			v.fail(key, "%v, not %s", err, logging.Quote(uri))
-		} else if problem := wordProblem(uri); problem != "" && !v.kept {
-			v.fail(key, "%s (it is %s)", problem, logging.Quote(uri))
+			v.Fail(key, "%v, not %s", err, logging.Quote(uri))
+		} else if problem := tomlfile.WordProblem(uri); problem != "" && !v.Kept {
+			v.Fail(key, "%s (it is %s)", problem, logging.Quote(uri))
 		}
 	}
 }
 
-func (v *validator) provider(p oauthProvider) {
-	named := strings.HasPrefix(p.key, "oauth.providers.")
+func (v *Checker) provider(p Provider) {
+	named := strings.HasPrefix(p.Key, "oauth.providers.")
 	if named {
 		switch err := authapi.CheckProviderName(p.name); {
 		case p.name == authapi.ProviderGoogle || p.name == authapi.ProviderGitHub:
-			v.fail(p.key, "is built in: its settings are in oauth.%s", p.name)
+			v.Fail(p.Key, "is built in: its settings are in oauth.%s", p.name)
 		case err != nil:
-			v.fail(p.key, "%v", err)
+			v.Fail(p.Key, "%v", err)
 		}
-		v.oneOf(p.key+".kind", p.kind, authapi.KindOIDC, authapi.KindGitHub)
+		v.OneOf(p.Key+".kind", p.kind, authapi.KindOIDC, authapi.KindGitHub)
 		if p.ClientID == "" {
-			v.fail(p.key+".client_id", "is missing")
+			v.Fail(p.Key+".client_id", "is missing")
 		}
 	}
-	secret := p.key + ".client_secret"
+	secret := p.Key + ".client_secret"
 	switch {
 	case p.ClientID == "" && p.ClientSecret == "" && p.ClientSecretFile == "":
 	case p.ClientID != "" && p.ClientSecret == "" && p.ClientSecretFile == "":
-		v.fail(secret, "is missing, and %s is set; %s sets it without writing it down, and %s_file names a file", v.also(p.key+".client_id"), tomlfile.EnvironmentName(secret), secret)
+		v.Fail(secret, "is missing, and %s is set; %s sets it without writing it down, and %s_file names a file", v.Also(p.Key+".client_id"), tomlfile.EnvironmentName(secret), secret)
 	case p.ClientSecret != "" && p.ClientSecretFile != "":
-		v.fail(secret+"_file", "is set together with %s", v.also(secret))
+		v.Fail(secret+"_file", "is set together with %s", v.Also(secret))
 	case p.ClientID == "" && !named && p.ClientSecret != "":
-		v.fail(p.key+".client_id", "is missing, and %s is set", v.also(secret))
+		v.Fail(p.Key+".client_id", "is missing, and %s is set", v.Also(secret))
 	case p.ClientID == "" && !named:
-		v.fail(p.key+".client_id", "is missing, and %s is set", v.also(secret+"_file"))
+		v.Fail(p.Key+".client_id", "is missing, and %s is set", v.Also(secret+"_file"))
 	case p.ClientSecretFile != "":
 		if _, err := p.clientSecret(); err != nil {
-			v.fail(secret+"_file", "%v", err)
+			v.Fail(secret+"_file", "%v", err)
 		}
 	default:
 		if _, err := p.clientSecret(); err != nil {
-			v.fail(secret, "%v", err)
+			v.Fail(secret, "%v", err)
 		}
 	}
-	if problem := wordProblem(p.ClientID); problem != "" {
-		v.fail(p.key+".client_id", "%s (it is %s)", problem, logging.Quote(p.ClientID))
+	if problem := tomlfile.WordProblem(p.ClientID); problem != "" {
+		v.Fail(p.Key+".client_id", "%s (it is %s)", problem, logging.Quote(p.ClientID))
 	}
 	type setting struct{ name, value string }
 	urls := []setting{{"issuer", p.Issuer}, {"auth_url", p.AuthURL}, {"token_url", p.TokenURL}, {"userinfo_url", p.UserInfoURL}, {"jwks_url", p.JWKSURL}}
@@ -206,28 +209,28 @@ func (v *validator) provider(p oauthProvider) {
 		if u.value == "" {
 			continue
 		}
-		if problem := cmp.Or(netname.URLProblem(u.value, true), wordProblem(u.value)); problem != "" {
-			v.fail(p.key+"."+u.name, "%s", problem)
+		if problem := cmp.Or(netname.URLProblem(u.value, true), tomlfile.WordProblem(u.value)); problem != "" {
+			v.Fail(p.Key+"."+u.name, "%s", problem)
 		}
 	}
 	for _, u := range urls {
 		needed := named && (p.kind == authapi.KindOIDC && u.name == "issuer" ||
 			p.kind == authapi.KindGitHub && (u.name == "auth_url" || u.name == "token_url" || u.name == "userinfo_url"))
 		if needed && u.value == "" {
-			v.fail(p.key+"."+u.name, "is missing: nothing about a provider of this name is built in")
+			v.Fail(p.Key+"."+u.name, "is missing: nothing about a provider of this name is built in")
 		}
 	}
 	if p.trustEmail && (p.kind == authapi.KindGitHub || strings.TrimRight(p.Issuer, "/") == "https://accounts.google.com") {
-		v.fail(p.key+".trust_email", "%v", authapi.ErrTrustEmail)
+		v.Fail(p.Key+".trust_email", "%v", authapi.ErrTrustEmail)
 	}
 	for i, issuer := range p.PreviousIssuers {
-		if problem := cmp.Or(netname.URLProblem(issuer, true), wordProblem(issuer)); problem != "" && issuer != state.IssuerUnknown {
-			v.fail(fmt.Sprintf("%s.previous_issuers[%d]", p.key, i), "%s", problem)
+		if problem := cmp.Or(netname.URLProblem(issuer, true), tomlfile.WordProblem(issuer)); problem != "" && issuer != state.IssuerUnknown {
+			v.Fail(fmt.Sprintf("%s.previous_issuers[%d]", p.Key, i), "%s", problem)
 		}
 	}
 	for i, scope := range p.Scopes {
-		if scope == "" || wordProblem(scope) != "" {
-			v.fail(fmt.Sprintf("%s.scopes[%d]", p.key, i), "want a scope without spaces, not %s", logging.Quote(scope))
+		if scope == "" || tomlfile.WordProblem(scope) != "" {
+			v.Fail(fmt.Sprintf("%s.scopes[%d]", p.Key, i), "want a scope without spaces, not %s", logging.Quote(scope))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package config
+package trust
 
 import (
 	"bytes"
@@ -20,8 +20,8 @@ type SecretsConfig struct {
 	PreviousKey     secret.Secret `toml:"previous_key"`
 }
 
-func (v *validator) secrets() {
-	s := v.c.Secrets
+func (v *Checker) secrets() {
+	s := v.Secrets
 	read := func(key string, value secret.Secret, file string) []byte {
 		name := strings.TrimPrefix(key, "secrets.")
 		at := key
@@ -32,25 +32,25 @@ func (v *validator) secrets() {
 		switch {
 		case err == nil:
 		case value == "" && file == "":
-			v.fail(key+"_file", "is missing: name a file with a secret (`sluice secret new` makes one), or set %s", tomlfile.EnvironmentName(key))
+			v.Fail(key+"_file", "is missing: name a file with a secret (`sluice secret new` makes one), or set %s", tomlfile.EnvironmentName(key))
 		case value != "" && file != "":
-			v.fail(at, "is set together with %s", v.also(key))
+			v.Fail(at, "is set together with %s", v.Also(key))
 		default:
-			v.fail(at, "%v", err)
+			v.Fail(at, "%v", err)
 		}
 		return secret
 	}
 	cluster := read("secrets.cluster", s.Cluster, s.ClusterFile)
 	key := read("secrets.key", s.Key, s.KeyFile)
-	if g := v.c.GRPC; g.Token != "" || g.TokenFile != "" {
+	if g := v.GRPC; g.Token != "" || g.TokenFile != "" {
 		if token := read("grpc.token", g.Token, g.TokenFile); token != nil && (string(token) == string(cluster) || string(token) == string(key)) {
-			v.fail("grpc.token_file", "is the same secret as one of [secrets]: it is sent over the network, and those never are")
+			v.Fail("grpc.token_file", "is the same secret as one of [secrets]: it is sent over the network, and those never are")
 		}
 	}
 	v.adminTokens(cluster, key)
 	v.previousKeys(cluster)
 	if cluster != nil && string(cluster) == string(key) {
-		v.fail("secrets.key_file", "is the same secret as the cluster's: a stolen disk image would then be enough to join the cluster")
+		v.Fail("secrets.key_file", "is the same secret as the cluster's: a stolen disk image would then be enough to join the cluster")
 	}
 }
 
@@ -88,22 +88,22 @@ func (c SecretsConfig) previousKeys() ([][]byte, error) {
 	return keys, nil
 }
 
-func (v *validator) previousKeys(cluster []byte) {
-	s, at := v.c.Secrets, "secrets.previous_key"
+func (v *Checker) previousKeys(cluster []byte) {
+	s, at := v.Secrets, "secrets.previous_key"
 	if s.PreviousKeyFile != "" {
 		at += "_file"
 	}
 	if s.PreviousKey != "" && s.PreviousKeyFile != "" {
-		v.fail(at, "is set together with %s", v.also("secrets.previous_key"))
+		v.Fail(at, "is set together with %s", v.Also("secrets.previous_key"))
 		return
 	}
 	previous, err := s.previousKeys()
 	if err != nil {
-		v.fail(at, "%v", err)
+		v.Fail(at, "%v", err)
 	}
 	for _, p := range previous {
 		if cluster != nil && bytes.Equal(p, cluster) {
-			v.fail(at, "holds the cluster's secret: a stolen disk image would then be enough to join the cluster")
+			v.Fail(at, "holds the cluster's secret: a stolen disk image would then be enough to join the cluster")
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package config
+package trust
 
 import (
 	"crypto/sha256"
@@ -33,7 +33,8 @@ type AdminConfig struct {
 	Tokens []privilege.Entry `toml:"tokens"`
 }
 
-func defaultAdmin() AdminConfig {
+// DefaultAdmin returns the section of an empty file.
+func DefaultAdmin() AdminConfig {
 	return AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []privilege.Entry{}}
 }
 
@@ -94,65 +95,65 @@ func (c AdminConfig) ReadTokens() (tokens []privilege.Token, err error) {
 const maxSocketPath = 107
 
 // admin checks the operators' listener.
-func (v *validator) admin() {
-	a := v.c.Admin
-	v.oneOf("admin.local_role", a.LocalRole, "operate", "read", "none")
-	v.oneOf("admin.socket_mode", a.SocketMode, "0600", "0660")
-	v.certificate("admin", a.TLSCert, a.TLSKey)
+func (v *Checker) admin() {
+	a := v.Admin
+	v.OneOf("admin.local_role", a.LocalRole, "operate", "read", "none")
+	v.OneOf("admin.socket_mode", a.SocketMode, "0600", "0660")
+	v.Certificate("admin", a.TLSCert, a.TLSKey)
 	v.namedTokens()
 	switch {
 	case a.ClientCA == "":
 	case a.TLSCert == "":
-		v.fail("admin.client_ca", "is set and %s is not: callers show certificates in TLS only", v.also("admin.tls_cert"))
+		v.Fail("admin.client_ca", "is set and %s is not: callers show certificates in TLS only", v.Also("admin.tls_cert"))
 	default:
 		if _, err := secret.LoadPool(a.ClientCA); err != nil {
-			v.fail("admin.client_ca", "%v", err)
+			v.Fail("admin.client_ca", "%v", err)
 		}
 	}
 	if path, ok := netname.SocketPath(a.Listen); ok {
 		switch {
 		case path == "" || path == "/" || path[0] == '@' || strings.HasSuffix(path, "/"):
-			v.fail("admin.listen", `want "unix:" and the path of a file, not %s`, logging.Quote(a.Listen))
+			v.Fail("admin.listen", `want "unix:" and the path of a file, not %s`, logging.Quote(a.Listen))
 		case len(path) > maxSocketPath:
-			v.fail("admin.listen", "the path has %d bytes, and that of a socket at most %d", len(path), maxSocketPath)
+			v.Fail("admin.listen", "the path has %d bytes, and that of a socket at most %d", len(path), maxSocketPath)
 		}
 		return
 	}
 	if host, _, err := net.SplitHostPort(a.Listen); err == nil && !netname.Loopback(host) && a.hasTokens() && a.TLSCert == "" {
-		v.fail("admin.tls_cert", "is missing: %s is reached from elsewhere, and the tokens would cross the network for anyone to read", v.also("admin.listen"))
+		v.Fail("admin.tls_cert", "is missing: %s is reached from elsewhere, and the tokens would cross the network for anyone to read", v.Also("admin.listen"))
 	}
 }
 
 // adminTokens checks the tokens. The secrets are those of [secrets], nil if they could not be read.
-func (v *validator) adminTokens(secrets ...[]byte) {
+func (v *Checker) adminTokens(secrets ...[]byte) {
 	seen := map[string]string{}
-	for _, t := range v.c.Admin.tokenSettings() {
+	for _, t := range v.Admin.tokenSettings() {
 		at := t.Key
 		if t.File != "" {
 			at = t.FileKey
 		}
 		if t.Value != "" && t.File != "" {
-			v.fail(at, "is set together with %s", v.also(t.Key))
+			v.Fail(at, "is set together with %s", v.Also(t.Key))
 			continue
 		}
 		tokens, err := t.Read()
 		if err != nil {
-			v.fail(at, "%v", err)
+			v.Fail(at, "%v", err)
 			continue
 		}
 		for _, token := range tokens {
 			material, err := secret.Material(t.Key, token)
 			if err != nil {
-				v.fail(at, "%v", err)
+				v.Fail(at, "%v", err)
 				continue
 			}
 			for _, secret := range secrets {
 				if secret != nil && string(material) == string(secret) {
-					v.fail(at, "is the same secret as one of [secrets]: it is sent over the network, and those never are")
+					v.Fail(at, "is the same secret as one of [secrets]: it is sent over the network, and those never are")
 				}
 			}
 			if other := seen[token]; other != "" && other != t.Key {
-				v.fail(at, "holds a token that %s holds too: one token has one role", v.also(other))
+				v.Fail(at, "holds a token that %s holds too: one token has one role", v.Also(other))
 			}
 			seen[token] = t.Key
 		}
@@ -163,22 +164,22 @@ func (v *validator) adminTokens(secrets ...[]byte) {
 var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
 
 // namedTokens checks admin.tokens, except for what is in the files.
-func (v *validator) namedTokens() {
+func (v *Checker) namedTokens() {
 	known := map[string]bool{adminapi.Read.String(): true, adminapi.Operate.String(): true}
 	for _, call := range privilege.Calls() {
 		known[call] = true
 	}
-	for i, t := range v.c.Admin.Tokens {
+	for i, t := range v.Admin.Tokens {
 		key := fmt.Sprintf("admin.tokens[%d]", i)
 		if !operatorNames.MatchString(t.Name) {
-			v.fail(key+".name", "want 1 to 64 letters, digits and any of . _ @ + -, not %s", logging.Quote(t.Name))
+			v.Fail(key+".name", "want 1 to 64 letters, digits and any of . _ @ + -, not %s", logging.Quote(t.Name))
 		}
 		if t.File == "" {
-			v.fail(key+".file", "is missing")
+			v.Fail(key+".file", "is missing")
 		}
 		for _, call := range t.Calls {
 			if !known[call] {
-				v.fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, logging.Quote(call))
+				v.Fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, logging.Quote(call))
 			}
 		}
 	}
