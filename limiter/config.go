@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
-	"sluice/limiter/quota"
 )
 
 // The defaults for the fields of Config.
@@ -60,7 +60,7 @@ type Config struct {
 	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
 	// keeps the quotas from State.Quotas on. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
 	ReadQuotas func(key []byte) ([]byte, error)
-	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in quota.Config. 0 means the default of package quota.
+	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in allowance.Config. 0 means the default of package allowance.
 	DrawWait                 time.Duration
 	Allowance                float64
 	MaxAllowances, MaxQuotas int
@@ -99,8 +99,8 @@ func (c *Config) fill() error {
 	if c.GossipBytes == 0 {
 		c.GossipBytes = DefaultGossipBytes
 	}
-	c.DrawWait, c.Allowance = cmp.Or(c.DrawWait, quota.DefaultDrawWait), cmp.Or(c.Allowance, quota.DefaultAllowance)
-	c.MaxAllowances, c.MaxQuotas = cmp.Or(c.MaxAllowances, quota.DefaultMaxAllowances), cmp.Or(c.MaxQuotas, quota.DefaultMaxQuotas)
+	c.DrawWait, c.Allowance = cmp.Or(c.DrawWait, allowance.DefaultDrawWait), cmp.Or(c.Allowance, allowance.DefaultAllowance)
+	c.MaxAllowances, c.MaxQuotas = cmp.Or(c.MaxAllowances, allowance.DefaultMaxAllowances), cmp.Or(c.MaxQuotas, allowance.DefaultMaxQuotas)
 	if c.BootID == "" && c.Dir != "" {
 		c.BootID = bootID()
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
@@ -31,7 +32,7 @@ func QuotaOf(tenant, policy string, rl Rule, subject []byte) QuotaID {
 // QuotaLog is the side of a limiter that exchanges quotas with the cluster's log. It is usable only if Config.ReadQuotas is set.
 type QuotaLog struct {
 	limiter *Limiter
-	node    *quota.Node
+	node    *allowance.Node
 	file    *quotaFile
 	active  atomic.Bool   // true once the log keeps the quotas
 	wake    chan struct{} // wakes Sync
@@ -52,7 +53,7 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 		return err
 	}
 	q.wake = make(chan struct{}, 1)
-	q.node = quota.NewNode(q.limiter.instant(), quota.Config{
+	q.node = allowance.NewNode(q.limiter.instant(), allowance.Config{
 		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
 	})
@@ -67,7 +68,7 @@ func (q *QuotaLog) wakeSync() {
 }
 
 // Quotas returns the part of the limiter that decides quotas. It returns nil while the ledger decides them.
-func (l *Limiter) Quotas() *quota.Node {
+func (l *Limiter) Quotas() *allowance.Node {
 	if !l.quotas.active.Load() {
 		return nil
 	}
@@ -139,7 +140,7 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 			}
 			wake = nil
 		case q.node.Len() > 0:
-			timer.Reset(untilMultiple(quota.TidyEvery))
+			timer.Reset(untilMultiple(allowance.TidyEvery))
 		}
 		select {
 		case <-wake:

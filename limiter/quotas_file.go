@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/table"
-	"sluice/limiter/quota"
 )
 
 // quotaPrefix begins the names of the mapped files in which the node counts its allowances. The number of a page follows.
@@ -21,12 +21,12 @@ const quotaPrefix = "limits.quotas-"
 
 // The first slot of each page is its header. Only the first page has the words from headerBoot on.
 const (
-	headerID    = 0 // quota.File.ID
+	headerID    = 0 // allowance.File.ID
 	headerBoot  = 1 // two words: the boot for which the pages are valid (see clock.CleanShutdown)
 	headerPages = 3 // how many pages there are; written last
 )
 
-// quotaFile is a quota.File on disk. It grows by adding pages, so that no mapping moves. Without a directory, it is plain memory.
+// quotaFile is a allowance.File on disk. It grows by adding pages, so that no mapping moves. Without a directory, it is plain memory.
 type quotaFile struct {
 	dir    string
 	id     uint64
@@ -107,14 +107,14 @@ func (f *quotaFile) grow() (words []uint64, err error) {
 	}
 	f.pages, f.unmaps, words[headerID] = append(f.pages, words), append(f.unmaps, unmap), f.id
 	atomic.StoreUint64(&f.pages[0][headerPages], uint64(len(f.pages)))
-	return words[quota.SlotWords:], nil
+	return words[allowance.SlotWords:], nil
 }
 
-// counts returns the file as package quota uses it.
-func (f *quotaFile) counts() quota.File {
-	file := quota.File{ID: f.id, Grow: f.grow}
+// counts returns the file as package allowance uses it.
+func (f *quotaFile) counts() allowance.File {
+	file := allowance.File{ID: f.id, Grow: f.grow}
 	for _, page := range f.pages {
-		file.Pages = append(file.Pages, page[quota.SlotWords:])
+		file.Pages = append(file.Pages, page[allowance.SlotWords:])
 	}
 	return file
 }

@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
-	"sluice/limiter/quota"
 )
 
 // split is a request whose charges are divided between quotas and the ledger. Splits are reused, so a request allocates none.
 type split struct {
-	quotas   []quota.Request
+	quotas   []allowance.Request
 	rates    []Charge
 	verdicts []Verdict // of rates
 	isQuota  []bool    // for each of the request's charges
@@ -73,7 +73,7 @@ func (s *split) divide(l *Limiter, charges []Charge) {
 		c := &charges[i]
 		*rule.TicketOf(c) = rule.Ticket{}
 		if s.isQuota = append(s.isQuota, l.quotas.keeps(c)); s.isQuota[i] {
-			s.quotas = append(s.quotas, quota.Request{Charge: *c, Total: rule.TotalCost(charges, i), Wake: s.wake})
+			s.quotas = append(s.quotas, allowance.Request{Charge: *c, Total: rule.TotalCost(charges, i), Wake: s.wake})
 			s.waits = append(s.waits, true)
 		} else {
 			s.rates = append(s.rates, *c)

@@ -30,7 +30,7 @@ var layers = []area{
 	},
 	{
 		folder:   "node",
-		uses:     "authapi/... limiter limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
+		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
 		testsUse: "docs/docstest raftfsm/fsmtest",
 		rows: []string{
 			"nodetest tracing/tracingtest",
@@ -73,8 +73,8 @@ var layers = []area{
 		folder: "limiter",
 		rows: []string{
 			". internal/sim",
-			"internal/debt internal/standin quota",
-			"internal/ledger",
+			"allowance internal/debt internal/standin",
+			"internal/ledger quota",
 			"internal/tokenbucket internal/window",
 			"internal/table",
 			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",

@@ -32,49 +32,38 @@ type Pledges interface {
 // keptForUpgrade reports whether an empty record must stay. A new record would adopt again a debt that was paid, or counts that
 // were reset.
 func (r *Record) keptForUpgrade(book *Book) bool {
-	return book.upgrading() && (r.Reset || r.Adoption.Debt)
+	return book.Upgrading() && (r.Reset || r.Adoption.Debt)
 }
 
-// outdated reports whether the record reserves units although a report was completed or given up since its last item.
-func (r *Record) outdated(book *Book) bool {
+// Outdated reports whether the record reserves units although a report was completed or given up since its last item.
+func (r *Record) Outdated(book *Book) bool {
 	return r.Adoption.Reserved > 0 && r.Adoption.Taken < book.Reported
 }
 
-// canAdopt reports whether an item would bring the entry's record up to date with the reports.
-func (n *Node) canAdopt(e *entry) bool {
-	return e.record.outdated(n.book.Load()) && e.bucket != rule.BucketID{}
-}
-
-// awaitsReports reports whether the entry's record reserves units that a report may soon release. A request must not be refused then.
-func (n *Node) awaitsReports(e *entry) bool {
-	book := n.book.Load()
-	return e.record.Adoption.Reserved > 0 && book.Time < book.ReportsDue || n.canAdopt(e)
-}
-
 // adopt adds to a record what the ledger has counted and the record lacks, and reserves what is unknown. t is the record's window.
-func (s *Rules) adopt(r *Record, t *tally, it *Item) {
+func (s *Rules) adopt(r *Record, t *Tally, it *Item) {
 	a := &r.Adoption
 	switch {
-	case !s.book.upgrading() || r.Reset && !s.off.lacks(ResetEndsOldCounts):
-		t.allow(a.Part, -a.Reserved)
+	case !s.book.Upgrading() || r.Reset && !s.off.Lacks(ResetEndsOldCounts):
+		t.Allow(a.Part, -a.Reserved)
 		*a = Adoption{}
 		return
 	case a.Done, a.Taken != 0 && it.Bucket == rule.BucketID{}:
 		return
 	}
-	t.allow(a.Part, -a.Reserved)
+	t.Allow(a.Part, -a.Reserved)
 	a.Limit = max(a.Limit, it.Limit)
 	a.Reserved = a.Limit // without the bucket's ID, nothing is known
 	if it.Bucket != (rule.BucketID{}) {
 		s.adoptReports(r, t, it)
 	}
-	a.Part = t.part
-	t.allow(a.Part, a.Reserved)
+	a.Part = t.Part
+	t.Allow(a.Part, a.Reserved)
 }
 
-func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
-	u, a, g := s.upgrade(), &r.Adoption, gridOf(it.Quota)
-	inView := g.Begin(g.First(t.part)) <= max(u.Horizon, u.Reported) || u.DebtsUntil > s.book.Time
+func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
+	u, a, g := s.upgrade(), &r.Adoption, GridOf(it.Quota)
+	inView := g.Begin(g.First(t.Part)) <= max(u.Horizon, u.Reported) || u.DebtsUntil > s.book.Time
 	overflow := rule.OverflowID(&it.Bucket, g.Span, it.Quota.Rule(0).Algorithm)
 	var taken, debts []Count
 	var lent [rule.SlidingSubwindows]int64 // by age
@@ -82,27 +71,27 @@ func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
 	a.Done = true
 	for i := range u.Sources {
 		src := &u.Sources[i]
-		if a.Done = a.Done && !src.Awaited && !u.unknown(src, g, t.part+1); !inView || src.Done == 0 || !src.Paged {
+		if a.Done = a.Done && !src.Awaited && !u.unknown(src, g, t.Part+1); !inView || src.Done == 0 || !src.Paged {
 			continue
 		}
 		counts, owed := countsOf(s.page(i, pageOf(&it.Bucket)), it.Bucket, overflow)
-		fresh := src.Done > a.Taken || s.off.lacks(ReportOnce)
+		fresh := src.Done > a.Taken || s.off.Lacks(ReportOnce)
 		if fresh {
 			debts = append(debts, owed...)
 		}
 		for _, c := range counts {
 			switch {
 			case u.unknown(src, g, c.Part):
-			case c.Part > t.part: // the node's clock was ahead. The count is adopted when its part has begun.
-				if a.Done = false; c.Part <= g.Last(t.part) {
+			case c.Part > t.Part: // the node's clock was ahead. The count is adopted when its part has begun.
+				if a.Done = false; c.Part <= g.Last(t.Part) {
 					ahead += c.Used + max(c.Lent, 0)
 				}
 			default:
 				if fresh || c.Part > a.Part {
 					taken = append(taken, c)
 				}
-				if t.inView(c.Part) && !s.off.lacks(LoansReported) {
-					lent[t.part-c.Part] += c.Lent
+				if t.inView(c.Part) && !s.off.Lacks(LoansReported) {
+					lent[t.Part-c.Part] += c.Lent
 				}
 			}
 		}
@@ -111,26 +100,26 @@ func (s *Rules) adoptReports(r *Record, t *tally, it *Item) {
 	units, part := s.doubt(it, a.Limit, t, &lent)
 	switch a.Taken, a.Reserved = s.book.Counter, max(units, 0)+ahead; {
 	case a.Done && units > 0:
-		t.book(part, units)
+		t.Book(part, units)
 		s.serve(it.Quota, r, part, Period{InDoubt: units})
 		r.Losses, a.Reserved = append(r.Losses, Loss{Part: part, Units: units}), 0
 	case a.Done && units < 0:
-		t.book(part, units)
+		t.Book(part, units)
 		s.serve(it.Quota, r, part, Period{Served: units})
 	}
 }
 
 // bookOld adds the ledger's counts and debts to t. The parts that have ended since the debts were reported pay what they can.
-func (s *Rules) bookOld(r *Record, t *tally, it *Item, counts, debts []Count) {
-	old := tally{part: t.part, parts: t.parts}
+func (s *Rules) bookOld(r *Record, t *Tally, it *Item, counts, debts []Count) {
+	old := Tally{Part: t.Part, parts: t.parts}
 	for _, c := range debts {
-		old.part, old.owed, r.Adoption.Debt = min(old.part, c.Part), min(old.owed+max(c.Used, 0), maxUnits), true
+		old.Part, old.Owed, r.Adoption.Debt = min(old.Part, c.Part), min(old.Owed+max(c.Used, 0), MaxUnits), true
 	}
 	for _, c := range counts {
-		if c.Part <= old.part {
-			old.book(c.Part, c.Used)
+		if c.Part <= old.Part {
+			old.Book(c.Part, c.Used)
 		} else {
-			t.book(c.Part, c.Used)
+			t.Book(c.Part, c.Used)
 		}
 	}
 	for _, c := range slices.Concat(counts, debts) {
@@ -138,11 +127,11 @@ func (s *Rules) bookOld(r *Record, t *tally, it *Item, counts, debts []Count) {
 			s.serve(it.Quota, r, c.Part, Period{Served: c.Used})
 		}
 	}
-	old.roll(t.part, it.Limit)
+	old.Roll(t.Part, it.Limit)
 	for age, units := range old.spent[:t.parts] {
-		t.book(t.part-int64(age), units)
+		t.Book(t.Part-int64(age), units)
 	}
-	t.owed = min(t.owed+old.owed, maxUnits)
+	t.Owed = min(t.Owed+old.Owed, MaxUnits)
 }
 
 // unknown reports whether a source may have spent in a part without a report that says how much.
@@ -155,28 +144,28 @@ func (u *Upgrade) unknown(src *Source, g rule.Grid, part int64) bool {
 //
 // The result is negative if all counts are known, and more was borrowed than lent. That happens because the ledger's records of
 // level 1 count a loan as used by its lender.
-func (s *Rules) doubt(it *Item, limit int64, t *tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
-	u, g := s.upgrade(), gridOf(it.Quota)
-	first := g.First(t.part)
+func (s *Rules) doubt(it *Item, limit int64, t *Tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
+	u, g := s.upgrade(), GridOf(it.Quota)
+	first := g.First(t.Part)
 	var unknown []string
 	var pledged, assumed int64
 	part = first
 	for i := range u.Sources {
 		src := &u.Sources[i]
-		if !u.unknown(src, g, first) || s.off.lacks(SharesInDoubt) {
+		if !u.unknown(src, g, first) || s.off.Lacks(SharesInDoubt) {
 			continue
 		}
-		pledge, ok := s.pledge(src, it, t.part)
+		pledge, ok := s.pledge(src, it, t.Part)
 		unknown, pledged, assumed = append(unknown, src.Node), pledged+pledge, assumed+max(pledge, rule.Unpledged)
 		if !ok {
 			assumed += limit
 		}
-		for part < t.part+g.Subwindows-1 && u.unknown(src, g, part+1) {
+		for part < t.Part+g.Subwindows-1 && u.unknown(src, g, part+1) {
 			part++
 		}
 	}
 	if len(unknown) == 0 {
-		return min(lent[0], 0) * int64(rule.Bit(t.parts == 1)), t.part
+		return min(lent[0], 0) * int64(rule.Bit(t.parts == 1)), t.Part
 	}
 	for i, r := range u.Rosters {
 		if r.From <= g.Begin(part) && (i+1 == len(u.Rosters) || u.Rosters[i+1].From > g.Begin(first)) {
@@ -185,9 +174,9 @@ func (s *Rules) doubt(it *Item, limit int64, t *tally, lent *[rule.SlidingSubwin
 		}
 	}
 	// The older parts leave a sliding window first. What was borrowed in them must not offset what was lent later.
-	part = min(part, t.part)
-	loans, most := int64(0), lent[t.part-part]
-	for _, x := range lent[t.part-part : t.parts] {
+	part = min(part, t.Part)
+	loans, most := int64(0), lent[t.Part-part]
+	for _, x := range lent[t.Part-part : t.parts] {
 		loans += x
 		most = max(most, loans)
 	}
@@ -197,7 +186,7 @@ func (s *Rules) doubt(it *Item, limit int64, t *tally, lent *[rule.SlidingSubwin
 
 // pledge returns what a source has pledged in a window. ok is false if pledges do not bound its spending there.
 func (s *Rules) pledge(src *Source, it *Item, number int64) (units int64, ok bool) {
-	span := gridOf(it.Quota).Span
+	span := GridOf(it.Quota).Span
 	state, ok := s.store.(Pledges)
 	if !ok || !src.Pledged || !span.Pledged() {
 		return 0, false
@@ -216,21 +205,21 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) (units int64, ok boo
 	return min(units, rule.MaxLimit), true
 }
 
-// preview changes r as if an item had adopted the ledger's counts. It assumes that all pledges are 0. r must not be shared.
-func (n *Node) preview(r *Record, book Book, it *Item) {
-	t := r.tally(it.Quota, &book, n.Off)
+// Preview changes r as if an item had adopted the ledger's counts. It assumes that all pledges are 0. r must not be shared.
+func (r *Record) Preview(read func(key []byte) ([]byte, error), book Book, it *Item) {
+	t := r.Tally(it.Quota, &book, 0)
 	r.dropLost(&book)
-	t.roll(DatesOf(it.Quota, book.Time).Part, it.Limit)
-	r.Part = t.part
-	(&Rules{store: readOnly{n}, book: &book}).adopt(r, &t, it)
+	t.Roll(DatesOf(it.Quota, book.Time).Part, it.Limit)
+	r.Part = t.Part
+	(&Rules{store: readOnly(read), book: &book}).adopt(r, &t, it)
 	r.store(&t)
 }
 
 // readOnly is a node's state as a Store that discards all writes. A key that cannot be read counts as missing.
-type readOnly struct{ node *Node }
+type readOnly func(key []byte) ([]byte, error)
 
 func (r readOnly) Get(key []byte) []byte {
-	value, _ := r.node.Read(key)
+	value, _ := r(key)
 	return value
 }
 

@@ -29,52 +29,6 @@ type View struct {
 	Refunds []Units `cbor:"13,keyasint,omitempty"`
 }
 
-// Explain returns the node's view of a quota, and changes nothing. A negative limit stands for the last one that the node knows.
-// ok is false if the node knows no limit, or cannot read the state.
-func (n *Node) Explain(t rule.Instant, id ID, bucket rule.BucketID, limit int64) (v View, ok bool) {
-	v = View{Quota: id, Limit: limit, At: t.Millis, Node: n.Node, File: n.File.ID}
-	sh := n.shardOf(id)
-	sh.mu.Lock()
-	closed := sh.closed
-	if e := sh.byID[id]; e != nil && !closed { // the slot has the totals even before a new process has applied its first Sync
-		v.Allowance, v.Spent, v.Refunded = e.slot[wordAllowance], e.slot.get(wordSpent), e.slot.get(wordRefunded)
-		v.RefundPart, v.Carry, v.Refunds = e.slot.get(wordRefundPart), e.carry, slices.Clone(e.refunds)
-		if limit < 0 {
-			v.Limit = e.limit
-		}
-	}
-	sh.mu.Unlock()
-	book, err := lookUp[Book](n, BookKey())
-	if err != nil || closed {
-		return v, false
-	}
-	r, err := lookUp[Record](n, RecordKey(id))
-	if err != nil {
-		return v, false
-	}
-	if v.Limit < 0 && r.Since != 0 {
-		v.Limit = r.Limit
-	}
-	if v.Limit >= 0 && (book.upgrading() || r.outdated(book)) {
-		n.preview(r, *book, &Item{Quota: id, Bucket: bucket, Limit: v.Limit})
-	}
-	v.Book, v.Record = *book, *r
-	return v, v.Limit >= 0
-}
-
-// Find returns the quota that a request has named with this bucket, or zero. It looks at every quota in the node's memory.
-func (n *Node) Find(bucket rule.BucketID) (id ID) {
-	for i := 0; i < len(n.shards) && id.IsZero() && bucket != (rule.BucketID{}); i++ {
-		sh := &n.shards[i]
-		sh.mu.Lock()
-		if at := slices.IndexFunc(sh.all, func(e *entry) bool { return e.bucket == bucket }); at >= 0 {
-			id = sh.all[at].id
-		}
-		sh.mu.Unlock()
-	}
-	return id
-}
-
 // Total is a quota in the whole cluster. Used, Remaining and the Doubts add up to the limit, unless the limit is exceeded.
 type Total struct {
 	Used      int64
@@ -111,8 +65,8 @@ const (
 func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
-	book, r, g := &newest.Book, &newest.Record, gridOf(id)
-	w := r.tally(id, book, 0)
+	book, r, g := &newest.Book, &newest.Record, GridOf(id)
+	w := r.Tally(id, book, 0)
 	total := Total{Holdings: map[string]Holding{}}
 
 	open := slices.Clone(r.Allowances) // Out becomes 0 for the nodes that have answered
@@ -134,19 +88,19 @@ func Sum(views []View, cost int64) Total {
 			spent, refunded = max(v.Spent-a.Spent, 0), max(v.Refunded-a.Refunded, 0)
 			v.Carry = max(v.Carry-max(a.Spent-v.Spent, 0), 0) // a later item has reported it
 		}
-		left := a.Out - w.spend(a, spent)
-		w.allow(a.Part, -left)
-		w.book(v.RefundPart, -refunded)
+		left := a.Out - w.Spend(a, spent)
+		w.Allow(a.Part, -left)
+		w.Book(v.RefundPart, -refunded)
 		for _, u := range v.Refunds {
-			w.book(u.Part, -u.Units)
+			w.Book(u.Part, -u.Units)
 		}
 		if !inWindow(a.Part) {
 			left, spent = 0, 0
 		}
 		a.Out, carry, total.Holdings[v.Node] = 0, carry+v.Carry, Holding{left, spent + v.Carry}
 	}
-	w.roll(now, limit)
-	w.owed += carry
+	w.Roll(now, limit)
+	w.Owed += carry
 
 	losses := slices.Clone(r.Losses)
 	for _, a := range open {
@@ -156,22 +110,22 @@ func Sum(views []View, cost int64) Total {
 	for _, l := range losses {
 		if l.Units > 0 && inWindow(l.Part) {
 			total.Doubts = append(total.Doubts, Doubt{book.describe(l.Holder), l.Units})
-			lost += l.Units * int64(rule.Bit(book.isLost(l.Holder)))
+			lost += l.Units * int64(rule.Bit(book.IsLost(l.Holder)))
 		}
 	}
 	if a := r.Adoption; a.Reserved > 0 && inWindow(a.Part) {
 		total.Doubts = append(total.Doubts, Doubt{LostHolder{Cause: CauseSilent}, a.Reserved})
 	}
 
-	total.Debt = max(min(w.owed, w.used()-limit), 0)
-	total.Used, total.Remaining = max(w.used()-total.Debt-lost, 0), max(limit-w.load(), 0)
+	total.Debt = max(min(w.Owed, w.Used()-limit), 0)
+	total.Used, total.Remaining = max(w.Used()-total.Debt-lost, 0), max(limit-w.Load(), 0)
 	switch {
 	case total.Remaining >= cost:
 		total.Next = views[0].At
-	case w.used()+cost <= limit:
+	case w.Used()+cost <= limit:
 		total.Reason = rule.ReasonSilent
 	default:
-		v := usedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, cost)
+		v := UsedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, cost)
 		if total.Reason = v.Reason; cost <= limit {
 			total.Next = v.ResetAtMillis
 		}
@@ -196,7 +150,7 @@ func (b *Book) describe(holder uint64) LostHolder {
 	d := LostHolder{ID: holder}
 	if holder == 0 {
 		d.Cause = CauseUpgrade
-	} else if !b.isLost(holder) {
+	} else if !b.IsLost(holder) {
 		d.Cause = CauseSilent
 	}
 	if i := slices.IndexFunc(b.Holders, func(h Holder) bool { return h.ID == holder }); i >= 0 {

@@ -22,7 +22,7 @@ func parsePeriodKey(key []byte) PeriodID {
 
 // Bounds returns when the period begins and ends. It reads the table of time zones, so the state machine must not call it.
 func (p PeriodID) Bounds() (from, until int64) {
-	g := gridOf(p.Quota)
+	g := GridOf(p.Quota)
 	return g.Begin(p.Part), g.End(p.Part)
 }
 
@@ -48,14 +48,14 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 		}
 		stored[i].add(p)
 	}
-	if !hasPeriods(id) {
+	if !HasPeriods(id) {
 		return stored
 	}
 	if r.Period != (Period{}) || len(r.Allowances) > 0 {
 		add(r.Part, Period{Limit: r.Limit, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
 	}
 	for _, a := range r.Allowances {
-		if book.isLost(a.Holder) && a.Out > 0 {
+		if book.IsLost(a.Holder) && a.Out > 0 {
 			add(a.Part, Period{InDoubt: a.Out})
 		}
 	}

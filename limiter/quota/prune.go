@@ -47,21 +47,21 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 // holdsNothing reports whether the quota would be the same without its record, from the given part on. Debts are paid at the limit
 // of the last item. Even an empty or old allowance keeps the record, because its node may still report a charge.
 func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) bool {
-	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.isLost(a.Holder) }) && !off.lacks(PruneSparesAllowances) {
+	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.IsLost(a.Holder) }) && !off.Lacks(PruneSparesAllowances) {
 		return false
 	}
 	if r.keptForUpgrade(book) {
 		return false
 	}
-	t := r.tally(id, book, off)
-	t.roll(part, r.Limit)
-	return sum(t.spent[:]) == 0 && (t.owed == 0 || off.lacks(PruneSparesDebts))
+	t := r.Tally(id, book, off)
+	t.Roll(part, r.Limit)
+	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts))
 }
 
 // Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has
 // deleted. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Prune(c *Prune) (deleted int, err error) {
-	invalid := func(u Unused) bool { return u.Dates.Part < 0 || u.Dates.Part > 2*maxUnits }
+	invalid := func(u Unused) bool { return u.Dates.Part < 0 || u.Dates.Part > 2*MaxUnits }
 	if c.Len() > MaxItems || slices.ContainsFunc(c.Records, invalid) {
 		return 0, ErrInvalid
 	}
@@ -74,7 +74,7 @@ func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 	}
 	for _, u := range c.Records {
 		id, r := u.Quota, read[Record](s, RecordKey(u.Quota))
-		if r.Since == 0 || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.lacks(PruneChecksAgain) {
+		if r.Since == 0 || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.Lacks(PruneChecksAgain) {
 			continue
 		}
 		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods

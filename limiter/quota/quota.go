@@ -4,8 +4,9 @@
 // a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. If a node is
 // lost, the quota loses at most that node's allowance.
 //
-// There are two sides. [Rules] are the state machine, and [Node] decides requests. A Node changes the state only with [Sync]. Neither
-// side reads a clock, draws a random number or depends on the order of a map. DESIGN.md explains the protocol and has a glossary.
+// This package is the replicated side, and [Rules] are its state machine. Package allowance decides requests, and changes the state only
+// with [Sync]. Neither reads a clock, draws a random number or depends on the order of a map.
+// DESIGN.md explains the protocol and has a glossary.
 package quota
 
 import (
@@ -21,8 +22,8 @@ import (
 // ID names a quota.
 type ID = rule.QuotaID
 
-// maxUnits bounds every count, so that sums cannot overflow. Charges beyond it are dropped.
-const maxUnits = int64(1) << 57
+// MaxUnits bounds every count, so that sums cannot overflow. Charges beyond it are dropped.
+const MaxUnits = int64(1) << 57
 
 // The first byte of a key says what the value is. These bytes are on disk: never change or reuse one. [Merge] relies on their order.
 const (
@@ -118,11 +119,11 @@ func Valid(id ID) bool {
 	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket
 }
 
-// gridOf returns the parts of a quota's windows.
-func gridOf(id ID) rule.Grid {
+// GridOf returns the parts of a quota's windows.
+func GridOf(id ID) rule.Grid {
 	rl := id.Rule(0)
 	return rule.GridOf(&rl)
 }
 
-// hasPeriods reports whether a quota counts by the calendar.
-func hasPeriods(id ID) bool { return id.Rule(0).Window > rule.MaxWindow }
+// HasPeriods reports whether a quota counts by the calendar.
+func HasPeriods(id ID) bool { return id.Rule(0).Window > rule.MaxWindow }

@@ -118,7 +118,7 @@ func walk(data []byte, id *rule.BucketID, visit func(list int64, c Count)) (ok b
 	ok = true
 	number := func(b *[]byte) int64 {
 		x, n := binary.Varint(*b)
-		ok, *b = ok && n > 0 && x >= -maxUnits && x <= maxUnits, (*b)[max(n, 0):]
+		ok, *b = ok && n > 0 && x >= -MaxUnits && x <= MaxUnits, (*b)[max(n, 0):]
 		return x
 	}
 	for ok && len(data) > 0 {

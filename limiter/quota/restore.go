@@ -109,7 +109,7 @@ func (m *Merge) book(values [2][]byte) error {
 		return err
 	}
 	b, from := books[own], books[backup]
-	if values[backup] == nil || b.ID != 0 && b.ID == from.ID && !m.Off.lacks(OwnBackupKeeps) {
+	if values[backup] == nil || b.ID != 0 && b.ID == from.ID && !m.Off.Lacks(OwnBackupKeeps) {
 		return m.Put(BookKey(), values[own])
 	}
 	for _, id := range append(from.Origins, from.ID) {
@@ -119,10 +119,10 @@ func (m *Merge) book(values [2][]byte) error {
 			b.Origins = append(b.Origins[max(len(b.Origins)+1-maxLost, 0):], id)
 		}
 	}
-	m.DroppedReports = from.upgrading()
+	m.DroppedReports = from.Upgrading()
 	stale := from.Recount == 0 || max(from.Time, m.TakenAt)-from.RecountAt > recountValid
 	for _, h := range slices.Clone(from.Holders) {
-		if (stale || h.Counted < from.Recount) && !m.Off.lacks(RestoreLosesSilent) {
+		if (stale || h.Counted < from.Recount) && !m.Off.Lacks(RestoreLosesSilent) {
 			from.lose(h.Node, CauseRestored)
 		}
 	}
@@ -144,11 +144,11 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	r, from := records[own], records[backup]
 	part, first := max(r.Part, from.Part), len(m.periods)
 	// The missing reports will not come here, so what is reserved for them is like a lost holder's allowance.
-	if a := from.Adoption; a.Reserved > 0 && !from.outdated(m.books[backup]) {
+	if a := from.Adoption; a.Reserved > 0 && !from.Outdated(m.books[backup]) {
 		from.Allowances = append(from.Allowances, Allowance{Part: a.Part, Out: a.Reserved})
 	}
 	from.Adoption = Adoption{}
-	var windows [2]tally
+	var windows [2]Tally
 	for side, r := range records {
 		book := m.books[side]
 		statements := r.Statements(id, book, nil)
@@ -156,8 +156,8 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		for _, s := range statements {
 			m.addPeriod(records[own], part, first, side, s)
 		}
-		windows[side] = r.tally(id, book, m.Off)
-		windows[side].roll(part, r.Limit)
+		windows[side] = r.Tally(id, book, m.Off)
+		windows[side].Roll(part, r.Limit)
 		r.dropLost(book)
 	}
 
@@ -166,7 +166,7 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	}
 	t, other := &windows[own], &windows[backup]
 	if m.related {
-		if other.used() > t.used() {
+		if other.Used() > t.Used() {
 			r.Losses = from.Losses
 		}
 		t.raiseTo(other)
@@ -227,7 +227,7 @@ func (m *Merge) period(id PeriodID, values [2][]byte) error {
 // dropLost turns the allowances of lost holders into Losses.
 func (r *Record) dropLost(book *Book) {
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
-		lost := book.isLost(a.Holder)
+		lost := book.IsLost(a.Holder)
 		if lost && a.Out > 0 {
 			r.Losses = append(r.Losses, Loss{a.Holder, a.Part, a.Out})
 		}
@@ -236,19 +236,19 @@ func (r *Record) dropLost(book *Book) {
 }
 
 // add adds what is spent and owed in u, which has the same present part.
-func (t *tally) add(u *tally) {
+func (t *Tally) add(u *Tally) {
 	for age, units := range u.spent {
-		t.spent[age] = min(t.spent[age]+units, maxUnits)
+		t.spent[age] = min(t.spent[age]+units, MaxUnits)
 	}
-	t.owed = min(t.owed+u.owed, maxUnits)
+	t.Owed = min(t.Owed+u.Owed, MaxUnits)
 }
 
 // raiseTo takes the higher count of each part from t and u, which have the same present part. One side may already have paid
 // what the other still owes. So the new debt is the higher total, debts included, minus the merged counts.
-func (t *tally) raiseTo(u *tally) {
-	total := max(sum(t.spent[:])+t.owed, sum(u.spent[:])+u.owed)
+func (t *Tally) raiseTo(u *Tally) {
+	total := max(sum(t.spent[:])+t.Owed, sum(u.spent[:])+u.Owed)
 	for age, units := range u.spent {
 		t.spent[age] = max(t.spent[age], units)
 	}
-	t.owed = max(total-sum(t.spent[:]), 0)
+	t.Owed = max(total-sum(t.spent[:]), 0)
 }

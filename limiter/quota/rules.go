@@ -65,7 +65,7 @@ type Dates struct {
 
 // DatesOf returns a quota's dates at a time.
 func DatesOf(id ID, at int64) Dates {
-	g := gridOf(id)
+	g := GridOf(id)
 	part := g.At(at)
 	return Dates{part, g.End(part)}
 }
@@ -79,7 +79,7 @@ type Units struct {
 func (it *Item) valid() bool {
 	rl := it.Quota.Rule(it.Limit)
 	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare}
-	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*maxUnits
+	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
 // Store is the replicated state as the rules see it. Get returns nil for a missing key. Values are never changed in place.
@@ -88,6 +88,9 @@ type Store interface {
 	Put(key, value []byte)
 	Delete(key []byte)
 }
+
+// Change is a key of the replicated state with its new value. The value is nil if the key was deleted.
+type Change struct{ Key, Value []byte }
 
 // Rules apply one command to a Store. Call [Open], the command's methods, and [Rules.Close].
 type Rules struct {
@@ -129,10 +132,10 @@ const maxPause = 10 * 60 * 1000
 // The time does not fall when a leader with a slower clock takes over. It falls only if stamp is more than maxPause behind.
 // Without that exception, no window would end for years after a whole cluster has run with a date in the future.
 func (s *Rules) Advance(stamp, horizon int64) {
-	if !s.off.lacks(HorizonCaps) {
+	if !s.off.Lacks(HorizonCaps) {
 		stamp = min(stamp, horizon)
 	}
-	if stamp > s.book.Time || stamp < s.book.Time-maxPause || s.off.lacks(TimeNeverFalls) {
+	if stamp > s.book.Time || stamp < s.book.Time-maxPause || s.off.Lacks(TimeNeverFalls) {
 		s.book.Time = stamp
 	}
 }
@@ -144,10 +147,10 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	}
 	b := s.book
 	h := b.Holder(node)
-	if h != nil && cmp.Or(cmp.Compare(c.Incarnation, h.Incarnation), cmp.Compare(c.Number, h.Number)) <= 0 && !s.off.lacks(IgnoreRepeats) {
+	if h != nil && cmp.Or(cmp.Compare(c.Incarnation, h.Incarnation), cmp.Compare(c.Number, h.Number)) <= 0 && !s.off.Lacks(IgnoreRepeats) {
 		return nil
 	}
-	if h == nil || h.File != c.File && !s.off.lacks(NewFileLoses) {
+	if h == nil || h.File != c.File && !s.off.Lacks(NewFileLoses) {
 		b.lose(node, CauseFile)
 		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File})
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
@@ -172,35 +175,35 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	t := s.touch(id, r, at, it.Dates, it.Limit)
 	s.adopt(r, &t, it)
-	a := r.allowanceOf(holder)
+	a := r.AllowanceOf(holder)
 	if a == nil {
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
-		a = r.allowanceOf(holder)
+		a = r.AllowanceOf(holder)
 	}
 	before := a.Out
 	if a.ID != 0 && a.ID == it.Allowance {
 		s.report(r, &t, a, it)
 	} else {
-		t.allow(a.Part, -a.Out)
-		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.part}
+		t.Allow(a.Part, -a.Out)
+		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.Part}
 		s.serve(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
 		s.serve(id, r, it.RefundPart, Period{Served: -it.RefundRise})
-		if s.off.lacks(ItemNamesAllowance) {
+		if s.off.Lacks(ItemNamesAllowance) {
 			s.report(r, &t, a, it)
 		}
 	}
 	s.serve(id, r, it.Late.Part, Period{Served: it.Late.Units})
 
-	t.allow(a.Part, -a.Out)
-	if a.Out > it.Keep || s.off.lacks(KeepWithinOut) {
+	t.Allow(a.Part, -a.Out)
+	if a.Out > it.Keep || s.off.Lacks(KeepWithinOut) {
 		a.Out = it.Keep
 	}
-	if it.Keep == 0 || s.off.lacks(OnlyEmptyMoves) {
-		a.Part = t.part
+	if it.Keep == 0 || s.off.Lacks(OnlyEmptyMoves) {
+		a.Part = t.Part
 	}
-	t.allow(a.Part, a.Out)
+	t.Allow(a.Part, a.Out)
 	t.pay(it.Limit)
-	if free := max(it.Limit-t.load(), 0); a.Part == t.part && at <= s.book.Time {
+	if free := max(it.Limit-t.Load(), 0); a.Part == t.Part && at <= s.book.Time {
 		a.Out += min(it.Need+it.Spare, free)
 		if it.Need > free {
 			r.Short = s.book.next()
@@ -215,16 +218,16 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 }
 
 // report counts the increase in an allowance's totals.
-func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
+func (s *Rules) report(r *Record, t *Tally, a *Allowance, it *Item) {
 	spent, refunded, refundPart := max(it.Spent-a.Spent, 0), max(it.Refunded-a.Refunded, 0), it.RefundPart
-	covered := t.spend(a, spent)
+	covered := t.Spend(a, spent)
 	a.Spent, a.Refunded, a.Out = a.Spent+spent, a.Refunded+refunded, a.Out-covered
-	if s.off.lacks(RefundToItsPart) {
-		refundPart = t.part
+	if s.off.Lacks(RefundToItsPart) {
+		refundPart = t.Part
 	}
-	t.book(refundPart, -refunded)
+	t.Book(refundPart, -refunded)
 	s.serve(it.Quota, r, a.Part, Period{Served: covered})
-	s.serve(it.Quota, r, t.part, Period{Served: spent - covered})
+	s.serve(it.Quota, r, t.Part, Period{Served: spent - covered})
 	s.serve(it.Quota, r, refundPart, Period{Served: -refunded})
 }
 
@@ -233,17 +236,17 @@ func (s *Rules) report(r *Record, t *tally, a *Allowance, it *Item) {
 //
 // If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance
 // of such a part.
-func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tally {
-	t, misplaced := r.tally(id, s.book, s.off), int64(0)
+func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) Tally {
+	t, misplaced := r.Tally(id, s.book, s.off), int64(0)
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
-		lost := s.book.isLost(a.Holder)
+		lost := s.book.IsLost(a.Holder)
 		if lost && a.Out > 0 {
 			r.Losses = append(r.Losses[max(len(r.Losses)+1-maxLost, 0):], Loss{a.Holder, a.Part, a.Out})
 			s.serve(id, r, a.Part, Period{InDoubt: a.Out})
-			if s.off.lacks(LostIsSpent | LostInItsPart) {
-				t.book(a.Part, -a.Out)
+			if s.off.Lacks(LostIsSpent | LostInItsPart) {
+				t.Book(a.Part, -a.Out)
 			}
-			if s.off.lacks(LostInItsPart) {
+			if s.off.Lacks(LostInItsPart) {
 				misplaced += a.Out
 			}
 		}
@@ -251,23 +254,23 @@ func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) tall
 	})
 	if now := s.book.Time; at <= now { // otherwise the log's time has fallen, and the dates are in the future
 		part := dates.Part + int64(rule.Bit(now >= dates.End))
-		if !hasPeriods(id) {
-			part = gridOf(id).At(now)
+		if !HasPeriods(id) {
+			part = GridOf(id).At(now)
 		}
 		if now < r.At && part < r.Part {
 			r.moveBack(r.Part - part)
-			t.part = part
+			t.Part = part
 		}
 		if part > r.Part {
 			s.closePeriod(id, r)
 		}
-		if s.off.lacks(PayAtNewLimit) {
-			t.roll(part, r.Limit)
+		if s.off.Lacks(PayAtNewLimit) {
+			t.Roll(part, r.Limit)
 		}
-		t.roll(part, limit)
-		r.At, r.Part = now, t.part
+		t.Roll(part, limit)
+		r.At, r.Part = now, t.Part
 	}
-	t.book(t.part, misplaced)
+	t.Book(t.Part, misplaced)
 	r.Limit = limit
 	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inView(l.Part) })
 	return t
@@ -287,7 +290,7 @@ func (r *Record) moveBack(parts int64) {
 // serve adds to what a calendar period has served.
 func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 	switch {
-	case p == Period{} || !hasPeriods(id):
+	case p == Period{} || !HasPeriods(id):
 	case part == r.Part:
 		rest := r.Period.Served + p.Served
 		if r.Period.add(p); rest < 0 { // the refunded advance moved to the period's key when an earlier record was deleted
@@ -300,7 +303,7 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 
 // closePeriod moves the record's period to its own key.
 func (s *Rules) closePeriod(id ID, r *Record) {
-	if r.Period != (Period{}) || hasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
+	if r.Period != (Period{}) || HasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
 		r.Period.Limit = r.Limit
 		s.addToPeriod(id, r.Part, r.Period)
 	}
@@ -327,7 +330,7 @@ func (s *Rules) countRecords(id ID, change int64) {
 func (s *Rules) Reset(id ID) {
 	r := read[Record](s, RecordKey(id))
 	if r.Since == 0 {
-		if !s.book.upgrading() {
+		if !s.book.Upgrading() {
 			return
 		}
 		s.countRecords(id, 1) // a reset record is stored, so that the quota adopts no counts of the ledger

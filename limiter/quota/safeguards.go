@@ -101,5 +101,5 @@ const (
 	endOfSafeguards
 )
 
-// lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
-func (off Safeguards) lacks(s Safeguards) bool { return off&s != 0 }
+// Lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
+func (off Safeguards) Lacks(s Safeguards) bool { return off&s != 0 }

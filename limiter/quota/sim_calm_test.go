@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
@@ -67,7 +68,7 @@ func (w *world) recount() {
 // rest lets the monotonic clocks move on, and waits for the routine items.
 func (w *world) rest(d time.Duration) {
 	w.mono += int64(d)
-	w.runUntilQuiet(time.Second + 2*quota.TidyEvery)
+	w.runUntilQuiet(time.Second + 2*allowance.TidyEvery)
 }
 
 // runUntilQuiet runs until no request is left, and nothing has been written for some time.

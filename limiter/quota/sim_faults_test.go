@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
@@ -27,7 +28,7 @@ type world struct {
 	hooks
 	off    quota.Safeguards
 	logf   func(string, ...any) // nil unless the schedule is printed
-	config quota.Config
+	config allowance.Config
 
 	ticks     int
 	now, mono int64 // the true time in milliseconds, and every node's monotonic clock in nanoseconds
@@ -87,8 +88,8 @@ func newWorld(random *rand.Rand, off quota.Safeguards, logf func(string, ...any)
 	w.wildLeader = w.wild && w.one(2)
 	w.fooled = w.wildLeader && w.one(2)
 	// Most allowances are far above the real 1 %, so that faults show.
-	w.config = quota.Config{
-		DrawWait: quota.DefaultDrawWait, Allowance: oneOf(w, 0.01, 0.1, 0.25, 0.25), MaxAllowances: 16, MaxQuotas: 4, Available: w.one(6), Off: off,
+	w.config = allowance.Config{
+		DrawWait: allowance.DefaultDrawWait, Allowance: oneOf(w, 0.01, 0.1, 0.25, 0.25), MaxAllowances: 16, MaxQuotas: 4, Available: w.one(6), Off: off,
 	}
 	for range pick(w.one(4), 2, 1) {
 		w.addSubject("customer")

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
@@ -23,12 +24,12 @@ type node struct {
 
 // file is the memory in which a node counts.
 type file struct {
-	quota.File
+	allowance.File
 	lost bool // its counts will never be reported
 }
 
 type process struct {
-	*quota.Node
+	*allowance.Node
 	requests []*request
 	limits   map[*subject]int64 // those that differ from the true limit, because a change has not reached the process
 	heardAt  map[quota.ID]int   // the tick at which its last item for a quota was applied
@@ -44,9 +45,9 @@ type process struct {
 
 func (w *world) newFile() *file {
 	w.files++
-	f := &file{File: quota.File{ID: w.files}}
+	f := &file{File: allowance.File{ID: w.files}}
 	f.Grow = func() ([]uint64, error) {
-		f.Pages = append(f.Pages, make([]uint64, 2*quota.SlotWords))
+		f.Pages = append(f.Pages, make([]uint64, 2*allowance.SlotWords))
 		return f.Pages[len(f.Pages)-1], nil
 	}
 	return f
@@ -66,7 +67,7 @@ func (w *world) start(n *node) {
 	c := w.config
 	c.Node, c.Incarnation, c.File, c.Wake = n.name, n.incarnation, n.file.File, func() { p.woken = true }
 	c.Read = func(key []byte) ([]byte, error) { return w.log.at(n.visible, key).value, nil }
-	p.Node, n.process = quota.NewNode(w.clock(n), c), p
+	p.Node, n.process = allowance.NewNode(w.clock(n), c), p
 	for _, f := range w.onStart {
 		f(n)
 	}
@@ -112,7 +113,7 @@ func (w *world) learn(n *node, upTo int) {
 func (w *world) sync(n *node) {
 	var s *quota.Sync
 	if n.woken || w.mono >= n.nextAt && n.Len() > 0 {
-		n.woken, n.nextAt = false, w.mono+int64(quota.TidyEvery)
+		n.woken, n.nextAt = false, w.mono+int64(allowance.TidyEvery)
 		s = n.Next(w.clock(n))
 	}
 	if s != nil {

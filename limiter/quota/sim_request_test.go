@@ -3,6 +3,7 @@ package quota_test
 import (
 	"slices"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
@@ -32,7 +33,7 @@ const (
 )
 
 type charge struct {
-	quota.Request
+	allowance.Request
 	subject *subject
 	cost    int64 // after the answer
 	waits   bool
@@ -42,7 +43,7 @@ type charge struct {
 func (w *world) newCharge(q *subject, limit, advance, cost int64) *charge {
 	q.highest = max(q.highest, limit)
 	c := rule.Charge{Bucket: q.bucket(), Quota: q.id, Rule: q.id.Rule(limit), Cost: advance}
-	return &charge{Request: quota.Request{Charge: c}, subject: q, cost: cost}
+	return &charge{Request: allowance.Request{Charge: c}, subject: q, cost: cost}
 }
 
 // send gives a request to a node. Like the limiter, it draws only if no quota refuses at once.
@@ -91,7 +92,7 @@ func (w *world) hear(n *node, r *request) bool {
 		}
 		var next int64
 		if c.waits, next = n.Poll(w.clock(n), &c.Request); c.waits {
-			w.check(next > w.mono && next <= r.arrivedMono+int64(quota.MaxWait), "a request waits for %d ns", next-r.arrivedMono)
+			w.check(next > w.mono && next <= r.arrivedMono+int64(allowance.MaxWait), "a request waits for %d ns", next-r.arrivedMono)
 			r.pollAt = min(r.pollAt, next)
 		} else {
 			w.decided(n, r, c)

@@ -3,6 +3,7 @@ package quota_test
 import (
 	"slices"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/quota"
 )
@@ -122,7 +123,7 @@ func (w *world) decided(n *node, r *request, c *charge) {
 		w.check(v.RetryAfter >= 1 && v.Remaining < c.Total, "wrong figures in a refusal of %d: %+v", c.Total, v)
 	case rule.ReasonSilent:
 		at, ok := n.heardAt[q.id]
-		w.check(ok && int64(w.ticks-at) <= (quota.MaxWait.Milliseconds()+1000)/tickMillis, "false 429: the log has not answered %s", n.name)
+		w.check(ok && int64(w.ticks-at) <= (allowance.MaxWait.Milliseconds()+1000)/tickMillis, "false 429: the log has not answered %s", n.name)
 	case rule.ReasonDraw:
 		w.check(v.Outcome == rule.Undecided, "false 429: %+v", v)
 	default:
@@ -137,7 +138,7 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 	e.era = q.era(pick(ticket.Since == record.Since, n.applied, n.visible))
 	c.advance, q.events = e, append(q.events, e)
 	if ticket.Isolated {
-		w.check(w.config.Available && (n.Pending() || w.mono >= r.arrivedMono+int64(quota.MaxWait)), "over: %s has admitted a request without the log", n.name)
+		w.check(w.config.Available && (n.Pending() || w.mono >= r.arrivedMono+int64(allowance.MaxWait)), "over: %s has admitted a request without the log", n.name)
 		e.kind, e.part, e.blind = overage, q.grid.At(n.Book().Time), true
 		return
 	}

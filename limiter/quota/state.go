@@ -77,8 +77,8 @@ func (b *Book) Holder(node string) *Holder {
 	return nil
 }
 
-// isLost reports whether the holder with this ID is lost. A holder that is newer than b does not count as lost.
-func (b *Book) isLost(holder uint64) bool {
+// IsLost reports whether the holder with this ID is lost. A holder that is newer than b does not count as lost.
+func (b *Book) IsLost(holder uint64) bool {
 	return holder <= b.Counter && !slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.ID == holder })
 }
 
@@ -155,7 +155,7 @@ type Period struct {
 
 // add adds the counts of q. The limit is q's, if q has one.
 func (p *Period) add(q Period) {
-	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), maxUnits), min(p.InDoubt+q.InDoubt, maxUnits)
+	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), MaxUnits), min(p.InDoubt+q.InDoubt, MaxUnits)
 	if q.Limit != 0 {
 		p.Limit = q.Limit
 	}
@@ -166,8 +166,8 @@ type Tenant struct {
 	Records int64 `cbor:"1,keyasint"`
 }
 
-// allowanceOf returns a holder's allowance, or nil.
-func (r *Record) allowanceOf(holder uint64) *Allowance {
+// AllowanceOf returns a holder's allowance, or nil.
+func (r *Record) AllowanceOf(holder uint64) *Allowance {
 	for i := range r.Allowances {
 		if r.Allowances[i].Holder == holder {
 			return &r.Allowances[i]

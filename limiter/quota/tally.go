@@ -2,111 +2,111 @@ package quota
 
 import "sluice/limiter/internal/rule"
 
-// tally is the arithmetic of one quota's window. It is a value without pointers, so a node can advance a copy to its own time.
-type tally struct {
-	part  int64 // the present part
+// Tally is the arithmetic of one quota's window. It is a value without pointers, so a node can advance a copy to its own time.
+type Tally struct {
+	Part  int64 // the present part
 	parts int64 // the number of parts in a window
 	// spent and out are indexed by age: 0 is the present part. out is what the allowances of that part may still spend.
 	spent, out [rule.SlidingSubwindows]int64
-	owed       int64
+	Owed       int64
 	off        Safeguards
 }
 
-// tally returns the record's window as of its last item. The allowances of lost holders count as spent.
-func (r *Record) tally(id ID, book *Book, off Safeguards) tally {
-	t := tally{part: r.Part, parts: gridOf(id).Subwindows, owed: r.Owed, off: off}
+// Tally returns the record's window as of its last item. The allowances of lost holders count as spent.
+func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
+	t := Tally{Part: r.Part, parts: GridOf(id).Subwindows, Owed: r.Owed, off: off}
 	copy(t.spent[:t.parts], r.Spent)
-	t.allow(r.Adoption.Part, r.Adoption.Reserved)
+	t.Allow(r.Adoption.Part, r.Adoption.Reserved)
 	for _, a := range r.Allowances {
-		if book.isLost(a.Holder) {
-			t.book(a.Part, a.Out)
+		if book.IsLost(a.Holder) {
+			t.Book(a.Part, a.Out)
 		} else {
-			t.allow(a.Part, a.Out)
+			t.Allow(a.Part, a.Out)
 		}
 	}
 	return t
 }
 
 // store writes t into the record.
-func (r *Record) store(t *tally) {
+func (r *Record) store(t *Tally) {
 	n := t.parts
 	for n > 0 && t.spent[n-1] == 0 {
 		n--
 	}
-	r.Part, r.Owed, r.Spent = t.part, t.owed, append(r.Spent[:0], t.spent[:n]...)
+	r.Part, r.Owed, r.Spent = t.Part, t.Owed, append(r.Spent[:0], t.spent[:n]...)
 }
 
 // inView reports whether a part belongs to the window.
-func (t *tally) inView(part int64) bool { return part <= t.part && part > t.part-t.parts }
+func (t *Tally) inView(part int64) bool { return part <= t.Part && part > t.Part-t.parts }
 
-// book adds units, which are negative for a refund, to what was spent in a part.
-func (t *tally) book(part, units int64) {
+// Book adds units, which are negative for a refund, to what was spent in a part.
+func (t *Tally) Book(part, units int64) {
 	if t.inView(part) {
-		t.spent[t.part-part] = min(max(t.spent[t.part-part]+units, 0), maxUnits)
+		t.spent[t.Part-part] = min(max(t.spent[t.Part-part]+units, 0), MaxUnits)
 	}
 }
 
-// allow adds units, which may be negative, to the allowances of a part.
-func (t *tally) allow(part, units int64) {
+// Allow adds units, which may be negative, to the allowances of a part.
+func (t *Tally) Allow(part, units int64) {
 	if t.inView(part) {
-		t.out[t.part-part] += units
+		t.out[t.Part-part] += units
 	}
 }
 
-// spend counts units that were spent from the allowance a, and returns how many of them a covers. The rest is owed.
-func (t *tally) spend(a *Allowance, units int64) (covered int64) {
+// Spend counts units that were spent from the allowance a, and returns how many of them a covers. The rest is owed.
+func (t *Tally) Spend(a *Allowance, units int64) (covered int64) {
 	covered = min(units, a.Out)
-	t.allow(a.Part, -covered)
-	t.book(a.Part, covered)
-	t.owed = min(t.owed+units-covered, maxUnits)
+	t.Allow(a.Part, -covered)
+	t.Book(a.Part, covered)
+	t.Owed = min(t.Owed+units-covered, MaxUnits)
 	return covered
 }
 
-// used returns the units that are spent or owed.
-func (t *tally) used() int64 {
-	if t.off.lacks(OwedCounts) {
+// Used returns the units that are spent or owed.
+func (t *Tally) Used() int64 {
+	if t.off.Lacks(OwedCounts) {
 		return sum(t.spent[:t.parts])
 	}
-	return sum(t.spent[:t.parts]) + t.owed
+	return sum(t.spent[:t.parts]) + t.Owed
 }
 
-// load returns the units that are not free: those that are used, and those that nodes may still spend.
-func (t *tally) load() int64 {
-	if t.off.lacks(OutStaysInPart) {
-		return t.used() + t.out[0]
+// Load returns the units that are not free: those that are used, and those that nodes may still spend.
+func (t *Tally) Load() int64 {
+	if t.off.Lacks(OutStaysInPart) {
+		return t.Used() + t.out[0]
 	}
-	return t.used() + sum(t.out[:t.parts])
+	return t.Used() + sum(t.out[:t.parts])
 }
 
 // pay moves as much of the debt into the present part as the limit allows.
-func (t *tally) pay(limit int64) {
-	units := max(min(t.owed, limit-t.load()+t.owed), 0)
+func (t *Tally) pay(limit int64) {
+	units := max(min(t.Owed, limit-t.Load()+t.Owed), 0)
 	t.spent[0] += units
-	t.owed -= units
+	t.Owed -= units
 }
 
-// roll advances to a later part. Each part that ends pays what it can of the debt.
-func (t *tally) roll(part, limit int64) {
-	for t.part < part && t.owed > 0 && limit > 0 {
+// Roll advances to a later part. Each part that ends pays what it can of the debt.
+func (t *Tally) Roll(part, limit int64) {
+	for t.Part < part && t.Owed > 0 && limit > 0 {
 		t.pay(limit)
-		if t.off.lacks(IdlePartsPay) {
+		if t.off.Lacks(IdlePartsPay) {
 			break
 		}
 		if sum(t.spent[:t.parts]) == limit && sum(t.out[:t.parts]) == 0 {
 			// Each further window pays exactly the limit, in the same parts. Skip them, because a debt can last for years.
-			windows := min((part-t.part-1)/t.parts, t.owed/limit)
-			t.part, t.owed = t.part+windows*t.parts, t.owed-windows*limit
+			windows := min((part-t.Part-1)/t.parts, t.Owed/limit)
+			t.Part, t.Owed = t.Part+windows*t.parts, t.Owed-windows*limit
 		}
 		t.shift(1)
 	}
-	if t.part < part {
-		t.shift(part - t.part)
+	if t.Part < part {
+		t.shift(part - t.Part)
 	}
 }
 
 // shift advances by n parts without paying the debt.
-func (t *tally) shift(n int64) {
-	t.part += n
+func (t *Tally) shift(n int64) {
+	t.Part += n
 	n = min(n, t.parts)
 	copy(t.spent[n:t.parts], t.spent[:])
 	copy(t.out[n:t.parts], t.out[:])
@@ -114,18 +114,36 @@ func (t *tally) shift(n int64) {
 	clear(t.out[:n])
 }
 
-// nextPass returns the first part in which the limit has room for cost, if nothing more is spent. The cost must be from 1 to limit.
-func (t *tally) nextPass(limit, cost int64) int64 {
+// NextPass returns the first part in which the limit has room for cost, if nothing more is spent. The cost must be from 1 to limit.
+func (t *Tally) NextPass(limit, cost int64) int64 {
 	const farthest = 100_000 // windows; later times could overflow
 	u := *t
-	if u.owed/limit > farthest {
-		return u.part + farthest*u.parts
+	if u.Owed/limit > farthest {
+		return u.Part + farthest*u.parts
 	}
-	u.roll(u.part+max(u.owed/limit-2, 0)*u.parts, limit)
-	for u.used()+cost > limit {
-		u.roll(u.part+1, limit)
+	u.Roll(u.Part+max(u.Owed/limit-2, 0)*u.parts, limit)
+	for u.Used()+cost > limit {
+		u.Roll(u.Part+1, limit)
 	}
-	return u.part
+	return u.Part
+}
+
+// UsedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
+func UsedUp(t rule.Instant, w *Tally, c *rule.Charge, cost int64) rule.Verdict {
+	limit, g := c.Rule.Limit, GridOf(c.Quota)
+	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonUsedUp, Limit: limit, Remaining: max(limit-w.Used(), 0)}
+	last := g.Last(w.Part) // the last part in which the cost does not pass
+	if cost > limit {
+		v.Reason = rule.ReasonCost
+	} else {
+		last = w.NextPass(limit, cost) - 1
+	}
+	if v.Debt = max(min(w.Owed, w.Used()-limit), 0); v.Debt > 0 {
+		v.Reason = rule.ReasonDebt
+	}
+	rule.SetReset(&v, g.End(last))
+	v.RetryAfter = max(rule.CeilDiv(max(v.ResetAtMillis-t.Millis, 0), 1000), 1)
+	return v
 }
 
 func sum(list []int64) (total int64) {

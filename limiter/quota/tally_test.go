@@ -6,10 +6,10 @@ import (
 )
 
 // rollNaively moves on one part at a time.
-func rollNaively(w tally, part, limit int64) tally {
-	for ; w.part < part; w.part++ {
-		paid := max(min(w.owed, limit-sum(w.spent[:])-sum(w.out[:])), 0)
-		w.spent[0], w.owed = w.spent[0]+paid, w.owed-paid
+func rollNaively(w Tally, part, limit int64) Tally {
+	for ; w.Part < part; w.Part++ {
+		paid := max(min(w.Owed, limit-sum(w.spent[:])-sum(w.out[:])), 0)
+		w.spent[0], w.Owed = w.spent[0]+paid, w.Owed-paid
 		for age := w.parts - 1; age > 0; age-- {
 			w.spent[age], w.out[age] = w.spent[age-1], w.out[age-1]
 		}
@@ -21,14 +21,14 @@ func rollNaively(w tally, part, limit int64) tally {
 func TestTally_RollSkipsExactly(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 5000 {
-		w := tally{part: 1000, parts: 1 + 15*random.Int64N(2), owed: random.Int64N(1 + random.Int64N(500))}
+		w := Tally{Part: 1000, parts: 1 + 15*random.Int64N(2), Owed: random.Int64N(1 + random.Int64N(500))}
 		for range random.IntN(6) {
 			w.spent[random.Int64N(w.parts)] = random.Int64N(15)
 			w.out[random.Int64N(w.parts)] = random.Int64N(2) * random.Int64N(4)
 		}
-		part, limit := w.part+random.Int64N(40*w.parts), random.Int64N(40)
+		part, limit := w.Part+random.Int64N(40*w.parts), random.Int64N(40)
 		got := w
-		got.roll(part, limit)
+		got.Roll(part, limit)
 		if want := rollNaively(w, part, limit); got != want {
 			t.Fatalf("%+v rolls to %+v at the limit %d, want %+v", w, got, limit, want)
 		}
@@ -36,11 +36,11 @@ func TestTally_RollSkipsExactly(t *testing.T) {
 			continue
 		}
 		cost, first := 1+random.Int64N(limit), w
-		for first.used()+cost > limit {
-			first = rollNaively(first, first.part+1, limit)
+		for first.Used()+cost > limit {
+			first = rollNaively(first, first.Part+1, limit)
 		}
-		if got := w.nextPass(limit, cost); got != first.part {
-			t.Fatalf("%+v lets %d of %d pass in part %d, want %d", w, cost, limit, got, first.part)
+		if got := w.NextPass(limit, cost); got != first.Part {
+			t.Fatalf("%+v lets %d of %d pass in part %d, want %d", w, cost, limit, got, first.Part)
 		}
 	}
 }
@@ -48,8 +48,8 @@ func TestTally_RollSkipsExactly(t *testing.T) {
 // One part at a time, this would take years.
 func TestTally_RollSkipsALongDebt(t *testing.T) {
 	const windows = int64(1) << 50
-	w := tally{parts: 16, owed: 3*windows + 2}
-	if w.roll(16*windows, 3); w.used() != 2 {
-		t.Errorf("%d units are used, want 2: %+v", w.used(), w)
+	w := Tally{parts: 16, Owed: 3*windows + 2}
+	if w.Roll(16*windows, 3); w.Used() != 2 {
+		t.Errorf("%d units are used, want 2: %+v", w.Used(), w)
 	}
 }

@@ -54,8 +54,8 @@ type Source struct {
 // longestWindow is an upper bound on the length of any window, in milliseconds.
 const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
 
-// reportWait is how long after the rise, or after a message of a report, requests wait for the missing reports, in milliseconds.
-const reportWait = 60_000
+// ReportWait is how long after the rise, or after a message of a report, requests wait for the missing reports, in milliseconds.
+const ReportWait = 60_000
 
 // UpgradeKey returns the key of the Upgrade.
 func UpgradeKey() []byte { return []byte{UpgradePrefix} }
@@ -109,7 +109,7 @@ func (u *Upgrade) indexOf(node string) int {
 // BeginUpgrade applies the rise of the level. members are the nodes that were not removed, the oldest first. heirs maps each node
 // that has left to its heir.
 func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, heirs map[string]string) {
-	if s.off.lacks(DoubtToHorizon) {
+	if s.off.Lacks(DoubtToHorizon) {
 		horizon = s.book.Time
 	}
 	u := &Upgrade{Horizon: horizon}
@@ -140,7 +140,7 @@ func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, 
 		}
 	}
 	s.book.next() // a Book is stored only if its counter has begun
-	s.book.ReportsDue = s.book.Time + reportWait
+	s.book.ReportsDue = s.book.Time + ReportWait
 	s.storeUpgrade(u)
 }
 
@@ -168,8 +168,8 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 	s.tidyUpgrade()
 }
 
-// upgrading reports whether counts of the ledger may still matter.
-func (b *Book) upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
+// Upgrading reports whether counts of the ledger may still matter.
+func (b *Book) Upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
 
 // tidyUpgrade deletes the pages that no longer matter, and finally the Upgrade. Each call deletes the pages of one source, to keep the
 // change small.
@@ -177,7 +177,7 @@ func (s *Rules) tidyUpgrade() {
 	if s.book.UpgradeUntil == 0 {
 		return
 	}
-	u, over := s.upgrade(), !s.book.upgrading()
+	u, over := s.upgrade(), !s.book.Upgrading()
 	expired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
 	i := slices.IndexFunc(u.Sources, func(src Source) bool { return src.Paged && (over || expired && !src.Awaited) })
 	if i < 0 {
@@ -205,7 +205,7 @@ func (s *Rules) Report(node string, c *Report) error {
 	if slices.ContainsFunc(c.Pieces, func(p Piece) bool { return p.Page < 0 || p.Page >= pageCount || !walk(p.Data, nil, nil) }) {
 		return ErrInvalid
 	}
-	if !s.book.upgrading() {
+	if !s.book.Upgrading() {
 		return nil
 	}
 	u := s.upgrade()
@@ -221,7 +221,7 @@ func (s *Rules) Report(node string, c *Report) error {
 		return nil
 	}
 	src.Next++
-	s.book.ReportsDue = s.book.Time + reportWait
+	s.book.ReportsDue = s.book.Time + ReportWait
 	for _, p := range c.Pieces {
 		s.store.Put(pageKey(i, p.Page), slices.Concat(binary.BigEndian.AppendUint64(nil, src.Incarnation), s.page(i, p.Page), p.Data))
 		src.Paged = true
@@ -253,7 +253,7 @@ func (s *Rules) page(source, page int) []byte {
 
 // giveUpReport stops waiting for the report of a node that was removed. Its counts stay unknown.
 func (s *Rules) giveUpReport(node string) {
-	if !s.book.upgrading() {
+	if !s.book.Upgrading() {
 		return
 	}
 	u := s.upgrade()

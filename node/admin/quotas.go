@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
 	"sluice/node/adminapi"
 )
@@ -103,7 +104,7 @@ func wholeUnits(n int64) adminapi.Units { return adminapi.Units(min(n, math.MaxI
 const lossShown = 24 * time.Hour
 
 // addAllowances tells s, which already lists the nodes, who holds allowances and who has lost some. q may be nil.
-func addAllowances(s *adminapi.ClusterStatus, q *quota.Node, names map[string]string, now time.Time) {
+func addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, names map[string]string, now time.Time) {
 	s.LostAllowances = []adminapi.LostAllowances{}
 	if q == nil {
 		return

@@ -24,6 +24,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/meter"
 	"sluice/limiter"
+	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
 	"sluice/node/admin"
 	"sluice/node/backup"
@@ -89,8 +90,8 @@ type scrape struct {
 	limit  *limiter.Limiter // nil before it is open; then stats and peers are zero
 	stats  limiter.Stats
 	peers  []limiter.PeerStats
-	quotas quota.Stats // zero until the log keeps the quotas
-	book   quota.Book  // likewise
+	quotas allowance.Stats // zero until the log keeps the quotas
+	book   quota.Book      // likewise
 
 	account   *rates.Account
 	cache     authapi.CacheCount
@@ -121,7 +122,7 @@ func (src *Sources) scrape() *scrape {
 	if q := src.Settings.Quotas(); q != nil {
 		s.quotas, s.book = q.Stats(), *q.Book()
 	} else {
-		s.quotas = new(quota.Node).Stats() // it lists every reason, so no sample appears later
+		s.quotas = new(allowance.Node).Stats() // it lists every reason, so no sample appears later
 	}
 	return s
 }

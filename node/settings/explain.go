@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/explain"
 	"sluice/limiter"
+	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -129,7 +130,7 @@ func (lv *Live) refusedHere(id string) (reply ExplainReply, err error) {
 }
 
 // Quotas returns the part of the limiter that decides quotas. It returns nil until the limiter is open and the log keeps the quotas.
-func (lv *Live) Quotas() *quota.Node {
+func (lv *Live) Quotas() *allowance.Node {
 	if l := lv.limits.Limiter(); l != nil {
 		return l.Quotas()
 	}

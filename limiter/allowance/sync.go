@@ -1,9 +1,10 @@
-package quota
+package allowance
 
 import (
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 const (
@@ -34,13 +35,13 @@ type syncer struct {
 
 // Next returns the next Sync, or nil if there is nothing to send or a Sync is under way. The caller must propose the Sync until
 // Pending is false.
-func (n *Node) Next(t rule.Instant) *Sync {
+func (n *Node) Next(t rule.Instant) *quota.Sync {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	if n.pending && (n.number == 1 || !n.Off.lacks(OneSyncAtATime)) {
+	if n.pending && (n.number == 1 || !n.Off.Lacks(quota.OneSyncAtATime)) {
 		return nil
 	}
-	s := &Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
+	s := &quota.Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
 	// The first Sync is empty. Until it is applied, the last Sync of the previous process could still return units.
 	if n.number > 0 {
 		n.tidy(t)
@@ -60,10 +61,10 @@ func (n *Node) Next(t rule.Instant) *Sync {
 func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
 
 // fill adds the urgent items to s, and then routine ones.
-func (n *Node) fill(t rule.Instant, s *Sync) {
+func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	for p := range priorities {
 		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
-		for tries := 4 * MaxItems; tries > 0 && len(s.Items) < MaxItems && (p == urgent || n.flushing || n.budget > 0); tries-- {
+		for tries := 4 * quota.MaxItems; tries > 0 && len(s.Items) < quota.MaxItems && (p == urgent || n.flushing || n.budget > 0); tries-- {
 			e, before := n.tenants.pop(p), len(s.Items)
 			if e == nil {
 				break
@@ -128,16 +129,13 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 	}
 }
 
-// Change is a key of the replicated state with its new value. The value is nil if the key was deleted.
-type Change struct{ Key, Value []byte }
-
 // Applied tells the node what one or more entries of the log have changed. Config.Read must already see these changes, and no later ones.
-func (n *Node) Applied(t rule.Instant, changes []Change) error {
+func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
 	for _, c := range changes {
-		if c.Key[0] == BookPrefix {
-			book, err := Decode[Book](c.Value)
+		if c.Key[0] == quota.BookPrefix {
+			book, err := quota.Decode[quota.Book](c.Value)
 			if err != nil {
 				return err
 			}
@@ -145,8 +143,8 @@ func (n *Node) Applied(t rule.Instant, changes []Change) error {
 		}
 	}
 	for _, c := range changes {
-		if c.Key[0] == RecordPrefix {
-			if err := n.changed(t, ID(c.Key[1:]), c.Value); err != nil {
+		if c.Key[0] == quota.RecordPrefix {
+			if err := n.changed(t, quota.ID(c.Key[1:]), c.Value); err != nil {
 				return err
 			}
 		}
@@ -156,7 +154,7 @@ func (n *Node) Applied(t rule.Instant, changes []Change) error {
 }
 
 // changed passes a new version of a record to its entry, if the node has one.
-func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
+func (n *Node) changed(t rule.Instant, id quota.ID, value []byte) error {
 	sh := n.shardOf(id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -164,7 +162,7 @@ func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
 	if e == nil || sh.closed {
 		return nil
 	}
-	r, err := Decode[Record](value)
+	r, err := quota.Decode[quota.Record](value)
 	if err != nil {
 		return err
 	}
@@ -179,12 +177,12 @@ func (n *Node) changed(t rule.Instant, id ID, value []byte) error {
 func (n *Node) Reload(t rule.Instant) error {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	book, err := lookUp[Book](n, BookKey())
+	book, err := lookUp[quota.Book](n, quota.BookKey())
 	if err != nil {
 		return err
 	}
 	n.book.Store(book)
-	if self := book.Holder(n.Node); self != nil && self.File == n.File.ID && n.Off.lacks(FirstSyncEmpty) {
+	if self := book.Holder(n.Node); self != nil && self.File == n.File.ID && n.Off.Lacks(quota.FirstSyncEmpty) {
 		n.holder.Store(self.ID)
 	}
 	n.epoch.Add(1)

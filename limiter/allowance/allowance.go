@@ -1,4 +1,8 @@
-package quota
+// Package allowance decides requests on one node, from the allowances that the node draws through the cluster's log.
+//
+// Start with [NewNode] and [Node.Hold]. Package quota has the replicated side, and its DESIGN.md explains both. This package reads no
+// clock and starts no goroutine, so the simulator in package quota can drive it.
+package allowance
 
 import (
 	"sync"
@@ -6,6 +10,7 @@ import (
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // The defaults for the fields of Config.
@@ -40,7 +45,7 @@ type Config struct {
 	// of holders, and spends at most that much.
 	Available bool
 	// Off are the safeguards that a test has switched off.
-	Off Safeguards
+	Off quota.Safeguards
 }
 
 // Node decides the requests for quotas on one node. All methods are safe for concurrent use.
@@ -51,11 +56,11 @@ type Node struct {
 	shards  [rule.ShardCount]shard
 	tenants tenants
 
-	book   atomic.Pointer[Book] // never nil, and never changed
-	holder atomic.Uint64        // this node's Holder.ID; 0 until the process has applied its first Sync
-	epoch  atomic.Uint64        // rises if the copies of all records are out of date
-	sentAt atomic.Int64         // when the Sync under way was built; rule.Forever if there is none
-	commit atomic.Int64         // the usual time from building a Sync to applying it, in nanoseconds
+	book   atomic.Pointer[quota.Book] // never nil, and never changed
+	holder atomic.Uint64              // this node's Holder.ID; 0 until the process has applied its first Sync
+	epoch  atomic.Uint64              // rises if the copies of all records are out of date
+	sentAt atomic.Int64               // when the Sync under way was built; rule.Forever if there is none
+	commit atomic.Int64               // the usual time from building a Sync to applying it, in nanoseconds
 
 	draining, recount atomic.Bool
 
@@ -69,7 +74,7 @@ type Node struct {
 // shard is a part of the node's quotas.
 type shard struct {
 	mu      sync.Mutex
-	byID    map[ID]*entry
+	byID    map[quota.ID]*entry
 	all     []*entry
 	cursor  int      // the index in all at which scan continues
 	changed []*entry // the entries that need a routine item, the oldest first
@@ -79,7 +84,7 @@ type shard struct {
 // NewNode returns a node with the counts in its file. Call [Node.Reload] next, and [Node.Applied] after each change of the state.
 func NewNode(t rule.Instant, c Config) *Node {
 	n := &Node{Config: c}
-	n.book.Store(new(Book))
+	n.book.Store(new(quota.Book))
 	n.epoch.Store(1)
 	n.sentAt.Store(rule.Forever)
 	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
@@ -98,7 +103,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 }
 
 // noRecord is the value of entry.record until the record has been read.
-var noRecord = new(Record)
+var noRecord = new(quota.Record)
 
 // Close makes all later requests Undecided. After it has returned, the node no longer touches its file.
 func (n *Node) Close() {
@@ -110,11 +115,11 @@ func (n *Node) Close() {
 	}
 }
 
-func (n *Node) shardOf(id ID) *shard { return &n.shards[id[8]%rule.ShardCount] }
+func (n *Node) shardOf(id quota.ID) *shard { return &n.shards[id[8]%rule.ShardCount] }
 
 func (sh *shard) add(e *entry) {
 	if sh.byID == nil {
-		sh.byID = map[ID]*entry{}
+		sh.byID = map[quota.ID]*entry{}
 	}
 	sh.byID[e.id], e.index, sh.all = e, len(sh.all), append(sh.all, e)
 }
@@ -134,7 +139,7 @@ func lookUp[T any](n *Node, key []byte) (*T, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Decode[T](value)
+	return quota.Decode[T](value)
 }
 
 // refresh reads the entry's record if the copy is out of date, and reports whether the copy is now current. The shard's lock is held
@@ -144,7 +149,7 @@ func (n *Node) refresh(t rule.Instant, e *entry) bool {
 		return true
 	}
 	epoch := n.epoch.Load()
-	r, err := lookUp[Record](n, RecordKey(e.id))
+	r, err := lookUp[quota.Record](n, quota.RecordKey(e.id))
 	if err == nil {
 		n.follow(t, e, r, epoch)
 	}
@@ -159,10 +164,10 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		return nil, rule.Undecided, rule.ReasonClosed
 	case e == nil:
 		epoch := n.epoch.Load()
-		r, err := lookUp[Record](n, RecordKey(c.Quota))
-		owner := new(Tenant)
+		r, err := lookUp[quota.Record](n, quota.RecordKey(c.Quota))
+		owner := new(quota.Tenant)
 		if err == nil && r.Since == 0 {
-			owner, err = lookUp[Tenant](n, TenantKey(c.Quota.Tenant()))
+			owner, err = lookUp[quota.Tenant](n, quota.TenantKey(c.Quota.Tenant()))
 		}
 		if err != nil {
 			return nil, rule.Undecided, rule.ReasonClosed
@@ -183,7 +188,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 }
 
 // Book returns the node's copy of the Book. The caller must not change it.
-func (n *Node) Book() *Book { return n.book.Load() }
+func (n *Node) Book() *quota.Book { return n.book.Load() }
 
 // Len returns the number of quotas in memory.
 func (n *Node) Len() int { return int(n.tenants.entries.Load()) }

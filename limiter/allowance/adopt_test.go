@@ -1,15 +1,18 @@
-package quota
+package allowance
 
 import (
 	"testing"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // rising returns a cluster whose level has just risen. No node has reported, so the whole limit is reserved.
 func rising(t *testing.T) *explained {
 	x, nodes := newExplained(t, rule.FixedWindow), []string{"a", "b", "c"}
-	x.commit(func(rules *Rules) { rules.BeginUpgrade(x.now.Millis+10_000, []Roster{{Nodes: nodes}}, nodes, nil) })
+	x.commit(func(rules *quota.Rules) {
+		rules.BeginUpgrade(x.now.Millis+10_000, []quota.Roster{{Nodes: nodes}}, nodes, nil)
+	})
 	x.catchUp("a")
 	return x
 }
@@ -36,7 +39,7 @@ func (x *explained) await(r *Request) (took int64, syncs uint64) {
 		}
 		if s := n.Next(x.now); s == nil {
 			x.now.Mono = next
-		} else if x.commit(func(rules *Rules) { x.must(rules.Sync("a", s)) }); n.number > before+10 {
+		} else if x.commit(func(rules *quota.Rules) { x.must(rules.Sync("a", s)) }); n.number > before+10 {
 			x.t.Fatal("the node does not stop asking")
 		}
 		x.catchUp("a")
@@ -46,11 +49,11 @@ func (x *explained) await(r *Request) (took int64, syncs uint64) {
 // report commits the nodes' reports, each with these used units.
 func (x *explained) report(used int64, nodes ...string) {
 	for _, node := range nodes {
-		b, g := new(ReportBuilder), gridOf(x.charge.Quota)
+		b, g := new(quota.ReportBuilder), quota.GridOf(x.charge.Quota)
 		if used > 0 {
-			b.Add(0, x.charge.Bucket, false, g, []Count{{Part: g.At(x.now.Millis), Used: used}})
+			b.Add(0, x.charge.Bucket, false, g, []quota.Count{{Part: g.At(x.now.Millis), Used: used}})
 		}
-		x.commit(func(rules *Rules) { x.must(rules.Report(node, &b.Reports(1, nil, 0)[0])) })
+		x.commit(func(rules *quota.Rules) { x.must(rules.Report(node, &b.Reports(1, nil, 0)[0])) })
 	}
 	x.catchUp("a")
 }
@@ -66,9 +69,9 @@ func TestReserved_RefusesOnlyIfTheReportsAreOverdue(t *testing.T) {
 		}
 	}
 	want(rule.Undecided, rule.ReasonDraw, int64(MaxWait), 0)
-	x.now.Millis += reportWait
+	x.now.Millis += quota.ReportWait
 	want(rule.Refused, rule.ReasonSilent, int64(DefaultDrawWait), 1)
-	x.commit(func(rules *Rules) { x.must(rules.Report("b", &Report{Incarnation: 1})) })
+	x.commit(func(rules *quota.Rules) { x.must(rules.Report("b", &quota.Report{Incarnation: 1})) })
 	x.catchUp("a")
 	want(rule.Undecided, rule.ReasonDraw, int64(MaxWait), 0)
 }
@@ -95,7 +98,7 @@ func TestReserved_EndsWithTheReports(t *testing.T) {
 			t.Errorf("after reports of %d: %+v", used, v)
 		}
 		x.sync("a")
-		if r, err := Decode[Record](x.newest.Get(RecordKey(x.charge.Quota))); err != nil || r.Adoption.Reserved != 0 {
+		if r, err := quota.Decode[quota.Record](x.newest.Get(quota.RecordKey(x.charge.Quota))); err != nil || r.Adoption.Reserved != 0 {
 			t.Errorf("after reports of %d: %+v, %v", used, r, err)
 		}
 	}

@@ -1,10 +1,11 @@
-package quota
+package allowance
 
 import (
 	"slices"
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 const (
@@ -69,13 +70,13 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 // decide admits or refuses a request if the node can do so now. drawn means that an item for the request has just been applied.
 func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided bool) {
 	limit, cost, clock := r.Charge.Rule.Limit, r.Charge.Cost, t.Millis
-	if drawn && !n.Off.lacks(LogDecides) || n.Off.lacks(EndsByOwnClock) {
+	if drawn && !n.Off.Lacks(quota.LogDecides) || n.Off.Lacks(quota.EndsByOwnClock) {
 		clock = 0
 	}
-	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.lacks(LoadChecked)) {
+	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.Lacks(quota.LoadChecked)) {
 		first, end := e.mine.Part, e.untilMillis
 		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
-			g := gridOf(e.id)
+			g := quota.GridOf(e.id)
 			first, end = g.First(e.mine.Part), g.End(g.Last(e.mine.Part))
 		}
 		remaining := limit - e.used - e.unreported()
@@ -87,18 +88,18 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	}
 	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old. If it is ahead of the
 	// log's time, an item must move it back first.
-	if r.Total <= limit && (n.holder.Load() == 0 || e.record.At > n.book.Load().Time || !r.answered && n.Off.lacks(LocalRefusal)) {
+	if r.Total <= limit && (n.holder.Load() == 0 || e.record.At > n.book.Load().Time || !r.answered && n.Off.Lacks(quota.LocalRefusal)) {
 		return false
 	}
-	if clock = t.Millis; r.answered || n.Off.lacks(RefusalByOwnClock) {
+	if clock = t.Millis; r.answered || n.Off.Lacks(quota.RefusalByOwnClock) {
 		clock = 0
 	}
 	switch w := n.view(e, limit, clock); {
-	case w.used()+r.Total > limit:
-		r.Verdict = usedUp(t, &w, &r.Charge, r.Total)
+	case w.Used()+r.Total > limit:
+		r.Verdict = quota.UsedUp(t, &w, &r.Charge, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
-	case w.load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.lacks(RepeatRefusal)):
-		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
+	case w.Load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.Lacks(quota.RepeatRefusal)):
+		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.Used())
 	default:
 		return false
 	}
@@ -111,24 +112,6 @@ func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	r.entry, r.Verdict = e, rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
 	rule.SetReset(&r.Verdict, endMillis)
 	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: e.record.Since}
-}
-
-// usedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
-func usedUp(t rule.Instant, w *tally, c *rule.Charge, cost int64) rule.Verdict {
-	limit, g := c.Rule.Limit, gridOf(c.Quota)
-	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonUsedUp, Limit: limit, Remaining: max(limit-w.used(), 0)}
-	last := g.Last(w.part) // the last part in which the cost does not pass
-	if cost > limit {
-		v.Reason = rule.ReasonCost
-	} else {
-		last = w.nextPass(limit, cost) - 1
-	}
-	if v.Debt = max(min(w.owed, w.used()-limit), 0); v.Debt > 0 {
-		v.Reason = rule.ReasonDebt
-	}
-	rule.SetReset(&v, g.End(last))
-	v.RetryAfter = max(rule.CeilDiv(max(v.ResetAtMillis-t.Millis, 0), 1000), 1)
-	return v
 }
 
 // refuse ends a request for a temporary reason, with a RetryAfter of one second.
@@ -146,13 +129,13 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
 	if !n.Available {
 		return false
 	}
-	limit, g := r.Charge.Rule.Limit, gridOf(e.id)
+	limit, g := r.Charge.Rule.Limit, quota.GridOf(e.id)
 	w := n.view(e, limit, t.Millis)
-	free := limit - w.load() + e.carry - e.room()
+	free := limit - w.Load() + e.carry - e.room()
 	if e.carry+e.held+r.Charge.Cost > free/int64(max(len(n.book.Load().Holders), 1)) {
 		return false
 	}
-	e.hold(r, w.part, limit-w.used(), g.End(g.Last(w.part)))
+	e.hold(r, w.Part, limit-w.Used(), g.End(g.Last(w.Part)))
 	rule.TicketOf(&r.Charge).Isolated = true
 	return true
 }
@@ -165,7 +148,7 @@ func (n *Node) patience() int64 {
 // serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
-		drawn := applied && (r.asked || n.Off.lacks(ItemAfterRequest))
+		drawn := applied && (r.asked || n.Off.Lacks(quota.ItemAfterRequest))
 		// If the item took long, the log was stuck and other nodes could not return anything. The request's wait then begins again.
 		if drawn && (!r.answered || t.Mono-r.askedAt > n.patience()) {
 			r.answered, r.answeredAt, r.lastTry = true, t.Mono, false
@@ -214,11 +197,11 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	}
 	limit := r.Charge.Rule.Limit
 	switch w := n.view(e, limit, 0); {
-	case r.answered && w.load()+r.Charge.Cost > limit && !n.awaitsReports(e) && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
+	case r.answered && w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e) && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
 		e.refusedUntil = t.Mono + tightFor
-		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.used())
+		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.Used())
 	case !n.passIsolated(t, e, r):
-		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, limit-w.used())
+		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, limit-w.Used())
 	}
 	return false, 0
 }
@@ -290,13 +273,13 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
 	renewed := ticket.Charged != 0 && ticket.Since != e.record.Since && (!ticket.Isolated || e.record.Reset)
 	switch {
-	case renewed && (more > 0 && e.record.Reset && !n.Off.lacks(ChargeNotAcrossReset) || more < 0 && !n.Off.lacks(RefundNotAcrossReset)):
+	case renewed && (more > 0 && e.record.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) || more < 0 && !n.Off.Lacks(quota.RefundNotAcrossReset)):
 		e.addLate(ticket.Charged-1, more)
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
 	case more > 0, // an isolated request's refund comes out of the carry, unless the part of its advance has ended
-		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > gridOf(e.id).At(max(n.book.Load().Time, t.Millis)):
+		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > quota.GridOf(e.id).At(max(n.book.Load().Time, t.Millis)):
 		e.setCarry(e.carry + more)
 	default:
 		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)
@@ -323,28 +306,28 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	limit, g := c.Rule.Limit, gridOf(c.Quota)
+	limit, g := c.Rule.Limit, quota.GridOf(c.Quota)
 	e := n.inspect(t, sh, c.Quota)
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
-	if book := n.book.Load(); e.record.Since == 0 && book.upgrading() || e.record.outdated(book) {
+	if book := n.book.Load(); e.record.Since == 0 && book.Upgrading() || e.record.Outdated(book) {
 		copied, r := *e, *e.record
 		r.Spent, r.Allowances, r.Losses = slices.Clone(r.Spent), slices.Clone(r.Allowances), slices.Clone(r.Losses)
-		n.preview(&r, *book, &Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
+		r.Preview(n.Read, *book, &quota.Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
 		e, copied.record = &copied, &r
 	}
 	w := n.view(e, limit, t.Millis)
-	if w.used()+c.Cost > limit {
-		return usedUp(t, &w, c, c.Cost)
+	if w.Used()+c.Cost > limit {
+		return quota.UsedUp(t, &w, c, c.Cost)
 	}
-	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: limit - w.used()}
-	rule.SetReset(&v, g.End(max(w.nextPass(limit, limit)-1, w.part)))
+	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: limit - w.Used()}
+	rule.SetReset(&v, g.End(max(w.NextPass(limit, limit)-1, w.Part)))
 	return v
 }
 
 // inspect returns a quota's entry, or a temporary one if the node has none. It returns nil if the state cannot be read.
-func (n *Node) inspect(t rule.Instant, sh *shard, id ID) *entry {
+func (n *Node) inspect(t rule.Instant, sh *shard, id quota.ID) *entry {
 	if sh.closed {
 		return nil
 	}
@@ -354,7 +337,7 @@ func (n *Node) inspect(t rule.Instant, sh *shard, id ID) *entry {
 		}
 		return e
 	}
-	r, err := lookUp[Record](n, RecordKey(id))
+	r, err := lookUp[quota.Record](n, quota.RecordKey(id))
 	if err != nil {
 		return nil
 	}

@@ -1,8 +1,10 @@
-package quota
+package allowance
 
 import (
 	"encoding/binary"
 	"sync/atomic"
+
+	"sluice/limiter/quota"
 )
 
 // File is the memory in which a node counts. It must survive the end of the process. If it may have lost a write, as after a power
@@ -35,7 +37,7 @@ func (s *slot) get(word int) int64        { return int64(s[word]) }
 func (s *slot) set(word int, value int64) { atomic.StoreUint64(&s[word], uint64(value)) }
 
 // quota returns the ID of the slot's quota. It is zero if the slot is free.
-func (s *slot) quota() (id ID) {
+func (s *slot) quota() (id quota.ID) {
 	for i := range wordInUse + 1 {
 		binary.LittleEndian.PutUint64(id[8*i:], s[i])
 	}
@@ -43,7 +45,7 @@ func (s *slot) quota() (id ID) {
 }
 
 // assign gives a free slot to a quota.
-func (s *slot) assign(id ID) {
+func (s *slot) assign(id quota.ID) {
 	clear(s[:])
 	for i := range wordInUse + 1 {
 		atomic.StoreUint64(&s[i], binary.LittleEndian.Uint64(id[8*i:]))

@@ -1,4 +1,4 @@
-package quota
+package allowance
 
 import (
 	"maps"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // version is the replicated state after one entry of the log.
@@ -63,18 +64,18 @@ func (x *explained) must(err error) {
 }
 
 // commit adds an entry to the log.
-func (x *explained) commit(change func(*Rules)) {
+func (x *explained) commit(change func(*quota.Rules)) {
 	x.newest = maps.Clone(x.newest)
-	rules := Open(x.newest, 0)
+	rules := quota.Open(x.newest, 0)
 	rules.Advance(x.now.Millis, rule.Forever)
 	change(rules)
 	x.must(rules.Close())
 }
 
 func (x *explained) catchUp(name string) {
-	var changes []Change
+	var changes []quota.Change
 	for key, value := range x.newest {
-		changes = append(changes, Change{[]byte(key), value})
+		changes = append(changes, quota.Change{[]byte(key), value})
 	}
 	x.applied[name] = x.newest
 	x.must(x.nodes[name].Applied(x.now, changes))
@@ -87,7 +88,7 @@ func (x *explained) send(name string) {
 	if s == nil {
 		x.t.Fatalf("%s has nothing to send", name)
 	}
-	x.commit(func(rules *Rules) { x.must(rules.Sync(name, s)) })
+	x.commit(func(rules *quota.Rules) { x.must(rules.Sync(name, s)) })
 }
 
 func (x *explained) sync(name string) {
@@ -109,7 +110,7 @@ func (x *explained) take(name string, cost int64) *rule.Charge {
 	return &r.Charge
 }
 
-func (x *explained) view(name string) View {
+func (x *explained) view(name string) quota.View {
 	x.t.Helper()
 	v, ok := x.nodes[name].Explain(x.now, x.charge.Quota, x.charge.Bucket, x.charge.Rule.Limit)
 	if !ok {
@@ -119,13 +120,13 @@ func (x *explained) view(name string) View {
 }
 
 // want compares the sum of the nodes' views with used, remaining and the units in doubt, and returns it.
-func (x *explained) want(used, remaining, inDoubt int64, names ...string) Total {
+func (x *explained) want(used, remaining, inDoubt int64, names ...string) quota.Total {
 	x.t.Helper()
-	var views []View
+	var views []quota.View
 	for _, name := range names {
 		views = append(views, x.view(name))
 	}
-	total, doubts := Sum(views, 1), int64(0)
+	total, doubts := quota.Sum(views, 1), int64(0)
 	for _, d := range total.Doubts {
 		doubts += d.Units
 	}
@@ -144,7 +145,7 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	x.take("b", 1)
 	// Nothing is reported yet. a has not seen b's draw, and c has seen no record.
 	total := x.want(4, 996, 0, "c", "a", "b")
-	if want := map[string]Holding{"a": {8, 3}, "b": {10, 1}, "c": {}}; !maps.Equal(total.Holdings, want) || total.Next != x.now.Millis || total.Reason != 0 {
+	if want := map[string]quota.Holding{"a": {8, 3}, "b": {10, 1}, "c": {}}; !maps.Equal(total.Holdings, want) || total.Next != x.now.Millis || total.Reason != 0 {
 		t.Errorf("got %+v, want the holdings %v and a request that passes now", total, want)
 	}
 
@@ -154,7 +155,7 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	x.send("a")
 	x.catchUp("c")
 	x.want(4, 996, 0, "a", "b", "c")
-	if got := Sum([]View{early, x.view("b"), x.view("c")}, 1); got.Used != 4 {
+	if got := quota.Sum([]quota.View{early, x.view("b"), x.view("c")}, 1); got.Used != 4 {
 		t.Errorf("with a view from before the report: %+v", got)
 	}
 	// Now only a has applied it, and no longer has the totals. b's older record lacks them too.
@@ -164,7 +165,7 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	after := x.charge
 	x.nodes["c"].Settle(x.now, &after, 5) // without an allowance
 	x.want(9, 991, 0, "a", "b", "c")
-	x.commit(func(rules *Rules) { rules.Reset(x.charge.Quota) })
+	x.commit(func(rules *quota.Rules) { rules.Reset(x.charge.Quota) })
 	x.catchUp("a")
 	x.want(0, 1000, 0, "a", "b", "c")
 }
@@ -211,7 +212,7 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 	x.take("a", 978)
 	x.want(980, 20, 0, "a", "b", "c")
 	total := x.want(978, 0, 22, "a")
-	if total.Reason != rule.ReasonSilent || total.Next != 0 || total.Doubts[0].Node != "b" || total.Doubts[0].Cause != CauseSilent {
+	if total.Reason != rule.ReasonSilent || total.Next != 0 || total.Doubts[0].Node != "b" || total.Doubts[0].Cause != quota.CauseSilent {
 		t.Errorf("got %+v, want a refusal for the silent b and c, without a date", total)
 	}
 
@@ -223,9 +224,9 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 	x.start("b", nil)
 	x.want(979, 10, 11, "a", "b", "c")
 	x.sync("b")
-	x.commit(func(rules *Rules) { rules.Remove("c") })
+	x.commit(func(rules *quota.Rules) { rules.Remove("c") })
 	x.catchUp("b")
-	lost := []LostHolder{{3, "c", CauseRemoved, x.now.Millis, 1}, {2, "b", CauseFile, x.now.Millis, 1}}
+	lost := []quota.LostHolder{{3, "c", quota.CauseRemoved, x.now.Millis, 1}, {2, "b", quota.CauseFile, x.now.Millis, 1}}
 	if got := x.nodes["b"].Book().LostSince(before); !reflect.DeepEqual(got, lost) {
 		t.Errorf("lost: got %+v, want %+v", got, lost)
 	}
@@ -235,7 +236,7 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 			x.sync("a")
 		}
 		total = x.want(978, 0, 22, "a", "b")
-		if want := []Doubt{{lost[1], 11}, {lost[0], 11}}; !reflect.DeepEqual(total.Doubts, want) || total.Reason != rule.ReasonUsedUp || total.Next != x.now.Millis+explainedDay {
+		if want := []quota.Doubt{{lost[1], 11}, {lost[0], 11}}; !reflect.DeepEqual(total.Doubts, want) || total.Reason != rule.ReasonUsedUp || total.Next != x.now.Millis+explainedDay {
 			t.Errorf("booked %t: got %+v, want it used up until tomorrow, with %+v", booked, total, want)
 		}
 	}
@@ -248,14 +249,16 @@ func TestSum_DuringTheUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, drawn := range []bool{false, true} {
 		x := newExplained(t, rule.FixedWindow)
-		nodes, g := []string{"a", "b", "c"}, gridOf(x.charge.Quota)
+		nodes, g := []string{"a", "b", "c"}, quota.GridOf(x.charge.Quota)
 		report := func(name string, used int64) {
-			var b ReportBuilder
-			b.Add(0, x.charge.Bucket, false, g, []Count{{Part: g.At(x.now.Millis), Used: used}})
-			x.commit(func(rules *Rules) { x.must(rules.Report(name, &b.Reports(1, nil, 0)[0])) })
+			var b quota.ReportBuilder
+			b.Add(0, x.charge.Bucket, false, g, []quota.Count{{Part: g.At(x.now.Millis), Used: used}})
+			x.commit(func(rules *quota.Rules) { x.must(rules.Report(name, &b.Reports(1, nil, 0)[0])) })
 			x.catchUp("a")
 		}
-		x.commit(func(rules *Rules) { rules.BeginUpgrade(x.now.Millis+5000, []Roster{{Nodes: nodes}}, nodes, nil) })
+		x.commit(func(rules *quota.Rules) {
+			rules.BeginUpgrade(x.now.Millis+5000, []quota.Roster{{Nodes: nodes}}, nodes, nil)
+		})
 		report("a", 100)
 		used := int64(150)
 		if drawn { // the record takes b's report only with its next item
@@ -263,12 +266,12 @@ func TestSum_DuringTheUpgrade(t *testing.T) {
 			used++
 		}
 		report("b", 50)
-		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != CauseSilent || d.ID != 0 {
+		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != quota.CauseSilent || d.ID != 0 {
 			t.Errorf("while c is silent: %+v", d)
 		}
-		x.commit(func(rules *Rules) { rules.Remove("c") })
+		x.commit(func(rules *quota.Rules) { rules.Remove("c") })
 		x.catchUp("a")
-		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != CauseUpgrade {
+		if d := x.want(used, 666-used, 334, "b", "a").Doubts[0]; d.Cause != quota.CauseUpgrade {
 			t.Errorf("after c was removed: %+v", d)
 		}
 	}
@@ -294,11 +297,11 @@ func TestHolder_CountsAllowances(t *testing.T) {
 	x.nodes["a"].Drain()
 	x.sync("a")
 	counts(0, 1, 0)
-	x.commit(func(rules *Rules) { rules.Reset(x.charge.Quota) })
+	x.commit(func(rules *quota.Rules) { rules.Reset(x.charge.Quota) })
 	counts(0, 0, 0)
-	x.commit(func(rules *Rules) { rules.Remove("a") })
+	x.commit(func(rules *quota.Rules) { rules.Remove("a") })
 	x.catchUp("c")
-	if lost := x.nodes["c"].Book().LostSince(new(Book)); lost != nil {
+	if lost := x.nodes["c"].Book().LostSince(new(quota.Book)); lost != nil {
 		t.Errorf("lost: %+v", lost)
 	}
 }
@@ -324,9 +327,9 @@ func TestSum_ForACost(t *testing.T) {
 	x := newExplained(t, rule.FixedWindow)
 	x.take("a", 1)
 	x.take("b", 1)
-	views := []View{x.view("b")} // a is silent, and has drawn 11
+	views := []quota.View{x.view("b")} // a is silent, and has drawn 11
 	for cost, want := range map[int64]rule.Reason{988: 0, 989: rule.ReasonSilent, 999: rule.ReasonSilent, 1000: rule.ReasonUsedUp, 1001: rule.ReasonCost} {
-		got := Sum(views, cost)
+		got := quota.Sum(views, cost)
 		if got.Reason != want || (got.Next == x.now.Millis) != (want == 0) || (got.Next > x.now.Millis) != (want == rule.ReasonUsedUp) {
 			t.Errorf("a cost of %d: got %+v, want the reason %v", cost, got, want)
 		}

@@ -1,26 +1,27 @@
-package quota
+package allowance
 
 import (
 	"slices"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // entry is one quota on one node. Its shard's lock guards it. Times without a unit are monotonic nanoseconds.
 type entry struct {
-	id     ID
+	id     quota.ID
 	bucket rule.BucketID
 	tenant *tenant
 	slot   *slot
 	index  int // in shard.all
 
 	// The node's copy of the replicated state.
-	epoch       uint64    // Node.epoch when the record was read
-	record      *Record   // never nil, and never changed
-	caughtUp    bool      // the record was read after the process had applied its first Sync
-	mine        Allowance // this node's allowance in the record; zero if there is none
-	used, load  int64     // of the record's window
-	untilMillis int64     // the end of mine.Part
+	epoch       uint64          // Node.epoch when the record was read
+	record      *quota.Record   // never nil, and never changed
+	caughtUp    bool            // the record was read after the process had applied its first Sync
+	mine        quota.Allowance // this node's allowance in the record; zero if there is none
+	used, load  int64           // of the record's window
+	untilMillis int64           // the end of mine.Part
 
 	// The allowance. A request passes if spent + carry + held + its cost ≤ ceiling.
 	ceiling         int64
@@ -30,7 +31,7 @@ type entry struct {
 	carry int64
 	// refunds wait to be added to the total refunded; see moveRefunds. late waits to be sent as Item.Late. Both are rare, and are
 	// lost when the process ends.
-	refunds, late []Units
+	refunds, late []quota.Units
 
 	// The last item.
 	sent     bool                            // the item is under way
@@ -66,10 +67,10 @@ func (e *entry) dirty() bool {
 }
 
 // follow updates the entry from a new version of the record. epoch is Node.epoch from before the record was read.
-func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
+func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	book, old := n.book.Load(), e.record
-	window := r.tally(e.id, book, n.Off)
-	e.epoch, e.record, e.used, e.load = epoch, r, window.used(), window.load()
+	window := r.Tally(e.id, book, n.Off)
+	e.epoch, e.record, e.used, e.load = epoch, r, window.Used(), window.Load()
 	if e.limit < 0 {
 		e.limit = r.Limit
 	}
@@ -77,34 +78,34 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 	if holder == 0 {
 		return
 	}
-	var mine Allowance
-	if a := r.allowanceOf(holder); a != nil {
+	var mine quota.Allowance
+	if a := r.AllowanceOf(holder); a != nil {
 		mine = *a
 	}
-	if old.Since != 0 && r.Since != old.Since && !n.Off.lacks(RefundNotAcrossReset) {
+	if old.Since != 0 && r.Since != old.Since && !n.Off.Lacks(quota.RefundNotAcrossReset) {
 		for _, u := range e.refunds {
 			e.addLate(u.Part, -u.Units)
 		}
 		e.refunds = nil
 	}
 	// A reset drops the carry, but not while a new process replays the log: that reset may be older than the carry in the file.
-	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.lacks(ChargeNotAcrossReset) {
+	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
-		e.addLate(gridOf(e.id).At(book.Time), carry)
+		e.addLate(quota.GridOf(e.id).At(book.Time), carry)
 	}
 	e.caughtUp = true
 	if mine.ID != e.mine.ID {
 		n.replaceAllowance(e, mine)
 	}
 	if mine.ID != 0 && (mine.Part != e.mine.Part || e.untilMillis == 0) {
-		e.untilMillis = gridOf(e.id).End(mine.Part)
+		e.untilMillis = quota.GridOf(e.id).End(mine.Part)
 	}
 	e.mine = mine
-	if !e.sent || n.Off.lacks(RaiseAfterSync) {
+	if !e.sent || n.Off.Lacks(quota.RaiseAfterSync) {
 		e.ceiling = mine.Spent + mine.Out
 	}
-	if r.Short > old.Short && mine.ID != 0 && !n.Off.lacks(ReturnWhenShort) {
+	if r.Short > old.Short && mine.ID != 0 && !n.Off.Lacks(quota.ReturnWhenShort) {
 		e.tightUntil = t.Mono + tightFor
 	}
 	n.moveRefunds(e)
@@ -112,12 +113,12 @@ func (n *Node) follow(t rule.Instant, e *entry, r *Record, epoch uint64) {
 
 // replaceAllowance switches the entry to the allowance a, which may be zero. If the file has totals for a, as after a restart,
 // the entry continues from them.
-func (n *Node) replaceAllowance(e *entry, a Allowance) {
+func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	e.addLate(e.mine.Part, e.spent-e.reported.spent)
 	e.addLate(e.slot.get(wordRefundPart), e.reported.refunded-e.refunded)
 	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
 	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
-	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.lacks(FileNamesAllowance)) {
+	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
 		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
 	}
 	e.slot.set(wordSpent, e.spent)
@@ -133,19 +134,19 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 // takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
 // So the allowance of such a part qualifies only if it is used up, and no item under way can refill it.
 func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
-	return e.mine.ID != 0 && (!e.closing || n.Off.lacks(CarryWhileClosing)) && (n.current(e, t.Millis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
+	return e.mine.ID != 0 && (!e.closing || n.Off.Lacks(quota.CarryWhileClosing)) && (n.current(e, t.Millis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
 }
 
 // spend raises the allowance's total.
 func (n *Node) spend(e *entry, units int64) {
-	e.spent = min(e.spent+units, maxUnits)
-	if !n.Off.lacks(CountInFile) {
+	e.spent = min(e.spent+units, quota.MaxUnits)
+	if !n.Off.Lacks(quota.CountInFile) {
 		e.slot.set(wordSpent, e.spent)
 	}
 }
 
 func (e *entry) setCarry(units int64) {
-	e.carry = min(max(units, 0), maxUnits)
+	e.carry = min(max(units, 0), quota.MaxUnits)
 	e.slot.set(wordCarry, e.carry)
 }
 
@@ -155,7 +156,7 @@ func (n *Node) moveRefunds(e *entry) {
 		return
 	}
 	if u := e.refunds[0]; e.refunded == e.mine.Refunded || u.Part == e.slot.get(wordRefundPart) {
-		e.refunded, e.refunds = min(e.refunded+u.Units, maxUnits), slices.Delete(e.refunds, 0, 1)
+		e.refunded, e.refunds = min(e.refunded+u.Units, quota.MaxUnits), slices.Delete(e.refunds, 0, 1)
 		e.slot.set(wordRefundPart, u.Part)
 		e.slot.set(wordRefunded, e.refunded)
 	}
@@ -163,36 +164,47 @@ func (n *Node) moveRefunds(e *entry) {
 
 // addLate queues units that count in what a calendar period has served, but not against the limit.
 func (e *entry) addLate(part, units int64) {
-	if units != 0 && hasPeriods(e.id) {
+	if units != 0 && quota.HasPeriods(e.id) {
 		e.late = addUnits(e.late, part, units)
 	}
 }
 
-func addUnits(list []Units, part, units int64) []Units {
-	i := slices.IndexFunc(list, func(u Units) bool { return u.Part == part })
+func addUnits(list []quota.Units, part, units int64) []quota.Units {
+	i := slices.IndexFunc(list, func(u quota.Units) bool { return u.Part == part })
 	if i < 0 {
-		return append(list, Units{part, units})
+		return append(list, quota.Units{part, units})
 	}
-	list[i].Units = min(list[i].Units+units, maxUnits)
+	list[i].Units = min(list[i].Units+units, quota.MaxUnits)
 	return list
 }
 
 // view returns the quota's window as this node knows it: the record, with what the node has not reported yet. Of the node's own
 // allowance, only the held units are in the load. The window is that of the log's time or of nowMillis, whichever is later.
-func (n *Node) view(e *entry, limit, nowMillis int64) tally {
+func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	book := n.book.Load()
-	t := e.record.tally(e.id, book, n.Off)
-	if !book.isLost(e.mine.Holder) {
-		rest := e.mine.Out - t.spend(&e.mine, e.spent-e.mine.Spent)
-		t.allow(e.mine.Part, -max(rest-e.held, 0))
+	t := e.record.Tally(e.id, book, n.Off)
+	if !book.IsLost(e.mine.Holder) {
+		rest := e.mine.Out - t.Spend(&e.mine, e.spent-e.mine.Spent)
+		t.Allow(e.mine.Part, -max(rest-e.held, 0))
 	}
 	if e.refunded > e.mine.Refunded {
-		t.book(e.slot.get(wordRefundPart), e.mine.Refunded-e.refunded)
+		t.Book(e.slot.get(wordRefundPart), e.mine.Refunded-e.refunded)
 	}
 	for _, u := range e.refunds {
-		t.book(u.Part, -u.Units)
+		t.Book(u.Part, -u.Units)
 	}
-	t.roll(gridOf(e.id).At(max(book.Time, nowMillis)), limit)
-	t.owed += e.carry
+	t.Roll(quota.GridOf(e.id).At(max(book.Time, nowMillis)), limit)
+	t.Owed += e.carry
 	return t
+}
+
+// canAdopt reports whether an item would bring the entry's record up to date with the reports.
+func (n *Node) canAdopt(e *entry) bool {
+	return e.record.Outdated(n.book.Load()) && e.bucket != rule.BucketID{}
+}
+
+// awaitsReports reports whether the entry's record reserves units that a report may soon release. A request must not be refused then.
+func (n *Node) awaitsReports(e *entry) bool {
+	book := n.book.Load()
+	return e.record.Adoption.Reserved > 0 && book.Time < book.ReportsDue || n.canAdopt(e)
 }

@@ -1,10 +1,11 @@
-package quota
+package allowance
 
 import (
 	"slices"
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // An allowance should cover leastRequests requests or the spending during aheadFor, whichever is more. Its size affects only how
@@ -36,8 +37,8 @@ func (n *Node) idle(t rule.Instant, e *entry) bool {
 }
 
 // size returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
-func (n *Node) size(t rule.Instant, e *entry, w *tally, limit int64) int64 {
-	most := min(int64(float64(limit)*n.Allowance), (limit-w.used())/int64(2*max(len(n.book.Load().Holders), 1)))
+func (n *Node) size(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
+	most := min(int64(float64(limit)*n.Allowance), (limit-w.Used())/int64(2*max(len(n.book.Load().Holders), 1)))
 	if most < e.cost || most < 0 || t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
 		return 0
 	}
@@ -46,22 +47,22 @@ func (n *Node) size(t rule.Instant, e *entry, w *tally, limit int64) int64 {
 
 // plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at. ask means
 // that the item draws for the waiting requests.
-func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64, ask bool) {
+func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size int64, ask bool) {
 	// An item has one limit. If the waiting requests have several, those that were never answered come first.
 	limit := e.limit
 	if len(e.waiters) > 0 {
 		limit = e.waiters[max(slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered }), 0)].Charge.Rule.Limit
 	}
 	w := n.view(e, limit, 0)
-	free := limit - w.load() // includes this node's room
+	free := limit - w.Load() // includes this node's room
 	size = n.size(t, e, &w, limit)
 	usable := n.current(e, t.Millis) && e.load <= limit
 	var kept int64
 	if usable {
 		kept = min(e.room(), size)
 	}
-	it = Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0}
-	if n.Off.lacks(KeepHolds) {
+	it = quota.Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0}
+	if n.Off.Lacks(quota.KeepHolds) {
 		it.Keep = kept
 	}
 
@@ -69,21 +70,21 @@ func (n *Node) plan(t rule.Instant, e *entry) (it Item, due priority, size int64
 	recalling := slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
 	for _, r := range e.waiters {
 		if r.Charge.Rule.Limit == limit {
-			wanted = min(wanted+r.Charge.Cost, maxUnits)
+			wanted = min(wanted+r.Charge.Cost, quota.MaxUnits)
 			// While a recall is under way, further requests need no items of their own.
 			ask = ask || r.lastTry && !n.awaitsReports(e) || r.Charge.Cost <= free || !r.answered && !recalling || n.canAdopt(e)
 		}
 	}
 	// An allowance of an ended part cannot grow until its holds have ended.
-	ask = ask && (e.held == 0 || e.mine.Part >= w.part || e.mine.ID == 0)
+	ask = ask && (e.held == 0 || e.mine.Part >= w.Part || e.mine.ID == 0)
 	if !ask {
 		wanted = 0 // otherwise an item that returns units would take them again, and two nodes could block each other
 	}
-	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.lacks(RefillNeedsFree))
+	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.Lacks(quota.RefillNeedsFree))
 	if it.Need = max(wanted-kept, 0); wanted > 0 || refill {
 		it.Spare = size - max(kept-wanted, 0)
 	}
-	if t.Mono < e.tightUntil && n.Off.lacks(NoSpareWhenShort) {
+	if t.Mono < e.tightUntil && n.Off.Lacks(quota.NoSpareWhenShort) {
 		it.Spare = int64(float64(limit) * n.Allowance)
 	}
 
@@ -130,7 +131,7 @@ func (sh *shard) note(t rule.Instant, e *entry) {
 }
 
 // build handles an entry that was taken from the queue p. If the entry still needs an item, build adds one to s and marks it as sent.
-func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
+func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	sh := n.shardOf(e.id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -150,18 +151,18 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *Sync) {
 		e.recent, e.low = recent, false
 		return
 	}
-	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, DatesOf(e.id, s.At)
+	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, quota.DatesOf(e.id, s.At)
 	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
 	if e.refunded > e.mine.Refunded {
 		it.RefundPart = e.slot.get(wordRefundPart)
 	}
-	if rise := e.spent - e.mine.Spent; e.dirty() && hasPeriods(e.id) {
-		it.Rise, it.RefundRise = Units{e.mine.Part, rise}, e.refunded-e.mine.Refunded
+	if rise := e.spent - e.mine.Spent; e.dirty() && quota.HasPeriods(e.id) {
+		it.Rise, it.RefundRise = quota.Units{e.mine.Part, rise}, e.refunded-e.mine.Refunded
 	}
 	if len(e.late) > 0 {
 		it.Late, e.late = e.late[0], e.late[1:]
 	}
-	if !n.Off.lacks(LowerFirst) {
+	if !n.Off.Lacks(quota.LowerFirst) {
 		e.ceiling = min(e.ceiling, e.spent+it.Keep)
 	}
 	e.sent, e.sentAt, e.closing, e.target, e.low = true, t.Mono, it.Close, size, false

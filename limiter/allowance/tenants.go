@@ -1,4 +1,4 @@
-package quota
+package allowance
 
 import (
 	"sync"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
 )
 
 // The bounds of one tenant on one node. If a tenant exceeds them, only its requests that need a new entry are refused.
@@ -14,7 +15,7 @@ const (
 	itemsPerSecond = 4000
 	savedSeconds   = 120
 	// If maxQueued urgent items of a tenant wait for a Sync, the tenant can start no new quota.
-	maxQueued = 16 * MaxItems
+	maxQueued = 16 * quota.MaxItems
 	// A tenant may have fairShare times as many entries as there is still room for. So room remains for others.
 	fairShare = 3
 )
@@ -48,7 +49,7 @@ type tenant struct {
 }
 
 // join counts a new entry for the quota's tenant. The caller holds ts.mu, unless the node is not shared yet.
-func (ts *tenants) join(t rule.Instant, id ID) *tenant {
+func (ts *tenants) join(t rule.Instant, id quota.ID) *tenant {
 	owner := ts.byID[id.Tenant()]
 	if owner == nil {
 		owner = &tenant{paidUntil: t.Mono - savedSeconds*int64(time.Second)}
