@@ -7,6 +7,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/hashicorp/raft"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
@@ -66,7 +67,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 	maxSize, maxCount := int(db.MaxBatchSize()/2), int(db.MaxBatchCount()/2)
 	txn := db.NewTransaction(false)
 	defer func() { txn.Discard() }()
-	b := rules.NewBatch(applying{stored{txn}, h}, &f.requests)
+	b := batch.NewBatch(applying{stored{txn}, h}, &f.requests)
 	last := f.at // of the last entry that is finished
 	pending := false
 	flush := func() error {
@@ -131,10 +132,10 @@ func (a applying) Get(key []byte) ([]byte, error) {
 }
 
 // publish makes what was committed known, in the order that readers rely on: state (committed), epoch, applied index.
-func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
+func (f *FSM) publish(h *handle, b *batch.Batch, at record.Applied) error {
 	f.at = at
 	h.committed(b.Changes())
-	if b.Effects()&rules.ChangedCluster != 0 {
+	if b.Effects()&batch.ChangedCluster != 0 {
 		if err := h.db.View(func(txn *badger.Txn) error { return f.reload(stored{txn}, b) }); err != nil {
 			return err
 		}
@@ -146,7 +147,7 @@ func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)
 	f.waiting.wake(at.Index)
-	if b.Effects()&rules.ChangedCluster != 0 {
+	if b.Effects()&batch.ChangedCluster != 0 {
 		f.announce()
 	}
 	return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -76,7 +76,7 @@ type FSM struct {
 	// Only Raft's goroutine looks at these.
 	at       record.Applied
 	unlooked int // bytes written since memtables were last looked for
-	requests rules.Requests
+	requests batch.Requests
 }
 
 // Open opens the state in config.Dir, or begins an empty one.
@@ -247,7 +247,7 @@ func (f *FSM) adopt(h *handle) error {
 	h.keys.maxBytes = f.config.IndexBytes
 	filling := h.db.NewTransaction(false) // before anything is committed that the index has to follow
 	f.at = at
-	f.requests = rules.Requests{}
+	f.requests = batch.Requests{}
 	if old := f.current.Swap(h); old != nil {
 		f.retire(old)
 	}

@@ -3,8 +3,8 @@ package raftfsm
 import (
 	"slices"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -86,15 +86,15 @@ func (f *FSM) announce() {
 }
 
 // reload refreshes the copies in memory that a committed batch has changed. The horizon comes last: see Resets and Settings.
-func (f *FSM) reload(r record.Reader, b *rules.Batch) error {
-	if b.Effects()&rules.ChangedResets != 0 {
+func (f *FSM) reload(r record.Reader, b *batch.Batch) error {
+	if b.Effects()&batch.ChangedResets != 0 {
 		resets, err := record.All[state.Reset](r, record.Reset)
 		if err != nil {
 			return err
 		}
 		f.resets.Store(&resets)
 	}
-	if b.Effects()&rules.ChangedSettings != 0 {
+	if b.Effects()&batch.ChangedSettings != 0 {
 		settings, err := record.All[state.Settings](r, record.Settings)
 		if err != nil {
 			return err
@@ -106,7 +106,7 @@ func (f *FSM) reload(r record.Reader, b *rules.Batch) error {
 		f.level.Store(level)
 		f.settings.Store(&settings)
 	}
-	if b.Effects()&rules.ChangedKeyring != 0 {
+	if b.Effects()&batch.ChangedKeyring != 0 {
 		keyring, err := record.ReadGossipKeyring(r)
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package authtest
 
 import (
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
@@ -22,7 +23,7 @@ func (c *Cluster) PutUser(u state.User) {
 	if old != nil && old.Email != u.Email {
 		c.store.Delete(record.UserEmail.Key(old.Email))
 	}
-	c.store.Edit(func(b *rules.Batch) { rules.PutUser(b, &u) })
+	c.store.Edit(func(b *batch.Batch) { rules.PutUser(b, &u) })
 }
 
 // PutOrganization adds or replaces an organization.
@@ -30,12 +31,12 @@ func (c *Cluster) PutOrganization(o state.Organization) { c.store.Set(record.Org
 
 // PutMembership adds or replaces a membership.
 func (c *Cluster) PutMembership(m state.Membership) {
-	c.store.Edit(func(b *rules.Batch) { rules.PutMembership(b, &m) })
+	c.store.Edit(func(b *batch.Batch) { rules.PutMembership(b, &m) })
 }
 
 // PutKey adds or replaces an API key.
 func (c *Cluster) PutKey(k state.APIKey) {
-	c.store.Edit(func(b *rules.Batch) {
+	c.store.Edit(func(b *batch.Batch) {
 		if len(k.PreviousHash) > 0 { // as before its rotation, so that both secrets are indexed
 			before := k
 			before.Hash = k.PreviousHash
@@ -47,12 +48,12 @@ func (c *Cluster) PutKey(k state.APIKey) {
 
 // PutSession adds or replaces a session.
 func (c *Cluster) PutSession(s state.Session) {
-	c.store.Edit(func(b *rules.Batch) { rules.PutSession(b, s) })
+	c.store.Edit(func(b *batch.Batch) { rules.PutSession(b, s) })
 }
 
 // PutIdentity adds or replaces an identity.
 func (c *Cluster) PutIdentity(i state.Identity) {
-	c.store.Edit(func(b *rules.Batch) { rules.PutIdentity(b, i) })
+	c.store.Edit(func(b *batch.Batch) { rules.PutIdentity(b, i) })
 }
 
 // PutSigningKey adds a signing key as the newest.

@@ -51,7 +51,7 @@ var layers = []area{
 	{
 		folder:   "authapi",
 		uses:     "limiter limiter/calendar raftfsm/state",
-		testsUse: "raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
+		testsUse: "raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
 			"apitest/contract authtest authtest/idp authtest/issuertest grpcapi why",
@@ -90,6 +90,8 @@ var layers = []area{
 			"fsmtest",
 			". recordtest",
 			"rules",
+			"access",
+			"batch",
 			"record shares",
 			"logstore state state/flatgen",
 		},

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
@@ -30,7 +31,7 @@ type Store struct {
 	keys     []string // sorted
 	values   map[string][]byte
 	at       record.Applied
-	requests rules.Requests
+	requests batch.Requests
 	err      error
 }
 
@@ -50,7 +51,7 @@ func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.at.Index = index
-	b := rules.NewBatch(reading{s}, &s.requests)
+	b := batch.NewBatch(reading{s}, &s.requests)
 	result, err := rules.Apply(b, &s.at, envelope)
 	if err != nil {
 		return state.Result{}, err
@@ -62,10 +63,10 @@ func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 }
 
 // Edit commits what change writes to a batch.
-func (s *Store) Edit(change func(*rules.Batch)) {
+func (s *Store) Edit(change func(*batch.Batch)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b := rules.NewBatch(reading{s}, &s.requests)
+	b := batch.NewBatch(reading{s}, &s.requests)
 	change(b)
 	b.Keep()
 	s.commitLocked(b.Changes(), state.OnEverything)

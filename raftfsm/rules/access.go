@@ -3,6 +3,8 @@ package rules
 import (
 	"slices"
 
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -10,13 +12,13 @@ import (
 // maxSecuredKeys bounds the keys of one SecureAccount. It is part of the rules, as those in rules.go.
 const maxSecuredKeys = 100
 
-func secureAccount(b *Batch, c state.SecureAccount) state.Result {
+func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 	switch {
 	case len(c.Keys) > maxSecuredKeys, c.Unlink && c.Password == nil, c.Password != nil && (c.Password.UserID != c.UserID || c.Password.NewHash == ""),
 		len(c.Keys) > 0 && !c.Operator && len(c.Roles) == 0:
-		return refuse(state.CodeInvalid)
-	case activeUser(b, c.UserID) == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeInvalid)
+	case access.ActiveUser(b, c.UserID) == nil:
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if c.Password != nil {
 		if result := setPassword(b, *c.Password); result.Refused != "" {
@@ -37,36 +39,36 @@ func secureAccount(b *Batch, c state.SecureAccount) state.Result {
 		c.Audit = withDescendants(b, c.Audit, key)
 		markRevoked(b, key, c.At, state.BindsLife)
 		saveKey(b, key)
-		b.touch(state.OnRecord(key.ID))
+		b.Touch(state.OnRecord(key.ID))
 		count++
 	}
-	audit(b, slices.DeleteFunc(slices.Clone(c.Audit), func(e state.AuditEvent) bool { return slices.Contains(left, e.SubjectID) }))
+	batch.Audit(b, slices.DeleteFunc(slices.Clone(c.Audit), func(e state.AuditEvent) bool { return slices.Contains(left, e.SubjectID) }))
 	return state.Result{Count: count}
 }
 
 // unlinkAll takes a user's identities away and returns their number.
-func unlinkAll(b *Batch, user string) int {
+func unlinkAll(b *batch.Batch, user string) int {
 	prefix := record.UserIdentity.Pair(user, "")
-	records := b.scan(prefix, prefix, record.MaxIdentities)
+	records := b.Scan(prefix, prefix, record.MaxIdentities)
 	for _, r := range records {
 		// What follows the user's id is the key of the identity itself: provider 0 subject.
-		identity := record.Identity.Key(string(r.key[len(prefix):]))
+		identity := record.Identity.Key(string(r.Key[len(prefix):]))
 		keepVerified(b, identity)
-		b.delete(identity)
-		b.delete(r.key)
-		b.touch(state.OnAccount(user))
+		b.Delete(identity)
+		b.Delete(r.Key)
+		b.Touch(state.OnAccount(user))
 	}
 	return len(records)
 }
 
 // madeBy reports whether a user made the key, or made a key that made it, and so on.
-func madeBy(b *Batch, key *state.APIKey, user string) bool {
+func madeBy(b *batch.Batch, key *state.APIKey, user string) bool {
 	maker := key.CreatedBy
 	for range state.MaxKeyChain {
 		if maker == user {
 			return true
 		}
-		k := load[state.APIKey](b, record.APIKey.Key(maker))
+		k := batch.Load[state.APIKey](b, record.APIKey.Key(maker))
 		if k == nil {
 			return false
 		}
@@ -75,7 +77,7 @@ func madeBy(b *Batch, key *state.APIKey, user string) bool {
 	return false
 }
 
-func hasRole(b *Batch, org, user string, roles []string) bool {
+func hasRole(b *batch.Batch, org, user string, roles []string) bool {
 	m := membership(b, org, user)
 	return m != nil && slices.Contains(roles, m.Role)
 }

@@ -6,62 +6,66 @@ import (
 	"slices"
 	"strconv"
 
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
-func registerUser(b *Batch, c state.RegisterUser) state.Result { return registerTaking(b, c, nil) }
+func registerUser(b *batch.Batch, c state.RegisterUser) state.Result {
+	return registerTaking(b, c, nil)
+}
 
 // registerTaking is registerUser for a user who gets the address of holder. holder is nil if the address is free.
-func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Result {
-	if result, ok := replayed(b, c.Idempotency); ok {
+func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) state.Result {
+	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}
 	user, org := c.User, c.Organization
-	if !validID(user.ID) || !validName(user.Username) || !validName(user.Email) || !validID(org.ID) {
-		return refuse(state.CodeInvalid)
+	if !batch.ValidID(user.ID) || !validName(user.Username) || !validName(user.Email) || !batch.ValidID(org.ID) {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	if c.Session.ID != "" && (!validSession(c.Session) || c.Session.UserID != user.ID) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	switch {
-	case b.has(record.UserName.Key(user.Username)), b.has(record.PastNameKey(user.Username)):
-		return refuse(state.CodeUsernameTaken)
-	case holder == nil && b.has(record.UserEmail.Key(user.Email)):
-		return refuse(state.CodeEmailTaken)
-	case b.has(record.User.Key(user.ID)), b.has(record.Org.Key(org.ID)),
-		c.Session.ID != "" && b.has(record.Session.Key(c.Session.ID)):
-		return refuse(state.CodeConflict)
+	case b.Has(record.UserName.Key(user.Username)), b.Has(record.PastNameKey(user.Username)):
+		return batch.Refuse(state.CodeUsernameTaken)
+	case holder == nil && b.Has(record.UserEmail.Key(user.Email)):
+		return batch.Refuse(state.CodeEmailTaken)
+	case b.Has(record.User.Key(user.ID)), b.Has(record.Org.Key(org.ID)),
+		c.Session.ID != "" && b.Has(record.Session.Key(c.Session.ID)):
+		return batch.Refuse(state.CodeConflict)
 	}
 	if holder != nil {
 		holder.Email = ""
-		b.store(record.User.Key(holder.ID), holder)
-		b.touch(state.OnAccount(holder.ID))
+		b.Store(record.User.Key(holder.ID), holder)
+		b.Touch(state.OnAccount(holder.ID))
 	}
 	PutUser(b, &user)
 	addOrg(b, org, user.ID)
 	if c.Session.ID != "" {
 		PutSession(b, c.Session)
 	}
-	audit(b, c.Audit)
-	rememberAnswer(b, c.Idempotency)
+	batch.Audit(b, c.Audit)
+	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{ExpiresAt: c.Session.ExpiresAt}
 }
 
 // PutUser stores a user with the index entries for name and e-mail address. It checks nothing.
-func PutUser(b *Batch, user *state.User) {
-	b.store(record.User.Key(user.ID), user)
-	b.put(record.UserName.Key(user.Username), []byte(user.ID))
-	b.put(record.UserEmail.Key(user.Email), []byte(user.ID))
+func PutUser(b *batch.Batch, user *state.User) {
+	b.Store(record.User.Key(user.ID), user)
+	b.Put(record.UserName.Key(user.Username), []byte(user.ID))
+	b.Put(record.UserEmail.Key(user.Email), []byte(user.ID))
 }
 
 // addOrg stores an organization with its owner.
-func addOrg(b *Batch, org state.Organization, owner string) {
+func addOrg(b *batch.Batch, org state.Organization, owner string) {
 	if org.Metadata != "" {
 		putMetadata(b, org.ID, org.Metadata)
 		org.Metadata = ""
 	}
-	b.store(record.Org.Key(org.ID), org)
+	b.Store(record.Org.Key(org.ID), org)
 	PutMembership(b, &state.Membership{
 		OrganizationID: org.ID,
 		UserID:         owner,
@@ -70,58 +74,58 @@ func addOrg(b *Batch, org state.Organization, owner string) {
 	})
 }
 
-func createOrg(b *Batch, c state.CreateOrg) state.Result {
-	if result, ok := replayed(b, c.Idempotency); ok {
+func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
+	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}
 	if c.Actor != nil {
 		if code := checkOrgMaker(b, *c.Actor, c.OwnerID); code != "" {
-			return refuse(code)
+			return batch.Refuse(code)
 		}
 	}
 	switch {
-	case !validID(c.Organization.ID) || !validName(c.Organization.Name) || len(c.Organization.Metadata) > maxMetadata:
-		return refuse(state.CodeInvalid)
-	case activeUser(b, c.OwnerID) == nil:
-		return refuse(state.CodeNotFound)
-	case b.has(record.Org.Key(c.Organization.ID)):
-		return refuse(state.CodeConflict)
-	case b.level() >= 3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
-		return refuse(state.CodeMembershipLimit)
+	case !batch.ValidID(c.Organization.ID) || !validName(c.Organization.Name) || len(c.Organization.Metadata) > maxMetadata:
+		return batch.Refuse(state.CodeInvalid)
+	case access.ActiveUser(b, c.OwnerID) == nil:
+		return batch.Refuse(state.CodeNotFound)
+	case b.Has(record.Org.Key(c.Organization.ID)):
+		return batch.Refuse(state.CodeConflict)
+	case b.Level() >= 3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
+		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	addOrg(b, c.Organization, c.OwnerID)
 	if c.Organization.Plan != "" { // it may be the owner's most generous one
-		b.touch(state.OnAccount(c.OwnerID))
+		b.Touch(state.OnAccount(c.OwnerID))
 	}
-	audit(b, c.Audit)
-	rememberAnswer(b, c.Idempotency)
+	batch.Audit(b, c.Audit)
+	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
 func validSession(s state.Session) bool {
-	return validID(s.ID) && validID(s.UserID) && s.EndedAt == 0 && len(s.RefreshHash) <= record.HashSize && len(s.PreviousHash) <= record.HashSize
+	return batch.ValidID(s.ID) && batch.ValidID(s.UserID) && s.EndedAt == 0 && len(s.RefreshHash) <= record.HashSize && len(s.PreviousHash) <= record.HashSize
 }
 
 // PutSession stores a new session with its index entries. It checks nothing.
-func PutSession(b *Batch, s state.Session) {
+func PutSession(b *batch.Batch, s state.Session) {
 	s.UserAgent, s.Address = clip(s.UserAgent, maxAgent), clip(s.Address, maxAddress)
 	saveSession(b, nil, &s)
 }
 
 // saveSession stores a session and its index entries; old is what it was before, nil for a new one.
-func saveSession(b *Batch, old, s *state.Session) {
-	b.store(record.Session.Key(s.ID), s)
+func saveSession(b *batch.Batch, old, s *state.Session) {
+	b.Store(record.Session.Key(s.ID), s)
 	if old == nil {
-		b.put(record.UserSession.Pair(s.UserID, s.ID), nil)
+		b.Put(record.UserSession.Pair(s.UserID, s.ID), nil)
 	}
 	if s.EndedAt != 0 {
-		b.delete(record.UserSession.Pair(s.UserID, s.ID))
+		b.Delete(record.UserSession.Pair(s.UserID, s.ID))
 	}
 	if old != nil && sessionEnd(old) != sessionEnd(s) {
-		b.delete(record.SessionEnd.Timed(sessionEnd(old), s.ID))
+		b.Delete(record.SessionEnd.Timed(sessionEnd(old), s.ID))
 	}
 	if old == nil || sessionEnd(old) != sessionEnd(s) {
-		b.put(record.SessionEnd.Timed(sessionEnd(s), s.ID), nil)
+		b.Put(record.SessionEnd.Timed(sessionEnd(s), s.ID), nil)
 	}
 }
 
@@ -134,45 +138,45 @@ func sessionEnd(s *state.Session) int64 {
 }
 
 // endOne ends a live session.
-func endOne(b *Batch, s *state.Session, at int64, reason string) {
+func endOne(b *batch.Batch, s *state.Session, at int64, reason string) {
 	old := *s
 	s.EndedAt, s.EndReason = max(at, 1), clip(reason, maxReason)
 	saveSession(b, &old, s)
-	b.touch(state.OnRecord(s.ID))
+	b.Touch(state.OnRecord(s.ID))
 }
 
 // openIDs lists the ids of a user's sessions that have not ended, expired ones too, ascending.
-func openIDs(b *Batch, user string) []string {
+func openIDs(b *batch.Batch, user string) []string {
 	prefix := record.UserSession.Pair(user, "")
-	records := b.scan(prefix, prefix, maxSessions+1)
+	records := b.Scan(prefix, prefix, maxSessions+1)
 	ids := make([]string, 0, len(records))
 	for _, r := range records {
-		ids = append(ids, string(r.key[len(prefix):]))
+		ids = append(ids, string(r.Key[len(prefix):]))
 	}
 	return ids
 }
 
 // openSessions loads the sessions of openIDs.
-func openSessions(b *Batch, ids []string) []state.Session {
+func openSessions(b *batch.Batch, ids []string) []state.Session {
 	sessions := make([]state.Session, 0, len(ids))
 	for _, id := range ids {
-		if s := load[state.Session](b, record.Session.Key(id)); s != nil && s.EndedAt == 0 {
+		if s := batch.Load[state.Session](b, record.Session.Key(id)); s != nil && s.EndedAt == 0 {
 			sessions = append(sessions, *s)
 		}
 	}
 	return sessions
 }
 
-func createSession(b *Batch, c state.CreateSession) state.Result {
+func createSession(b *batch.Batch, c state.CreateSession) state.Result {
 	if !validSession(c.Session) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	user := activeUser(b, c.Session.UserID)
+	user := access.ActiveUser(b, c.Session.UserID)
 	if user == nil || c.PasswordHash != "" && user.PasswordHash != c.PasswordHash {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
-	if b.has(record.Session.Key(c.Session.ID)) {
-		return refuse(state.CodeConflict)
+	if b.Has(record.Session.Key(c.Session.ID)) {
+		return batch.Refuse(state.CodeConflict)
 	}
 	limit := c.MaxSessions
 	if limit <= 0 || limit > maxSessions {
@@ -183,11 +187,11 @@ func createSession(b *Batch, c state.CreateSession) state.Result {
 		count = makeRoom(b, openSessions(b, ids), limit, c.Session.CreatedAt)
 	}
 	PutSession(b, c.Session)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: count, ExpiresAt: c.Session.ExpiresAt}
 }
 
-func startSession(b *Batch, c state.StartSession) state.Result {
+func startSession(b *batch.Batch, c state.StartSession) state.Result {
 	var result state.Result
 	switch {
 	case c.ByPassword != nil && c.ByIdentity == nil:
@@ -195,22 +199,22 @@ func startSession(b *Batch, c state.StartSession) state.Result {
 	case c.ByIdentity != nil && c.ByPassword == nil:
 		result = signInByIdentity(b, *c.ByIdentity)
 	default:
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	if result.Refused == "" && result.Count > 0 {
 		events := slices.Clone(c.Replaced)
 		for i := range events {
 			events[i].Detail = append(slices.Clip(events[i].Detail), state.Pair{Name: "sessions", Value: strconv.Itoa(result.Count)})
 		}
-		audit(b, events)
+		batch.Audit(b, events)
 	}
 	return result
 }
 
 // makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not counted; they
 // end only if the list of open ones is full.
-func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
-	expired := func(s state.Session) bool { return s.ExpiresAt <= b.at.Time }
+func makeRoom(b *batch.Batch, open []state.Session, limit int, at int64) int {
+	expired := func(s state.Session) bool { return s.ExpiresAt <= b.At.Time }
 	if len(open) >= maxSessions {
 		for i := range open {
 			if expired(open[i]) {
@@ -229,43 +233,43 @@ func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
 	return count
 }
 
-func refreshSession(b *Batch, c state.RefreshSession) state.Result {
+func refreshSession(b *batch.Batch, c state.RefreshSession) state.Result {
 	result := spendToken(b, c)
 	if result.Refused != "" || result.Outcome == state.OutcomeReused {
 		return result
 	}
-	s := load[state.Session](b, record.Session.Key(c.SessionID))
+	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
 	if s == nil || s.OrganizationID == "" && c.OrganizationID == "" {
 		return result
 	}
-	user, org := activeUser(b, s.UserID), cmp.Or(c.OrganizationID, s.OrganizationID)
-	if user == nil || !validID(org) || membership(b, org, user.ID) == nil {
-		return refuse(state.CodeNotFound)
+	user, org := access.ActiveUser(b, s.UserID), cmp.Or(c.OrganizationID, s.OrganizationID)
+	if user == nil || !batch.ValidID(org) || membership(b, org, user.ID) == nil {
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if org == user.PersonalOrg {
 		org = ""
 	}
 	if org != s.OrganizationID {
 		s.OrganizationID = org
-		b.store(record.Session.Key(s.ID), s)
-		audit(b, c.ChoiceAudit)
+		b.Store(record.Session.Key(s.ID), s)
+		batch.Audit(b, c.ChoiceAudit)
 	}
 	return result
 }
 
 // spendToken is the part of refreshSession that concerns the refresh token.
-func spendToken(b *Batch, c state.RefreshSession) state.Result {
+func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 	if len(c.PresentedHash) != record.HashSize || len(c.SuccessorHash) != record.HashSize {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	s := load[state.Session](b, record.Session.Key(c.SessionID))
-	if s == nil || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, s.UserID) == nil {
-		return refuse(state.CodeSessionEnded)
+	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
+	if s == nil || s.EndedAt != 0 || s.ExpiresAt <= c.At || access.ActiveUser(b, s.UserID) == nil {
+		return batch.Refuse(state.CodeSessionEnded)
 	}
 	switch {
 	case bytes.Equal(c.PresentedHash, s.RefreshHash):
 		old := *s
-		if b.level() >= 3 {
+		if b.Level() >= 3 {
 			spend(s, c.At, c.GraceMillis)
 		}
 		s.PreviousHash, s.RefreshHash = s.RefreshHash, c.SuccessorHash
@@ -273,41 +277,41 @@ func spendToken(b *Batch, c state.RefreshSession) state.Result {
 		s.Generation++
 		saveSession(b, &old, s)
 		if s.ExpiresAt < old.ExpiresAt {
-			b.touch(state.OnRecord(s.ID))
+			b.Touch(state.OnRecord(s.ID))
 		}
 		return state.Result{Outcome: state.OutcomeRotated, ExpiresAt: s.ExpiresAt}
 	case c.GraceMillis > 0 && len(s.PreviousHash) > 0 && bytes.Equal(c.PresentedHash, s.PreviousHash) &&
 		bytes.Equal(c.SuccessorHash, s.RefreshHash) && c.At-s.RefreshedAt <= c.GraceMillis:
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt}
-	case b.level() >= 3 && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
+	case b.Level() >= 3 && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt, Count: int(s.Generation - c.Generation)}
 	}
 	endOne(b, s, c.At, "token_reused")
-	audit(b, c.ReuseAudit)
+	batch.Audit(b, c.ReuseAudit)
 	return state.Result{Outcome: state.OutcomeReused}
 }
 
-func endSession(b *Batch, c state.EndSession) state.Result {
-	s := load[state.Session](b, record.Session.Key(c.SessionID))
+func endSession(b *batch.Batch, c state.EndSession) state.Result {
+	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
 	if s == nil || s.UserID != c.UserID {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if s.EndedAt != 0 {
 		return state.Result{}
 	}
 	endOne(b, s, c.At, c.Reason)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
 // endAll ends a user's open sessions but one; the number counts those that had not expired.
-func endAll(b *Batch, user, except string, at int64, reason string) int {
+func endAll(b *batch.Batch, user, except string, at int64, reason string) int {
 	count := 0
 	for _, s := range openSessions(b, openIDs(b, user)) {
 		if s.ID == except {
 			continue
 		}
-		if s.ExpiresAt > b.at.Time {
+		if s.ExpiresAt > b.At.Time {
 			count++
 		}
 		endOne(b, &s, at, reason)
@@ -315,29 +319,29 @@ func endAll(b *Batch, user, except string, at int64, reason string) int {
 	return count
 }
 
-func endSessions(b *Batch, c state.EndSessions) state.Result {
-	if !validID(c.UserID) {
-		return refuse(state.CodeInvalid)
+func endSessions(b *batch.Batch, c state.EndSessions) state.Result {
+	if !batch.ValidID(c.UserID) {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	count := endAll(b, c.UserID, c.ExceptID, c.At, c.Reason)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: count}
 }
 
-func setPassword(b *Batch, c state.SetPassword) state.Result {
-	user := activeUser(b, c.UserID)
+func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
+	user := access.ActiveUser(b, c.UserID)
 	switch {
 	case user == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case user.PasswordHash != c.OldHash:
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	case len(c.NewHash) > maxName:
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	user.PasswordHash = c.NewHash
-	b.store(record.User.Key(user.ID), user)
+	b.Store(record.User.Key(user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
-	b.touch(state.OnAccount(user.ID))
-	audit(b, c.Audit)
+	b.Touch(state.OnAccount(user.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: count}
 }

@@ -3,47 +3,23 @@ package rules
 import (
 	"fmt"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
-// Apply applies one command as the current entry. Call [Batch.Keep] before the next one.
+// Apply applies one command as the current entry. Call [batch.Batch.Keep] before the next one.
 //
 // at holds the entry's index and term, and the log's time before the entry. Apply sets the time to the entry's.
 // A refusal is a Result. An error means that the store failed or that the command is unknown: nothing of the batch may be committed.
-func Apply(b *Batch, at *record.Applied, e state.Envelope) (state.Result, error) {
-	b.at = *at
-	result := command(b, e)
-	*at = b.at
-	return result, b.err
+func Apply(b *batch.Batch, at *record.Applied, e state.Envelope) (state.Result, error) {
+	b.At = *at
+	result := b.Run(e, dispatch)
+	*at = b.At
+	return result, b.Err()
 }
 
-// command applies one command to the batch. Refusals and repetitions change nothing but what goes with the entry itself
-// (the FSM's time, the record of its request id).
-func command(b *Batch, e state.Envelope) state.Result {
-	before := b.at.Time
-	b.at.Time = logTime(b, e.ProposedAt)
-	remember := remembers(e)
-	if remember {
-		if first, ok := b.requests.first(b, e.RequestID); ok {
-			return first
-		}
-	}
-	result := dispatch(b, e.Command)
-	result.Index = b.at.Index
-	if result.Refused != "" || result.Replay != nil {
-		b.drop()
-	}
-	// An answer given again is found by its idempotency record as well as by the request id, and may be large.
-	if remember && result.Replay == nil {
-		b.requests.record(b, e.RequestID, result)
-	}
-	noteFall(b, before)
-	b.requests.expire(b)
-	return result
-}
-
-func dispatch(b *Batch, command state.Command) state.Result {
+func dispatch(b *batch.Batch, command state.Command) state.Result {
 	switch c := command.(type) {
 	case state.InitCluster:
 		return initCluster(b, c)
@@ -180,6 +156,6 @@ func dispatch(b *Batch, command state.Command) state.Result {
 	case state.Reseal:
 		return reseal(b, c)
 	}
-	b.fail(fmt.Errorf("%w: %T has no rule", state.ErrUnknownCommand, command))
+	b.Fail(fmt.Errorf("%w: %T has no rule", state.ErrUnknownCommand, command))
 	return state.Result{}
 }

@@ -4,85 +4,86 @@ import (
 	"encoding/binary"
 	"math"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
 
-func initCluster(b *Batch, c state.InitCluster) state.Result {
-	if b.has(record.AtSecrets) {
-		return refuse(state.CodeConflict)
+func initCluster(b *batch.Batch, c state.InitCluster) state.Result {
+	if b.Has(record.AtSecrets) {
+		return batch.Refuse(state.CodeConflict)
 	}
-	if c.Secrets.ClusterID == "" || len(c.Secrets.ClusterID) > maxID || !validID(c.SigningKey.ID) {
-		return refuse(state.CodeInvalid)
+	if c.Secrets.ClusterID == "" || len(c.Secrets.ClusterID) > batch.MaxID || !batch.ValidID(c.SigningKey.ID) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	b.store(record.AtSecrets, c.Secrets)
-	b.store(record.SigningKey.Numbered(1), c.SigningKey)
-	b.touch(state.OnEverything)
+	b.Store(record.AtSecrets, c.Secrets)
+	b.Store(record.SigningKey.Numbered(1), c.SigningKey)
+	b.Touch(state.OnEverything)
 	return state.Result{}
 }
 
-func appendAudit(b *Batch, c state.AppendAudit) state.Result {
-	audit(b, c.Events)
+func appendAudit(b *batch.Batch, c state.AppendAudit) state.Result {
+	batch.Audit(b, c.Events)
 	return state.Result{}
 }
 
 // maxSigningKeys is more than there can be: keys that verify nothing any more go when a new one comes.
 const maxSigningKeys = 1000
 
-func putSigningKey(b *Batch, c state.PutSigningKey) state.Result {
-	if !validID(c.Key.ID) {
-		return refuse(state.CodeInvalid)
+func putSigningKey(b *batch.Batch, c state.PutSigningKey) state.Result {
+	if !batch.ValidID(c.Key.ID) {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	var sequence, earlier uint64
 	var newest, before state.SigningKey
-	for _, r := range b.scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
-		key := load[state.SigningKey](b, r.key)
+	for _, r := range b.Scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
+		key := batch.Load[state.SigningKey](b, r.Key)
 		if key == nil {
 			continue
 		}
 		if key.ID == c.Key.ID {
-			return refuse(state.CodeConflict)
+			return batch.Refuse(state.CodeConflict)
 		}
 		before, earlier = newest, sequence
-		newest, sequence = *key, binary.BigEndian.Uint64(r.key[1:])
+		newest, sequence = *key, binary.BigEndian.Uint64(r.Key[1:])
 		if key.VerifiesTo != 0 && key.VerifiesTo < c.Key.CreatedAt {
-			b.delete(r.key)
+			b.Delete(r.Key)
 		}
 	}
 	if newest.ID != c.PreviousID {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
-	if newest.SignsFrom > c.Key.CreatedAt && before.VerifiesTo >= c.Key.CreatedAt && b.level() >= 3 {
+	if newest.SignsFrom > c.Key.CreatedAt && before.VerifiesTo >= c.Key.CreatedAt && b.Level() >= 3 {
 		// The newest has signed nothing: it goes, and the one before it signs on until the new one does.
-		b.delete(record.SigningKey.Numbered(sequence))
+		b.Delete(record.SigningKey.Numbered(sequence))
 		before.VerifiesTo = c.PreviousVerifiesTo
-		b.store(record.SigningKey.Numbered(earlier), before)
+		b.Store(record.SigningKey.Numbered(earlier), before)
 	} else if sequence != 0 {
 		newest.VerifiesTo = c.PreviousVerifiesTo
-		b.store(record.SigningKey.Numbered(sequence), newest)
+		b.Store(record.SigningKey.Numbered(sequence), newest)
 	}
-	b.store(record.SigningKey.Numbered(sequence+1), c.Key)
-	b.touch(state.OnSigningKeys)
-	audit(b, c.Audit)
+	b.Store(record.SigningKey.Numbered(sequence+1), c.Key)
+	b.Touch(state.OnSigningKeys)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func setRoster(b *Batch, c state.SetRoster) state.Result {
+func setRoster(b *batch.Batch, c state.SetRoster) state.Result {
 	if len(c.Nodes) == 0 || len(c.Nodes) > maxNodes {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	seen := make(map[string]bool, len(c.Nodes))
 	for _, node := range c.Nodes {
-		if !validID(node) || seen[node] {
-			return refuse(state.CodeInvalid)
+		if !batch.ValidID(node) || seen[node] {
+			return batch.Refuse(state.CodeInvalid)
 		}
 		seen[node] = true
 	}
 	limiter := loadLimiter(b)
 	for _, node := range c.Nodes {
 		if shares.HasLeft(&limiter, node) {
-			return refuse(state.CodeConflict)
+			return batch.Refuse(state.CodeConflict)
 		}
 	}
 	var newest uint64
@@ -90,50 +91,50 @@ func setRoster(b *Batch, c state.SetRoster) state.Result {
 		newest = limiter.Rosters[n-1].Index
 	}
 	if newest != c.PreviousIndex {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
-	shares.AddRoster(&limiter, c.Nodes, b.at.Index, b.level())
+	shares.AddRoster(&limiter, c.Nodes, b.At.Index, b.Level())
 	shares.Prune(&limiter, c.KeepFrom, func(id string) bool {
-		node := load[state.NodeInfo](b, record.Node.Key(id))
+		node := batch.Load[state.NodeInfo](b, record.Node.Key(id))
 		return node != nil && node.RemovedAt == 0
 	})
 	storeLimiter(b, limiter)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func leave(b *Batch, c state.Leave) state.Result {
-	if !validID(c.Leaver) || !validID(c.Heir) || c.Leaver == c.Heir || len(c.List) != record.HashSize || c.Mark < 0 {
-		return refuse(state.CodeInvalid)
+func leave(b *batch.Batch, c state.Leave) state.Result {
+	if !batch.ValidID(c.Leaver) || !batch.ValidID(c.Heir) || c.Leaver == c.Heir || len(c.List) != record.HashSize || c.Mark < 0 {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	limiter := loadLimiter(b)
 	if shares.HasLeft(&limiter, c.Leaver) || shares.HasLeft(&limiter, c.Heir) || len(limiter.Leaves) >= maxLeaves {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
-	if node := load[state.NodeInfo](b, record.Node.Key(c.Heir)); node != nil && node.RemovedAt != 0 || b.has(record.Gone.Key(c.Heir)) {
-		return refuse(state.CodeConflict)
+	if node := batch.Load[state.NodeInfo](b, record.Node.Key(c.Heir)); node != nil && node.RemovedAt != 0 || b.Has(record.Gone.Key(c.Heir)) {
+		return batch.Refuse(state.CodeConflict)
 	}
 	for _, l := range limiter.Leaves {
 		if l.Heir == c.Leaver && l.Index > c.Applied {
-			return refuse(state.CodeConflict)
+			return batch.Refuse(state.CodeConflict)
 		}
 	}
-	limiter.Leaves = append(limiter.Leaves, state.LeaveInfo{Index: b.at.Index, Leaver: c.Leaver, Heir: c.Heir, List: c.List, Mark: c.Mark})
+	limiter.Leaves = append(limiter.Leaves, state.LeaveInfo{Index: b.At.Index, Leaver: c.Leaver, Heir: c.Heir, List: c.List, Mark: c.Mark})
 	storeLimiter(b, limiter)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func putNode(b *Batch, c state.PutNode) state.Result {
+func putNode(b *batch.Batch, c state.PutNode) state.Result {
 	node := c.Node
-	if !validID(node.ID) || len(node.Name) > maxName || len(node.PeerAddress) > maxName || len(node.GossipAddress) > maxName || len(node.Version) > maxName {
-		return refuse(state.CodeInvalid)
+	if !batch.ValidID(node.ID) || len(node.Name) > maxName || len(node.PeerAddress) > maxName || len(node.GossipAddress) > maxName || len(node.Version) > maxName {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	key := record.Node.Key(node.ID)
-	if b.has(record.Gone.Key(node.ID)) {
+	if b.Has(record.Gone.Key(node.ID)) {
 		return state.Result{} // it was removed long ago
 	}
-	if old := load[state.NodeInfo](b, key); old != nil {
+	if old := batch.Load[state.NodeInfo](b, key); old != nil {
 		if node.JoinedAt == 0 {
 			node.JoinedAt = old.JoinedAt
 		}
@@ -142,29 +143,29 @@ func putNode(b *Batch, c state.PutNode) state.Result {
 			node.RemovedAt = old.RemovedAt
 		}
 	}
-	b.store(key, node)
+	b.Store(key, node)
 	if node.RemovedAt != 0 {
 		loseAllowances(b, node.ID)
 	}
-	if node.RemovedAt != 0 && b.level() >= 3 && !shares.Named(loadLimiter(b))[node.ID] {
+	if node.RemovedAt != 0 && b.Level() >= 3 && !shares.Named(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}
-	b.effects |= ChangedCluster
+	b.Note(batch.ChangedCluster)
 	return state.Result{}
 }
 
 // forgetNode keeps nothing of a node that was removed but its id, which must never come back.
-func forgetNode(b *Batch, id string) {
-	b.delete(record.Node.Key(id))
-	b.put(record.Gone.Key(id), nil)
+func forgetNode(b *batch.Batch, id string) {
+	b.Delete(record.Node.Key(id))
+	b.Put(record.Gone.Key(id), nil)
 }
 
 // pruneNodes forgets up to limit nodes that were removed and that nothing names any more.
-func pruneNodes(b *Batch, limit int) int {
+func pruneNodes(b *batch.Batch, limit int) int {
 	var named map[string]bool
 	count := 0
-	for _, r := range b.scan(record.Node.Prefix(), nil, math.MaxInt) {
-		node := load[state.NodeInfo](b, r.key)
+	for _, r := range b.Scan(record.Node.Prefix(), nil, math.MaxInt) {
+		node := batch.Load[state.NodeInfo](b, r.Key)
 		if node == nil || node.RemovedAt == 0 {
 			continue
 		}
@@ -181,65 +182,50 @@ func pruneNodes(b *Batch, limit int) int {
 		count++
 	}
 	if count > 0 {
-		b.effects |= ChangedCluster
+		b.Note(batch.ChangedCluster)
 	}
 	return count
 }
 
-func prune(b *Batch, c state.Prune) state.Result {
+func prune(b *batch.Batch, c state.Prune) state.Result {
 	limit := c.Max
 	if limit <= 0 || limit > maxPrune {
 		limit = maxPrune
 	}
 	count := 0
 	if c.IdempotencyBefore > 0 {
-		count += pruneByTime(b, record.IdempotencyAge, c.IdempotencyBefore, limit, func(_ int64, scope string) {
-			b.delete(record.Idempotency.Key(scope))
+		count += batch.PruneByTime(b, record.IdempotencyAge, c.IdempotencyBefore, limit, func(_ int64, scope string) {
+			b.Delete(record.Idempotency.Key(scope))
 		})
 	}
 	if c.SessionsBefore > 0 {
-		count += pruneByTime(b, record.SessionEnd, c.SessionsBefore, limit, func(_ int64, id string) {
-			if s := load[state.Session](b, record.Session.Key(id)); s != nil {
-				b.delete(record.UserSession.Pair(s.UserID, id))
-				b.delete(record.Session.Key(id))
+		count += batch.PruneByTime(b, record.SessionEnd, c.SessionsBefore, limit, func(_ int64, id string) {
+			if s := batch.Load[state.Session](b, record.Session.Key(id)); s != nil {
+				b.Delete(record.UserSession.Pair(s.UserID, id))
+				b.Delete(record.Session.Key(id))
 				if s.EndedAt == 0 { // it may have expired only by the proposer's clock
-					b.touch(state.OnRecord(id))
+					b.Touch(state.OnRecord(id))
 				}
 			}
 		})
 	}
 	if c.AuditBefore > 0 {
-		count += pruneByTime(b, record.Audit, c.AuditBefore, limit, func(at int64, id string) {
-			if event := load[state.AuditEvent](b, record.Audit.Timed(at, id)); event != nil && event.OrganizationID != "" {
-				b.delete(record.OrgAuditKey(event.OrganizationID, at, id))
+		count += batch.PruneByTime(b, record.Audit, c.AuditBefore, limit, func(at int64, id string) {
+			if event := batch.Load[state.AuditEvent](b, record.Audit.Timed(at, id)); event != nil && event.OrganizationID != "" {
+				b.Delete(record.OrgAuditKey(event.OrganizationID, at, id))
 			}
-			b.delete(record.AuditTime.Key(id))
+			b.Delete(record.AuditTime.Key(id))
 		})
 	}
 	if c.RequestsBefore > 0 {
-		count += b.requests.prune(b, c.RequestsBefore, limit)
+		count += b.PruneRequests(c.RequestsBefore, limit)
 	}
-	if b.level() >= 3 {
+	if b.Level() >= 3 {
 		count += pruneNodes(b, limit)
 		count += pruneInvitations(b, min(limit, maxPrunedInvitations))
 	}
-	if b.level() >= quotaLevel { // no new pledge removes the old ones any more
-		count += pruneByTime(b, record.Pledge, record.TimeOf(b.get(record.AtHorizon)), limit, func(int64, string) {})
+	if b.Level() >= quotaLevel { // no new pledge removes the old ones any more
+		count += batch.PruneByTime(b, record.Pledge, record.TimeOf(b.Get(record.AtHorizon)), limit, func(int64, string) {})
 	}
 	return state.Result{Count: count}
-}
-
-// pruneByTime removes up to limit records of an index by time, those before a time, and calls remove for each first.
-func pruneByTime(b *Batch, prefix record.Kind, before int64, limit int, remove func(at int64, rest string)) int {
-	count := 0
-	for _, r := range b.scan(prefix.Prefix(), nil, limit) {
-		at := record.TimeOf(r.key[1:])
-		if at >= before {
-			break
-		}
-		remove(at, string(r.key[9:]))
-		b.delete(r.key)
-		count++
-	}
-	return count
 }

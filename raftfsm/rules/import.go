@@ -3,6 +3,8 @@ package rules
 import (
 	"bytes"
 
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -11,9 +13,9 @@ import (
 const maxImportRows = 512
 
 // importAccounts looks at each row by itself. It never scans: a scan looks at all that the batch has changed.
-func importAccounts(b *Batch, c state.ImportAccounts) state.Result {
+func importAccounts(b *batch.Batch, c state.ImportAccounts) state.Result {
 	if len(c.Rows) == 0 || len(c.Rows) > maxImportRows {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	rows := make([]byte, len(c.Rows))
 	count := 0
@@ -34,23 +36,23 @@ func importAccounts(b *Batch, c state.ImportAccounts) state.Result {
 	return state.Result{Count: count, Rows: string(rows)}
 }
 
-func importUser(b *Batch, user *state.User, org *state.Organization) byte {
-	if !validID(user.ID) || !validName(user.Username) || !validName(user.Email) || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
-		!validID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
+func importUser(b *batch.Batch, user *state.User, org *state.Organization) byte {
+	if !batch.ValidID(user.ID) || !validName(user.Username) || !validName(user.Email) || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
+		!batch.ValidID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
 		return state.RowInvalid
 	}
-	if id := b.get(record.UserName.Key(user.Username)); id != nil {
-		if old := load[state.User](b, record.User.Key(string(id))); old != nil && old.Email == user.Email {
+	if id := b.Get(record.UserName.Key(user.Username)); id != nil {
+		if old := batch.Load[state.User](b, record.User.Key(string(id))); old != nil && old.Email == user.Email {
 			return state.RowExists
 		}
 		return state.RowUsernameTaken
 	}
 	switch {
-	case b.has(record.PastNameKey(user.Username)):
+	case b.Has(record.PastNameKey(user.Username)):
 		return state.RowUsernameTaken
-	case b.has(record.UserEmail.Key(user.Email)):
+	case b.Has(record.UserEmail.Key(user.Email)):
 		return state.RowEmailTaken
-	case b.has(record.User.Key(user.ID)), b.has(record.Org.Key(org.ID)):
+	case b.Has(record.User.Key(user.ID)), b.Has(record.Org.Key(org.ID)):
 		return state.RowConflict
 	}
 	PutUser(b, user)
@@ -60,8 +62,8 @@ func importUser(b *Batch, user *state.User, org *state.Organization) byte {
 	return state.RowDone
 }
 
-func importKey(b *Batch, key state.APIKey, owner string) byte {
-	if !validID(key.ID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
+func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
+	if !batch.ValidID(key.ID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
 		!validScopes(key.Scopes) || !validKeyFields(&key) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
 		return state.RowInvalid
 	}
@@ -69,32 +71,32 @@ func importKey(b *Batch, key state.APIKey, owner string) byte {
 		if !validName(owner) {
 			return state.RowInvalid
 		}
-		id := b.get(record.UserName.Key(owner))
+		id := b.Get(record.UserName.Key(owner))
 		if id == nil {
 			return state.RowNoOwner
 		}
-		user := load[state.User](b, record.User.Key(string(id)))
+		user := batch.Load[state.User](b, record.User.Key(string(id)))
 		if user == nil || user.DeletedAt != 0 {
 			return state.RowNoOwner
 		}
 		// Which lives as long as the account does: no need to look at it.
 		key.OrganizationID, key.CreatedBy = user.PersonalOrg, user.ID
-	} else if !validID(key.OrganizationID) {
+	} else if !batch.ValidID(key.OrganizationID) {
 		return state.RowInvalid
-	} else if org := liveOrg(b, key.OrganizationID); org == nil {
+	} else if org := access.LiveOrg(b, key.OrganizationID); org == nil {
 		return state.RowNoOwner
 	} else {
 		key.CreatedBy = org.CreatedBy
 	}
-	if id := b.get(record.KeyHash.Key(string(key.Hash))); id != nil {
-		old := load[state.APIKey](b, record.APIKey.Key(string(id)))
+	if id := b.Get(record.KeyHash.Key(string(key.Hash))); id != nil {
+		old := batch.Load[state.APIKey](b, record.APIKey.Key(string(id)))
 		if old != nil && old.OrganizationID == key.OrganizationID && old.RevokedAt == 0 && bytes.Equal(old.Hash, key.Hash) {
 			return state.RowExists
 		}
 		// A key that was revoked here must not come back by a repeated import.
 		return state.RowKeyTaken
 	}
-	if b.has(record.APIKey.Key(key.ID)) {
+	if b.Has(record.APIKey.Key(key.ID)) {
 		return state.RowConflict
 	}
 	decideFields(b, &key)
@@ -102,15 +104,15 @@ func importKey(b *Batch, key state.APIKey, owner string) byte {
 	return state.RowDone
 }
 
-func replacePassword(b *Batch, c state.ReplacePassword) state.Result {
-	user := activeUser(b, c.UserID)
+func replacePassword(b *batch.Batch, c state.ReplacePassword) state.Result {
+	user := access.ActiveUser(b, c.UserID)
 	if user == nil || user.PasswordHash != c.OldHash || c.OldHash == "" {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	if c.NewHash == "" || len(c.NewHash) > maxName {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	user.PasswordHash = c.NewHash
-	b.store(record.User.Key(user.ID), user)
+	b.Store(record.User.Key(user.ID), user)
 	return state.Result{}
 }

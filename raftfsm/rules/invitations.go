@@ -3,6 +3,8 @@ package rules
 import (
 	"strings"
 
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -15,76 +17,76 @@ const (
 	invitationStep       = 4    // expired ones that each Invite removes: more than it adds
 )
 
-func invite(b *Batch, c state.Invite) state.Result {
-	if result, ok := replayed(b, c.Idempotency); ok {
+func invite(b *batch.Batch, c state.Invite) state.Result {
+	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}
 	i := c.Invitation
-	if !validID(i.OrganizationID) || !validID(i.UserID) || !validRole(i.Role) {
-		return refuse(state.CodeInvalid)
+	if !batch.ValidID(i.OrganizationID) || !batch.ValidID(i.UserID) || !validRole(i.Role) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	org, old := liveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, i.UserID)
+	org, old := access.LiveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, i.UserID)
 	switch {
 	case org == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case !mayInvite(b, i.By, &i), old != nil && !mayInvite(b, i.By, old):
-		return refuse(state.CodeForbidden)
-	case activeUser(b, i.UserID) == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeForbidden)
+	case access.ActiveUser(b, i.UserID) == nil:
+		return batch.Refuse(state.CodeNotFound)
 	case membership(b, org.ID, i.UserID) != nil:
-		return refuse(state.CodeAlreadyMember)
+		return batch.Refuse(state.CodeAlreadyMember)
 	case org.Personal && i.Role == state.RoleOwner:
-		return refuse(state.CodePersonalOrganization)
+		return batch.Refuse(state.CodePersonalOrganization)
 	}
 	pruneInvitations(b, invitationStep)
 	dropInvitation(b, org.ID, i.UserID)
-	if prefix := record.Invitation.Pair(org.ID, ""); isFull(b, org.ID) || len(b.scan(prefix, prefix, maxInvitations)) >= maxInvitations {
-		return refuse(state.CodeMembershipLimit)
+	if prefix := record.Invitation.Pair(org.ID, ""); isFull(b, org.ID) || len(b.Scan(prefix, prefix, maxInvitations)) >= maxInvitations {
+		return batch.Refuse(state.CodeMembershipLimit)
 	}
-	b.store(record.Invitation.Pair(org.ID, i.UserID), i)
-	b.put(record.UserInvitation.Pair(i.UserID, org.ID), nil)
-	b.put(invitationEnd(&i), nil)
-	audit(b, c.Audit)
-	rememberAnswer(b, c.Idempotency)
+	b.Store(record.Invitation.Pair(org.ID, i.UserID), i)
+	b.Put(record.UserInvitation.Pair(i.UserID, org.ID), nil)
+	b.Put(invitationEnd(&i), nil)
+	batch.Audit(b, c.Audit)
+	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func acceptInvitation(b *Batch, c state.AcceptInvitation) state.Result {
+func acceptInvitation(b *batch.Batch, c state.AcceptInvitation) state.Result {
 	i := openInvitation(b, c.Membership.OrganizationID, c.Membership.UserID)
 	switch {
 	case i == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case i.Role != c.Membership.Role:
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	return addMember(b, state.AddMember{Membership: c.Membership, Actor: i.By, Audit: c.Audit})
 }
 
-func endInvitation(b *Batch, c state.EndInvitation) state.Result {
+func endInvitation(b *batch.Batch, c state.EndInvitation) state.Result {
 	i := openInvitation(b, c.OrganizationID, c.UserID)
 	switch {
 	case i == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case c.Actor.UserID != i.UserID && !mayInvite(b, c.Actor, i):
-		return refuse(state.CodeForbidden)
+		return batch.Refuse(state.CodeForbidden)
 	}
 	dropInvitation(b, i.OrganizationID, i.UserID)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func mayInvite(b *Batch, actor state.Actor, i *state.Invitation) bool {
-	grants, ok := may(b, actor, i.OrganizationID)
+func mayInvite(b *batch.Batch, actor state.Actor, i *state.Invitation) bool {
+	grants, ok := access.May(b, actor, i.OrganizationID)
 	return ok && mayGive(b, actor, grants, i.OrganizationID, i.Role)
 }
 
 // openInvitation loads an invitation that has not expired.
-func openInvitation(b *Batch, org, user string) *state.Invitation {
-	if !validID(org) || !validID(user) {
+func openInvitation(b *batch.Batch, org, user string) *state.Invitation {
+	if !batch.ValidID(org) || !batch.ValidID(user) {
 		return nil
 	}
-	i := load[state.Invitation](b, record.Invitation.Pair(org, user))
-	if i == nil || i.ExpiresAt <= b.at.Time {
+	i := batch.Load[state.Invitation](b, record.Invitation.Pair(org, user))
+	if i == nil || i.ExpiresAt <= b.At.Time {
 		return nil
 	}
 	return i
@@ -95,18 +97,18 @@ func invitationEnd(i *state.Invitation) []byte {
 }
 
 // dropInvitation removes an invitation with its index entries, if it exists.
-func dropInvitation(b *Batch, org, user string) {
+func dropInvitation(b *batch.Batch, org, user string) {
 	key := record.Invitation.Pair(org, user)
-	if i := load[state.Invitation](b, key); i != nil {
-		b.delete(key)
-		b.delete(record.UserInvitation.Pair(user, org))
-		b.delete(invitationEnd(i))
+	if i := batch.Load[state.Invitation](b, key); i != nil {
+		b.Delete(key)
+		b.Delete(record.UserInvitation.Pair(user, org))
+		b.Delete(invitationEnd(i))
 	}
 }
 
 // pruneInvitations removes up to limit expired invitations and returns their number.
-func pruneInvitations(b *Batch, limit int) int {
-	return pruneByTime(b, record.InvitationEnd, b.at.Time, limit, func(_ int64, pair string) {
+func pruneInvitations(b *batch.Batch, limit int) int {
+	return batch.PruneByTime(b, record.InvitationEnd, b.At.Time, limit, func(_ int64, pair string) {
 		org, user, _ := strings.Cut(pair, "\x00")
 		dropInvitation(b, org, user)
 	})

@@ -3,6 +3,8 @@ package rules
 import (
 	"strings"
 
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -20,53 +22,53 @@ func validKeyFields(k *state.APIKey) bool {
 }
 
 // putMetadata stores the metadata of a key or an organization. It writes nothing if there neither is nor was any.
-func putMetadata(b *Batch, id string, m state.Metadata) {
+func putMetadata(b *batch.Batch, id string, m state.Metadata) {
 	if at := record.Metadata.Key(id); m != "" {
-		b.put(at, []byte(m))
-	} else if b.has(at) {
-		b.delete(at)
+		b.Put(at, []byte(m))
+	} else if b.Has(at) {
+		b.Delete(at)
 	}
 }
 
 // withTerms returns a copy of a loaded key with its Makers, and with the limit and the metadata that apply to it.
-func withTerms(b *Batch, loaded *state.APIKey) *state.APIKey {
+func withTerms(b *batch.Batch, loaded *state.APIKey) *state.APIKey {
 	key := *loaded
-	if key.Owner != "" && b.level() >= state.KeyFamilyLevel {
-		makers := lineageOf(b, &key)
+	if key.Owner != "" && b.Level() >= state.KeyFamilyLevel {
+		makers := access.LineageOf(b, &key)
 		makers.BindTerms(&key)
 	}
 	if key.HasMetadata {
-		key.Metadata = state.Metadata(b.get(record.Metadata.Key(key.MetadataID())))
+		key.Metadata = state.Metadata(b.Get(record.Metadata.Key(key.MetadataID())))
 	}
 	return &key
 }
 
-func boundsOf(b *Batch, actor state.Actor) state.KeyBounds {
+func boundsOf(b *batch.Batch, actor state.Actor) state.KeyBounds {
 	if actor.KeyID != "" {
 		if key := liveKey(b, actor.KeyID); key != nil {
 			bounds := withTerms(b, key).Bounds()
-			bounds.TestOnly = bounds.TestOnly && b.level() >= state.EnvironmentLevel // below it, only handlers check this
+			bounds.TestOnly = bounds.TestOnly && b.Level() >= state.EnvironmentLevel // below it, only handlers check this
 			return bounds
 		}
 	}
 	return state.KeyBounds{}
 }
 
-func indexOwner(b *Batch, key *state.APIKey) {
+func indexOwner(b *batch.Batch, key *state.APIKey) {
 	if key.Owner != "" {
-		b.put(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID), nil)
+		b.Put(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID), nil)
 	}
 }
 
-func unindexOwner(b *Batch, key *state.APIKey) {
+func unindexOwner(b *batch.Batch, key *state.APIKey) {
 	if key.Owner != "" {
-		b.delete(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID))
+		b.Delete(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID))
 	}
 }
 
 // changeKeyFields changes the owner, metadata, networks and switch of a key from withTerms, which the caller saves. It returns the
 // code of a refusal, or "".
-func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
+func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) string {
 	if boundsOf(b, c.Actor).CheckUpdate(key, c) != "" {
 		return state.CodeForbidden
 	}
@@ -102,7 +104,7 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 				return state.CodeKeyLimit
 			}
 			key.Restore()
-			b.touch(state.OnRecord(key.ID))
+			b.Touch(state.OnRecord(key.ID))
 		case key.Owner == "": // that would revoke it
 			return state.CodeConflict
 		}
@@ -115,18 +117,18 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 		putMetadata(b, key.ID, key.Metadata)
 	}
 	if key.Bounds() != before.Bounds() || key.DisabledBy != before.DisabledBy {
-		b.touch(state.OnRecord(key.ID))
+		b.Touch(state.OnRecord(key.ID))
 	}
 	return ""
 }
 
 // checkOrgMaker checks that a key may create an organization for a user. It returns the code of a refusal, or "".
-func checkOrgMaker(b *Batch, actor state.Actor, owner string) string {
+func checkOrgMaker(b *batch.Batch, actor state.Actor, owner string) string {
 	key := liveKey(b, actor.KeyID)
 	if key == nil || key.Owner != "" {
 		return state.CodeForbidden
 	}
-	if _, ok := may(b, actor, key.OrganizationID); !ok {
+	if _, ok := access.May(b, actor, key.OrganizationID); !ok {
 		return state.CodeForbidden
 	}
 	if membership(b, key.OrganizationID, owner) == nil {

@@ -3,31 +3,32 @@ package rules
 import (
 	"slices"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/state"
 )
 
 // decideFields sets those fields of a new key that the rules decide. From level 3 on, the key's own limit is under the ceiling of its
 // plan.
-func decideFields(b *Batch, key *state.APIKey) {
-	key.RateCapped = key.RateLimit > 0 && b.level() >= 3
+func decideFields(b *batch.Batch, key *state.APIKey) {
+	key.RateCapped = key.RateLimit > 0 && b.Level() >= 3
 	key.Inherits, key.RestoredFrom, key.DescendantRotatedAt = 0, "", 0
-	key.RotatesItself = b.level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
+	key.RotatesItself = b.Level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
 }
 
-func setKeyLimit(b *Batch, c state.SetKeyLimit) state.Result {
+func setKeyLimit(b *batch.Batch, c state.SetKeyLimit) state.Result {
 	if c.RateLimit < 0 || c.RateWindow < 0 || (c.RateLimit == 0) != (c.RateWindow == 0) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	key := liveKey(b, c.KeyID)
 	if key == nil || endedWithMaker(b, key) {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
 	key.RateLimit, key.RateWindow, key.RateCapped = c.RateLimit, c.RateWindow, false
 	if key.Inherits &^= state.InheritsLimit; c.RateLimit > 0 {
 		key.Inherits &^= state.SharesLimit
 	}
 	saveKey(b, key)
-	b.touch(state.OnRecord(key.ID))
-	audit(b, c.Audit)
+	b.Touch(state.OnRecord(key.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }

@@ -1,30 +1,22 @@
 package rules
 
 import (
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
 // raiseLevel makes commands of a level part of what the log may hold.
-func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
+func raiseLevel(b *batch.Batch, c state.RaiseLevel) state.Result {
 	if c.Level > state.Level {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	if c.Level >= quotaLevel && b.level() < quotaLevel {
+	if c.Level >= quotaLevel && b.Level() < quotaLevel {
 		beginUpgrade(b)
 	}
-	if c.Level > b.level() {
-		b.store(record.AtLevel, state.ClusterLevel(c))
-		b.effects |= ChangedCluster | ChangedSettings
+	if c.Level > b.Level() {
+		b.Store(record.AtLevel, state.ClusterLevel(c))
+		b.Note(batch.ChangedCluster | batch.ChangedSettings)
 	}
 	return state.Result{}
-}
-
-// level returns the cluster's level at the current entry. Rules that behave in a new way ask it, because older entries must
-// apply as they did.
-func (b *Batch) level() uint64 {
-	if l := load[state.ClusterLevel](b, record.AtLevel); l != nil {
-		return l.Level
-	}
-	return 1
 }

@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -16,77 +18,77 @@ const (
 // takeOnce records the use of a Once and its session, which may be "". It returns the code of the refusal, or "".
 //
 // The record outlives the expiry by onceMargin, which is more than clocks may differ.
-func takeOnce(b *Batch, once state.Once, session string) string {
+func takeOnce(b *batch.Batch, once state.Once, session string) string {
 	switch {
-	case len(once.Hash) != record.HashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.Time > maxOnceAhead:
+	case len(once.Hash) != record.HashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.At.Time > maxOnceAhead:
 		return state.CodeInvalid
-	case once.ExpiresAt+onceMargin <= b.at.Time:
+	case once.ExpiresAt+onceMargin <= b.At.Time:
 		return state.CodeAlreadyUsed // what was used by then may be forgotten
 	}
 	key := record.Once.Key(string(once.Hash))
-	if b.has(key) {
+	if b.Has(key) {
 		return state.CodeAlreadyUsed
 	}
 	forgetOnce(b)
 	used := state.OnceRecord{Kind: once.Kind, ExpiresAt: once.ExpiresAt}
-	if b.level() >= 3 {
+	if b.Level() >= 3 {
 		used.SessionID = session
 	}
-	b.store(key, used)
-	b.put(record.OnceEnd.Timed(once.ExpiresAt, string(once.Hash)), nil)
+	b.Store(key, used)
+	b.Put(record.OnceEnd.Timed(once.ExpiresAt, string(once.Hash)), nil)
 	return ""
 }
 
 // forgetOnce drops what is over for long.
-func forgetOnce(b *Batch) {
+func forgetOnce(b *batch.Batch) {
 	prefix := record.OnceEnd.Prefix()
-	for _, r := range b.scan(prefix, prefix, onceStep) {
-		if record.TimeOf(r.key[1:])+onceMargin > b.at.Time {
+	for _, r := range b.Scan(prefix, prefix, onceStep) {
+		if record.TimeOf(r.Key[1:])+onceMargin > b.At.Time {
 			return
 		}
-		b.delete(r.key)
-		b.delete(record.Once.Key(string(r.key[9:])))
+		b.Delete(r.Key)
+		b.Delete(record.Once.Key(string(r.Key[9:])))
 	}
 }
 
-func useOnce(b *Batch, c state.UseOnce) state.Result {
+func useOnce(b *batch.Batch, c state.UseOnce) state.Result {
 	if code := takeOnce(b, c.Once, ""); code != "" {
-		return refuse(code)
+		return batch.Refuse(code)
 	}
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
 func validIdentity(i state.Identity) bool {
-	return validID(i.Provider) && i.Subject != "" && len(i.Subject) <= maxSubject && validID(i.UserID) && len(i.Email) <= maxName
+	return batch.ValidID(i.Provider) && i.Subject != "" && len(i.Subject) <= maxSubject && batch.ValidID(i.UserID) && len(i.Email) <= maxName
 }
 
 // PutIdentity stores an identity with its index entry. It checks nothing.
-func PutIdentity(b *Batch, i state.Identity) {
-	b.store(record.IdentityKey(i.Provider, i.Subject), i)
-	b.put(record.UserIdentityKey(i.UserID, i.Provider, i.Subject), nil)
+func PutIdentity(b *batch.Batch, i state.Identity) {
+	b.Store(record.IdentityKey(i.Provider, i.Subject), i)
+	b.Put(record.UserIdentityKey(i.UserID, i.Provider, i.Subject), nil)
 }
 
 // subjectOf returns the subject of a user's identity at a provider, or "".
-func subjectOf(b *Batch, user, provider string) string {
+func subjectOf(b *batch.Batch, user, provider string) string {
 	prefix := record.UserIdentityKey(user, provider, "")
-	records := b.scan(prefix, prefix, 1)
+	records := b.Scan(prefix, prefix, 1)
 	if len(records) == 0 {
 		return ""
 	}
-	return string(records[0].key[len(prefix):])
+	return string(records[0].Key[len(prefix):])
 }
 
-func registerIdentity(b *Batch, c state.RegisterIdentity) state.Result {
+func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 	if !validIdentity(c.Identity) || c.Identity.UserID != c.User.ID || c.User.PasswordHash != "" {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	if b.has(record.IdentityKey(c.Identity.Provider, c.Identity.Subject)) {
-		return refuse(state.CodeIdentityTaken)
+	if b.Has(record.IdentityKey(c.Identity.Provider, c.Identity.Subject)) {
+		return batch.Refuse(state.CodeIdentityTaken)
 	}
 	var holder *state.User
-	if c.TakeEmailFrom != "" && b.level() >= 3 {
-		holder = activeUser(b, c.TakeEmailFrom)
+	if c.TakeEmailFrom != "" && b.Level() >= 3 {
+		holder = access.ActiveUser(b, c.TakeEmailFrom)
 		if holder != nil && (holder.Email != c.User.Email || emailVerified(b, holder)) {
 			holder = nil
 		}
@@ -95,20 +97,20 @@ func registerIdentity(b *Batch, c state.RegisterIdentity) state.Result {
 	if result.Refused == "" {
 		PutIdentity(b, c.Identity)
 		if holder != nil {
-			audit(b, c.Taken)
+			batch.Audit(b, c.Taken)
 		}
 	}
 	return result
 }
 
 // emailVerified reports whether a provider has ever verified a user's address.
-func emailVerified(b *Batch, user *state.User) bool {
+func emailVerified(b *batch.Batch, user *state.User) bool {
 	if user.EmailVerified {
 		return true
 	}
 	prefix := record.UserIdentity.Pair(user.ID, "")
-	for _, r := range b.scan(prefix, prefix, record.MaxIdentities) {
-		if i := load[state.Identity](b, record.Identity.Key(string(r.key[len(prefix):]))); i != nil && i.Email == user.Email {
+	for _, r := range b.Scan(prefix, prefix, record.MaxIdentities) {
+		if i := batch.Load[state.Identity](b, record.Identity.Key(string(r.Key[len(prefix):]))); i != nil && i.Email == user.Email {
 			return true
 		}
 	}
@@ -116,126 +118,126 @@ func emailVerified(b *Batch, user *state.User) bool {
 }
 
 // keepVerified notes that a provider has verified a user's address, if that is known by an identity that is about to go.
-func keepVerified(b *Batch, identity []byte) {
-	i := load[state.Identity](b, identity)
-	if i == nil || i.Email == "" || b.level() < 3 {
+func keepVerified(b *batch.Batch, identity []byte) {
+	i := batch.Load[state.Identity](b, identity)
+	if i == nil || i.Email == "" || b.Level() < 3 {
 		return
 	}
-	if user := load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {
+	if user := batch.Load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {
 		user.EmailVerified = true
-		b.store(record.User.Key(user.ID), user)
+		b.Store(record.User.Key(user.ID), user)
 	}
 }
 
-func signInByIdentity(b *Batch, c state.SignInByIdentity) state.Result {
-	if !validID(c.Provider) || !validSession(c.Session) {
-		return refuse(state.CodeInvalid)
+func signInByIdentity(b *batch.Batch, c state.SignInByIdentity) state.Result {
+	if !batch.ValidID(c.Provider) || !validSession(c.Session) {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	if len(c.Once.Hash) > 0 {
 		if code := takeOnce(b, c.Once, c.Session.ID); code != "" {
-			return refuse(code)
+			return batch.Refuse(code)
 		}
 	}
-	identity := load[state.Identity](b, record.IdentityKey(c.Provider, c.Subject))
+	identity := batch.Load[state.Identity](b, record.IdentityKey(c.Provider, c.Subject))
 	switch {
 	case identity == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case identity.UserID != c.Session.UserID:
-		return refuse(state.CodeConflict)
-	case activeUser(b, identity.UserID) == nil:
-		return refuse(state.CodeForbidden)
+		return batch.Refuse(state.CodeConflict)
+	case access.ActiveUser(b, identity.UserID) == nil:
+		return batch.Refuse(state.CodeForbidden)
 	}
 	return createSession(b, state.CreateSession{Session: c.Session, MaxSessions: c.MaxSessions, Audit: c.Audit})
 }
 
-func endExchanged(b *Batch, c state.EndExchanged) state.Result {
+func endExchanged(b *batch.Batch, c state.EndExchanged) state.Result {
 	if len(c.Hash) != record.HashSize {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	once := load[state.OnceRecord](b, record.Once.Key(string(c.Hash)))
+	once := batch.Load[state.OnceRecord](b, record.Once.Key(string(c.Hash)))
 	if once == nil || once.SessionID == "" {
 		return state.Result{}
 	}
-	s := load[state.Session](b, record.Session.Key(once.SessionID))
+	s := batch.Load[state.Session](b, record.Session.Key(once.SessionID))
 	if s == nil || s.UserID != c.UserID || s.EndedAt != 0 {
 		return state.Result{}
 	}
 	endOne(b, s, c.At, c.Reason)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
-func keepIssuers(b *Batch, c state.RecordIssuers) state.Result {
-	if b.has(record.AtIssuers) {
-		return refuse(state.CodeConflict)
+func keepIssuers(b *batch.Batch, c state.RecordIssuers) state.Result {
+	if b.Has(record.AtIssuers) {
+		return batch.Refuse(state.CodeConflict)
 	}
-	b.store(record.AtIssuers, c.Issuers)
+	b.Store(record.AtIssuers, c.Issuers)
 	return state.Result{}
 }
 
 // issuerOf is the issuer of an identity, "" if that is not known yet.
-func issuerOf(b *Batch, i *state.Identity) string {
+func issuerOf(b *batch.Batch, i *state.Identity) string {
 	if i.Issuer != "" {
 		return i.Issuer
 	}
-	if known := load[state.ProviderIssuers](b, record.AtIssuers); known != nil {
+	if known := batch.Load[state.ProviderIssuers](b, record.AtIssuers); known != nil {
 		return known.Of(i.Provider)
 	}
 	return ""
 }
 
-func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
+func linkIdentity(b *batch.Batch, c state.LinkIdentity) state.Result {
 	i := c.Identity
 	if !validIdentity(i) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	s := load[state.Session](b, record.Session.Key(c.SessionID))
-	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, i.UserID) == nil {
-		return refuse(state.CodeSessionEnded)
+	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
+	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || access.ActiveUser(b, i.UserID) == nil {
+		return batch.Refuse(state.CodeSessionEnded)
 	}
-	if taken := load[state.Identity](b, record.IdentityKey(i.Provider, i.Subject)); taken != nil {
+	if taken := batch.Load[state.Identity](b, record.IdentityKey(i.Provider, i.Subject)); taken != nil {
 		switch {
 		case taken.UserID != i.UserID:
-			return refuse(state.CodeIdentityTaken)
+			return batch.Refuse(state.CodeIdentityTaken)
 		case i.Issuer == "" || issuerOf(b, taken) == i.Issuer:
 			return state.Result{}
 		}
 		keepVerified(b, record.IdentityKey(i.Provider, i.Subject))
-		b.store(record.IdentityKey(i.Provider, i.Subject), i)
-		b.touch(state.OnAccount(i.UserID))
-		audit(b, c.Audit)
+		b.Store(record.IdentityKey(i.Provider, i.Subject), i)
+		b.Touch(state.OnAccount(i.UserID))
+		batch.Audit(b, c.Audit)
 		return state.Result{Count: 1}
 	}
 	prefix := record.UserIdentity.Pair(i.UserID, "")
-	if subjectOf(b, i.UserID, i.Provider) != "" || len(b.scan(prefix, prefix, record.MaxIdentities)) >= record.MaxIdentities {
-		return refuse(state.CodeConflict)
+	if subjectOf(b, i.UserID, i.Provider) != "" || len(b.Scan(prefix, prefix, record.MaxIdentities)) >= record.MaxIdentities {
+		return batch.Refuse(state.CodeConflict)
 	}
 	PutIdentity(b, i)
-	b.touch(state.OnAccount(i.UserID)) // it may have verified the user's address
-	audit(b, c.Audit)
+	b.Touch(state.OnAccount(i.UserID)) // it may have verified the user's address
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
 // unlinkIdentity needs only the provider's name, because a user has at most one identity per provider. It checks for the last
 // way to sign in here, so that two concurrent requests cannot remove both.
-func unlinkIdentity(b *Batch, c state.UnlinkIdentity) state.Result {
-	if !validID(c.UserID) || !validID(c.Provider) {
-		return refuse(state.CodeInvalid)
+func unlinkIdentity(b *batch.Batch, c state.UnlinkIdentity) state.Result {
+	if !batch.ValidID(c.UserID) || !batch.ValidID(c.Provider) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	user, subject := activeUser(b, c.UserID), subjectOf(b, c.UserID, c.Provider)
+	user, subject := access.ActiveUser(b, c.UserID), subjectOf(b, c.UserID, c.Provider)
 	if user == nil || subject == "" {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if user.PasswordHash == "" {
 		prefix := record.UserIdentity.Pair(user.ID, "")
-		if len(b.scan(prefix, prefix, 2)) < 2 {
-			return refuse(state.CodeLastSignIn)
+		if len(b.Scan(prefix, prefix, 2)) < 2 {
+			return batch.Refuse(state.CodeLastSignIn)
 		}
 	}
 	keepVerified(b, record.IdentityKey(c.Provider, subject))
-	b.delete(record.IdentityKey(c.Provider, subject))
-	b.delete(record.UserIdentityKey(user.ID, c.Provider, subject))
-	b.touch(state.OnAccount(user.ID))
-	audit(b, c.Audit)
+	b.Delete(record.IdentityKey(c.Provider, subject))
+	b.Delete(record.UserIdentityKey(user.ID, c.Provider, subject))
+	b.Touch(state.OnAccount(user.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

@@ -1,6 +1,8 @@
 package rules
 
 import (
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -16,9 +18,9 @@ func validRole(role string) bool {
 // everything is the scope of a key that can do all that an admin can: whoever makes admins gives as much away.
 var everything = []string{"*"}
 
-// mayGive reports whether an actor with these grants (see may) can give and take each of the roles. Only owners can do so for
+// mayGive reports whether an actor with these grants (see access.May) can give and take each of the roles. Only owners can do so for
 // owners. For admins a key needs every scope and every network, because an admin can make such a key.
-func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
+func mayGive(b *batch.Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
 	for _, role := range roles {
 		switch role {
 		case state.RoleOwner:
@@ -35,7 +37,7 @@ func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ..
 }
 
 // isOwner reports whether the actor is a user who owns the organization, whatever roles the command asks for.
-func isOwner(b *Batch, actor state.Actor, org string) bool {
+func isOwner(b *batch.Batch, actor state.Actor, org string) bool {
 	if actor.UserID == "" || actor.KeyID != "" {
 		return false
 	}
@@ -43,17 +45,17 @@ func isOwner(b *Batch, actor state.Actor, org string) bool {
 	return member != nil && member.Role == state.RoleOwner
 }
 
-func membership(b *Batch, org, user string) *state.Membership {
-	return load[state.Membership](b, record.Member.Pair(org, user))
+func membership(b *batch.Batch, org, user string) *state.Membership {
+	return batch.Load[state.Membership](b, record.Member.Pair(org, user))
 }
 
 // members loads an organization's memberships, up to limit.
-func members(b *Batch, org string, limit int) []state.Membership {
+func members(b *batch.Batch, org string, limit int) []state.Membership {
 	prefix := record.Member.Pair(org, "")
-	records := b.scan(prefix, prefix, limit)
+	records := b.Scan(prefix, prefix, limit)
 	list := make([]state.Membership, 0, len(records))
 	for _, r := range records {
-		if m := load[state.Membership](b, r.key); m != nil {
+		if m := batch.Load[state.Membership](b, r.Key); m != nil {
 			list = append(list, *m)
 		}
 	}
@@ -61,27 +63,27 @@ func members(b *Batch, org string, limit int) []state.Membership {
 }
 
 // isFull reports whether an organization has as many members as there can be.
-func isFull(b *Batch, org string) bool {
+func isFull(b *batch.Batch, org string) bool {
 	prefix := record.Member.Pair(org, "")
-	return len(b.scan(prefix, prefix, maxMembers)) >= maxMembers
+	return len(b.Scan(prefix, prefix, maxMembers)) >= maxMembers
 }
 
 // membershipsOf lists the organizations of a user, up to one more than there can be.
-func membershipsOf(b *Batch, user string) []string {
+func membershipsOf(b *batch.Batch, user string) []string {
 	prefix := record.UserMember.Pair(user, "")
-	records := b.scan(prefix, prefix, maxMemberships+1)
+	records := b.Scan(prefix, prefix, maxMemberships+1)
 	orgs := make([]string, 0, len(records))
 	for _, r := range records {
-		orgs = append(orgs, string(r.key[len(prefix):]))
+		orgs = append(orgs, string(r.Key[len(prefix):]))
 	}
 	return orgs
 }
 
 // otherOwner reports whether a different user owns an organization and can act. A disabled owner does not count: an
 // organization must not be left to one.
-func otherOwner(b *Batch, list []state.Membership, user string) bool {
+func otherOwner(b *batch.Batch, list []state.Membership, user string) bool {
 	for _, m := range list {
-		if m.Role == state.RoleOwner && m.UserID != user && activeUser(b, m.UserID) != nil {
+		if m.Role == state.RoleOwner && m.UserID != user && access.ActiveUser(b, m.UserID) != nil {
 			return true
 		}
 	}
@@ -89,27 +91,27 @@ func otherOwner(b *Batch, list []state.Membership, user string) bool {
 }
 
 // PutMembership stores a membership with its index entry. It checks nothing.
-func PutMembership(b *Batch, m *state.Membership) {
-	b.store(record.Member.Pair(m.OrganizationID, m.UserID), m)
-	b.put(record.UserMember.Pair(m.UserID, m.OrganizationID), nil)
+func PutMembership(b *batch.Batch, m *state.Membership) {
+	b.Store(record.Member.Pair(m.OrganizationID, m.UserID), m)
+	b.Put(record.UserMember.Pair(m.UserID, m.OrganizationID), nil)
 }
 
-func dropMembership(b *Batch, org, user string) {
-	b.delete(record.Member.Pair(org, user))
-	b.delete(record.UserMember.Pair(user, org))
-	b.touch(state.OnAccount(user))
+func dropMembership(b *batch.Batch, org, user string) {
+	b.Delete(record.Member.Pair(org, user))
+	b.Delete(record.UserMember.Pair(user, org))
+	b.Touch(state.OnAccount(user))
 }
 
-func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
+func updateOrg(b *batch.Batch, c state.UpdateOrg) state.Result {
 	if c.Name == nil && c.Metadata == nil || c.Name != nil && !validName(*c.Name) || c.Metadata != nil && len(*c.Metadata) > maxMetadata {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	org := liveOrg(b, c.OrganizationID)
+	org := access.LiveOrg(b, c.OrganizationID)
 	if org == nil {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
-	if _, ok := may(b, c.Actor, org.ID); !ok {
-		return refuse(state.CodeForbidden)
+	if _, ok := access.May(b, c.Actor, org.ID); !ok {
+		return batch.Refuse(state.CodeForbidden)
 	}
 	if c.Name != nil {
 		org.Name = *c.Name
@@ -117,18 +119,18 @@ func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
 	if c.Metadata != nil {
 		putMetadata(b, org.ID, *c.Metadata)
 	}
-	b.store(record.Org.Key(org.ID), org)
-	audit(b, c.Audit)
+	b.Store(record.Org.Key(org.ID), org)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
 // ownersOrg is an organization that actor may end or give away, or the code of the refusal.
-func ownersOrg(b *Batch, actor state.Actor, id string) (*state.Organization, string) {
-	org := liveOrg(b, id)
+func ownersOrg(b *batch.Batch, actor state.Actor, id string) (*state.Organization, string) {
+	org := access.LiveOrg(b, id)
 	if org == nil {
 		return nil, state.CodeNotFound
 	}
-	if _, ok := may(b, actor, org.ID); !ok || !isOwner(b, actor, org.ID) {
+	if _, ok := access.May(b, actor, org.ID); !ok || !isOwner(b, actor, org.ID) {
 		return nil, state.CodeForbidden
 	}
 	if org.Personal {
@@ -137,106 +139,106 @@ func ownersOrg(b *Batch, actor state.Actor, id string) (*state.Organization, str
 	return org, ""
 }
 
-func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
+func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
 	org, code := ownersOrg(b, c.Actor, c.OrganizationID)
 	if code != "" {
-		return refuse(code)
+		return batch.Refuse(code)
 	}
 	// The record stays and marks the deletion. The memberships only grant rights, so they go.
 	list := members(b, org.ID, maxMembers+1)
 	if len(list) > maxMembers {
-		return refuse(state.CodeMembershipLimit)
+		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	for _, m := range list {
 		dropMembership(b, org.ID, m.UserID)
 	}
 	org.DeletedAt = max(c.At, 1)
 	putMetadata(b, org.ID, "")
-	b.store(record.Org.Key(org.ID), org)
-	b.touch(state.OnRecord(org.ID))
-	audit(b, c.Audit)
+	b.Store(record.Org.Key(org.ID), org)
+	b.Touch(state.OnRecord(org.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func addMember(b *Batch, c state.AddMember) state.Result {
-	if result, ok := replayed(b, c.Idempotency); ok {
+func addMember(b *batch.Batch, c state.AddMember) state.Result {
+	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}
 	m := c.Membership
-	if !validID(m.OrganizationID) || !validID(m.UserID) || !validRole(m.Role) {
-		return refuse(state.CodeInvalid)
+	if !batch.ValidID(m.OrganizationID) || !batch.ValidID(m.UserID) || !validRole(m.Role) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	org := liveOrg(b, m.OrganizationID)
+	org := access.LiveOrg(b, m.OrganizationID)
 	if org == nil {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
-	grants, ok := may(b, c.Actor, org.ID)
+	grants, ok := access.May(b, c.Actor, org.ID)
 	if !ok || !mayGive(b, c.Actor, grants, org.ID, m.Role) {
-		return refuse(state.CodeForbidden)
+		return batch.Refuse(state.CodeForbidden)
 	}
 	switch {
-	case activeUser(b, m.UserID) == nil:
-		return refuse(state.CodeNotFound)
+	case access.ActiveUser(b, m.UserID) == nil:
+		return batch.Refuse(state.CodeNotFound)
 	case membership(b, org.ID, m.UserID) != nil:
-		return refuse(state.CodeAlreadyMember)
+		return batch.Refuse(state.CodeAlreadyMember)
 	case org.Personal && m.Role == state.RoleOwner:
-		return refuse(state.CodePersonalOrganization)
+		return batch.Refuse(state.CodePersonalOrganization)
 	case isFull(b, org.ID), len(membershipsOf(b, m.UserID)) >= maxMemberships:
-		return refuse(state.CodeMembershipLimit)
+		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	PutMembership(b, &m)
 	dropInvitation(b, m.OrganizationID, m.UserID)
-	b.touch(state.OnAccount(m.UserID)) // the organization's plan may be the more generous one
-	audit(b, c.Audit)
-	rememberAnswer(b, c.Idempotency)
+	b.Touch(state.OnAccount(m.UserID)) // the organization's plan may be the more generous one
+	batch.Audit(b, c.Audit)
+	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func updateMember(b *Batch, c state.UpdateMember) state.Result {
+func updateMember(b *batch.Batch, c state.UpdateMember) state.Result {
 	if !validRole(c.Role) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	org, m, code := managedMember(b, c.Actor, c.OrganizationID, c.UserID, c.Role)
 	switch {
 	case code != "":
-		return refuse(code)
+		return batch.Refuse(code)
 	case m.Role == c.Role:
 		return state.Result{}
 	case org.Personal && (m.Role == state.RoleOwner || c.Role == state.RoleOwner):
-		return refuse(state.CodePersonalOrganization)
+		return batch.Refuse(state.CodePersonalOrganization)
 	case m.Role == state.RoleOwner && !otherOwner(b, members(b, org.ID, maxMembers), m.UserID):
-		return refuse(state.CodeLastOwner)
+		return batch.Refuse(state.CodeLastOwner)
 	}
 	m.Role = c.Role
 	PutMembership(b, m)
-	b.touch(state.OnAccount(m.UserID))
-	audit(b, c.Audit)
+	b.Touch(state.OnAccount(m.UserID))
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
-func removeMember(b *Batch, c state.RemoveMember) state.Result {
+func removeMember(b *batch.Batch, c state.RemoveMember) state.Result {
 	org, m, code := managedMember(b, c.Actor, c.OrganizationID, c.UserID, "")
 	switch {
 	case code != "":
-		return refuse(code)
+		return batch.Refuse(code)
 	case org.Personal && m.Role == state.RoleOwner:
-		return refuse(state.CodePersonalOrganization)
+		return batch.Refuse(state.CodePersonalOrganization)
 	case m.Role == state.RoleOwner && !otherOwner(b, members(b, org.ID, maxMembers), m.UserID):
-		return refuse(state.CodeLastOwner)
+		return batch.Refuse(state.CodeLastOwner)
 	}
 	dropMembership(b, org.ID, m.UserID)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
 // managedMember returns a membership that the actor may remove, or change to role if that is not "". Otherwise it returns the
 // code of the refusal. Every member may leave.
-func managedMember(b *Batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
-	org := liveOrg(b, orgID)
+func managedMember(b *batch.Batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
+	org := access.LiveOrg(b, orgID)
 	if org == nil {
 		return nil, nil, state.CodeNotFound
 	}
-	grants, ok := may(b, actor, org.ID)
+	grants, ok := access.May(b, actor, org.ID)
 	if !ok {
 		return nil, nil, state.CodeForbidden
 	}
@@ -250,57 +252,57 @@ func managedMember(b *Batch, actor state.Actor, orgID, userID, role string) (*st
 	return org, m, ""
 }
 
-func transferOrg(b *Batch, c state.TransferOrg) state.Result {
-	if result, ok := replayed(b, c.Idempotency); ok {
+func transferOrg(b *batch.Batch, c state.TransferOrg) state.Result {
+	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}
 	org, code := ownersOrg(b, c.Actor, c.OrganizationID)
 	if code != "" {
-		return refuse(code)
+		return batch.Refuse(code)
 	}
 	if c.ToUserID == c.Actor.UserID {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	from, to := membership(b, org.ID, c.Actor.UserID), membership(b, org.ID, c.ToUserID)
-	if from == nil || to == nil || activeUser(b, c.ToUserID) == nil {
-		return refuse(state.CodeNotFound)
+	if from == nil || to == nil || access.ActiveUser(b, c.ToUserID) == nil {
+		return batch.Refuse(state.CodeNotFound)
 	}
 	from.Role, to.Role = state.RoleAdmin, state.RoleOwner
 	PutMembership(b, from)
 	PutMembership(b, to)
-	b.touch(state.OnAccount(from.UserID))
-	b.touch(state.OnAccount(to.UserID))
-	audit(b, c.Audit)
-	rememberAnswer(b, c.Idempotency)
+	b.Touch(state.OnAccount(from.UserID))
+	b.Touch(state.OnAccount(to.UserID))
+	batch.Audit(b, c.Audit)
+	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func setPlan(b *Batch, c state.SetPlan) state.Result {
+func setPlan(b *batch.Batch, c state.SetPlan) state.Result {
 	if len(c.Plan) > maxName {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	org := liveOrg(b, c.OrganizationID)
+	org := access.LiveOrg(b, c.OrganizationID)
 	if org == nil {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if org.Plan == c.Plan {
 		return state.Result{}
 	}
 	org.Plan = c.Plan
-	b.store(record.Org.Key(org.ID), org)
+	b.Store(record.Org.Key(org.ID), org)
 	touchPlan(b, org.ID)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
 // touchPlan touches the credentials whose limits an organization's plan decides: its keys, and its members' tokens.
-func touchPlan(b *Batch, org string) {
-	b.touch(state.OnRecord(org))
+func touchPlan(b *batch.Batch, org string) {
+	b.Touch(state.OnRecord(org))
 	list := members(b, org, maxMembers+1)
 	if len(list) > maxMembers {
-		b.touch(state.OnEverything)
+		b.Touch(state.OnEverything)
 	}
 	for _, m := range list {
-		b.touch(state.OnAccount(m.UserID))
+		b.Touch(state.OnAccount(m.UserID))
 	}
 }

@@ -3,6 +3,7 @@ package rules
 import (
 	"bytes"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -45,20 +46,20 @@ func (in *arrivingRows) take() {
 }
 
 // add takes as many rows as one entry may, and returns by how many bytes the table has grown.
-func (t table) add(b *Batch, in *arrivingRows) (grown int64) {
+func (t table) add(b *batch.Batch, in *arrivingRows) (grown int64) {
 	var merged state.UsageWriter
 	// A scan costs several times as much as one more page in it. So scans get longer while the rows touch every page.
-	var ahead []pair
+	var ahead []batch.Record
 	for pages, length := 0, 1; in.more && pages < t.pages; pages++ {
 		group, key := t.kind.Key(string(in.Name[:t.group])), t.kind.Key(string(in.Name))
-		for len(ahead) > 0 && bytes.Compare(ahead[0].key, key) < 0 {
+		for len(ahead) > 0 && bytes.Compare(ahead[0].Key, key) < 0 {
 			ahead, length = ahead[1:], 1
 		}
 		if len(ahead) == 0 {
-			ahead = b.scan(group, key, min(length, t.pages-pages))
+			ahead = b.Scan(group, key, min(length, t.pages-pages))
 			length = min(4*length, 16)
 		}
-		page := pair{key: append(group, 0xff)}
+		page := batch.Record{Key: append(group, 0xff)}
 		if len(ahead) > 0 {
 			page, ahead = ahead[0], ahead[1:]
 		}
@@ -70,10 +71,10 @@ func (t table) add(b *Batch, in *arrivingRows) (grown int64) {
 }
 
 // merge writes the rows of a page together with the arriving rows up to its bound.
-func (in *arrivingRows) merge(out *state.UsageWriter, page pair) {
-	old := state.UsageReader{Rest: page.value}
+func (in *arrivingRows) merge(out *state.UsageWriter, page batch.Record) {
+	old := state.UsageReader{Rest: page.Value}
 	more := old.Next()
-	for ; in.more && bytes.Compare(in.Name, page.key[1:]) <= 0; in.take() {
+	for ; in.more && bytes.Compare(in.Name, page.Key[1:]) <= 0; in.take() {
 		for ; more && bytes.Compare(old.Name, in.Name) < 0; more = old.Next() {
 			out.Add(old.Name, old.Cells)
 		}
@@ -93,19 +94,19 @@ func (in *arrivingRows) merge(out *state.UsageWriter, page pair) {
 
 // replace stores a copy of rows in the place of a page, and splits them if they are too many. Without rows it removes the page.
 // It returns by how many bytes the table has grown.
-func (t table) replace(b *Batch, page pair, rows []byte) (grown int64) {
+func (t table) replace(b *batch.Batch, page batch.Record, rows []byte) (grown int64) {
 	put := func(key, rows []byte) {
 		grown += int64(len(key) + len(rows))
-		b.put(key, bytes.Clone(rows))
+		b.Put(key, bytes.Clone(rows))
 	}
-	if page.value != nil {
-		grown -= int64(len(page.key) + len(page.value))
+	if page.Value != nil {
+		grown -= int64(len(page.Key) + len(page.Value))
 	}
 	switch {
 	case len(rows) == 0:
-		b.delete(page.key)
+		b.Delete(page.Key)
 	case len(rows) <= t.pageSize:
-		put(page.key, rows)
+		put(page.Key, rows)
 	default:
 		var part state.UsageWriter
 		for r := (state.UsageReader{Rest: rows}); r.Next(); {
@@ -115,7 +116,7 @@ func (t table) replace(b *Batch, page pair, rows []byte) (grown int64) {
 				part.Rows, part.Last = part.Rows[:0], part.Last[:0]
 			}
 		}
-		put(page.key, part.Rows)
+		put(page.Key, part.Rows)
 	}
 	return grown
 }

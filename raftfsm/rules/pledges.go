@@ -3,29 +3,30 @@ package rules
 import (
 	"slices"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
-func raisePledges(b *Batch, c state.RaisePledges) state.Result {
+func raisePledges(b *batch.Batch, c state.RaisePledges) state.Result {
 	invalid := func(p state.Pledge) bool { return len(p.Bucket) != bucketSize || p.Units < 0 || p.Until < 0 }
-	if !validID(c.Node) || len(c.Pledges) > state.MaxPledges || slices.ContainsFunc(c.Pledges, invalid) {
-		return refuse(state.CodeInvalid)
+	if !batch.ValidID(c.Node) || len(c.Pledges) > state.MaxPledges || slices.ContainsFunc(c.Pledges, invalid) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	if wasRemoved(b, c.Node) || b.level() >= quotaLevel {
-		return refuse(state.CodeConflict)
+	if wasRemoved(b, c.Node) || b.Level() >= quotaLevel {
+		return batch.Refuse(state.CodeConflict)
 	}
 	// More old pledges go than new ones come.
-	horizon := record.TimeOf(b.get(record.AtHorizon))
-	for _, r := range b.scan(record.Pledge.Prefix(), nil, len(c.Pledges)+1) {
-		if record.TimeOf(r.key[1:9]) < horizon {
-			b.delete(r.key)
+	horizon := record.TimeOf(b.Get(record.AtHorizon))
+	for _, r := range b.Scan(record.Pledge.Prefix(), nil, len(c.Pledges)+1) {
+		if record.TimeOf(r.Key[1:9]) < horizon {
+			b.Delete(r.Key)
 		}
 	}
 	for _, p := range c.Pledges {
 		key := record.PledgeKey(c.Node, &p)
-		if old := load[state.Pledge](b, key); old == nil || old.Units < p.Units {
-			b.store(key, p)
+		if old := batch.Load[state.Pledge](b, key); old == nil || old.Units < p.Units {
+			b.Store(key, p)
 		}
 	}
 	return state.Result{}

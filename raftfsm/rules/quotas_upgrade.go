@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -15,14 +16,14 @@ import (
 const quotaLevel = 5
 
 // beginUpgrade makes the log await each member's counts of quotas. Before the first horizon, no node has counted anything.
-func beginUpgrade(b *Batch) {
+func beginUpgrade(b *batch.Batch) {
 	limiter := loadLimiter(b)
 	if limiter.Horizon == 0 {
 		return
 	}
 	var members []string
-	for _, r := range b.scan(record.Node.Prefix(), nil, math.MaxInt) {
-		members = append(members, string(r.key[1:]))
+	for _, r := range b.Scan(record.Node.Prefix(), nil, math.MaxInt) {
+		members = append(members, string(r.Key[1:]))
 	}
 	members = slices.AppendSeq(members, maps.Keys(shares.Named(limiter))) // these may not have described themselves yet
 	slices.Sort(members)
@@ -31,27 +32,27 @@ func beginUpgrade(b *Batch) {
 	withQuotas(b, func(rules *quota.Rules) { rules.BeginUpgrade(limiter.Horizon, rosters, members, heirs) })
 }
 
-func reportLedger(b *Batch, c state.ReportLedger) state.Result {
+func reportLedger(b *batch.Batch, c state.ReportLedger) state.Result {
 	report, err := quota.Decode[quota.Report](c.Report)
 	if err == nil {
 		withQuotas(b, func(rules *quota.Rules) { err = rules.Report(c.Node, report) })
 	}
 	if err != nil {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	return state.Result{}
 }
 
 // Pledge and LastReset implement quota.Pledges.
 func (s quotaStore) Pledge(node string, bucket [16]byte, number, until int64) int64 {
-	if p := load[state.Pledge](s.Batch, record.PledgeKey(node, &state.Pledge{Bucket: bucket[:], Number: number, Until: until})); p != nil {
+	if p := batch.Load[state.Pledge](s.Batch, record.PledgeKey(node, &state.Pledge{Bucket: bucket[:], Number: number, Until: until})); p != nil {
 		return p.Units
 	}
 	return 0
 }
 
 func (s quotaStore) LastReset(bucket [16]byte) (generation uint64, returns bool) {
-	if r := load[state.Reset](s.Batch, record.Reset.Key(string(bucket[:]))); r != nil {
+	if r := batch.Load[state.Reset](s.Batch, record.Reset.Key(string(bucket[:]))); r != nil {
 		return r.Generation, r.Until != 0
 	}
 	return 0, false

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -31,9 +32,9 @@ const (
 )
 
 // resetBucket empties the quotas among the targets, and gives the other buckets a new generation. It resets all of them or none.
-func resetBucket(b *Batch, c state.ResetBucket) state.Result {
-	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !validID(c.Owner) {
-		return refuse(state.CodeInvalid)
+func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
+	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !batch.ValidID(c.Owner) {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	var quotas []quota.ID
 	rates := c
@@ -45,7 +46,7 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 		case len(t.Quota) == len(quota.ID{}) && quota.Valid(quota.ID(t.Quota)):
 			quotas = append(quotas, quota.ID(t.Quota))
 		default:
-			return refuse(state.CodeInvalid)
+			return batch.Refuse(state.CodeInvalid)
 		}
 	}
 	if len(rates.Buckets) > 0 {
@@ -60,7 +61,7 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 			}
 		})
 	}
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: len(c.Buckets)}
 }
 
@@ -73,14 +74,14 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 //
 // A customer without room gets an outcome and not a refusal. A refusal would undo the handing back, so the customer would never
 // get room again.
-func newGenerations(b *Batch, c state.ResetBucket) state.Result {
+func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 	now := loadLimiter(b).Horizon
 	at := c.At
 	if now > 0 {
 		at = min(at, now) // a clock in the future must not make a reset last for ever
 	}
 	longest := int64(maxWindow)
-	if b.level() >= 4 {
+	if b.Level() >= 4 {
 		longest = leapYear
 	}
 	fresh := make(map[string]*state.Reset, len(c.Buckets))
@@ -89,19 +90,19 @@ func newGenerations(b *Batch, c state.ResetBucket) state.Result {
 		name := string(t.Bucket)
 		if len(name) != bucketSize || fresh[name] != nil || len(t.Policy) > maxName || t.Window < 0 || t.Window > longest ||
 			t.Fill < 0 || t.Fill > maxWindow {
-			return refuse(state.CodeInvalid)
+			return batch.Refuse(state.CodeInvalid)
 		}
 		fresh[name] = &state.Reset{
-			Bucket: t.Bucket, Generation: b.at.Index, At: at, Policy: t.Policy, Algorithm: t.Algorithm, Window: t.Window,
+			Bucket: t.Bucket, Generation: b.At.Index, At: at, Policy: t.Policy, Algorithm: t.Algorithm, Window: t.Window,
 			Owner: c.Owner, Fill: t.Fill,
 		}
 	}
 	var kept []*state.Reset
 	more := len(c.Buckets) // resets than are remembered
-	for _, r := range b.scan(record.Reset.Prefix(), nil, maxResets+1) {
+	for _, r := range b.Scan(record.Reset.Prefix(), nil, maxResets+1) {
 		old := new(state.Reset)
-		if err := state.Unmarshal(r.value, old); err != nil {
-			b.fail(fmt.Errorf("decode state: record %q: %w", r.key, err))
+		if err := state.Unmarshal(r.Value, old); err != nil {
+			b.Fail(fmt.Errorf("decode state: record %q: %w", r.Key, err))
 			return state.Result{}
 		}
 		again := fresh[string(old.Bucket)]
@@ -110,23 +111,23 @@ func newGenerations(b *Batch, c state.ResetBucket) state.Result {
 			again.Earlier = max(old.Until, old.Earlier)
 			more--
 		case old.Until != 0 && old.Until+counts(old) < now:
-			b.delete(r.key)
+			b.Delete(r.Key)
 		default:
 			kept = append(kept, old)
 		}
 	}
 	total := len(kept) + len(c.Buckets)
 	if total > maxResets {
-		return refuse(state.CodeTooManyResets)
+		return batch.Refuse(state.CodeTooManyResets)
 	}
 	if c.Owner != "" && !ownedRoom(b, c.Owner, kept, len(c.Buckets), now) && more > 0 {
 		return state.Result{Outcome: state.OutcomeNoRoom} // and no refusal: what was handed back stays so
 	}
 	handBack(b, kept, total-manyResets, now)
 	for _, t := range c.Buckets {
-		b.store(record.Reset.Key(string(t.Bucket)), fresh[string(t.Bucket)])
+		b.Store(record.Reset.Key(string(t.Bucket)), fresh[string(t.Bucket)])
 	}
-	b.effects |= ChangedCluster | ChangedResets
+	b.Note(batch.ChangedCluster | batch.ChangedResets)
 	return state.Result{Count: len(c.Buckets)}
 }
 
@@ -146,7 +147,7 @@ func counts(r *state.Reset) int64 {
 // ownedRoom reports whether a customer may have count more resets kept beside those that there are. Customers' resets end by
 // themselves: once a bucket would be as it is without the reset, it can be handed back. That costs a token bucket what it
 // holds, so it is done only if room is short, to the customer who needs it or to all.
-func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int64) bool {
+func ownedRoom(b *batch.Batch, owner string, resets []*state.Reset, count int, now int64) bool {
 	own, used := 0, 0
 	for _, r := range resets {
 		if r.Owner != "" {
@@ -164,8 +165,8 @@ func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int
 		}
 		if used > maxOwnedResets/2 || r.Owner == owner && own*ownedPart*2 > free {
 			r.Until = now
-			b.store(record.Reset.Key(string(r.Bucket)), r)
-			b.effects |= ChangedCluster | ChangedResets
+			b.Store(record.Reset.Key(string(r.Bucket)), r)
+			b.Note(batch.ChangedCluster | batch.ChangedResets)
 		}
 	}
 	return free >= 0 && (own == 1 || own*ownedPart <= free+ownedPart)
@@ -173,7 +174,7 @@ func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int
 
 // handBack ends up to count of the resets that no window from before them needs any more, the oldest first, at the horizon
 // now. Below level 3 only buckets that count by windows have an end: algorithms 1 and 2. Customers' resets end by ownedRoom.
-func handBack(b *Batch, resets []*state.Reset, count int, now int64) {
+func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) {
 	if count <= 0 {
 		return
 	}
@@ -182,12 +183,12 @@ func handBack(b *Batch, resets []*state.Reset, count int, now int64) {
 		if count == 0 {
 			return
 		}
-		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.level() >= 3
+		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.Level() >= 3
 		if r.Until != 0 || r.Owner != "" || r.At+counts(r) >= now || !ends {
 			continue
 		}
 		r.Until = now
-		b.store(record.Reset.Key(string(r.Bucket)), r)
+		b.Store(record.Reset.Key(string(r.Bucket)), r)
 		count--
 	}
 }

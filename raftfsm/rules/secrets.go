@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -15,28 +16,28 @@ const (
 	sealSlack = 256
 )
 
-func rotateSecretsKey(b *Batch, c state.RotateSecretsKey) state.Result {
+func rotateSecretsKey(b *batch.Batch, c state.RotateSecretsKey) state.Result {
 	if len(c.NewCheck) == 0 || len(c.NewCheck) > maxCheck {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	secrets := load[state.ClusterSecrets](b, record.AtSecrets)
+	secrets := batch.Load[state.ClusterSecrets](b, record.AtSecrets)
 	if secrets == nil {
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	}
 	if !bytes.Equal(secrets.SealedCheck, c.OldCheck) {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	secrets.SealedCheck = c.NewCheck
-	b.store(record.AtSecrets, secrets)
-	b.effects |= ChangedCluster
-	audit(b, c.Audit)
+	b.Store(record.AtSecrets, secrets)
+	b.Note(batch.ChangedCluster)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
 // reseal looks at each record by itself. What a record says does not change, so the epoch does not either.
-func reseal(b *Batch, c state.Reseal) state.Result {
+func reseal(b *batch.Batch, c state.Reseal) state.Result {
 	if len(c.Records) == 0 || len(c.Records) > state.MaxResealed {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	signing := false
 	for i := range c.Records {
@@ -44,15 +45,15 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 		if len(r.Sealed) == 0 || len(r.OldHash) != sha256.Size || (r.Kind == state.SealedRefreshKey) != (len(r.ID) == 0) ||
 			r.Kind == state.SealedAnswer && len(r.ID) != record.HashSize || r.Kind < state.SealedRefreshKey || r.Kind > state.SealedGossipKey ||
 			r.Kind == state.SealedGossipKey && len(r.Sealed) > maxSealedKey {
-			return refuse(state.CodeInvalid)
+			return batch.Refuse(state.CodeInvalid)
 		}
 		signing = signing || r.Kind == state.SealedSigningKey
 	}
 	signingKeys := map[string][]byte{} // looked up by id only
 	if signing {
-		for _, r := range b.scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
-			if key := load[state.SigningKey](b, r.key); key != nil {
-				signingKeys[key.ID] = r.key
+		for _, r := range b.Scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
+			if key := batch.Load[state.SigningKey](b, r.Key); key != nil {
+				signingKeys[key.ID] = r.Key
 			}
 		}
 	}
@@ -62,8 +63,8 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 		done := false
 		switch r.Kind {
 		case state.SealedRefreshKey:
-			if secrets := load[state.ClusterSecrets](b, record.AtSecrets); secrets != nil && replaceSealed(&secrets.SealedRefreshKey, r) {
-				b.store(record.AtSecrets, secrets)
+			if secrets := batch.Load[state.ClusterSecrets](b, record.AtSecrets); secrets != nil && replaceSealed(&secrets.SealedRefreshKey, r) {
+				b.Store(record.AtSecrets, secrets)
 				done = true
 			}
 		case state.SealedSigningKey:
@@ -71,14 +72,14 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 			if at == nil {
 				continue
 			}
-			if key := load[state.SigningKey](b, at); key != nil && replaceSealed(&key.SealedSecret, r) {
-				b.store(at, key)
+			if key := batch.Load[state.SigningKey](b, at); key != nil && replaceSealed(&key.SealedSecret, r) {
+				b.Store(at, key)
 				done = true
 			}
 		case state.SealedAnswer:
 			at := record.Idempotency.Key(string(r.ID))
-			if answer := load[state.Idempotency](b, at); answer != nil && replaceSealed(&answer.SealedBody, r) {
-				b.store(at, answer)
+			if answer := batch.Load[state.Idempotency](b, at); answer != nil && replaceSealed(&answer.SealedBody, r) {
+				b.Store(at, answer)
 				done = true
 			}
 		case state.SealedGossipKey:

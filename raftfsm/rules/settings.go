@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -13,29 +14,29 @@ const keptSettings = 20
 //
 // The settings are one text, because half of a change may be an invalid configuration. Compare-and-set keeps operators from
 // overwriting a version that they have not seen.
-func putSettings(b *Batch, c state.PutSettings) state.Result {
+func putSettings(b *batch.Batch, c state.PutSettings) state.Result {
 	s := c.Settings
 	if s.Version == 0 || len(s.Text) > state.MaxSettingsText || len(s.Address) > maxAddress || s.Restores >= s.Version {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
-	kept := b.scan(record.Settings.Prefix(), nil, keptSettings+1)
+	kept := b.Scan(record.Settings.Prefix(), nil, keptSettings+1)
 	var newest uint64
 	if n := len(kept); n > 0 {
-		last := load[state.Settings](b, kept[n-1].key)
+		last := batch.Load[state.Settings](b, kept[n-1].Key)
 		if last == nil {
-			return state.Result{} // b.err says why
+			return state.Result{} // b.Err() says why
 		}
 		newest = last.Version
 	}
 	if s.Version != newest+1 {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	for len(kept) >= keptSettings {
-		b.delete(kept[0].key)
+		b.Delete(kept[0].Key)
 		kept = kept[1:]
 	}
-	b.store(record.Settings.Numbered(s.Version), s)
-	b.effects |= ChangedCluster | ChangedSettings
-	audit(b, c.Audit)
+	b.Store(record.Settings.Numbered(s.Version), s)
+	b.Note(batch.ChangedCluster | batch.ChangedSettings)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }

@@ -3,6 +3,7 @@ package rules
 import (
 	"slices"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -12,29 +13,29 @@ import (
 // separate record, so that rosters and leaves are read and written only when they change.
 
 // loadLimiter is the limiter's state as of the current entry.
-func loadLimiter(b *Batch) state.LimiterState {
+func loadLimiter(b *batch.Batch) state.LimiterState {
 	var limiter state.LimiterState
-	if l := load[state.LimiterState](b, record.AtLimiter); l != nil {
+	if l := batch.Load[state.LimiterState](b, record.AtLimiter); l != nil {
 		limiter = *l
 	}
-	limiter.Horizon = max(limiter.Horizon, record.TimeOf(b.get(record.AtHorizon)))
+	limiter.Horizon = max(limiter.Horizon, record.TimeOf(b.Get(record.AtHorizon)))
 	return limiter
 }
 
 // storeLimiter writes what loadLimiter gives.
-func storeLimiter(b *Batch, limiter state.LimiterState) {
-	b.store(record.AtLimiter, limiter)
-	if b.level() >= 3 {
-		b.put(record.AtHorizon, record.AppendTime(nil, limiter.Horizon))
+func storeLimiter(b *batch.Batch, limiter state.LimiterState) {
+	b.Store(record.AtLimiter, limiter)
+	if b.Level() >= 3 {
+		b.Put(record.AtHorizon, record.AppendTime(nil, limiter.Horizon))
 	}
-	b.effects |= ChangedCluster
+	b.Note(batch.ChangedCluster)
 }
 
-func horizon(b *Batch, c state.Horizon) state.Result {
-	if present := b.get(record.AtHorizon); present != nil {
+func horizon(b *batch.Batch, c state.Horizon) state.Result {
+	if present := b.Get(record.AtHorizon); present != nil {
 		if c.Until > record.TimeOf(present) {
-			b.put(record.AtHorizon, record.AppendTime(nil, c.Until))
-			b.effects |= ChangedCluster
+			b.Put(record.AtHorizon, record.AppendTime(nil, c.Until))
+			b.Note(batch.ChangedCluster)
 		}
 		return state.Result{}
 	}
@@ -45,36 +46,36 @@ func horizon(b *Batch, c state.Horizon) state.Result {
 	return state.Result{}
 }
 
-func reportLosses(b *Batch, c state.ReportLosses) state.Result {
-	invalid := func(l state.Loss) bool { return !validID(l.Node) || len(l.Marks) > shares.MaxMarks }
+func reportLosses(b *batch.Batch, c state.ReportLosses) state.Result {
+	invalid := func(l state.Loss) bool { return !batch.ValidID(l.Node) || len(l.Marks) > shares.MaxMarks }
 	if len(c.Losses) > maxLeaves+1 || slices.ContainsFunc(c.Losses, invalid) {
-		return refuse(state.CodeInvalid)
+		return batch.Refuse(state.CodeInvalid)
 	}
 	limiter := loadLimiter(b)
 	for _, loss := range c.Losses {
-		shares.Report(&limiter, loss, b.at.Index)
+		shares.Report(&limiter, loss, b.At.Index)
 	}
 	storeLimiter(b, limiter)
 	return state.Result{}
 }
 
-func restoreShares(b *Batch, c state.RestoreShares) state.Result {
+func restoreShares(b *batch.Batch, c state.RestoreShares) state.Result {
 	limiter := loadLimiter(b)
-	if !shares.Restore(&limiter, c, b.at.Index) {
-		return refuse(state.CodeConflict)
+	if !shares.Restore(&limiter, c, b.At.Index) {
+		return batch.Refuse(state.CodeConflict)
 	}
 	storeLimiter(b, limiter)
-	audit(b, c.Audit)
+	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
 
-func setStandIn(b *Batch, c state.SetStandIn) state.Result {
-	if in := c.StandIn; !validID(in.Node) || in.Holder != "" && !validID(in.Holder) || in.Holder == in.Node {
-		return refuse(state.CodeInvalid)
+func setStandIn(b *batch.Batch, c state.SetStandIn) state.Result {
+	if in := c.StandIn; !batch.ValidID(in.Node) || in.Holder != "" && !batch.ValidID(in.Holder) || in.Holder == in.Node {
+		return batch.Refuse(state.CodeInvalid)
 	}
 	limiter := loadLimiter(b)
 	if !shares.SetStandIn(&limiter, c) {
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	storeLimiter(b, limiter)
 	return state.Result{}

@@ -3,6 +3,7 @@ package rules
 import (
 	"math"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -20,11 +21,11 @@ var (
 	keyUseTable = table{kind: record.KeyUsePage, pageSize: 4 << 10, pages: 64}
 )
 
-func addUsage(b *Batch, c state.AddUsage) state.Result {
-	if !validID(c.Run) || !state.ValidUsage(c.Rows) {
-		return refuse(state.CodeInvalid)
+func addUsage(b *batch.Batch, c state.AddUsage) state.Result {
+	if !batch.ValidID(c.Run) || !state.ValidUsage(c.Rows) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	extent, mark := loadOrZero[state.UsageExtent](b, record.AtUsageExtent), loadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
+	extent, mark := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent), batch.LoadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
 	in := arriving(c.Rows, state.UsageCells.AppendSum)
 	for in.more && (in.Name.Day() < extent.DaysFrom || mark.Covers(c.Batch, in.Name)) {
 		in.take()
@@ -33,20 +34,20 @@ func addUsage(b *Batch, c state.AddUsage) state.Result {
 		return state.Result{Count: in.taken}
 	}
 	extent.Bytes += usageTable.add(b, in)
-	b.store(record.UsageMark.Key(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, in.last.Day())})
-	b.store(record.AtUsageExtent, extent)
+	b.Store(record.UsageMark.Key(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, in.last.Day())})
+	b.Store(record.AtUsageExtent, extent)
 	return state.Result{Count: in.taken}
 }
 
 // addKeyUses leaves the extent alone: no PruneUsage removes these pages.
-func addKeyUses(b *Batch, c state.AddKeyUses) state.Result {
-	if !validID(c.Run) || !state.ValidKeyUses(c.Rows) {
-		return refuse(state.CodeInvalid)
+func addKeyUses(b *batch.Batch, c state.AddKeyUses) state.Result {
+	if !batch.ValidID(c.Run) || !state.ValidKeyUses(c.Rows) {
+		return batch.Refuse(state.CodeInvalid)
 	}
-	mark := loadOrZero[state.UsageMark](b, record.KeyUseMark(c.Run))
+	mark := batch.LoadOrZero[state.UsageMark](b, record.KeyUseMark(c.Run))
 	in := arriving(c.Rows, func(sum, old, more state.UsageCells) state.UsageCells {
 		tally := old.Tally()
-		tally.Add(more.Tally(), b.at.Time)
+		tally.Add(more.Tally(), b.At.Time)
 		return sum.AppendTally(tally)
 	})
 	for in.more && mark.Covers(c.Batch, in.Name) {
@@ -54,28 +55,28 @@ func addKeyUses(b *Batch, c state.AddKeyUses) state.Result {
 	}
 	if in.more {
 		keyUseTable.add(b, in)
-		today := uint16(min(b.at.Time/(24*60*60*1000), math.MaxUint16))
-		b.store(record.KeyUseMark(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, today)})
+		today := uint16(min(b.At.Time/(24*60*60*1000), math.MaxUint16))
+		b.Store(record.KeyUseMark(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, today)})
 	}
 	return state.Result{Count: in.taken}
 }
 
-func pruneUsage(b *Batch, c state.PruneUsage) state.Result {
-	extent := loadOrZero[state.UsageExtent](b, record.AtUsageExtent)
+func pruneUsage(b *batch.Batch, c state.PruneUsage) state.Result {
+	extent := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent)
 	count := dropUsage(b, extent, c.DropBefore)
 	if count == 0 {
 		count = foldUsage(b, extent, c.FoldBefore)
 	}
 	if count > 0 {
-		b.store(record.AtUsageExtent, extent)
+		b.Store(record.AtUsageExtent, extent)
 	}
 	return state.Result{Count: count}
 }
 
 // dropUsage removes some pages of earlier days, and the marks that only those days needed.
-func dropUsage(b *Batch, extent *state.UsageExtent, before uint16) (count int) {
-	for _, page := range b.scan(record.UsagePage.Prefix(), nil, usagePages) {
-		day := state.UsageName(page.key[1:]).Day()
+func dropUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count int) {
+	for _, page := range b.Scan(record.UsagePage.Prefix(), nil, usagePages) {
+		day := state.UsageName(page.Key[1:]).Day()
 		if day >= before {
 			break
 		}
@@ -86,38 +87,30 @@ func dropUsage(b *Batch, extent *state.UsageExtent, before uint16) (count int) {
 	if count == 0 {
 		return 0
 	}
-	for _, mark := range b.scan(record.UsageMark.Prefix(), nil, usageMarks) {
-		if loadOrZero[state.UsageMark](b, mark.key).LastDay < extent.DaysFrom {
-			b.delete(mark.key)
+	for _, mark := range b.Scan(record.UsageMark.Prefix(), nil, usageMarks) {
+		if batch.LoadOrZero[state.UsageMark](b, mark.Key).LastDay < extent.DaysFrom {
+			b.Delete(mark.Key)
 		}
 	}
 	return count
 }
 
 // foldUsage sums up the hours in the next pages of earlier days.
-func foldUsage(b *Batch, extent *state.UsageExtent, before uint16) (count int) {
+func foldUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count int) {
 	var cell state.UsageCells
-	for _, page := range b.scan(record.UsagePage.Prefix(), record.UsagePage.Pair(string(extent.Folded), ""), usagePages) {
-		day := state.UsageName(page.key[1:]).Day()
+	for _, page := range b.Scan(record.UsagePage.Prefix(), record.UsagePage.Pair(string(extent.Folded), ""), usagePages) {
+		day := state.UsageName(page.Key[1:]).Day()
 		if day >= before {
 			break
 		}
 		var folded state.UsageWriter
-		for r := (state.UsageReader{Rest: page.value}); r.Next(); {
+		for r := (state.UsageReader{Rest: page.Value}); r.Next(); {
 			cell = cell[:0].Append(state.WholeDay, r.Cells.Total())
 			folded.Add(r.Name, cell)
 		}
 		extent.Bytes += usageTable.replace(b, page, folded.Rows)
-		extent.Folded, extent.HoursFrom = page.key[1:], day+1
+		extent.Folded, extent.HoursFrom = page.Key[1:], day+1
 		count++
 	}
 	return count
-}
-
-// loadOrZero is load that returns the zero value for a missing entity.
-func loadOrZero[T any](b *Batch, key []byte) *T {
-	if entity := load[T](b, key); entity != nil {
-		return entity
-	}
-	return new(T)
 }

@@ -1,57 +1,59 @@
 package rules
 
 import (
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
-func deleteUser(b *Batch, c state.DeleteUser) state.Result {
-	user := activeUser(b, c.UserID)
+func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
+	user := access.ActiveUser(b, c.UserID)
 	switch {
 	case user == nil:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case user.PasswordHash != c.PasswordHash:
-		return refuse(state.CodeConflict)
+		return batch.Refuse(state.CodeConflict)
 	}
 	at := max(c.At, 1)
 	count, code := leaveAll(b, user, at)
 	if code != "" {
-		return refuse(code)
+		return batch.Refuse(code)
 	}
 	prefix := record.UserIdentity.Pair(user.ID, "")
-	identities := b.scan(prefix, prefix, record.MaxIdentities+1)
+	identities := b.Scan(prefix, prefix, record.MaxIdentities+1)
 	if len(identities) > record.MaxIdentities {
-		return refuse(state.CodeMembershipLimit)
+		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	for _, r := range identities {
 		// What follows the user's id is the key of the identity itself: provider 0 subject.
-		b.delete(record.Identity.Key(string(r.key[len(prefix):])))
-		b.delete(r.key)
+		b.Delete(record.Identity.Key(string(r.Key[len(prefix):])))
+		b.Delete(r.Key)
 	}
-	b.delete(record.UserName.Key(user.Username))
-	if b.level() >= 3 {
+	b.Delete(record.UserName.Key(user.Username))
+	if b.Level() >= 3 {
 		// Applications may know the person by this name. The next one who registers it would be the same to them.
-		b.put(record.PastNameKey(user.Username), nil)
+		b.Put(record.PastNameKey(user.Username), nil)
 	}
-	b.delete(record.UserEmail.Key(user.Email))
+	b.Delete(record.UserEmail.Key(user.Email))
 	endAll(b, user.ID, "", at, "account_deleted")
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
-	b.store(record.User.Key(user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
-	b.touch(state.OnRecord(user.ID))
-	audit(b, c.Audit)
+	b.Store(record.User.Key(user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
+	b.Touch(state.OnRecord(user.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: count}
 }
 
 // leaveAll ends a user's memberships, and the organizations that have no other member. code is the refusal's, "" for
 // none; count is the number of organizations ended.
-func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
+func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code string) {
 	orgs := membershipsOf(b, user.ID)
 	if len(orgs) > maxMemberships {
 		return 0, state.CodeMembershipLimit
 	}
 	looks := 0
 	for _, id := range orgs {
-		own, org := membership(b, id, user.ID), liveOrg(b, id)
+		own, org := membership(b, id, user.ID), access.LiveOrg(b, id)
 		if own == nil || org == nil {
 			dropMembership(b, id, user.ID)
 			continue
@@ -73,8 +75,8 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}
-			b.store(record.Org.Key(id), org)
-			b.touch(state.OnRecord(id))
+			b.Store(record.Org.Key(id), org)
+			b.Touch(state.OnRecord(id))
 			if count++; count > maxEnded {
 				return 0, state.CodeMembershipLimit
 			}
@@ -85,11 +87,11 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 	return count, ""
 }
 
-func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
-	user := load[state.User](b, record.User.Key(c.UserID))
+func setUserDisabled(b *batch.Batch, c state.SetUserDisabled) state.Result {
+	user := batch.Load[state.User](b, record.User.Key(c.UserID))
 	switch {
 	case user == nil || user.DeletedAt != 0:
-		return refuse(state.CodeNotFound)
+		return batch.Refuse(state.CodeNotFound)
 	case c.Disabled == (user.DisabledAt != 0):
 		return state.Result{}
 	}
@@ -99,8 +101,8 @@ func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
 		// Enabled again, the user signs in again: what was issued before is not to come back.
 		endAll(b, user.ID, "", user.DisabledAt, c.Reason)
 	}
-	b.store(record.User.Key(user.ID), user)
-	b.touch(state.OnRecord(user.ID))
-	audit(b, c.Audit)
+	b.Store(record.User.Key(user.ID), user)
+	b.Touch(state.OnRecord(user.ID))
+	batch.Audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

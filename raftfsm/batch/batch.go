@@ -1,4 +1,8 @@
-package rules
+// Package batch collects what the rules change in the replicated state, entry by entry.
+//
+// Start with [Batch]. The package also has what all rules share: the log's time, request ids, idempotency records and the audit log.
+// Package rules states the guarantees, which hold for this package too.
+package batch
 
 import (
 	"bytes"
@@ -22,7 +26,7 @@ type Batch struct {
 	requests *Requests
 	// seen caches the records that reader has found. Under load, entries ask for the same few callers and organizations.
 	seen map[string][]byte
-	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Apply returns it.
+	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Err returns it.
 	err error
 
 	// The finished entries.
@@ -32,7 +36,7 @@ type Batch struct {
 	doneTouched []state.Dependency
 
 	// The current entry.
-	at      record.Applied
+	At      record.Applied    // its index and term, and the log's time
 	cmd     map[string][]byte // a nil value deletes the key
 	effects Effects
 	touched []state.Dependency
@@ -81,17 +85,24 @@ func (b *Batch) Effects() Effects { return b.doneEffects }
 // Touched returns the dependencies of credentials that the finished entries have changed.
 func (b *Batch) Touched() []state.Dependency { return b.doneTouched }
 
-// touch notes that the credentials with this dependency may have gained or lost rights.
-func (b *Batch) touch(d state.Dependency) { b.touched = append(b.touched, d) }
+// Touch notes that the credentials with this dependency may have gained or lost rights.
+func (b *Batch) Touch(d state.Dependency) { b.touched = append(b.touched, d) }
 
-func (b *Batch) fail(err error) {
+// Note adds to the effects of the current entry.
+func (b *Batch) Note(e Effects) { b.effects |= e }
+
+// Err returns the first storage error.
+func (b *Batch) Err() error { return b.err }
+
+// Fail records a storage error. Nothing of the batch may be committed afterwards.
+func (b *Batch) Fail(err error) {
 	if b.err == nil {
 		b.err = err
 	}
 }
 
-// get returns nil if the key is missing. The value must not be changed.
-func (b *Batch) get(key []byte) []byte {
+// Get returns nil if the key is missing. The value must not be changed.
+func (b *Batch) Get(key []byte) []byte {
 	if b.err != nil {
 		return nil
 	}
@@ -106,7 +117,7 @@ func (b *Batch) get(key []byte) []byte {
 	}
 	value, err := b.reader.Get(key)
 	if err != nil {
-		b.fail(err)
+		b.Fail(err)
 	}
 	if value != nil && len(b.seen) < maxSeen {
 		b.seen[string(key)] = value
@@ -114,46 +125,57 @@ func (b *Batch) get(key []byte) []byte {
 	return value
 }
 
-func (b *Batch) has(key []byte) bool { return b.get(key) != nil }
+// Has reports whether the key exists.
+func (b *Batch) Has(key []byte) bool { return b.Get(key) != nil }
 
-// put takes ownership of value.
-func (b *Batch) put(key, value []byte) {
+// Put takes ownership of value.
+func (b *Batch) Put(key, value []byte) {
 	if value == nil {
 		value = []byte{}
 	}
 	b.cmd[string(key)] = value
 }
 
-func (b *Batch) delete(key []byte) { b.cmd[string(key)] = nil }
+// Delete removes a key.
+func (b *Batch) Delete(key []byte) { b.cmd[string(key)] = nil }
 
-// store writes an entity.
-func (b *Batch) store(key []byte, entity any) {
+// Store writes an entity.
+func (b *Batch) Store(key []byte, entity any) {
 	value, err := state.Marshal(entity)
 	if err != nil {
-		b.fail(fmt.Errorf("encode state: %w", err))
+		b.Fail(fmt.Errorf("encode state: %w", err))
 		return
 	}
-	b.put(key, value)
+	b.Put(key, value)
 }
 
-// load reads an entity; nil if it is missing.
-func load[T any](b *Batch, key []byte) *T {
-	value := b.get(key)
+// Load reads an entity; nil if it is missing.
+func Load[T any](b *Batch, key []byte) *T {
+	value := b.Get(key)
 	if value == nil {
 		return nil
 	}
 	entity := new(T)
 	if err := state.Unmarshal(value, entity); err != nil {
-		b.fail(fmt.Errorf("decode state: record %q: %w", key, err))
+		b.Fail(fmt.Errorf("decode state: record %q: %w", key, err))
 		return nil
 	}
 	return entity
 }
 
-type pair struct{ key, value []byte }
+// LoadOrZero is Load that returns the zero value for a missing entity.
+func LoadOrZero[T any](b *Batch, key []byte) *T {
+	if entity := Load[T](b, key); entity != nil {
+		return entity
+	}
+	return new(T)
+}
 
-// scan returns up to limit records that begin with prefix and are at or after from, in key order.
-func (b *Batch) scan(prefix, from []byte, limit int) []pair {
+// Record is a key with its value.
+type Record struct{ Key, Value []byte }
+
+// Scan returns up to limit records that begin with prefix and are at or after from, in key order.
+func (b *Batch) Scan(prefix, from []byte, limit int) []Record {
 	if b.err != nil || limit <= 0 {
 		return nil
 	}
@@ -167,10 +189,10 @@ func (b *Batch) scan(prefix, from []byte, limit int) []pair {
 	}
 	changed := slices.Sorted(maps.Keys(overlay))
 
-	var records []pair
+	var records []Record
 	takeChanged := func() {
 		if value := overlay[changed[0]]; value != nil {
-			records = append(records, pair{[]byte(changed[0]), value})
+			records = append(records, Record{[]byte(changed[0]), value})
 		}
 		changed = changed[1:]
 	}
@@ -179,12 +201,12 @@ func (b *Batch) scan(prefix, from []byte, limit int) []pair {
 			takeChanged()
 		}
 		if _, replaced := overlay[string(key)]; !replaced && len(records) < limit {
-			records = append(records, pair{bytes.Clone(key), bytes.Clone(value)})
+			records = append(records, Record{bytes.Clone(key), bytes.Clone(value)})
 		}
 		return len(records) < limit, nil
 	})
 	if err != nil {
-		b.fail(fmt.Errorf("read state: %w", err))
+		b.Fail(fmt.Errorf("read state: %w", err))
 		return nil
 	}
 	for len(records) < limit && len(changed) > 0 {
@@ -224,4 +246,29 @@ func (b *Batch) Keep() {
 func (b *Batch) drop() {
 	clear(b.cmd)
 	b.effects, b.touched = 0, b.touched[:0]
+}
+
+// Run applies one command by its rule. Refusals and repetitions change nothing but what goes with the entry itself
+// (the FSM's time, the record of its request id).
+func (b *Batch) Run(e state.Envelope, rule func(*Batch, state.Command) state.Result) state.Result {
+	before := b.At.Time
+	b.At.Time = logTime(b, e.ProposedAt)
+	remember := remembers(e)
+	if remember {
+		if first, ok := b.requests.first(b, e.RequestID); ok {
+			return first
+		}
+	}
+	result := rule(b, e.Command)
+	result.Index = b.At.Index
+	if result.Refused != "" || result.Replay != nil {
+		b.drop()
+	}
+	// An answer given again is found by its idempotency record as well as by the request id, and may be large.
+	if remember && result.Replay == nil {
+		b.requests.record(b, e.RequestID, result)
+	}
+	noteFall(b, before)
+	b.requests.expire(b)
+	return result
 }

@@ -1,4 +1,4 @@
-package rules_test
+package batch_test
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package rules
+package batch
 
 import (
 	"encoding/binary"
@@ -10,8 +10,8 @@ import (
 // puts the cluster's time into each entry, so a wrong one is over with the next. Before, it was the greatest that any proposer
 // ever had.
 func logTime(b *Batch, proposedAt int64) int64 {
-	if proposedAt <= 0 || proposedAt < b.at.Time && b.level() < 3 {
-		return b.at.Time
+	if proposedAt <= 0 || proposedAt < b.At.Time && b.Level() < 3 {
+		return b.At.Time
 	}
 	return proposedAt
 }
@@ -22,17 +22,17 @@ const fallNoted = 60 * 1000
 // noteFall records that the log's time fell at the current entry. Earlier records with a later time are at least as old as this
 // entry.
 func noteFall(b *Batch, before int64) {
-	if before-b.at.Time >= fallNoted {
-		b.put(record.AtFall, record.AppendTime(binary.BigEndian.AppendUint64(nil, b.at.Index), b.at.Time))
+	if before-b.At.Time >= fallNoted {
+		b.Put(record.AtFall, record.AppendTime(binary.BigEndian.AppendUint64(nil, b.At.Index), b.At.Time))
 	}
 }
 
 // recordedAt is the log's time at an earlier entry, which has at for it: corrected, if the log's time was ahead then.
 func recordedAt(b *Batch, index uint64, at int64) int64 {
-	if at <= b.at.Time {
+	if at <= b.At.Time {
 		return at
 	}
-	if fall := b.get(record.AtFall); len(fall) == 16 && index < binary.BigEndian.Uint64(fall) {
+	if fall := b.Get(record.AtFall); len(fall) == 16 && index < binary.BigEndian.Uint64(fall) {
 		return min(at, record.TimeOf(fall[8:]))
 	}
 	return at

@@ -1,4 +1,4 @@
-package rules
+package batch
 
 import (
 	"encoding/binary"
@@ -42,17 +42,17 @@ type Requests struct {
 }
 
 func (q *Requests) first(b *Batch, id [16]byte) (state.Result, bool) {
-	value := b.get(record.RequestKey(id))
+	value := b.Get(record.RequestKey(id))
 	if value == nil {
 		return state.Result{}, false
 	}
 	var result state.Result
 	if len(value) < 8 {
-		b.fail(fmt.Errorf("record of a request id is garbled"))
+		b.Fail(fmt.Errorf("record of a request id is garbled"))
 		return result, true
 	}
 	if err := state.Unmarshal(value[8:], &result); err != nil {
-		b.fail(fmt.Errorf("decode record of a request id: %w", err))
+		b.Fail(fmt.Errorf("decode record of a request id: %w", err))
 	}
 	return result, true
 }
@@ -60,12 +60,12 @@ func (q *Requests) first(b *Batch, id [16]byte) (state.Result, bool) {
 func (q *Requests) record(b *Batch, id [16]byte, result state.Result) {
 	encoded, err := state.Marshal(result)
 	if err != nil {
-		b.fail(fmt.Errorf("encode record of a request id: %w", err))
+		b.Fail(fmt.Errorf("encode record of a request id: %w", err))
 		return
 	}
 	q.empty = false
-	b.put(record.RequestKey(id), append(binary.BigEndian.AppendUint64(nil, b.at.Index), encoded...))
-	b.put(record.RequestAge.Numbered(b.at.Index), append(record.AppendTime(nil, b.at.Time), id[:]...))
+	b.Put(record.RequestKey(id), append(binary.BigEndian.AppendUint64(nil, b.At.Index), encoded...))
+	b.Put(record.RequestAge.Numbered(b.At.Index), append(record.AppendTime(nil, b.At.Time), id[:]...))
 }
 
 // expire drops up to expireStep records that are old enough.
@@ -74,7 +74,7 @@ func (q *Requests) expire(b *Batch) {
 		if q.empty || !q.known && !q.find(b) {
 			return
 		}
-		if recordedAt(b, q.index, q.at)+requestMillis >= b.at.Time || q.index+requestEntries >= b.at.Index {
+		if recordedAt(b, q.index, q.at)+requestMillis >= b.At.Time || q.index+requestEntries >= b.At.Index {
 			return
 		}
 		if q.drop(b, q.index) {
@@ -85,35 +85,36 @@ func (q *Requests) expire(b *Batch) {
 
 // find looks for the oldest record, and reports whether there is one.
 func (q *Requests) find(b *Batch) bool {
-	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), 1)
+	records := b.Scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), 1)
 	if len(records) == 0 {
 		q.empty = b.err == nil
 		return false
 	}
-	q.index, q.at, q.known = binary.BigEndian.Uint64(records[0].key[1:]), record.TimeOf(records[0].value), true
+	q.index, q.at, q.known = binary.BigEndian.Uint64(records[0].Key[1:]), record.TimeOf(records[0].Value), true
 	return true
 }
 
 // drop removes one record and the index entry of its age.
 func (q *Requests) drop(b *Batch, index uint64) bool {
 	age := record.RequestAge.Numbered(index)
-	value := b.get(age)
+	value := b.Get(age)
 	if len(value) != 24 {
-		b.fail(fmt.Errorf("age of a request id is garbled"))
+		b.Fail(fmt.Errorf("age of a request id is garbled"))
 		return false
 	}
-	b.delete(age)
-	b.delete(record.Request.Key(string(value[8:])))
+	b.Delete(age)
+	b.Delete(record.Request.Key(string(value[8:])))
 	return true
 }
 
-// prune drops up to limit records of commands applied before a time.
-func (q *Requests) prune(b *Batch, before int64, limit int) int {
-	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), limit)
+// PruneRequests drops up to limit records of commands applied before a time.
+func (b *Batch) PruneRequests(before int64, limit int) int {
+	q := b.requests
+	records := b.Scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), limit)
 	count := 0
 	for _, r := range records {
-		index := binary.BigEndian.Uint64(r.key[1:])
-		if recordedAt(b, index, record.TimeOf(r.value)) >= before {
+		index := binary.BigEndian.Uint64(r.Key[1:])
+		if recordedAt(b, index, record.TimeOf(r.Value)) >= before {
 			break
 		}
 		if !q.drop(b, index) {
