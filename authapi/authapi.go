@@ -70,6 +70,8 @@ import (
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/route"
+	"sluice/authapi/spans"
+	"sluice/authapi/subprotocol"
 	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -289,11 +291,11 @@ func IdentityPreset(name string) (IdentityHeaders, bool) { return identity.Prese
 // IdentityHeaderProblem calls [identity.NameProblem].
 func IdentityHeaderProblem(name string) string { return identity.NameProblem(name) }
 
-// WithoutCredential calls [edge.WithoutCredential].
-func WithoutCredential(protocols string) string { return edge.WithoutCredential(protocols) }
+// WithoutCredential calls [subprotocol.WithoutCredential].
+func WithoutCredential(protocols string) string { return subprotocol.WithoutCredential(protocols) }
 
-// TraceHeader calls [edge.TraceHeader].
-func TraceHeader(key string, lines []string) string { return edge.TraceHeader(key, lines) }
+// TraceHeader calls [spans.TraceHeader].
+func TraceHeader(key string, lines []string) string { return spans.TraceHeader(key, lines) }
 
 // The gateway's figures.
 type (

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/web"
 )
 
 // openAPIParts describe every route, in one file for each part of the API. A test compares them with the route table. base.json
@@ -24,7 +25,7 @@ var openAPI = func() []byte {
 	return b
 }()
 
-var openAPITag = edge.ETagOf(openAPI)
+var openAPITag = web.ETagOf(openAPI)
 
 // joinOpenAPI merges the parts into one document. It is an error if two parts define the same path or component.
 func joinOpenAPI(parts fs.FS) ([]byte, error) {

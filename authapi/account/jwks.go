@@ -100,6 +100,6 @@ func writeDocument(c *edge.Call, v any) error {
 	if err != nil {
 		return err
 	}
-	c.WriteTagged(b, edge.ETagOf(b), documentMaxAge)
+	c.WriteTagged(b, web.ETagOf(b), documentMaxAge)
 	return nil
 }

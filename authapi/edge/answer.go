@@ -1,16 +1,15 @@
 package edge
 
 import (
-	"bytes"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"net/http"
 	"strconv"
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/oauthclient"
 	"sluice/authapi/policy"
+	"sluice/authapi/spans"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -48,12 +47,6 @@ func (c *Call) WriteText(status int, text string) {
 	c.HTTP.Response.SetBodyString(text)
 }
 
-// ETagOf returns the strong validator of a document (RFC 9110, section 8.8.3).
-func ETagOf(body []byte) string {
-	sum := sha256.Sum256(body)
-	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
-}
-
 // WriteTagged answers with a public JSON document that any web page may read, or with 304 if the client has etag. maxAge is the
 // value of Cache-Control. body is not copied.
 func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
@@ -61,26 +54,13 @@ func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 	h.Set("ETag", etag)
 	h.SetCanonical(web.HeaderCacheControl, []byte(maxAge))
 	h.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
-	if tagMatches(c.HTTP.Request.Header.PeekAll("If-None-Match"), etag) {
+	if web.TagMatches(c.HTTP.Request.Header.PeekAll("If-None-Match"), etag) {
 		c.HTTP.SetStatusCode(http.StatusNotModified)
 		return
 	}
 	c.HTTP.SetStatusCode(http.StatusOK)
 	h.SetContentTypeBytes(web.TypeJSON)
 	c.HTTP.Response.SetBodyRaw(body)
-}
-
-// tagMatches reports whether one of the tags in If-None-Match is etag, compared weakly (RFC 9110, section 13.1.2).
-func tagMatches(lines [][]byte, etag string) bool {
-	for _, line := range lines {
-		for tag := range bytes.SplitSeq(line, []byte{','}) {
-			tag = web.TrimSpace(tag)
-			if string(tag) == "*" || string(bytes.TrimPrefix(tag, []byte("W/"))) == etag {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // fail answers with err's problem, whatever the handler wrote before.
@@ -105,9 +85,9 @@ func (c *Call) fail(err error) {
 	}
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
-	traceProblem(c.traced, p)
+	spans.SetProblem(c.traced, p)
 	if speaksOAuth(c) {
-		c.oauth.addToProblem(p)
+		c.oauth.AddToProblem(p)
 	}
 	c.edge.nameResourceMetadata(c, p)
 	c.HTTP.Response.Reset()
@@ -189,7 +169,7 @@ func (c *Call) writeRefused() {
 	}
 	b = append(b, ']')
 	if speaksOAuth(c) {
-		b = d.AppendRefusal(append(b, `,"error":"`+oauthUnavailable+`","error_description":"`...))
+		b = d.AppendRefusal(append(b, `,"error":"`+oauthclient.Unavailable+`","error_description":"`...))
 		b = append(b, '"')
 	}
 	b = append(b, '}')

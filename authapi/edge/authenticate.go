@@ -80,7 +80,7 @@ func (c *Call) ignores(err error) bool {
 	if c.route == nil {
 		return speaksOAuth(c) // the 405 or 404 is what helps, however the client authenticates
 	}
-	return c.route.Auth == AuthNone && !c.oauth.meant
+	return c.route.Auth == AuthNone && !c.oauth.Meant()
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is
@@ -180,7 +180,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 }
 
 // inKeyPlace reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
-func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
+func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {

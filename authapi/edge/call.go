@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/oauthclient"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/router"
@@ -75,7 +76,7 @@ type attempt struct {
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey *web.Concern
-	oauth     oauthClient // only if Route.OAuth is set
+	oauth     oauthclient.Client // only if Route.OAuth is set
 	// left are the credential headers that the route leaves to its application.
 	left        route.CredentialHeaders
 	open        bool // target lets requests without a credential pass

@@ -26,8 +26,7 @@
 //
 // # The forward-auth check
 //
-// Each proxy dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one
-// endpoint a client could send whichever header takes precedence. The check's query can only tighten the rules, because Caddy
+// The package forwardauth reads the proxy's description. The check's query can only tighten the rules, because Caddy
 // may merge the client's query into it. Checks over gRPC run the same code (described.go).
 //
 // # fasthttp

@@ -1,13 +1,13 @@
 package edge
 
 import (
-	"bytes"
 	"errors"
 	"net/http"
 
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/forwardauth"
 	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
@@ -17,11 +17,11 @@ import (
 // expect is fasthttp's ExpectHandler. It refuses a body that will not be read before the client sends it. A request to a
 // gateway route goes through all its checks here.
 func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
-	if isCheck(ctx.Request.Header.RequestURI()) {
+	if forwardauth.IsCheck(ctx.Request.Header.RequestURI()) {
 		e.handle(ctx) // which reads no body
 		return ctx.Response.StatusCode()
 	}
-	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
+	if _, envoy := forwardauth.EnvoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		var params [router.MaxParams][]byte
 		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return e.admit(ctx)
@@ -88,50 +88,8 @@ func admitted(ctx *fasthttp.RequestCtx) *Call {
 
 // headerReceived is the HTTP library's HeaderReceived.
 func headerReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
-	if h.ContentLength() > 0 && isCheck(h.RequestURI()) {
+	if h.ContentLength() > 0 && forwardauth.IsCheck(h.RequestURI()) {
 		return fasthttp.RequestConfig{ReadTimeout: conn.UnaskedBody}
 	}
 	return fasthttp.RequestConfig{}
-}
-
-// isCheck reports whether a request's target, as it was sent, is that of a forward-auth check in any dialect.
-func isCheck(target []byte) bool {
-	if i := bytes.Index(target, []byte("://")); i > 0 && target[0] != '/' {
-		target = target[i+3:]
-		target = target[max(bytes.IndexByte(target, '/'), 0):]
-	}
-	rest, ok := cutPath(target, verifyPath)
-	if !ok || endsPath(rest) {
-		return ok
-	}
-	if nginx, ok := cutPath(rest, verifyNginxPath[len(verifyPath):]); ok {
-		return endsPath(nginx)
-	}
-	envoy, ok := cutPath(rest, verifyEnvoyPath[len(verifyPath):])
-	return ok && (endsPath(envoy) || envoy[0] == '/')
-}
-
-// endsPath reports whether the path of a target ends where rest begins.
-func endsPath(rest []byte) bool { return len(rest) == 0 || rest[0] == '?' }
-
-// cutPath takes a prefix off a target, in which any of its characters may be escaped.
-func cutPath(target []byte, prefix string) (rest []byte, ok bool) {
-	for i := range len(prefix) {
-		if len(target) == 0 {
-			return nil, false
-		}
-		ch, n := target[0], 1
-		if ch == '%' && len(target) >= 3 {
-			high, ok1 := web.Unhex(target[1])
-			low, ok2 := web.Unhex(target[2])
-			if ok1 && ok2 {
-				ch, n = high<<4|low, 3
-			}
-		}
-		if ch != prefix[i] {
-			return nil, false
-		}
-		target = target[n:]
-	}
-	return target, true
 }

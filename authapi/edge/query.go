@@ -18,41 +18,12 @@ var PageQuery = []string{"limit", "cursor"}
 // Query returns the decoded value of a query parameter, or "" if it is missing.
 func (c *Call) Query(name string) string { return string(c.HTTP.QueryArgs().Peek(name)) }
 
-// maxQueryErrors bounds the mistakes that one answer lists.
-const maxQueryErrors = 20
-
-// idFilters are filters of lists that must not be empty.
-var idFilters = []string{"organization_id", "created_by", "actor", "subject", "owner", "prefix", "metadata", "enabled"}
-
-// checkQuery refuses query parameters that the route does not take, those that are there twice, and ids that are empty. A filter with
-// a typing error, or with a variable that a script did not set, would otherwise select everything.
+// checkQuery applies [web.CheckQuery], unless the route takes any query.
 func (r *Route) checkQuery(uri *fasthttp.URI) error {
 	if len(uri.QueryString()) == 0 || slices.Equal(r.Query, AnyQuery) {
 		return nil
 	}
-	var wrong []web.FieldError
-	seen := map[string]int{}
-	for key, value := range uri.QueryArgs().All() {
-		name := string(key)
-		if name == "" && len(value) == 0 {
-			continue // "?a=b&"
-		}
-		seen[name]++
-		switch known := slices.Contains(r.Query, name); {
-		case !known && seen[name] == 1:
-			wrong = append(wrong, web.FieldError{Field: name, Detail: "is not known"})
-		case known && seen[name] == 2 && name == "redirect_uri":
-			return web.InvalidRedirectURI()
-		case known && seen[name] == 2:
-			wrong = append(wrong, web.FieldError{Field: name, Detail: "is there twice"})
-		case known && seen[name] == 1 && len(value) == 0 && slices.Contains(idFilters, name):
-			wrong = append(wrong, web.FieldError{Field: name, Detail: "is empty: leave the parameter out to select all"})
-		}
-		if len(wrong) == maxQueryErrors {
-			break
-		}
-	}
-	return web.InvalidFields(wrong)
+	return web.CheckQuery(uri.QueryArgs(), r.Query)
 }
 
 // cursors names the list that c asks for: the endpoint, whose list it is, and the filters.

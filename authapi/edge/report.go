@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"sluice/authapi/payload"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -70,7 +71,7 @@ func (r *Report) Read(p []byte) (int, error) {
 	case errors.Is(err, io.EOF):
 		r.call.closeAfter = false
 	case err != nil:
-		err = brokenBody(err)
+		err = payload.Broken(err)
 	}
 	return n, err
 }

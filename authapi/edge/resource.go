@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/forwardauth"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -50,11 +51,11 @@ func handleResource(c *Call) error {
 	if len(servers) == 0 {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name; set auth.issuers or public_url")
 	}
-	scheme, host := e.calledOrigin(c, &described{})
+	scheme, host := e.calledOrigin(c, &forwardauth.Request{})
 	if host == "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the request does not name exactly one host, and public_url is not set")
 	}
-	path, _ := cutPath(c.HTTP.Request.URI().PathOriginal(), resourcePath)
+	path, _ := web.CutPath(c.HTTP.Request.URI().PathOriginal(), resourcePath)
 	doc := resourceMetadata{Resource: scheme + "://" + host + string(path), Servers: servers, Methods: []string{"header"}}
 	if r := routeOfGet(c, host, cmp.Or(string(path), "/")); r != nil {
 		doc.Scopes = r.Scopes()
@@ -69,7 +70,7 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 		len(e.credentials.Issuers().URLs()) == 0 {
 		return
 	}
-	d := described{uri: c.HTTP.Request.URI().PathOriginal()}
+	d := forwardauth.Request{Path: c.HTTP.Request.URI().PathOriginal()}
 	if c.route.verify != 0 {
 		d = c.describe()
 	}
@@ -77,7 +78,7 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 	if host == "" {
 		return
 	}
-	path, _, _ := bytes.Cut(d.uri, []byte("?"))
+	path := d.Path
 	if string(path) == "/" || len(path) > maxResourcePart || !web.CanonicalPath(web.PlainEscapes(path)) || bytes.ContainsAny(path, `"<>`) {
 		path = nil // the document of the whole host
 	}
@@ -98,21 +99,21 @@ func routeOfGet(c *Call, host, path string) *route.CompiledRoute {
 // calledOrigin returns the scheme and the host, with its port, that the client called. d is the description of a check, if one is
 // given. A host counts only if a trusted proxy names it or the settings know it. Otherwise the result is that of the public URL.
 // Without a public URL every well-formed host counts, and host is "" for the others.
-func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
-	sent := d.host
-	if !d.given {
+func (e *Edge) calledOrigin(c *Call, d *forwardauth.Request) (scheme, host string) {
+	sent := d.Host
+	if !d.Given {
 		sent = e.acceptor.ForwardedHost(c.HTTP, &c.Client)
 	}
 	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.HTTP.PublicURL), "/"), "://")
 	host = strings.ToLower(string(sent))
 	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
-	believed := d.given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.HTTP.APIHosts, name) ||
+	believed := d.Given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.HTTP.APIHosts, name) ||
 		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() == name })
 	// Some proxies drop the port, so the public URL's name alone means the public URL.
 	if name == "" || len(host) > maxResourcePart || !web.PlainHost(sent) || !believed || host == ownHost || host == ownName {
 		return ownScheme, ownHost
 	}
-	if scheme = strings.ToLower(string(d.scheme)); scheme != "http" && scheme != "https" {
+	if scheme = strings.ToLower(string(d.Scheme)); scheme != "http" && scheme != "https" {
 		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, &c.Client)), ownScheme, "http")
 	}
 	if scheme == "https" {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"sluice/authapi/forwardauth"
 	"sluice/authapi/router"
 	"sluice/authapi/traffic"
 )
@@ -63,7 +64,7 @@ type Route struct {
 	// Query are the names of the query parameters that the route takes. Others are refused, unless it is AnyQuery.
 	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.
-	verify dialect
+	verify forwardauth.Dialect
 	// OAuth marks an OAuth endpoint. Its problems are application/json, and also have `error` and `error_description`.
 	OAuth bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.

@@ -11,6 +11,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/forwardauth"
+	"sluice/authapi/payload"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
@@ -175,7 +177,7 @@ func (e *Edge) dispatch(c *Call) error {
 	var end *endpoint
 	var configured *route.CompiledRoute
 	misread := web.Misreadable(&c.HTTP.Request)
-	switch rest, envoy := envoyRest(path); {
+	switch rest, envoy := forwardauth.EnvoyRest(path); {
 	case misread != "":
 		c.closeAfter = true
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
@@ -278,9 +280,9 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
 			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
-		return errBodyTooLarge
+		return payload.ErrTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():
-		return errRequestTimeout
+		return payload.ErrTimeout
 	}
 	return web.NewProblem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
 }

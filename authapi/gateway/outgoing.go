@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/route"
+	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 )
 
@@ -80,8 +81,8 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 			return errMalformed("a header has a control character")
 		}
 		switch string(key) {
-		case edge.HeaderProtocol:
-			if value = []byte(edge.UpstreamProtocols(string(value))); len(value) == 0 {
+		case subprotocol.Header:
+			if value = []byte(subprotocol.ForUpstream(string(value))); len(value) == 0 {
 				continue
 			}
 		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/route"
+	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -167,10 +168,10 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	copyAnswerHeader(c, x, a)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
-	if chosen := edge.WithoutCredential(string(h.Peek(edge.HeaderProtocol))); chosen != "" {
-		h.Set(edge.HeaderProtocol, chosen)
-	} else if h.Del(edge.HeaderProtocol); edge.Offers(&c.HTTP.Request.Header, edge.ProtocolOwn) {
-		h.Set(edge.HeaderProtocol, edge.ProtocolOwn)
+	if chosen := subprotocol.WithoutCredential(string(h.Peek(subprotocol.Header))); chosen != "" {
+		h.Set(subprotocol.Header, chosen)
+	} else if h.Del(subprotocol.Header); subprotocol.Offers(&c.HTTP.Request.Header, subprotocol.Own) {
+		h.Set(subprotocol.Header, subprotocol.Own)
 	}
 	takeOver(c, x, t.end, t.run)
 	return nil

@@ -1,5 +1,9 @@
 package web
 
+import (
+	"net/http"
+)
+
 // Header names and values, in the spelling that clients see.
 var (
 	HeaderRequestID    = []byte("X-Request-Id")
@@ -42,3 +46,8 @@ const (
 	HeaderAccelRedirect = "X-Accel-Redirect"
 	RetryLocation       = "@sluice_retry"
 )
+
+// TwoCredentials returns the 400 for a request with two different credentials.
+func TwoCredentials() *Problem {
+	return NewProblem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
+}

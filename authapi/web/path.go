@@ -125,3 +125,25 @@ func PlainEscapes(p []byte) []byte {
 	}
 	return out
 }
+
+// CutPath takes a prefix off a target, in which any of its characters may be escaped.
+func CutPath(target []byte, prefix string) (rest []byte, ok bool) {
+	for i := range len(prefix) {
+		if len(target) == 0 {
+			return nil, false
+		}
+		ch, n := target[0], 1
+		if ch == '%' && len(target) >= 3 {
+			high, ok1 := Unhex(target[1])
+			low, ok2 := Unhex(target[2])
+			if ok1 && ok2 {
+				ch, n = high<<4|low, 3
+			}
+		}
+		if ch != prefix[i] {
+			return nil, false
+		}
+		target = target[n:]
+	}
+	return target, true
+}

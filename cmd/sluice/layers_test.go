@@ -62,7 +62,7 @@ var layers = []area{
 			"organization",
 			"gateway idempotency keycheck ratelimit",
 			"edge",
-			"browser refusal",
+			"browser forwardauth oauthclient payload refusal spans subprotocol",
 			"conn credential",
 			"apiconfig policy",
 			"cluster identity issuer password route traffic",

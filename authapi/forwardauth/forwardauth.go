@@ -1,0 +1,157 @@
+// Package forwardauth reads how a proxy describes the request that it asks about. Start with [Read] and [Request.Need].
+//
+// Each dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one endpoint a
+// client could send whichever header takes precedence.
+package forwardauth
+
+import (
+	"bytes"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/route"
+	"sluice/authapi/web"
+)
+
+// Dialect says where a forward-auth check finds the description of its request. Each dialect has a separate endpoint, so that a
+// client cannot choose it.
+type Dialect uint8
+
+// The dialects.
+const (
+	Forwarded Dialect = 1 // X-Forwarded-Method, -Uri, -Host
+	Nginx     Dialect = 2 // X-Original-Method, X-Original-URL
+	Envoy     Dialect = 3 // the check's own method, host and path
+	Described Dialect = 4 // the description came over another protocol
+)
+
+// The paths of the checks.
+const (
+	Path      = "/api/v1/auth/verify"
+	NginxPath = Path + "/nginx"
+	EnvoyPath = Path + "/envoy"
+)
+
+// EnvoyRest returns the described path of a check in Envoy's dialect. ok is false if path is not such a check.
+func EnvoyRest(path []byte) (rest []byte, ok bool) {
+	n := len(EnvoyPath)
+	if len(path) < n || string(path[:n]) != EnvoyPath || len(path) > n && path[n] != '/' {
+		return nil, false
+	}
+	return path[n:], true
+}
+
+// Request is what a proxy says of the request that it asks about. Its bytes are the check's own.
+type Request struct {
+	Given             bool
+	twice             string // a header that occurs more than once, "" for none
+	method            []byte
+	Host, Path, Query []byte
+	Scheme            []byte // empty if the dialect has no place for it
+	names             *route.RequestNames
+}
+
+var (
+	forwardedNames = &route.RequestNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
+	nginxNames     = &route.RequestNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
+)
+
+// NewRequest returns a description that did not come over HTTP. uri includes the query.
+func NewRequest(method, scheme, host, uri string) Request {
+	d := Request{Given: true, method: []byte(method), Scheme: []byte(scheme), Host: []byte(host), names: route.SentNames}
+	d.Path, d.Query, _ = bytes.Cut([]byte(uri), []byte("?"))
+	return d
+}
+
+// Read returns the description in a trusted proxy's check.
+func Read(in Dialect, check *fasthttp.Request) (d Request) {
+	d.names = route.SentNames
+	h := &check.Header
+	switch in {
+	case Forwarded:
+		d.names = forwardedNames
+		d.method = d.one(h, d.names.Method)
+		d.Path = d.one(h, d.names.Path)
+		d.Given = d.Given || len(d.method) > 0 || len(d.Path) > 0
+		if d.Given {
+			d.Host = d.one(h, d.names.Host)
+		}
+	case Nginx:
+		d.names = nginxNames
+		d.method = d.one(h, d.names.Method)
+		d.Path = d.one(h, "X-Original-Url")
+		d.Given = d.Given || len(d.method) > 0 || len(d.Path) > 0
+		if i := bytes.Index(d.Path, []byte("://")); i > 0 && d.Path[0] != '/' {
+			d.Scheme, d.Host = d.Path[:i], d.Path[i+3:]
+			d.Path = nil
+			if j := bytes.IndexByte(d.Host, '/'); j >= 0 {
+				d.Host, d.Path = d.Host[:j], d.Host[j:]
+			}
+		}
+	case Envoy:
+		d.Given = true
+		d.method, d.Host = h.Method(), h.Host()
+		d.Path, _ = EnvoyRest(check.URI().PathOriginal())
+		if len(d.Path) == 0 {
+			d.Path = rootPath
+		}
+		d.Query = check.URI().QueryString()
+		return d
+	}
+	d.Path, d.Query, _ = bytes.Cut(d.Path, []byte("?"))
+	return d
+}
+
+// one returns the only line of a header. With several lines, the proxy's cannot be told from the client's.
+func (d *Request) one(h *fasthttp.RequestHeader, name string) []byte {
+	switch lines := h.PeekAll(name); len(lines) {
+	case 0:
+		return nil
+	case 1:
+		return lines[0]
+	}
+	d.twice, d.Given = name, true
+	return nil
+}
+
+// Need finds what the described request needs. open is the setting that lets requests without a route pass.
+func (d *Request) Need(set *policy.Set, client *fasthttp.RequestHeader, open bool) route.Requirement {
+	switch {
+	case d.twice != "":
+		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
+	case len(d.Path) == 0:
+		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
+	}
+	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Open: open, Names: d.names}
+	n := set.Match(&q)
+	if n.Bad == nil && n.Rule == nil {
+		n.Bad = errNoRoute()
+	}
+	return n
+}
+
+func errNoRoute() *web.Problem { return route.Unclear("no_route", "no route covers this request") }
+
+// rootPath is the path of a description that names none.
+var rootPath = []byte("/")
+
+// IsCheck reports whether a request's target, as it was sent, is that of a forward-auth check in any dialect.
+func IsCheck(target []byte) bool {
+	if i := bytes.Index(target, []byte("://")); i > 0 && target[0] != '/' {
+		target = target[i+3:]
+		target = target[max(bytes.IndexByte(target, '/'), 0):]
+	}
+	rest, ok := web.CutPath(target, Path)
+	if !ok || endsPath(rest) {
+		return ok
+	}
+	if nginx, ok := web.CutPath(rest, NginxPath[len(Path):]); ok {
+		return endsPath(nginx)
+	}
+	envoy, ok := web.CutPath(rest, EnvoyPath[len(Path):])
+	return ok && (endsPath(envoy) || envoy[0] == '/')
+}
+
+// endsPath reports whether the path of a target ends where rest begins.
+func endsPath(rest []byte) bool { return len(rest) == 0 || rest[0] == '?' }

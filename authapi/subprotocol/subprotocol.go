@@ -1,0 +1,85 @@
+// Package subprotocol finds and removes the credential that a page sends among the subprotocols of a WebSocket.
+//
+// Start with [Credential] and [WithoutCredential].
+package subprotocol
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/web"
+)
+
+// Header lists the subprotocols of a WebSocket.
+const Header = "Sec-Websocket-Protocol"
+
+// A page cannot set a header when it opens a WebSocket, but it can offer subprotocols. One that begins with protocolCredential
+// holds a credential. Browsers require the answer to select an offered subprotocol, and it must not echo the credential.
+const (
+	protocolCredential = "sluice.token."
+	// Own is the subprotocol that a page offers next to its credential, for the answer to select.
+	Own = "sluice"
+)
+
+// Credential finds the credential among the subprotocols that a page offers, nil if there is none.
+func Credential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
+	for _, line := range h.PeekAll(Header) {
+		for len(line) > 0 {
+			var entry []byte
+			entry, line = web.NextEntry(line)
+			if !bytes.HasPrefix(entry, []byte(protocolCredential)) {
+				continue
+			}
+			entry = entry[len(protocolCredential):]
+			switch {
+			case len(entry) == 0:
+				return nil, credential.Invalid("the subprotocol " + protocolCredential + " holds no credential").Because(cluster.WhyMalformed)
+			case found != nil && !bytes.Equal(found, entry):
+				return nil, web.TwoCredentials()
+			}
+			found = entry
+		}
+	}
+	return found, nil
+}
+
+// Offers reports whether a page offers a subprotocol.
+func Offers(h *fasthttp.RequestHeader, protocol string) bool {
+	for _, line := range h.PeekAll(Header) {
+		for len(line) > 0 {
+			var entry []byte
+			if entry, line = web.NextEntry(line); string(entry) == protocol {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// WithoutCredential returns a list of subprotocols (Sec-WebSocket-Protocol) without the entries that hold a credential, "" if
+// there is no other.
+func WithoutCredential(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
+}
+
+// ForUpstream is WithoutCredential for an upstream whose answer the gateway completes: Own is not offered either.
+func ForUpstream(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) || entry == Own })
+}
+
+func withoutProtocols(list string, unwanted func(entry string) bool) string {
+	if !strings.Contains(list, Own) {
+		return list
+	}
+	var kept []string
+	for entry := range strings.SplitSeq(list, ",") {
+		if entry = strings.TrimSpace(entry); entry != "" && !unwanted(entry) {
+			kept = append(kept, entry)
+		}
+	}
+	return strings.Join(kept, ", ")
+}
