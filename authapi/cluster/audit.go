@@ -16,6 +16,7 @@ const (
 	KindOperator     = "operator" // whoever may call the admin listener
 	KindSession      = "session"
 	KindOrganization = "organization"
+	KindOwner        = "owner"
 	KindSigningKey   = "signing_key"
 	KindEndpoint     = "endpoint"
 	KindProvider     = "provider"

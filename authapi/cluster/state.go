@@ -100,6 +100,25 @@ type OwnerIndex interface {
 	KeysOfOwner(organizationID, owner, after string, limit int) ([]state.APIKey, error)
 }
 
+// OwnerRecords is an optional part of a State. Without it, owners are only texts on keys.
+type OwnerRecords interface {
+	OwnerIndex
+	// Owner finds the record of an organization's owner, even a deleted one.
+	Owner(organizationID, id string) (*state.Owner, error)
+	// Owners lists up to limit owners that match, by id, after the id `after`. It looks at about `most` owners, also those that exist
+	// only on keys. next is the `after` to go on with, or "" if the list ends.
+	Owners(organizationID, after string, limit, most int, match func(*state.Owner) bool) (found []state.Owner, next string, err error)
+}
+
+// OwnerOf returns the record of an owner, or nil if there is none. id may be "".
+func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
+	records, ok := s.(OwnerRecords)
+	if !ok || id == "" {
+		return nil, nil
+	}
+	return records.Owner(organizationID, id)
+}
+
 // AuditFilter selects audit events; zero fields select all.
 type AuditFilter = state.AuditFilter
 

@@ -35,6 +35,10 @@ type Key struct {
 	First    state.KeyLimit
 	Narrower []state.KeyLimit
 	Shared   bool
+
+	Terms        state.OwnerTerms // of the owner
+	OrgOverrides state.Overrides
+	Seller       bool // the organization is one
 }
 
 // KeyOf returns what decides the limits of k, which belongs to org. It leaves out the Tenant.

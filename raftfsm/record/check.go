@@ -25,6 +25,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.Identity))
 	case Org:
 		err = state.Unmarshal(value, new(state.Organization))
+	case Owner:
+		err = state.Unmarshal(value, new(state.Owner))
 	case Member:
 		err = state.Unmarshal(value, new(state.Membership))
 	case Invitation:
@@ -98,7 +100,7 @@ func Check(key, value []byte) error {
 		if len(key) != 1+HashSize {
 			err = errors.New("not a hash")
 		}
-	case SessionEnd, InvitationEnd, DenialEnd, IdempotencyAge, OnceEnd:
+	case SessionEnd, InvitationEnd, DenialEnd, IdempotencyAge, OnceEnd, OwnerEnd:
 		if len(key) < 9 {
 			err = errors.New("not an age")
 		}

@@ -41,7 +41,9 @@ const (
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
 	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 4 on
-	Metadata       Kind = 'M' // M<key or org> -> the text of a state.Metadata. From level 4 on
+	Owner          Kind = 'z' // z<org> 0 <owner> -> Owner. From level 5 on
+	OwnerEnd       Kind = '0' // 0<time><org> 0 <owner>; when a deleted owner needs work. Without <owner>: all of a deleted organization
+	Metadata       Kind = 'M' // M<key or org>, M<org> 0 <owner> -> the text of a state.Metadata. From level 4 on
 	KeyUse         Kind = 't' // t<key> -> time of last use; from logs older than KeyUsage
 	KeyUsage       Kind = 'T' // T<key> -> KeyUsage; the key's row in a KeyUsePage adds to it
 	KeyUsePage     Kind = 'Y' // Y<bound> -> rows of the keys up to the id <bound>; 0xff for the last. From level 5 on
@@ -129,6 +131,9 @@ func (k Kind) Numbered(index uint64) []byte {
 
 // OwnerKeyOf returns the key that lists an API key among its owner's.
 func OwnerKeyOf(org, owner, id string) []byte { return OwnerKey.Pair(org, owner+"\x00"+id) }
+
+// OwnerID returns the id of an owner in the keys of Owner, OwnerEnd and Metadata.
+func OwnerID(org, owner string) string { return org + "\x00" + owner }
 
 // KeyUseMark returns the key of the mark that says which of a run's uses of keys were added.
 func KeyUseMark(run string) []byte { return UsageMark.Pair(run, "keys") }

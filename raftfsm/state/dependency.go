@@ -19,6 +19,11 @@ func OnRecord(id string) Dependency { return dependency('r', id) }
 // e-mail address. Other organizations can change these, so the user's API keys must not depend on them.
 func OnAccount(userID string) Dependency { return dependency('a', userID) }
 
+// OnOwner returns the dependency on the terms and the switch of an organization's owner, who need not have a record yet.
+func OnOwner(organizationID, owner string) Dependency {
+	return dependency('o', organizationID) + dependency('w', owner)
+}
+
 // OnDenial returns the dependency on the denials of a subject or a token id of other issuers.
 func OnDenial(name string) Dependency { return dependency('d', name) }
 

@@ -67,6 +67,11 @@ type Organization struct {
 	Keys int64 `cbor:"8,keyasint,omitempty" level:"3"`
 	// Metadata is left out of the organization's record.
 	Metadata Metadata `cbor:"9,keyasint,omitempty" level:"4"`
+	// Seller is true if the organization may give its owners plans, overrides and billing days. Only operators set it and Overrides.
+	Seller    bool      `cbor:"50,keyasint,omitempty" level:"5"`
+	Overrides Overrides `cbor:"51,keyasint,omitempty" level:"5"`
+	// Owners counts the records of the organization's owners, deleted ones too.
+	Owners int64 `cbor:"52,keyasint,omitempty" level:"5"`
 }
 
 // Roles of a member, strongest first.
@@ -148,6 +153,8 @@ type KeyAuth struct {
 	Disabled bool
 	// Makers is [Lineage.Makers]. It is shared.
 	Makers []Dependency
+	// Owner is nil if the key has no owner, or the owner has no record. Metadata is not filled in.
+	Owner *Owner
 }
 
 // TokenAuth holds everything needed to authenticate an access token, read at one moment of the state.

@@ -16,6 +16,8 @@ func readFlatField(r *flatReader, record flat, field uint64) {
 		record.read(r, field)
 	case *Organization:
 		record.read(r, field)
+	case *Owner:
+		record.read(r, field)
 	case *Reset:
 		record.read(r, field)
 	case *ClusterLevel:
@@ -199,6 +201,45 @@ func (o *Organization) read(r *flatReader, field uint64) {
 		o.Keys = r.int()
 	case 9:
 		o.Metadata = Metadata(r.string())
+	case 50:
+		o.Seller = r.bool()
+	case 51:
+		o.Overrides = Overrides(r.string())
+	case 52:
+		o.Owners = r.int()
+	default:
+		r.failed = true
+	}
+}
+
+func (o *Owner) clear() { *o = Owner{} }
+
+func (o *Owner) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		o.OrganizationID = r.string()
+	case 2:
+		o.ID = r.string()
+	case 3:
+		o.Version = r.uint()
+	case 4:
+		o.Name = r.string()
+	case 5:
+		o.Metadata = Metadata(r.string())
+	case 6:
+		o.Disabled = r.bool()
+	case 7:
+		o.Plan = r.string()
+	case 8:
+		o.Overrides = Overrides(r.string())
+	case 9:
+		o.AnchorDay = r.int()
+	case 10:
+		o.TimeZone = r.string()
+	case 11:
+		o.DeletedAt = r.int()
+	case 12:
+		o.Revoking = r.bool()
 	default:
 		r.failed = true
 	}

@@ -11,7 +11,7 @@ import (
 
 // flatRecords are the records that are read without reflection.
 func flatRecords() []any {
-	return []any{state.APIKey{}, state.User{}, state.Session{}, state.Organization{}, state.Membership{}, state.Reset{}, state.ClusterLevel{}}
+	return []any{state.APIKey{}, state.User{}, state.Session{}, state.Organization{}, state.Membership{}, state.Owner{}, state.Reset{}, state.ClusterLevel{}}
 }
 
 // same holds the two ways of decoding a record of record's type against each other.

@@ -24,7 +24,7 @@ import (
 const output = "flat.go"
 
 // records are the types that get a decoder, each with the name of its receiver.
-var records = []record{{"APIKey", "k"}, {"Session", "s"}, {"User", "u"}, {"Membership", "m"}, {"Organization", "o"}, {"Reset", "e"}, {"ClusterLevel", "l"}}
+var records = []record{{"APIKey", "k"}, {"Session", "s"}, {"User", "u"}, {"Membership", "m"}, {"Organization", "o"}, {"Owner", "o"}, {"Reset", "e"}, {"ClusterLevel", "l"}}
 
 type record struct{ name, receiver string }
 
