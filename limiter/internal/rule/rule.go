@@ -44,6 +44,10 @@ type Charge struct {
 	// Tenant is the customer whose request this is. It decides whose requests are refused if memory is full. All charges to one
 	// bucket must have the same Tenant.
 	Tenant Tenant
+	// Provisional promises that Settle or Refund follows if a quota admits the charge. Until then, its period is not closed.
+	Provisional bool
+	// Terms are optional, and matter only for a quota.
+	Terms Terms
 
 	ofDebt bool // see OfDebt
 	ticket Ticket
