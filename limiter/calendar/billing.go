@@ -1,122 +1,85 @@
 package calendar
 
-import "cmp"
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+)
 
-// Billing is a customer's own anchor day and time zone. It is stored, so never reuse a field's number. A Billing that is in use
-// must not be changed.
-type Billing struct {
-	// AnchorDay is from 1 to 31, or 0 for the policy's. It applies to months, and to weeks if it is at most 7.
-	AnchorDay int64 `cbor:"1,keyasint,omitempty"`
-	// TimeZone is "" for the policy's.
-	TimeZone string `cbor:"2,keyasint,omitempty"`
-	// Version rises by one with each change.
-	Version uint64 `cbor:"3,keyasint,omitempty"`
-	// Cycles has an element for each policy that existed at the last change.
-	Cycles []PolicyCycle `cbor:"4,keyasint,omitempty"`
+// Billing is a customer's own anchor day and time zone, with a Cycle for each policy that existed when they last changed. It is ""
+// if the customer never had either. It is one text, so that caches can hold it without pointers. Its format is on disk:
+//
+//	anchor zone;policy window cycle;policy window cycle…
+//
+// Numbers are in base 36, and a cycle is its six fields in their order. No method allocates, except With.
+type Billing string
+
+// NewBilling returns a Billing without cycles. An anchorDay of 0 and a timeZone of "" stand for the policy's.
+func NewBilling(anchorDay int64, timeZone string) (Billing, *Error) {
+	if _, err := New("month", timeZone, anchorDay); err != nil {
+		return "", err
+	}
+	return Billing(strconv.FormatInt(anchorDay, 36) + " " + timeZone), nil
 }
 
-// PolicyCycle is a customer's Cycle under the policy with this name and window.
-type PolicyCycle struct {
-	Policy string `cbor:"1,keyasint"`
-	Window Window `cbor:"2,keyasint"`
-	Cycle  Cycle  `cbor:"3,keyasint"`
+// With returns b with the cycle for the policy with this name and window.
+func (b Billing) With(policy string, w Window, c Cycle) Billing {
+	text := fmt.Appendf(nil, "%s;%s", b, policy)
+	for _, n := range [...]int64{int64(w), int64(c.Window), c.Version, c.Number, c.From, c.Until, c.Due} {
+		text = strconv.AppendInt(append(text, ' '), n, 36)
+	}
+	return Billing(text)
+}
+
+// nextNumber removes the first number from a text, and returns it.
+func nextNumber(text *string) (n int64) {
+	var word string
+	if word, *text, _ = strings.Cut(*text, " "); word != "" {
+		n, _ = strconv.ParseInt(word, 36, 64)
+	}
+	return n
+}
+
+// AnchorDay returns the customer's anchor day, or 0. It applies to months, and to weeks if it is at most 7.
+func (b Billing) AnchorDay() int64 { return nextNumber((*string)(&b)) }
+
+// TimeZone returns the customer's time zone, or "".
+func (b Billing) TimeZone() string {
+	head, _, _ := strings.Cut(string(b), ";")
+	_, zone, _ := strings.Cut(head, " ")
+	return zone
 }
 
 // Window returns a policy's window with the customer's anchor day and time zone.
-func (b *Billing) Window(policy Window) Window {
-	anchor := b.AnchorDay
+func (b Billing) Window(policy Window) Window {
+	anchor := b.AnchorDay()
 	if last := lastAnchors[policy.period()]; anchor == 0 || anchor > last || last == 1 {
 		anchor = policy.AnchorDay()
 	}
-	w, _ := New(policy.Period(), cmp.Or(b.TimeZone, policy.TimeZone()), anchor)
+	w, _ := New(policy.Period(), cmp.Or(b.TimeZone(), policy.TimeZone()), anchor)
 	return cmp.Or(w, policy)
 }
 
-// Cycle returns the customer's periods under the policy with this name and window. b may be nil. Cycle allocates nothing.
-func (b *Billing) Cycle(policy string, w Window) Cycle {
-	if b == nil {
+// Stored returns the cycle that With has added for a policy, or the zero Cycle. It does not read the table of time zones.
+func (b Billing) Stored(policy string, w Window) Cycle {
+	for _, rest, _ := strings.Cut(string(b), ";"); rest != ""; {
+		var item string
+		item, rest, _ = strings.Cut(rest, ";")
+		if name, t, _ := strings.Cut(item, " "); name == policy && nextNumber(&t) == int64(w) {
+			return Cycle{Window(nextNumber(&t)), nextNumber(&t), nextNumber(&t), nextNumber(&t), nextNumber(&t), nextNumber(&t)}
+		}
+	}
+	return Cycle{}
+}
+
+// Cycle returns the customer's periods under the policy with this name and window.
+func (b Billing) Cycle(policy string, w Window) Cycle {
+	if b == "" {
 		return Cycle{Window: w}
 	}
-	for i := range b.Cycles {
-		if c := &b.Cycles[i]; c.Window == w && c.Policy == policy {
-			return c.Cycle
-		}
+	if c := b.Stored(policy, w); c.Window.Valid() {
+		return c
 	}
 	return Cycle{Window: b.Window(w), Version: 1}
-}
-
-// Cycle is a series of numbered periods whose anchor day or time zone can change. A change moves the bounds of the running period,
-// but keeps its number. So whatever is counted under that number stays counted. Times are Unix seconds.
-type Cycle struct {
-	// Window gives the periods after Until. If Until is 0, it gives all periods and their numbers.
-	Window Window `cbor:"1,keyasint,omitempty"`
-	// Version is higher in the newer of two cycles. It is 0 for a policy's own periods.
-	Version int64 `cbor:"2,keyasint,omitempty"`
-	// Number, From and Until describe the period that was running at the last change. Due is its end before it was extended.
-	Number int64 `cbor:"3,keyasint,omitempty"`
-	From   int64 `cbor:"4,keyasint,omitempty"`
-	Until  int64 `cbor:"5,keyasint,omitempty"`
-	Due    int64 `cbor:"6,keyasint,omitempty"`
-}
-
-// offset returns the difference between the cycle's numbers and those of its Window.
-func (c Cycle) offset() int64 {
-	if c.Until == 0 {
-		return 0
-	}
-	return c.Number + 1 - c.Window.At(c.Until+daySeconds/2) // at noon, because new rules of the zone can move midnight
-}
-
-// At returns the number of the period that contains a time. All times before the last change count as the period of that change.
-func (c Cycle) At(unix int64) int64 {
-	switch {
-	case c.Until == 0:
-		return c.Window.At(unix)
-	case unix < c.Until:
-		return c.Number
-	}
-	return max(c.Window.At(unix)+c.offset(), c.Number+1)
-}
-
-// Begin returns the time at which period n begins and period n−1 ends. For periods before the last change, it is an estimate.
-func (c Cycle) Begin(n int64) int64 {
-	switch {
-	case c.Until == 0 || n > c.Number+1:
-		return c.Window.Begin(n - c.offset())
-	case n > c.Number:
-		return c.Until
-	}
-	return c.From - (c.Number-n)*c.Window.Seconds()
-}
-
-// Seconds returns the length of the period that contains a time.
-func (c Cycle) Seconds(unix int64) int64 {
-	n := c.At(unix)
-	return c.Begin(n+1) - c.Begin(n)
-}
-
-// Change returns the cycle after a change to the window w at the time now. usedUntil is the end of the last period in which
-// something was spent, or 0.
-//
-// If w's present period overlaps no such period, it applies at once. Otherwise the running period lasts until w's first anchor at or
-// after the period's original end. So no change shortens a period in use below its original length, and changes do not add up.
-func (c Cycle) Change(w Window, now, usedUntil int64) Cycle {
-	n, present := c.At(now), w.At(now)
-	next := Cycle{Window: w, Version: max(c.Version+1, now), Number: n, From: w.Begin(present), Due: w.Begin(present + 1)}
-	if usedUntil > next.From {
-		next.From, next.Due = c.Begin(n), c.Begin(n+1)
-		if c.Until != 0 && n == c.Number {
-			next.Due = c.Due
-		}
-	}
-	next.Until = w.Begin(w.At(max(next.Due-1, now)) + 1)
-	return next
-}
-
-// Newer returns the cycle with the higher Version, or c if the versions are equal.
-func (c Cycle) Newer(other Cycle) Cycle {
-	if other.Version > c.Version {
-		return other
-	}
-	return c
 }

@@ -2,14 +2,14 @@ package rule
 
 import "sluice/limiter/calendar"
 
-// Terms say whose quota a charge spends. Invoices and notices need them, because a [QuotaID] is only a hash. The limiter keeps the
-// strings and pointers, so their contents must never change.
+// Terms say whose quota a charge spends. Invoices and notices need them, because a [QuotaID] is only a hash. They must stay
+// unchanged until the charge is settled.
 type Terms struct {
 	// Policy is nil for a quota that has neither invoices nor notices. The other fields are then ignored.
 	Policy *QuotaPolicy
 	Subject
-	// Billing replaces the anchor day and time zone of a calendar window. It is nil unless the quota counts by an owner who has them.
-	Billing *calendar.Billing
+	// Billing replaces the anchor day and time zone of a calendar window. It is "" unless the quota counts by an owner who has them.
+	Billing calendar.Billing
 }
 
 // QuotaPolicy is the part of Terms that all subjects of a policy share.
@@ -29,7 +29,7 @@ type Subject struct {
 
 // CycleOf returns the periods of the charge's owner. It returns the zero Cycle if the periods are those of the charge's rule.
 func CycleOf(c *Charge) calendar.Cycle {
-	if t := &c.Terms; t.Billing != nil && t.Policy != nil && c.Rule.Window > MaxWindow {
+	if t := &c.Terms; t.Billing != "" && t.Policy != nil && c.Rule.Window > MaxWindow {
 		return t.Billing.Cycle(t.Policy.Name, calendar.Window(c.Rule.Window))
 	}
 	return calendar.Cycle{}
