@@ -24,11 +24,8 @@ import (
 const (
 	maxOwner         = 200 // characters
 	maxNetworks      = 50
-	maxPairs         = 50
 	maxMetadataName  = 40  // characters
 	maxMetadataValue = 500 // characters
-	// maxMetadataJSON is in bytes. A command must have room for the metadata and for the stored answer that repeats it.
-	maxMetadataJSON = 27 << 10
 )
 
 // KeyFields are the fields of a request that say whose a key is and where it works. An absent field is nil, unlike one that is null.
@@ -245,8 +242,12 @@ func ReadMetadata(raw json.RawMessage) (m state.Metadata, wrong string) {
 	if raw != nil && json.Unmarshal(raw, &given) != nil {
 		return "", "must be null or an object whose values are strings"
 	}
-	if len(given) > maxPairs {
-		return "", fmt.Sprintf("must have at most %d pairs", maxPairs)
+	return checkMetadata(given)
+}
+
+func checkMetadata(given map[string]*string) (m state.Metadata, wrong string) {
+	if len(given) > state.MaxMetadataPairs {
+		return "", fmt.Sprintf("must have at most %d pairs", state.MaxMetadataPairs)
 	}
 	pairs := make(map[string]string, len(given))
 	for _, name := range slices.Sorted(maps.Keys(given)) {
@@ -262,8 +263,8 @@ func ReadMetadata(raw json.RawMessage) (m state.Metadata, wrong string) {
 		}
 	}
 	m = state.NewMetadata(pairs)
-	if text, err := m.MarshalJSON(); err != nil || len(text) > maxMetadataJSON {
-		return "", fmt.Sprintf("must take at most %d KiB as JSON", maxMetadataJSON>>10)
+	if text, err := m.MarshalJSON(); err != nil || len(text) > state.MaxMetadataJSON {
+		return "", fmt.Sprintf("must take at most %d KiB as JSON", state.MaxMetadataJSON>>10)
 	}
 	return m, ""
 }

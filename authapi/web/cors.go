@@ -23,8 +23,8 @@ type CORSConfig struct {
 // act on an answer are exposed to the page.
 const (
 	corsMethods = "GET, HEAD, POST, PUT, PATCH, DELETE"
-	corsHeaders = "Authorization, Content-Type, Idempotency-Key, X-API-Key, X-CSRF-Token, X-Request-Id, X-Session-Mode"
-	corsExposed = "Allow, Idempotency-Replayed, RateLimit, RateLimit-Policy, Retry-After, WWW-Authenticate, X-RateLimit-Debug, X-RateLimit-Limit, " +
+	corsHeaders = "Authorization, Content-Type, Idempotency-Key, If-Match, X-API-Key, X-CSRF-Token, X-Request-Id, X-Session-Mode"
+	corsExposed = "Allow, ETag, Idempotency-Replayed, RateLimit, RateLimit-Policy, Retry-After, WWW-Authenticate, X-RateLimit-Debug, X-RateLimit-Limit, " +
 		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id"
 )
 

@@ -108,6 +108,8 @@ var refusals = map[string]struct {
 	state.CodeIdentityTaken: {http.StatusConflict, "this identity belongs to another account"},
 	state.CodeLastSignIn: {http.StatusConflict,
 		"the account would be left without a way to sign in; set a password or link another identity first"},
+	state.CodeMetadataLimit:       {http.StatusConflict, "with metadata_patch, the metadata would exceed 50 pairs or 27 KiB; remove some pairs"},
+	state.CodePreconditionFailed:  {http.StatusPreconditionFailed, "If-Match does not have the current ETag; read the resource again, then repeat the change"},
 	state.CodeIdempotencyMismatch: {http.StatusUnprocessableEntity, "this Idempotency-Key was used with another request"},
 }
 

@@ -19,6 +19,10 @@ const (
 	CodeMembershipLimit = "membership_limit"
 	// CodeKeyLimit means that the organization has the maximum number of API keys.
 	CodeKeyLimit = "key_limit"
+	// CodeMetadataLimit means that a MetadataPatch would make the metadata too large.
+	CodeMetadataLimit = "metadata_limit"
+	// CodePreconditionFailed means that the record has none of the entity tags that the command expects.
+	CodePreconditionFailed = "precondition_failed"
 	// CodeIdentityTaken means that the identity at a provider belongs to another user.
 	CodeIdentityTaken = "identity_taken"
 	// CodeLastSignIn means that the user would be left without a way to sign in.
