@@ -66,6 +66,7 @@ func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 // fail answers with err's problem, whatever the handler wrote before.
 func (c *Call) fail(err error) {
 	c.proxied = false
+	c.decision.Failed()
 	if errors.Is(err, policy.ErrRefused) {
 		c.edge.remember(c, limitUsedUp)
 		c.HTTP.Response.Reset()
@@ -134,7 +135,21 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	if p.RetryAfter > 0 {
 		h.SetCanonical(web.HeaderRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
 	}
+	if p.Status == http.StatusTooManyRequests && p.RetryAfter > 0 {
+		adviseRetry(h, p.RetryAfter)
+	}
 	c.HTTP.Response.SetBody(p.Encode())
+}
+
+// longestRetry is the longest wait, in seconds, that a client's library should sleep through.
+const longestRetry = 60
+
+// adviseRetry tells the clients of model APIs not to retry if the wait is long, or if it is 0 because no wait helps. They would
+// sleep for the whole Retry-After.
+func adviseRetry(h *fasthttp.ResponseHeader, wait int64) {
+	if wait == 0 || wait > longestRetry {
+		h.Set("X-Should-Retry", "false")
+	}
 }
 
 // writeRefused answers policy.ErrRefused as WriteProblem would.
@@ -145,6 +160,7 @@ func (c *Call) writeRefused() {
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
 	wait := d.RetryAfter()
+	adviseRetry(h, wait)
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)
 	if wait > 0 {
 		h.SetCanonical(web.HeaderRetryAfter, b)
@@ -157,7 +173,8 @@ func (c *Call) writeRefused() {
 	if wait > 0 {
 		b = strconv.AppendInt(append(b, `,"retry_after":`...), wait, 10)
 	}
-	b = append(b, `,"violated-policies":[`...)
+	b = append(append(b, `,"exceeded":"`...), d.Exceeded()...)
+	b = append(b, `","violated-policies":[`...)
 	sep := `"`
 	for i := range d.Len() {
 		if name, _, outcome := d.At(i); outcome == limiter.Refused {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"net/http"
@@ -23,13 +24,14 @@ type authenticator struct {
 }
 
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
+// permit returns why the caller may not make the request. Such a request spends no quota, and gets that error if its limits admit it.
 //
 // A known credential is not refused because of its address, unless a configured policy counts its layer by address. A wrong
 // credential spends from the address. A well-formed but unknown one makes the node catch up once, unless the address has used
 // up its limit.
 //
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
-func (a *authenticator) authenticate(c *Call, cost int64) error {
+func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {
 	cred, err := a.findCredential(c)
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
@@ -50,15 +52,18 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 		cred, c.byCookie = nil, false
 	}
 	if cred == nil {
+		c.denial = permit()
 		a.gatherAnonymous(c, c.target == nil || c.open, cost)
-		return c.take()
+		return cmp.Or(c.take(), c.denial)
 	}
-	return a.admit(c, cred, cost)
+	c.Credential, c.Principal = cred, cred.Principal
+	c.denial = permit()
+	return cmp.Or(a.admit(c, cost), c.denial)
 }
 
-// admit makes a valid credential the request's, and spends cost from its limits.
-func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error {
-	c.Credential, c.Principal = cred, cred.Principal
+// admit spends cost from the limits of the request's credential.
+func (a *authenticator) admit(c *Call, cost int64) error {
+	cred := c.Credential
 	if ConsoleOf(c).reads() && c.byCookie && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
@@ -184,9 +189,17 @@ func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
-	c.decision.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
-	c.decision.Claimed, c.decision.NoDraw, c.decision.Proxied = c.claimedAddr, c.noDraw, c.toUpstream
-	return c.decision
+	d := c.decision
+	d.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
+	d.Claimed, d.NoDraw, d.Proxied, d.Denied = c.claimedAddr, c.noDraw, c.toUpstream, c.denial != nil
+	d.Now, d.Methods = c.Now.UnixMilli(), c.need.Methods
+	if !c.onBehalf && (c.route == nil || c.route.Auth != AuthRule) {
+		d.Methods.Sent = c.HTTP.Method()
+	}
+	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
+		d.Expires = p.ExpiresAt
+	}
+	return d
 }
 
 // take spends what the decision has gathered.

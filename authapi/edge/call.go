@@ -72,6 +72,8 @@ type attempt struct {
 	target *route.CompiledRoute
 	// need is what a request to a gateway route, or the one that a check describes, has to meet.
 	need route.Requirement
+	// denial is why the caller may not make the request, or nil.
+	denial error
 	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.

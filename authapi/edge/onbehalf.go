@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -19,6 +20,7 @@ type Check struct {
 	Failure    error             // why it failed
 	Client     netip.Addr        // zero if it is not known
 	Scopes     string            // separated by spaces; all are required
+	Need       route.Requirement // of the route and the method that the service names
 	Cost       int64
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
@@ -35,6 +37,7 @@ func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall(service.HTTP)
 	c.Settings, c.route, c.id = q.Settings, service.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
+	c.need, c.target = q.Need, q.Need.Counted
 	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
 	return c
 }
@@ -56,7 +59,7 @@ func MayFail(c *Call, q *Check) bool {
 	return !other.decision.Peek()
 }
 
-// OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, scopes. It returns the error that
+// OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again. It changes nothing in c, so calls may overlap.
 func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	other := q.described(c)
@@ -91,7 +94,7 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 }
 
 // run decides the check in c. service is the caller's credential, nil for an operator.
-func (q *Check) run(c *Call, service *credential.Entry) (err error) {
+func (q *Check) run(c *Call, service *credential.Entry) error {
 	cred := q.Credential
 	if cred == nil {
 		return q.reject(c, service)
@@ -99,18 +102,28 @@ func (q *Check) run(c *Call, service *credential.Entry) (err error) {
 	if outside := cred.CheckNetwork(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
+	c.Credential, c.Principal, c.noDraw = cred, cred.Principal, q.NoDraw
+	c.denial = q.permit(c)
 	if q.DryRun {
-		c.Credential, c.Principal = cred, cred.Principal
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
-		err = c.decision.DryRun()
-	} else {
-		c.noDraw = q.NoDraw
-		err = c.edge.auth.admit(c, cred, q.Cost)
+		return cmp.Or(c.decision.DryRun(), c.denial)
+	}
+	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.denial)
+}
+
+// permit returns why the credential of c may not make the request.
+func (q *Check) permit(c *Call) error {
+	if rule := q.Need.Rule; rule != nil {
+		if err := c.meets(rule); err != nil {
+			return err
+		}
+	} else if q.Need.Route != nil {
+		return route.Unclear("no_route", "no rule of the route covers this method")
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {
-		if err == nil && !c.has(scope) {
+		if !c.has(scope) {
 			return web.MissingScope(scope)
 		}
 	}
-	return err
+	return nil
 }

@@ -13,6 +13,11 @@ import (
 
 // permit checks what one of Sluice's own routes needs of the credential.
 func (c *Call) permit() error {
+	if c.byCookie {
+		if err := BrowserOf(c).CheckCSRF(c.Principal.SessionID); err != nil {
+			return err
+		}
+	}
 	method := c.Principal.Method
 	switch {
 	case c.route.Auth == AuthNone:
@@ -60,7 +65,7 @@ func (c *Call) meets(r *route.Rule) error {
 	}
 	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
-			"the plan of the credential's organization ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
+			"the credential's plan ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
 	}
 	switch {
 	case r.AdmitsEnvironment(cmp.Or(c.Principal.Environment, credential.EnvLive)):

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"net/http"
@@ -44,13 +45,22 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	if need != nil {
 		cost, c.open = need.Cost, need.Anonymous
 	}
+	permit := func() error { return permitProxied(c, r, need) }
 	if need == route.PreflightRule {
-		if err := c.takeDocument(); err != nil {
+		if err := cmp.Or(c.takeDocument(), permit()); err != nil {
 			return err
 		}
-	} else if err := e.auth.authenticate(c, cost); err != nil {
+	} else if err := e.auth.authenticate(c, cost, permit); err != nil {
 		return err
 	}
+	if c.asking {
+		return errAdmitted
+	}
+	return c.routing.gateways[r].proxy.Serve(c)
+}
+
+// permitProxied returns why a request to a gateway route must not go to an upstream. need is nil if no rule covers it.
+func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
 		return web.MethodNotAllowed(r.Allow())
 	}
@@ -63,10 +73,7 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	if int64(c.HTTP.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {
 		return RouteBodyTooLarge()
 	}
-	if c.asking {
-		return errAdmitted
-	}
-	return c.routing.gateways[r].proxy.Serve(c)
+	return nil
 }
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.

@@ -205,13 +205,12 @@ func (e *Edge) dispatch(c *Call) error {
 	case configured != nil && configured.Upstreams != nil:
 		return e.gateway(c, configured)
 	case c.route == nil:
-		if err := e.auth.authenticate(c, 1); err != nil {
-			return err
-		}
-		if end == nil {
-			return web.NotFound()
-		}
-		return web.MethodNotAllowed(end.Allow)
+		return e.auth.authenticate(c, 1, func() error {
+			if end == nil {
+				return web.NotFound()
+			}
+			return web.MethodNotAllowed(end.Allow)
+		})
 	case c.route.Layer == LayerNone:
 		return c.route.Handle(c)
 	case c.route.Layer == LayerDocuments:
@@ -233,15 +232,7 @@ func (e *Edge) dispatch(c *Call) error {
 		}
 		c.fromConsole = true
 	}
-	if err := e.auth.authenticate(c, 1); err != nil {
-		return err
-	}
-	if c.byCookie {
-		if err := BrowserOf(c).CheckCSRF(c.Principal.SessionID); err != nil {
-			return err
-		}
-	}
-	if err := c.permit(); err != nil {
+	if err := e.auth.authenticate(c, 1, c.permit); err != nil {
 		return err
 	}
 	if err := c.route.checkQuery(c.HTTP.URI()); err != nil {

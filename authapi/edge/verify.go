@@ -64,13 +64,19 @@ func (e *Edge) verify(c *Call) error {
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
 	c.open = c.open && !refuseAnonymous
-	if err := e.auth.authenticate(c, cost); err != nil {
+	if err := e.auth.authenticate(c, cost, func() error { return permitDescribed(c, d.Host, args, refuseAnonymous) }); err != nil {
 		return err
 	}
+	return c.route.Handle(c)
+}
+
+// permitDescribed returns why the request that a check describes may not pass. args is the check's query, or nil.
+func permitDescribed(c *Call, host []byte, args *fasthttp.Args, refuseAnonymous bool) error {
+	n := &c.need
 	if n.Bad != nil {
 		return n.Bad
 	}
-	if err := guardRoute(c, d.Host); err != nil {
+	if err := guardRoute(c, host); err != nil {
 		return err
 	}
 	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {
@@ -88,7 +94,7 @@ func (e *Edge) verify(c *Call) error {
 			}
 		}
 	}
-	return c.route.Handle(c)
+	return nil
 }
 
 // problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.

@@ -111,9 +111,14 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	return nil
 }
 
+// bills reports whether the request's answer will state its cost under p.
+func (d *Decision) bills(p *Limit) bool {
+	return p.finder != nil && d.Proxied && !d.Denied && !d.free()
+}
+
 // advance returns what p takes at the admission of a request whose route has this cost.
 func (d *Decision) advance(p *Limit, cost int64) int64 {
-	if d.Proxied && p.hold > 0 {
+	if p.hold > 0 && d.bills(p) {
 		return p.hold
 	}
 	return cost
@@ -121,10 +126,13 @@ func (d *Decision) advance(p *Limit, cost int64) int64 {
 
 // Bill is one policy's claim to the cost that a request's answer will state. It may outlive its Decision.
 type Bill struct {
+	Policy    string
+	Shadow    bool
 	Finder    *price.Finder
 	RouteCost int64 // what the request's other policies have taken
 	limits    Limits
 	advance   limiter.Charge
+	refund    statuses
 	unpaid    bool // a shadow policy has not taken its advance
 }
 
@@ -135,19 +143,25 @@ func (d *Decision) Bills() (bills []Bill) {
 		return nil
 	}
 	paid, cost := d.policies[:d.n+d.shadows], d.charges[0].Cost
+	add := func(p *Limit, advance limiter.Charge, unpaid bool) {
+		bills = append(bills, Bill{p.Name, p.Shadow, p.finder, cost, d.limits, advance, p.refund, unpaid})
+	}
 	for i, p := range paid {
-		if p.finder != nil {
-			bills = append(bills, Bill{p.finder, cost, d.limits, d.charges[i], false})
+		if d.bills(p) {
+			add(p, d.charges[i], false)
 		}
 	}
 	for _, m := range d.set.shadow {
-		if m.finder == nil || slices.Contains(paid, m) {
+		if !d.bills(m) || slices.ContainsFunc(paid, func(p *Limit) bool { return p.index == m.index }) {
+			continue
+		}
+		if m = d.applied(m); m == nil {
 			continue
 		}
 		// If the policy would refuse and were enforced, there would be no answer.
 		of := d.counted()
 		if c := m.charge(d.limits, &of, d.advance(m, cost)); d.limits.Peek(c).Outcome == limiter.Admitted {
-			bills = append(bills, Bill{m.finder, cost, d.limits, c, true})
+			add(m, c, true)
 		}
 	}
 	return bills
@@ -155,6 +169,9 @@ func (d *Decision) Bills() (bills []Bill) {
 
 // Advance returns what the policy takes at admission: its hold, or the route's cost.
 func (b *Bill) Advance() int64 { return b.advance.Cost }
+
+// Refunds reports whether an answer with this status costs nothing.
+func (b *Bill) Refunds(status int) bool { return b.refund.has(status) }
 
 // Settle makes cost what the request has spent in all. Call it at most once.
 func (b *Bill) Settle(cost int64) {
@@ -174,12 +191,13 @@ func (b *Bill) ReturnHold() {
 
 // ReturnHolds lowers each hold to the route's cost, unless Billed was called. Call it once, when the request ends.
 func (d *Decision) ReturnHolds() {
-	if !d.Proxied || !d.charged || d.billed {
+	if !d.Proxied || !d.charged {
 		return
 	}
 	for i, p := range d.policies[:d.n+d.shadows] {
-		if p.hold > 0 {
-			settle(d.limits, &d.charges[i], d.charges[0].Cost)
+		if p.hold > 0 && d.bills(p) && d.spent[i] > 0 {
+			d.spent[i] = d.cost
+			settle(d.limits, &d.charges[i], d.cost)
 			d.showAgain(i)
 		}
 	}
@@ -188,9 +206,9 @@ func (d *Decision) ReturnHolds() {
 // Billed notes that the caller settles the bills, so that ReturnHolds does nothing. It updates the limit headers for the bills
 // that have been settled.
 func (d *Decision) Billed() {
-	d.billed = true
-	for i, p := range d.policies[:d.n] {
-		if p.finder != nil {
+	for i, p := range d.policies[:d.n+d.shadows] {
+		if d.bills(p) {
+			d.spent[i] = 0
 			d.showAgain(i)
 		}
 	}

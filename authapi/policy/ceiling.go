@@ -27,6 +27,7 @@ func (set *Set) KeyPayer(k *Key) Payer {
 	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
 	p.organizationTenant = k.Tenant
 	p.policy, p.group = set.keyPlan(k.Plan)
+	p.terms = terms{p.group.plan, p.group.plan}
 	if k.Environment == state.EnvTest {
 		p.group = p.group.test
 	}

@@ -28,6 +28,13 @@ type Decision struct {
 	NoDraw bool
 	// Proxied means that the gateway will see the answer. Only then does a policy take its hold. Set it after Begin.
 	Proxied bool
+	// Denied means that the request lacks a permission, so that it spends no quota. Set it after Begin.
+	Denied bool
+	// Methods are those of the request, and Now is its time in Unix milliseconds. Set them after Begin.
+	Methods route.Methods
+	Now     int64
+	// Expires is when the request's key expires, in Unix milliseconds, or 0. Set it after Begin.
+	Expires int64
 
 	limits Limits
 	live   *Set
@@ -40,21 +47,35 @@ type Decision struct {
 	policies [mostCharges]*Limit
 	charges  [mostCharges]limiter.Charge
 	verdicts [mostCharges]limiter.Verdict
-	charged  bool
-	billed   bool        // the bills have taken over the advances
-	set      *policySet  // nil: the layer's policy is alone
-	made     packedLimit // a limit that exists only for this request
-	key      keyLimits
+	spent    [mostCharges]int64 // what each charge has spent and can give back
+	progress
+	// The buffers of takeRates.
+	rates        []limiter.Charge
+	rateVerdicts []limiter.Verdict
+
+	set  *policySet  // nil: the layer's policy is alone
+	made packedLimit // a limit that exists only for this request
+	key  keyLimits
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
 	text    []byte // room for the value of a header
 }
 
+// progress is how far a request has come.
+type progress struct {
+	cost    int64 // of the route
+	sold    bool  // the request is for something that quotas pay for
+	charged bool
+	reached bool // see Reached
+	unpaid  bool // its quotas were given back
+}
+
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
 func (d *Decision) Reset() {
-	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
-	d.Claimed, d.NoDraw, d.Proxied, d.billed = false, false, false, false
+	d.n, d.shadows, d.progress, d.set = 0, 0, progress{}, nil
+	d.Claimed, d.NoDraw, d.Proxied, d.Denied = false, false, false, false
+	d.Methods, d.Now, d.Expires = route.Methods{}, 0, 0
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
@@ -80,7 +101,7 @@ func (d *Decision) Charged() bool { return d.charged }
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	d.policies[d.n] = p
 	d.charges[d.n] = charge
-	d.verdicts[d.n] = limiter.Verdict{}
+	d.verdicts[d.n], d.spent[d.n] = limiter.Verdict{}, 0
 	d.n++
 }
 
@@ -103,6 +124,17 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, cost))
 }
 
+// applied returns a configured policy with the limit that it has for this request, or nil if it does not select the method.
+func (d *Decision) applied(p *Limit) *Limit {
+	switch {
+	case !d.Methods.Among(p.methods):
+		return nil
+	case d.payer == nil:
+		return p
+	}
+	return p.under(&d.payer.terms)
+}
+
 // gatherSet adds the configured policies of a set.
 func (d *Decision) gatherSet(set *policySet, cost int64) {
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
@@ -111,7 +143,9 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	d.set = set
 	s := d.counted()
 	for _, p := range set.enforced {
-		d.add(p, p.charge(d.limits, &s, d.advance(p, max(cost, 1))))
+		if p = d.applied(p); p != nil {
+			d.add(p, p.charge(d.limits, &s, d.advance(p, max(cost, 1))))
+		}
 	}
 	d.subject = s.buf[:0]
 }
@@ -130,8 +164,9 @@ func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	}
 }
 
-// GatherPayer names every limit that selects a request with a good credential.
+// GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
+	d.sold, d.cost = true, cost
 	d.GatherOwn(p, cost)
 	d.gatherSet(p.group.routes[d.route.Slot()], cost)
 }
@@ -167,7 +202,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	if open {
 		group = d.live.policies.open
 	}
-	d.Proxied = d.Proxied && open
+	d.Proxied, d.sold, d.cost = d.Proxied && open, open && d.route != nil, cost
 	d.addAddress(p, max(cost, 1))
 	d.gatherSet(group.routes[d.route.Slot()], cost)
 }
@@ -184,16 +219,18 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	if wouldWait {
 		return ErrWouldWait
 	}
+	if outcome == limiter.Admitted {
+		d.noteAdmission()
+	}
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
 	// window in which the old limits apply nowhere any more, the change is visible here.
 	if outcome == limiter.Admitted && settings.Live() != d.live {
-		d.limits.Refund(d.charges[:d.n])
+		d.Refund()
 		return ErrMoved
 	}
 	d.count(outcome)
 	switch outcome {
 	case limiter.Admitted:
-		d.charged = true
 		if d.set != nil && len(d.set.shadow) > 0 {
 			d.takeShadow(shadowed)
 		}
@@ -210,6 +247,9 @@ var ErrWouldWait = errors.New("the decision has to wait")
 
 // take asks the limiter.
 func (d *Decision) take() (outcome limiter.Outcome, wouldWait bool) {
+	if d.Denied || d.free() {
+		return d.takeRates(), false
+	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
 	if d.NoDraw && slices.ContainsFunc(charges, func(c limiter.Charge) bool { return !c.Quota.IsZero() }) {
 		return d.limits.TryTake(charges, verdicts)
@@ -220,28 +260,9 @@ func (d *Decision) take() (outcome limiter.Outcome, wouldWait bool) {
 // Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.
 func (d *Decision) Peek() (refused bool) {
 	for i := range d.n {
-		d.verdicts[i] = d.limits.Peek(d.charges[i])
-		refused = refused || d.verdicts[i].Outcome == limiter.Refused
+		refused = d.peekAt(i) || refused
 	}
 	return refused
-}
-
-// Refund gives back all that the request spent. It is for requests that this node answers with 503.
-func (d *Decision) Refund() {
-	if !d.charged {
-		return
-	}
-	d.charged = false
-	for i, p := range d.policies[:d.n+d.shadows] {
-		if p.finder == nil || !d.billed {
-			d.limits.Refund(d.charges[i : i+1])
-		}
-	}
-	d.shadows = 0
-	for i := range d.n {
-		v := &d.verdicts[i]
-		v.Remaining = min(v.Remaining+d.charges[i].Cost, d.policies[i].most())
-	}
 }
 
 // tightest returns the policy that the X-RateLimit headers show; see Tighter.
@@ -296,6 +317,9 @@ func (d *Decision) RetryAfter() int64 {
 		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
 			wait = max(wait, v.RetryAfter)
 		}
+	}
+	if d.Expires != 0 && d.Now+wait*1000 >= d.Expires {
+		return 0
 	}
 	return wait
 }
@@ -372,14 +396,4 @@ func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int
 		wait = max(v.RetryAfter, 1) // it must not be longer than Retry-After
 	}
 	return remaining, reset, wait
-}
-
-// RefundSignIn gives back what the request spent from the policy for sign-ins, and nothing else.
-func (d *Decision) RefundSignIn() {
-	if !d.charged || d.policies[0] != d.live.policies.signIn {
-		return
-	}
-	d.limits.Refund(d.charges[:1])
-	v := &d.verdicts[0]
-	v.Remaining = min(v.Remaining+d.charges[0].Cost, d.policies[0].most())
 }

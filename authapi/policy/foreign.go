@@ -18,7 +18,7 @@ func (set *Set) ForeignPayer(issuer, subject, organization string, plans []strin
 			p.policy, plan = limit, name
 		}
 	}
-	p.group = set.policies.users[plan]
+	p.group, p.terms.organizationPlan = set.policies.users[plan], plan
 	return p
 }
 

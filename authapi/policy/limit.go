@@ -67,7 +67,15 @@ type Policy struct {
 	Plans  []string    // names of plans, or PlanNone; empty for all
 	// Environments are "live" and "test"; empty for both. A request without a test key is live.
 	Environments []string
-	Shadow       bool // evaluated, counted and logged, never enforced
+	// Methods are in capitals; empty for all. GET includes HEAD. A request whose method is not known is counted.
+	Methods []string
+	// PlanLimits replace Rule.Limit for some plans. The buckets are the same, so a change of the plan keeps what was spent.
+	PlanLimits map[string]int64
+	// Refund lists the statuses of an upstream for which the units are given back, such as "429" or "5xx".
+	Refund []string
+	// NotifyAt lists the percentages of a quota at which the event quota.reached is written.
+	NotifyAt []int64
+	Shadow   bool // evaluated, counted and logged, never enforced
 	// Cost makes the policy charge what the answers of its gateway routes state. An advance is paid at admission.
 	Cost price.Source
 	// Hold is the advance of a policy with a Cost, in units. If it is 0, the advance is the route's cost.
@@ -96,6 +104,10 @@ type Limit struct {
 	routes       []string
 	plans        []string
 	environments []string
+	methods      []string
+	refund       statuses
+	byPlan       map[string]*Limit // see Policy.PlanLimits
+	NotifyAt     []int64           // sorted
 	Shadow       bool
 	Charge       string
 	finder       *price.Finder // nil unless answers state the cost
@@ -104,7 +116,7 @@ type Limit struct {
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
 type packedLimit struct {
-	room [96]byte // enough for the longest name of a key's limits, with MaxLimit and a burst
+	room [192]byte // enough for the longest name, with MaxLimit and a burst
 	Limit
 }
 
@@ -115,7 +127,18 @@ func newPolicy(name string, index int, rule limiter.Rule) *Limit {
 // set overwrites the limit and returns it. It allocates only if the texts do not fit.
 func (l *packedLimit) set(name string, index int, rule limiter.Rule) *Limit {
 	l.Limit = Limit{Name: name, index: index, Space: name, Rule: rule}
-	p, b := &l.Limit, l.room[:0]
+	return l.writeTexts()
+}
+
+// vary overwrites the limit with a copy of p that has another rule, and returns it.
+func (l *packedLimit) vary(p *Limit, rule limiter.Rule) *Limit {
+	l.Limit = *p
+	l.Rule, l.window = rule, nil
+	return l.writeTexts()
+}
+
+func (l *packedLimit) writeTexts() *Limit {
+	p, b, name, rule := &l.Limit, l.room[:0], l.Name, l.Rule
 	since := func(start int) []byte { return slices.Clip(b[start:]) }
 	b = append(append(append(b, '"'), name...), `";q=`...)
 	start := len(b)
@@ -158,6 +181,7 @@ func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
 	p.environments, p.Charge, p.hold = from.Environments, from.Charge, from.Hold
+	p.methods, p.refund, p.NotifyAt = from.Methods, parseStatuses(from.Refund), slices.Sorted(slices.Values(from.NotifyAt))
 	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name
@@ -166,6 +190,12 @@ func newConfigured(from Policy, index int) *Limit {
 			p.by = append(p.by, d)
 			p.Space += "/" + string(d)
 		}
+	}
+	if len(from.PlanLimits) > 0 {
+		p.byPlan = map[string]*Limit{}
+	}
+	for plan, limit := range from.PlanLimits {
+		p.byPlan[plan] = new(packedLimit).vary(p, withLimit(p.Rule, limit))
 	}
 	return p
 }
@@ -316,6 +346,9 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		if err := checkPolicy(from, p.names); err != nil {
 			problems = append(problems, fmt.Errorf("policy %s: %w", from.Name, err))
 		}
+		for _, wrong := range from.Mistakes(cfg.Plans) {
+			problems = append(problems, fmt.Errorf("policy %s: %s: %s", from.Name, wrong.Field, wrong.Detail))
+		}
 		made := newConfigured(from, len(p.names))
 		if slices.Contains(from.By, ByCheck) {
 			p.checks[from.Name] = made
@@ -432,30 +465,6 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 	}
 	g.managing = g.routes[0].managing()
 	return g, tooMany
-}
-
-// checkPolicy says what is wrong with a policy by itself. taken are the names before it.
-func checkPolicy(p Policy, taken []string) error {
-	switch {
-	case p.Name == "" || len(p.Name) > 63 || strings.Trim(p.Name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
-		return errors.New("the name is not of 1 to 63 lower-case letters, digits, dashes and underscores")
-	case slices.Contains(taken, p.Name) || strings.HasPrefix(p.Name, policySignIn): // the guard's names have this prefix
-		return errors.New("the name is taken")
-	case len(p.By) == 0:
-		return errors.New("it counts by nothing")
-	}
-	for _, d := range p.By {
-		if !slices.Contains(dimensions, d) {
-			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
-		}
-	}
-	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0 || p.Shadow) {
-		return errors.New("it is for checks, which count by nothing else, select no requests and are always enforced")
-	}
-	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0) {
-		return errors.New("it is for descriptors, which count by nothing else and select no requests")
-	}
-	return errors.Join(CheckRule(p.Rule), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))
 }
 
 // most is how many units can be left at most, and pass at once.

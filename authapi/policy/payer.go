@@ -11,6 +11,7 @@ import (
 type Payer struct {
 	policy *Limit       // of the layer or the plan
 	group  *policyGroup // the configured policies of the layer and plan
+	terms  terms
 	// own is a key's own limit, which takes the place of policy. Its window is 0 if there is none.
 	own limiter.Rule
 	// capped means that policy counts the key besides own, in a separate bucket.
@@ -57,7 +58,9 @@ type PlanState interface {
 // UserPayer returns the limits of a user whose token is for the organization own.
 func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
 	p.user, p.organization = userID, own
-	p.policy, p.group, err = set.userPolicy(plans, userID, own)
+	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err == nil {
+		p.terms.organizationPlan = p.group.plan
+	}
 	return p, err
 }
 

@@ -107,6 +107,9 @@ func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 // Match returns the route of a request and the rule that the request has to meet.
 func (set *Set) Match(q *route.Request) route.Requirement { return set.matcher.Match(q) }
 
+// Route returns the configured route with this name, or nil.
+func (set *Set) Route(name []byte) *route.CompiledRoute { return set.matcher.Named(name) }
+
 // Plans returns the names of the plans, sorted.
 func (set *Set) Plans() []string { return slices.Sorted(maps.Keys(set.plans)) }
 

@@ -24,6 +24,16 @@ func (d *Decision) never() int {
 	return -1
 }
 
+// Exceeded returns "quota" if a quota has too little left for the request, and "rate" after any other refusal.
+func (d *Decision) Exceeded() string {
+	for i := range d.n {
+		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && !d.charges[i].Quota.IsZero() && Postponed(v) == "" {
+			return "quota"
+		}
+	}
+	return "rate"
+}
+
 // Postponed returns why a limit has refused a request although it may have enough units. It returns "" for any other verdict.
 // The same request may pass after a short wait.
 func Postponed(v *limiter.Verdict) string {
@@ -109,7 +119,10 @@ func Reset(rule limiter.Rule, v *limiter.Verdict, now int64) int64 {
 // AppendRefusal appends a sentence that says why the request was refused. It needs no escaping in JSON.
 func (d *Decision) AppendRefusal(b []byte) []byte {
 	i := d.never()
-	if i < 0 {
+	switch {
+	case i < 0 && d.RetryAfter() == 0:
+		return append(append(b, d.why()...), ", and the key expires before the request could pass, so waiting does not help"...)
+	case i < 0:
 		return append(append(b, d.why()...), "; retry_after says when to come back"...)
 	}
 	p := d.policies[i]
@@ -154,7 +167,10 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 					check("", plan, limits.Plans[plan])
 				}
 				for _, p := range limits.Policies {
-					if !p.Shadow && Never(p.Rule, rule.Cost) && newConfigured(p, 0).counts(layer, environment, plan, at) {
+					if limit, ok := p.PlanLimits[cmp.Or(plan, PlanNone)]; ok {
+						p.Rule = withLimit(p.Rule, limit)
+					}
+					if !p.Shadow && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) && newConfigured(p, 0).counts(layer, environment, plan, at) {
 						check(p.Name, "", p.Rule)
 					}
 				}

@@ -114,10 +114,16 @@ func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
 	of := d.counted()
 	for _, m := range d.set.shadow {
+		if m = d.applied(m); m == nil {
+			continue
+		}
 		at := d.n + d.shadows
 		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, d.charges[0].Cost))
+		if d.spares(at) {
+			continue
+		}
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
-		if wait && d.Proxied && m.finder != nil {
+		if wait && d.bills(m) {
 			// A bill could not correct an advance that is taken later. So the bill charges the whole cost.
 			counters[m.index].note(d.limits.Peek(d.charges[at]).Outcome)
 			continue
@@ -128,6 +134,7 @@ func (d *Decision) takeShadow(s *Shadows) {
 		}
 		counters[m.index].note(outcome)
 		if outcome == limiter.Admitted {
+			d.spent[at] = d.charges[at].Cost
 			d.shadows++ // a refund gives it back with the rest
 		}
 	}

@@ -11,6 +11,9 @@ type Standing struct {
 	ResetAt          int64  // Unix seconds
 	RetryAfter       int64  // seconds; 0 unless the request is refused and a wait helps
 	Trouble          string // see [Decision.Trouble]
+	// Exceeded and Violated are empty unless the request is refused. Violated begins with the policies that refuse it.
+	Exceeded string
+	Violated [mostCharges]string
 }
 
 // Standing returns the values of the tightest policy at a time in Unix seconds. It is zero if nothing was gathered.
@@ -22,7 +25,14 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	s.Limit = d.policies[i].Rule.Limit
 	s.Remaining, s.ResetAt, _ = d.shown(i, now)
 	if d.verdicts[i].Outcome == limiter.Refused {
-		s.RetryAfter, s.Trouble = d.RetryAfter(), d.Trouble()
+		s.RetryAfter, s.Trouble, s.Exceeded = d.RetryAfter(), d.Trouble(), d.Exceeded()
+	}
+	next := 0
+	for i, p := range d.policies[:d.n] {
+		if d.verdicts[i].Outcome == limiter.Refused {
+			s.Violated[next] = p.Name
+			next++
+		}
 	}
 	return s
 }

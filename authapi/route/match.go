@@ -18,6 +18,7 @@ import (
 type Matcher struct {
 	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
 	routes []*CompiledRoute
+	named  map[string]*CompiledRoute
 	// byHost: there is a route for one host alone.
 	byHost bool
 	// longest is the length of the longest prefix.
@@ -70,9 +71,9 @@ type Rule struct {
 	Scopes    []string
 	Text      string // scopes, joined
 	Anonymous bool
-	Cost      int64
-	Never     bool // nothing meets it
-	cookies   bool // a session's cookie is a credential
+	Cost      int64 // 0 if the rule is free
+	Never     bool  // nothing meets it
+	cookies   bool  // a session's cookie is a credential
 	// plans are those that may pass, sorted. nil admits every plan; an empty list admits no plan.
 	plans []string
 	// environments are those that may pass, like plans.
@@ -93,7 +94,7 @@ func CheckEnvironments(list []string) error {
 
 // NewMatcher checks and prepares routes.
 func NewMatcher(routes []Route) (*Matcher, error) {
-	m := &Matcher{}
+	m := &Matcher{named: map[string]*CompiledRoute{}}
 	var problems []error
 	for i, r := range routes {
 		c, err := prepareRoute(r)
@@ -105,7 +106,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 			problems = append(problems, &RouteError{Index: i, Name: name, Err: err})
 			continue
 		}
-		m.routes = append(m.routes, c)
+		m.routes, m.named[c.Name] = append(m.routes, c), c
 	}
 	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {
 		switch {
@@ -162,6 +163,9 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1), cookies: r.Cookies}
 		if rr.Cost < 0 || rr.Cost > MaxCost {
 			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
+		}
+		if rr.Free {
+			p.Cost = 0
 		}
 		if p.plans = slices.Sorted(slices.Values(rr.Plans)); p.plans != nil && p.Anonymous {
 			return nil, errors.New("a rule with plans cannot admit anonymous requests")

@@ -46,6 +46,8 @@ type Requirement struct {
 	Bad *web.Problem
 	// Safe is true if the method is GET, HEAD or OPTIONS, and nothing overrides it.
 	Safe bool
+	// Methods are what policies select the request by.
+	Methods Methods
 }
 
 // Cookies reports whether a session's cookie is a credential for the request. Every route that its path may lead to has to allow that.
@@ -101,7 +103,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		n.Bad = Unclear("malformed_request", bad)
 		return n
 	}
-	n.Route, n.Counted = p.route, p.route
+	n.Route, n.Counted, n.Methods = p.route, p.route, Methods{q.Method, methods}
 	switch string(q.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		n.Safe = len(methods) == 0
@@ -159,7 +161,7 @@ func AmbiguousPath(names *RequestNames) *web.Problem {
 // methods returns the method overrides in the request's headers and query. bad says what is wrong with a method, "" for
 // nothing.
 func (q *Request) methods() (overrides []string, bad string) {
-	if len(q.Method) > 0 && !plainMethod(q.Method) {
+	if len(q.Method) > 0 && !PlainMethod(q.Method) {
 		return nil, q.Names.Method + " is not written in capitals: methods are case-sensitive, and some applications ignore that"
 	}
 	add := func(value []byte) {
@@ -167,7 +169,7 @@ func (q *Request) methods() (overrides []string, bad string) {
 			text = strings.TrimSpace(text)
 			switch {
 			case text == "":
-			case !plainMethod([]byte(text)):
+			case !PlainMethod([]byte(text)):
 				bad = "a header that overrides the method does not name a valid method"
 			case !slices.Contains(overrides, text):
 				overrides = append(overrides, text)
@@ -257,9 +259,9 @@ func sameName(name []byte, lower string) bool {
 	return true
 }
 
-// plainMethod reports whether b is a method that no application takes for another one: capitals, with digits, hyphens and
+// PlainMethod reports whether b is a method that no application takes for another one: capitals, with digits, hyphens and
 // underscores.
-func plainMethod(b []byte) bool {
+func PlainMethod(b []byte) bool {
 	for i, ch := range b {
 		if (ch < 'A' || ch > 'Z') && (i == 0 || (ch < '0' || ch > '9') && ch != '-' && ch != '_') {
 			return false
@@ -305,8 +307,7 @@ func (r *CompiledRoute) anyRule() *Rule {
 	first := &r.rules[0]
 	for i := range r.rules {
 		p := &r.rules[i]
-		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost || !slices.Equal(p.plans, first.plans) ||
-			!slices.Equal(p.environments, first.environments) {
+		if !p.same(first) {
 			return nil
 		}
 		if p.all {

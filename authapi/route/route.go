@@ -74,7 +74,8 @@ type RouteRule struct {
 	Methods   []string // "*" for all
 	Scopes    []string // the caller needs all of them
 	Anonymous bool     // may pass without a credential
-	Cost      int64    // units; at least 1
+	Cost      int64    // units; 0 means 1
+	Free      bool     // in place of Cost: the request spends no quota, and one unit of each rate
 	// Plans are the plans of which the credential's organization needs one, or "none" for no plan. Empty: any, or none.
 	Plans []string
 	// Environments are those of which the request needs one: "live" or "test". A request without a test key is live. Empty: both.

@@ -141,6 +141,8 @@ func distinct(key, field string, typ reflect.Type, n int) arrival {
 		return arrival{"true", field, true}
 	case typ.Kind() == reflect.String:
 		return arrival{text, field, text}
+	case typ == reflect.TypeFor[[]int64]():
+		return arrival{fmt.Sprintf("[%d]", n), field, []int{n}}
 	case typ.Kind() == reflect.Slice:
 		return arrival{text, field, []string{text}}
 	}

@@ -91,7 +91,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 				}
 			}
 		case reflect.Map:
-			walk(typ.Elem(), key+map[string]string{"plans": ".pro", "oauth.providers": ".acme"}[key])
+			walk(typ.Elem(), key+map[string]string{"plans": ".pro", "limits.policies[0].plan_limits": ".pro", "oauth.providers": ".acme"}[key])
 		case reflect.Slice:
 			if typ.Elem().Kind() == reflect.Struct {
 				walk(typ.Elem(), key+"[0]")

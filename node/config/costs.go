@@ -47,7 +47,9 @@ func (v *validator) costs() {
 		if u.Plan != "" {
 			key = "plans." + u.Plan
 		} else if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
-			key = fmt.Sprintf("limits.policies[%d]", i)
+			if key = fmt.Sprintf("limits.policies[%d]", i); u.Limit.Limit != v.c.Limits.Policies[i].Limit {
+				field = ".plan_limits"
+			}
 		}
 		if u.Limit.Burst > 0 {
 			field, capacity = ".burst", u.Limit.Burst

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/routes"
 	"sluice/raftfsm/state"
 )
 
@@ -48,8 +49,8 @@ func (c *Config) LimitsLevel() uint64 {
 	newer := func(p PolicyConfig) bool {
 		return slices.Contains(p.By, string(authapi.ByOwner)) || p.Charge != "" || p.CostHeader != "" || len(p.CostFields) > 0
 	}
-	if c.setsHold() {
-		return holdLevel
+	if c.setsSelling() {
+		return sellingLevel
 	}
 	if c.selectsEnvironments() {
 		return state.EnvironmentLevel
@@ -60,17 +61,25 @@ func (c *Config) LimitsLevel() uint64 {
 	return 1
 }
 
-// holdLevel is the cluster's level from which every member knows a policy's hold.
-const holdLevel = 5
+// sellingLevel is the cluster's level from which every member knows the settings that setsSelling looks for.
+const sellingLevel = 5
 
-// setsHold reports whether a policy has the setting hold. A hold of 0 counts too, because older members do not know the name.
-func (c *Config) setsHold() bool {
+// setsSelling reports whether a rule costs 0, or a policy has one of the settings below. An empty value counts too, because older
+// members do not know the name.
+func (c *Config) setsSelling() bool {
 	for i, p := range c.Limits.Policies {
-		if p.Hold != 0 || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].hold", i)) {
-			return true
+		for name, set := range map[string]bool{
+			"hold": p.Hold != 0, "methods": len(p.Methods) > 0, "plan_limits": len(p.PlanLimits) > 0, "refund": len(p.Refund) > 0,
+			"notify_at": len(p.NotifyAt) > 0,
+		} {
+			if set || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].%s", i, name)) {
+				return true
+			}
 		}
 	}
-	return false
+	return slices.ContainsFunc(c.Routes, func(r routes.Entry) bool {
+		return slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return rule.Cost == 0 })
+	})
 }
 
 // selectsEnvironments reports whether a policy or a route's rule has the setting environments. An empty list counts too, because

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"time"
@@ -184,6 +185,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 		policy := authapi.Policy{
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold,
+			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault},
 		}
 		for _, by := range p.By {

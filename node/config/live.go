@@ -261,7 +261,15 @@ func (c *Config) liveValues() []liveValue {
 		words(key+".routes", p.Routes)
 		words(key+".plans", p.Plans)
 		words(key+".environments", p.Environments)
+		words(key+".methods", p.Methods)
 		rule(key, p.RuleConfig)
+		for _, plan := range slices.Sorted(maps.Keys(p.PlanLimits)) {
+			add(key+".plan_limits."+plan, "%d", p.PlanLimits[plan])
+		}
+		words(key+".refund", p.Refund)
+		if len(p.NotifyAt) > 0 {
+			add(key+".notify_at", "%s", strings.ReplaceAll(fmt.Sprint(p.NotifyAt), " ", ", "))
+		}
 		if p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0 {
 			add(key+".cost_header", "%q", p.CostHeader)
 			words(key+".cost_fields", p.CostFields)

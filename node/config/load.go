@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -192,6 +193,10 @@ func (c *Config) fillEntries() {
 			}
 		}
 		p.CostFields, p.Environments = append([]string(nil), p.CostFields...), append([]string(nil), p.Environments...) // empty is nil
+		p.Methods, p.Refund, p.NotifyAt = append([]string(nil), p.Methods...), append([]string(nil), p.Refund...), append([]int64(nil), p.NotifyAt...)
+		if p.PlanLimits = maps.Clone(p.PlanLimits); len(p.PlanLimits) == 0 {
+			p.PlanLimits = nil
+		}
 		if p.Algorithm == "" {
 			p.Algorithm = "sliding_window"
 		}

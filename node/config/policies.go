@@ -23,8 +23,12 @@ type PolicyConfig struct {
 	Routes       []string `toml:"routes"`       // names of [[routes]]; empty: all requests
 	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
 	Environments []string `toml:"environments"` // "live", "test"; empty: both
+	Methods      []string `toml:"methods"`      // in capitals; empty: all
 	RuleConfig
-	Shadow bool `toml:"shadow"` // evaluated, counted and logged, never enforced
+	PlanLimits map[string]int64 `toml:"plan_limits"` // in place of Limit, by the name of the plan
+	Refund     []string         `toml:"refund"`      // statuses of the upstream, such as "5xx"
+	NotifyAt   []int64          `toml:"notify_at"`   // percentages of a quota
+	Shadow     bool             `toml:"shadow"`      // evaluated, counted and logged, never enforced
 
 	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
 	CostHeader  string   `toml:"cost_header"`
@@ -156,6 +160,9 @@ func (v *validator) policies() {
 	}
 	list := routes.API(v.c.Routes)
 	for i, p := range limits.Policies {
+		for _, wrong := range p.Mistakes(limits.Plans) {
+			v.fail(fmt.Sprintf("limits.policies[%d].%s", i, wrong.Field), "%s", wrong.Detail)
+		}
 		if err := p.CheckCharge(list); err != nil {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}

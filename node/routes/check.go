@@ -234,5 +234,5 @@ func (v *Checker) routeRule(key string, rule Rule, taken map[string]string) {
 	if rule.Anonymous && slices.Equal(rule.Environments, []string{"test"}) {
 		v.Fail(key+".environments", "admits only test keys, but %s admits requests without a key: remove one of the two", v.Also(key+".anonymous"))
 	}
-	v.Count(key+".cost", rule.Cost, 1, maxCost)
+	v.Count(key+".cost", rule.Cost, 0, maxCost)
 }

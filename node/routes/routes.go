@@ -130,7 +130,7 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 	}
 	for j := range r.Rules {
 		rule := &r.Rules[j]
-		if rule.Cost == 0 && !origins.Named(fmt.Sprintf("%s.rules[%d].cost", key, j)) {
+		if rule.Cost == 0 && (origins == nil || origins.Omitted(fmt.Sprintf("%s.rules[%d].cost", key, j))) {
 			rule.Cost = defaultCost
 		}
 		if rule.Scopes == nil {
@@ -169,7 +169,7 @@ func API(list []Entry) []authapi.Route {
 		}
 		for _, rule := range r.Rules {
 			route.Rules = append(route.Rules, authapi.RouteRule{
-				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost,
+				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost, Free: rule.Cost == 0,
 				Plans: append([]string(nil), rule.Plans...), Environments: append([]string(nil), rule.Environments...),
 			})
 		}

@@ -1,0 +1,119 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/authapi/route"
+	"sluice/authapi/web"
+	"sluice/limiter"
+)
+
+// maxNotices bounds Policy.NotifyAt.
+const maxNotices = 8
+
+// countsBy reports whether the policy has one of these dimensions.
+func (p *Policy) countsBy(some ...Dimension) bool {
+	return slices.ContainsFunc(p.By, func(d Dimension) bool { return slices.Contains(some, d) })
+}
+
+// Mistakes returns what is wrong with the policy's Methods, PlanLimits, Refund and NotifyAt, under the names of their settings.
+func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError) {
+	for _, field := range []web.FieldError{
+		{Field: "methods", Detail: p.methodsProblem()}, {Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
+		{Field: "refund", Detail: p.refundProblem()}, {Field: "notify_at", Detail: p.noticesProblem()},
+	} {
+		if field.Detail != "" {
+			wrong = append(wrong, field)
+		}
+	}
+	return wrong
+}
+
+const countsNoRequests = "means nothing to a policy for checks or descriptors, which counts no requests"
+
+func (p *Policy) methodsProblem() string {
+	for _, name := range p.Methods {
+		switch {
+		case p.countsBy(ByCheck, ByDescriptor):
+			return countsNoRequests
+		case name != "*" && !route.PlainMethod([]byte(name)):
+			return fmt.Sprintf(`want a method in capitals or "*", not %.80q`, name)
+		}
+	}
+	return ""
+}
+
+func (p *Policy) planLimitsProblem(plans map[string]limiter.Rule) string {
+	for _, plan := range slices.Sorted(maps.Keys(p.PlanLimits)) {
+		_, known := plans[plan]
+		switch limit := p.PlanLimits[plan]; {
+		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization):
+			return "needs a policy by key, owner, user or organization, because only those have a plan"
+		case !known && plan != PlanNone:
+			return fmt.Sprintf("%.80q is not a plan: add it to [plans]", plan)
+		case len(p.Plans) > 0 && !slices.Contains(p.Plans, plan):
+			return fmt.Sprintf("the policy does not count the plan %s: add it to the policy's plans", plan)
+		case limit < 0 || limit > MaxLimit:
+			return fmt.Sprintf("want a limit of 0 to %d for %s, not %d", MaxLimit, plan, limit)
+		case limit > 0 && Never(withLimit(p.Rule, limit), p.Hold):
+			return fmt.Sprintf("the limit of %s is %d and hold is %d, so no request could pass", plan, limit, p.Hold)
+		}
+	}
+	return ""
+}
+
+func (p *Policy) refundProblem() string {
+	for i, text := range p.Refund {
+		switch {
+		case p.countsBy(ByCheck, ByDescriptor):
+			return countsNoRequests
+		case parseStatuses(p.Refund[i:i+1]) == nil:
+			return fmt.Sprintf(`want "4xx", "5xx" or a status from "400" to "599", not %.80q`, text)
+		}
+	}
+	return ""
+}
+
+func (p *Policy) noticesProblem() string {
+	for i, percent := range p.NotifyAt {
+		switch {
+		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization) || p.countsBy(ByAddress) || !p.Rule.IsQuota(true):
+			return "needs a quota: a window of more than an hour, by key, owner, user or organization"
+		case percent < 1 || percent > 100:
+			return fmt.Sprintf("want a percentage from 1 to 100, not %d", percent)
+		case slices.Index(p.NotifyAt, percent) < i:
+			return fmt.Sprintf("%d is in the list twice", percent)
+		case i == maxNotices:
+			return fmt.Sprintf("may have %d percentages", maxNotices)
+		}
+	}
+	return ""
+}
+
+// checkPolicy says what is wrong with a policy by itself. taken are the names before it.
+func checkPolicy(p Policy, taken []string) error {
+	switch {
+	case p.Name == "" || len(p.Name) > 63 || strings.Trim(p.Name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
+		return errors.New("the name is not of 1 to 63 lower-case letters, digits, dashes and underscores")
+	case slices.Contains(taken, p.Name) || strings.HasPrefix(p.Name, policySignIn): // the guard's names have this prefix
+		return errors.New("the name is taken")
+	case len(p.By) == 0:
+		return errors.New("it counts by nothing")
+	}
+	for _, d := range p.By {
+		if !slices.Contains(dimensions, d) {
+			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
+		}
+	}
+	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0 || p.Shadow) {
+		return errors.New("it is for checks, which count by nothing else, select no requests and are always enforced")
+	}
+	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0) {
+		return errors.New("it is for descriptors, which count by nothing else and select no requests")
+	}
+	return errors.Join(CheckRule(p.Rule), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))
+}
