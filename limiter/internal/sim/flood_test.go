@@ -81,3 +81,11 @@ func TestLedger_NeverOverInFloods(t *testing.T) {
 		t.Errorf("only %d admissions in %d schedules", admitted, count)
 	}
 }
+
+// After a restart, an overflow bucket refills under a high limit. A bucket with a low limit must not get those tokens.
+func TestLedger_OverflowRefillsAtTheLowestRate(t *testing.T) {
+	t.Parallel()
+	if p, failure, _ := RunSchedules(1, func(uint64) *schedule { return floodSchedule(102) }, nil); p != nil {
+		t.Fatal(p.Report(failure))
+	}
+}

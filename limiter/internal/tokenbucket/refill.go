@@ -174,6 +174,8 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 			tk.Highest = burst
 			tk.Filled += tk.Missing // An answer to an earlier claim must find no room.
 			bs.fillUntouched(b, ps, now)
+		} else if b.Overflow {
+			bs.lowerToUntouched(b, ps)
 		}
 		tk.Spilled = 0
 		applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
@@ -329,6 +331,18 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 	}
 	bs.raiseToReceived(b, ps)
 	bs.recallHighest(b, ps)
+}
+
+// lowerToUntouched lowers the content of the overflow bucket b to that of an untouched bucket with b's rule. Call it when a bucket
+// with a lower rule begins to share b. After a restart, b has refilled at a higher rate than that bucket would have.
+func (bs *Buckets) lowerToUntouched(b *table.Bucket, ps *roster.Phases) {
+	tk, before := b.Tokens, *b.Tokens
+	bs.fillUntouched(b, ps, tk.At)
+	most, full := tk.Content, tk.Missing == 0
+	if *tk = before; !full {
+		tk.Content, tk.Frac = min(tk.Content, most), 0
+		tk.Birth = bs.births.Add(1) // A refund of an earlier charge must not bring the tokens back.
+	}
 }
 
 // refilledFor returns for how many nanoseconds an untouched share has at least been refilled at the monotonic time mono.
