@@ -79,7 +79,7 @@ const tokenSafeguards = rule.RestartEmpty | rule.DonorWaits | rule.LendOwnOnly |
 const partSafeguards = rule.LoanInItsSubwindow | rule.DebitReturns | rule.DebitGrants | rule.GrantFromItsSubwindow
 
 // slowSafeguards concern token buckets with records.
-const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.RecordCrowdedTokens | rule.ReplayRosters | rule.SummaryOfSpending | rule.SummaryOfAll
+const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.ReplayRosters | rule.SummaryOfSpending | rule.SummaryOfAll
 
 // Each safeguard is missed when it is switched off: the simulator can see what it looks for.
 func TestLedger_SafeguardsMatter_Long(t *testing.T) {
@@ -167,7 +167,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = SlowSchedule
 			} else if s&(rule.KeepPledges|rule.PledgeTransfers|rule.ResumePledges|rule.InheritUnpledged) != 0 {
 				plan = CalendarSchedule
-			} else if s == rule.CoverEvictedTokens {
+			} else if s&(rule.CoverEvictedTokens|rule.RecordCrowdedTokens) != 0 {
 				plan = floodSchedule
 			} else if s == rule.LoanUnderItsName {
 				plan = resetSchedule
