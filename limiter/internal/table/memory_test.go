@@ -351,7 +351,7 @@ func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
 		for n := range 4 {
 			want := rule.Admitted
 			if n == 3 {
-				want = rule.Refused
+				want = rule.Undecided // the peers have the other units, and this node has never heard them
 			}
 			if o := take(id, key); o != want {
 				t.Fatalf("key %d, request %d in the flood: %v %+v", i, n, o, verdicts[0])
