@@ -131,7 +131,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		}
 		if s.Roster.Index != 0 && !node.InRoster {
 			problem("is not in the roster: it gets no base share in new windows")
-		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() {
+		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() && len(members) > 1 {
 			problem("has no base share until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
 		}
 		s.Nodes = append(s.Nodes, node)
