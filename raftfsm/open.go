@@ -37,7 +37,7 @@ type Config struct {
 	// IndexBytes bounds the memory of the index that speeds up look-ups of API keys. 0 means no bound.
 	IndexBytes int64
 
-	boot func() string           // bootID, except in tests
+	boot func() string           // BootID, except in tests
 	step func(name string) error // called between the steps of a restore; an error is a crash there
 }
 
@@ -95,7 +95,7 @@ func Open(config Config) (*FSM, error) {
 		config.Logger = slog.Default()
 	}
 	if config.boot == nil {
-		config.boot = bootID
+		config.boot = BootID
 	}
 	if config.step == nil {
 		config.step = func(string) error { return nil }

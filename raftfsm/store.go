@@ -263,8 +263,8 @@ func nextDB(dir string) (string, error) {
 	return dbName(highest + 1), nil
 }
 
-// bootID tells one run of the operating system from another; "" if that is not known.
-func bootID() string {
+// BootID tells one run of the operating system from another; "" if that is not known.
+func BootID() string {
 	id, err := readBootID()
 	if err != nil {
 		return ""

@@ -90,6 +90,7 @@ var layers = []area{
 			"fsmtest",
 			". recordtest",
 			"rules",
+			"rules/usage",
 			"access",
 			"batch",
 			"record shares",

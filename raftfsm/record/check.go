@@ -81,7 +81,7 @@ func Check(key, value []byte) error {
 	case UsageMark:
 		err = state.Unmarshal(value, new(state.UsageMark))
 	case UsageExtent:
-		err = state.Unmarshal(value, new(state.UsageExtent))
+		err = checkUsageExtent(key, value)
 	case Request:
 		if len(value) < 8 {
 			err = errors.New("too short")

@@ -76,7 +76,7 @@ const (
 	Issuers        Kind = 'j' // j -> ProviderIssuers
 	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 4 on
 	UsageMark      Kind = 'J' // J<run> -> UsageMark; J<run> 0 keys for the run's uses of keys
-	UsageExtent    Kind = 'L' // L -> UsageExtent
+	UsageExtent    Kind = 'L' // L -> UsageExtent. From level 5 on: Lc -> UsageCoverage; Lr<day><org> -> UsageRoom
 )
 
 // The keys of the records that exist only once. Callers must not change them.

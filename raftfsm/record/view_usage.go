@@ -2,17 +2,54 @@ package record
 
 import (
 	"bytes"
+	"slices"
 
 	"sluice/raftfsm/state"
 )
 
+// The key of the state.UsageCoverage, and what the keys of all rooms begin with. Callers must not change them.
+var (
+	AtUsageCoverage = UsageExtent.Key("c")
+	UsageRooms      = UsageExtent.Key("r")
+)
+
+// UsageRoomKey returns the key of a state.UsageRoom.
+func UsageRoomKey(day uint16, organization string) []byte {
+	return slices.Concat(UsageRooms, state.UsageDay(day), []byte(organization))
+}
+
+// checkUsageExtent decodes a record of the kind UsageExtent.
+func checkUsageExtent(key, value []byte) error {
+	switch {
+	case bytes.Equal(key, AtUsageCoverage):
+		return state.Unmarshal(value, new(state.UsageCoverage))
+	case bytes.HasPrefix(key, UsageRooms):
+		return state.Unmarshal(value, new(state.UsageRoom))
+	}
+	return state.Unmarshal(value, new(state.UsageExtent))
+}
+
+// UsageCoverage returns the gaps in usage.
+func (v *View) UsageCoverage() (state.UsageCoverage, error) {
+	return readOrZero[state.UsageCoverage](v, AtUsageCoverage)
+}
+
+// UsageRoom returns how many rows an organization has made on a day.
+func (v *View) UsageRoom(day uint16, organization string) (state.UsageRoom, error) {
+	return readOrZero[state.UsageRoom](v, UsageRoomKey(day, organization))
+}
+
 // UsageExtent returns how much usage the state holds.
-func (v *View) UsageExtent() (extent state.UsageExtent, err error) {
+func (v *View) UsageExtent() (state.UsageExtent, error) {
+	return readOrZero[state.UsageExtent](v, AtUsageExtent)
+}
+
+func readOrZero[T any](v *View, key []byte) (entity T, err error) {
 	err = v.read(func(r Reading) error {
-		_, err := r.Decode(AtUsageExtent, &extent)
+		_, err := r.Decode(key, &entity)
 		return err
 	})
-	return extent, err
+	return entity, err
 }
 
 // NextUsageDay returns the day of the first page whose bound sorts after `after`, or -1 if there is none.

@@ -5,6 +5,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
 
@@ -116,11 +117,13 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 	case state.DenyToken:
 		return denyToken(b, c)
 	case state.AddUsage:
-		return addUsage(b, c)
+		return usage.Add(b, c)
 	case state.AddKeyUses:
-		return addKeyUses(b, c)
+		return usage.AddKeyUses(b, c)
 	case state.PruneUsage:
-		return pruneUsage(b, c)
+		return usage.Prune(b, c)
+	case state.NoteUsage:
+		return usage.Note(b, c)
 	case state.UseOnce:
 		return useOnce(b, c)
 	case state.RegisterIdentity:

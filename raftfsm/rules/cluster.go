@@ -6,6 +6,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
@@ -141,6 +142,8 @@ func putNode(b *batch.Batch, c state.PutNode) state.Result {
 		// An id is never used again: what was removed stays removed, whatever it still says of itself.
 		if node.RemovedAt == 0 {
 			node.RemovedAt = old.RemovedAt
+		} else if old.RemovedAt == 0 {
+			usage.LoseNode(b, node.ID)
 		}
 	}
 	b.Store(key, node)

@@ -3,6 +3,7 @@ package rules
 import (
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
 
@@ -14,8 +15,11 @@ func raiseLevel(b *batch.Batch, c state.RaiseLevel) state.Result {
 	if c.Level >= quotaLevel && b.Level() < quotaLevel {
 		beginUpgrade(b)
 	}
-	if c.Level > b.Level() {
+	if previous := b.Level(); c.Level > previous {
 		b.Store(record.AtLevel, state.ClusterLevel(c))
+		if previous < state.UsageLabelsLevel {
+			usage.Upgrade(b)
+		}
 		b.Note(batch.ChangedCluster | batch.ChangedSettings)
 	}
 	return state.Result{}

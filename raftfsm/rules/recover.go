@@ -5,6 +5,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
@@ -42,6 +43,7 @@ func recoverCluster(b *batch.Batch, c state.RecoverCluster) state.Result {
 	shares.EndStandIns(&limiter)
 	storeLimiter(b, limiter)
 
+	usage.Recover(b, c)
 	for _, id := range c.Lost {
 		loseAllowances(b, id)
 		node := batch.Load[state.NodeInfo](b, record.Node.Key(id))

@@ -47,7 +47,7 @@ var samples = []state.Command{
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
 	&state.DenyToken{},
-	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{},
+	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{}, &state.NoteUsage{},
 	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }

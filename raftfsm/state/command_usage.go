@@ -14,6 +14,8 @@ type AddUsage struct {
 	Run   string `cbor:"1,keyasint"` // names one life of a process; later ones sort later
 	Batch uint64 `cbor:"2,keyasint"`
 	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them
+	// MaxRows bounds the rows of each organization and day. Further rows are summed up under [UsageOther]. 0: no bound.
+	MaxRows uint64 `cbor:"60,keyasint,omitempty" level:"5"`
 }
 
 // AddKeyUses adds the uses of keys that one process has counted. It is sent, repeated and answered like [AddUsage], and has its
@@ -24,11 +26,13 @@ type AddKeyUses struct {
 	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them, with a key's id as the name and a [UseTally] as the cells
 }
 
-// PruneUsage removes some old usage. Days are counted from 1970-01-01 in UTC. Result.Count is the number of pages that it changed;
+// PruneUsage removes some old usage. Days are counted from 1970-01-01 in UTC. Result.Count is the number of records that it changed;
 // the proposer repeats the command until that is 0.
 type PruneUsage struct {
 	DropBefore uint16 `cbor:"1,keyasint"` // earlier days are removed
 	FoldBefore uint16 `cbor:"2,keyasint"` // earlier days keep their sums and lose their hours
+	// Midnight is the minute of those days at which a local day begins. The hours before and after it are summed up separately.
+	Midnight uint16 `cbor:"60,keyasint,omitempty" level:"5"`
 }
 
 // CommandType implements Command.

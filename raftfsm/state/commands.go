@@ -74,6 +74,7 @@ const (
 	TypeAddUsage   uint16 = 125
 	TypePruneUsage uint16 = 126
 	TypeAddKeyUses uint16 = 127
+	TypeNoteUsage  uint16 = 185
 
 	TypeSyncQuotas   uint16 = 150
 	TypePruneQuotas  uint16 = 151
@@ -154,6 +155,7 @@ var commands = table(
 	define[AddUsage](4, 0),
 	define[PruneUsage](4, essential),
 	define[AddKeyUses](5, 0),
+	define[NoteUsage](5, essential),
 
 	// The cluster
 	define[PutNode](1, essential),

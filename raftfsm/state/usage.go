@@ -7,14 +7,14 @@ import (
 
 // Usage is a table with one row for each day and credential, sorted by name. Commands and records hold runs of rows in one format:
 //
-//	name   day (2 bytes, big endian), organization, 0, owner, 0, id of the key or user
+//	name   day (2 bytes, big endian), organization, 0, owner, 0, id of the key or user, labels (usagelabels.go)
 //	row    bytes shared with the previous name, length of the rest, the rest, length of the cells, the cells
 //	cell   a byte with the hour (bits 0-4) and the counts that are not zero (bits 5-7), then those counts
 //
 // Lengths and counts are unsigned varints. Cells are sorted by hour.
 
 const (
-	// MaxUsageName bounds the name of a row, in bytes.
+	// MaxUsageName bounds the name of a row below [UsageLabelsLevel], in bytes.
 	MaxUsageName = 1024
 	// WholeDay is the hour of a cell whose hours were summed up.
 	WholeDay = 24
@@ -55,7 +55,8 @@ func (n UsageName) Parts() (organization, owner, subject []byte) {
 	if first < 1 || first == last || rest[0] == 0xff { // 0xff is the bound of a day's last page
 		return nil, nil, nil
 	}
-	return rest[:first], rest[first+1 : last], rest[last+1:]
+	subject, _, _ = bytes.Cut(rest[last+1:], []byte{1})
+	return rest[:first], rest[first+1 : last], subject
 }
 
 // UsageCells are the encoded counts of one row.
@@ -174,7 +175,7 @@ func ValidUsage(rows []byte) bool {
 	var last []byte
 	r := UsageReader{Rest: rows}
 	for r.Next() {
-		if organization, _, _ := r.Name.Parts(); organization == nil || len(r.Name) > MaxUsageName || bytes.Compare(last, r.Name) >= 0 {
+		if organization, _, _ := r.Name.Parts(); organization == nil || len(r.Name) > MaxLabeledUsageName || bytes.Compare(last, r.Name) >= 0 {
 			return false
 		}
 		last = append(last[:0], r.Name...)

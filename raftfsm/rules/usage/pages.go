@@ -1,4 +1,4 @@
-package rules
+package usage
 
 import (
 	"bytes"
@@ -28,6 +28,8 @@ type arrivingRows struct {
 
 	add addCells
 	sum state.UsageCells // a buffer for add
+	// admit reports whether a row that the table lacks may follow the previous one. nil admits all.
+	admit func(name, previous state.UsageName, cells state.UsageCells) bool
 }
 
 // addCells appends the sum of a stored row's cells and an arriving row's to sum. old is empty if no row has the name yet.
@@ -82,6 +84,8 @@ func (in *arrivingRows) merge(out *state.UsageWriter, page batch.Record) {
 		if more && bytes.Equal(old.Name, in.Name) {
 			stored = old.Cells // a part of the page, so it outlives Next
 			more = old.Next()
+		} else if in.admit != nil && !in.admit(in.Name, out.Last, in.Cells) {
+			continue
 		}
 		in.sum = in.add(in.sum[:0], stored, in.Cells)
 		out.Add(in.Name, in.sum)

@@ -1,4 +1,4 @@
-package rules_test
+package usage_test
 
 import (
 	"fmt"

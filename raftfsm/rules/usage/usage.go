@@ -1,4 +1,7 @@
-package rules
+// Package usage holds the rules that add, bound and prune usage, and that record its gaps.
+//
+// Start with [Add] and [Note]. Package rules calls them for each entry of the log. They read no clock and no time zone.
+package usage
 
 import (
 	"math"
@@ -8,7 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// These bounds are part of the rules, as those in rules.go are.
+// These bounds are part of the rules.
 const (
 	usagePages = 32  // pages of usage that one entry reads
 	usageMarks = 256 // marks that one PruneUsage looks at
@@ -21,11 +24,15 @@ var (
 	keyUseTable = table{kind: record.KeyUsePage, pageSize: 4 << 10, pages: 64}
 )
 
-func addUsage(b *batch.Batch, c state.AddUsage) state.Result {
+// Add applies a state.AddUsage.
+func Add(b *batch.Batch, c state.AddUsage) state.Result {
 	if !batch.ValidID(c.Run) || !state.ValidUsage(c.Rows) {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	extent, mark := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent), batch.LoadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
+	if c.MaxRows > 0 {
+		c.Rows = firstRooms(c.Rows)
+	}
 	in := arriving(c.Rows, state.UsageCells.AppendSum)
 	for in.more && (in.Name.Day() < extent.DaysFrom || mark.Covers(c.Batch, in.Name)) {
 		in.take()
@@ -33,14 +40,18 @@ func addUsage(b *batch.Batch, c state.AddUsage) state.Result {
 	if !in.more {
 		return state.Result{Count: in.taken}
 	}
-	extent.Bytes += usageTable.add(b, in)
+	if c.MaxRows > 0 {
+		extent.Bytes += addBounded(b, in, c.MaxRows)
+	} else {
+		extent.Bytes += usageTable.add(b, in)
+	}
 	b.Store(record.UsageMark.Key(c.Run), state.UsageMark{Batch: c.Batch, Name: in.last, LastDay: max(mark.LastDay, in.last.Day())})
 	b.Store(record.AtUsageExtent, extent)
 	return state.Result{Count: in.taken}
 }
 
-// addKeyUses leaves the extent alone: no PruneUsage removes these pages.
-func addKeyUses(b *batch.Batch, c state.AddKeyUses) state.Result {
+// AddKeyUses applies a state.AddKeyUses. It leaves the extent alone: no PruneUsage removes these pages.
+func AddKeyUses(b *batch.Batch, c state.AddKeyUses) state.Result {
 	if !batch.ValidID(c.Run) || !state.ValidKeyUses(c.Rows) {
 		return batch.Refuse(state.CodeInvalid)
 	}
@@ -61,11 +72,15 @@ func addKeyUses(b *batch.Batch, c state.AddKeyUses) state.Result {
 	return state.Result{Count: in.taken}
 }
 
-func pruneUsage(b *batch.Batch, c state.PruneUsage) state.Result {
+// Prune applies a state.PruneUsage.
+func Prune(b *batch.Batch, c state.PruneUsage) state.Result {
 	extent := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent)
-	count := dropUsage(b, extent, c.DropBefore)
+	count := dropRooms(b, extent, c.DropBefore)
 	if count == 0 {
-		count = foldUsage(b, extent, c.FoldBefore)
+		count = dropUsage(b, extent, c.DropBefore)
+	}
+	if count == 0 {
+		count = foldUsage(b, extent, c.FoldBefore, c.Midnight)
 	}
 	if count > 0 {
 		b.Store(record.AtUsageExtent, extent)
@@ -96,7 +111,7 @@ func dropUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count 
 }
 
 // foldUsage sums up the hours in the next pages of earlier days.
-func foldUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count int) {
+func foldUsage(b *batch.Batch, extent *state.UsageExtent, before, midnight uint16) (count int) {
 	var cell state.UsageCells
 	for _, page := range b.Scan(record.UsagePage.Prefix(), record.UsagePage.Pair(string(extent.Folded), ""), usagePages) {
 		day := state.UsageName(page.Key[1:]).Day()
@@ -105,7 +120,7 @@ func foldUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count 
 		}
 		var folded state.UsageWriter
 		for r := (state.UsageReader{Rest: page.Value}); r.Next(); {
-			cell = cell[:0].Append(state.WholeDay, r.Cells.Total())
+			cell = appendFolded(cell[:0], r.Name, r.Cells, midnight)
 			folded.Add(r.Name, cell)
 		}
 		extent.Bytes += usageTable.replace(b, page, folded.Rows)
@@ -113,4 +128,24 @@ func foldUsage(b *batch.Batch, extent *state.UsageExtent, before uint16) (count 
 		count++
 	}
 	return count
+}
+
+// appendFolded appends one sum for each local day in a row's cells. Each sum keeps the hour of its first cell.
+func appendFolded(out state.UsageCells, name state.UsageName, cells state.UsageCells, midnight uint16) state.UsageCells {
+	if midnight == 0 {
+		return out.Append(state.WholeDay, cells.Total())
+	}
+	minute, later := 15*uint16(name.Labels().Quarter), cells
+	for rest := cells; len(rest) > 0; later = rest {
+		if hour, _ := rest.Next(); 60*uint16(hour)+minute >= midnight {
+			break
+		}
+	}
+	for _, day := range []state.UsageCells{cells[:len(cells)-len(later)], later} {
+		if total := day.Total(); len(day) > 0 {
+			first, _ := day.Next()
+			out = out.Append(first, total)
+		}
+	}
+	return out
 }

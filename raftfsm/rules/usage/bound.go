@@ -1,0 +1,130 @@
+package usage
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// These numbers are part of the rules.
+const (
+	maxRooms  = 256 // records of rooms that one entry reads
+	rowBytes  = 48  // a row counts once more for each of these that it does not share with the previous name
+	roomBytes = 8   // what the value of a room adds to the extent
+)
+
+// bound keeps each organization within its rows for a day. A row that has no room is added to a coarser one:
+//
+//   - A quarter of the rows may have a tag. Further rows lose their tags.
+//   - If the rows are used up, further rows lose key and route too. These sums of owners have room for half as many rows again.
+//   - Beyond that, rows lose their owners.
+//
+// So sums stay exact, and what an invoice needs is given up last.
+type bound struct {
+	b       *batch.Batch
+	most    uint64
+	rooms   map[string]*state.UsageRoom // by the keys of their records
+	coarser map[string]state.UsageCells // by name; the table does not have these yet
+}
+
+// addBounded is usageTable.add for rows that firstRooms has cut.
+func addBounded(b *batch.Batch, in *arrivingRows, most uint64) (grown int64) {
+	d := bound{b, most, map[string]*state.UsageRoom{}, map[string]state.UsageCells{}}
+	in.admit = d.admit
+	grown = usageTable.add(b, in)
+	// A coarser row lies in the page of its origin, or where its subject, owner or organization begins. So few pages are added.
+	for len(d.coarser) > 0 {
+		var rows state.UsageWriter
+		for _, name := range slices.Sorted(maps.Keys(d.coarser)) {
+			rows.Add([]byte(name), d.coarser[name])
+		}
+		clear(d.coarser)
+		sums := arriving(rows.Rows, state.UsageCells.AppendSum)
+		for sums.admit = d.admit; sums.more; {
+			grown += usageTable.add(b, sums)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.rooms)) {
+		if !b.Has([]byte(key)) {
+			grown += int64(len(key) + roomBytes)
+		}
+		b.Store([]byte(key), d.rooms[key])
+	}
+	return grown
+}
+
+// firstRooms returns the leading rows that need at most maxRooms rooms.
+func firstRooms(rows []byte) []byte {
+	var prefix []byte // the day and organization of the previous row
+	rooms, end := 0, 0
+	for r := (state.UsageReader{Rest: rows}); r.Next(); end = len(rows) - len(r.Rest) {
+		if rooms > 0 && bytes.HasPrefix(r.Name, prefix) {
+			continue
+		}
+		if rooms++; rooms > maxRooms {
+			break
+		}
+		organization, _, _ := r.Name.Parts()
+		prefix = append(prefix[:0], r.Name[:3+len(organization)]...)
+	}
+	return rows[:end]
+}
+
+// admit reports whether there is room for a new row after the previous one. Otherwise it keeps the cells for a coarser row.
+func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bool {
+	organization, owner, subject := name.Parts()
+	room, labels, other := d.room(name.Day(), organization), name.Labels(), []byte(state.UsageOther)
+	tagged, summed := len(labels.Tag) > 0 && !bytes.Equal(labels.Tag, other), bytes.Equal(subject, other)
+	switch {
+	case tagged && room.Tagged >= d.most/4:
+		labels.Tag = other
+	case !summed && room.Rows >= d.most:
+		subject, labels.Route, labels.Tag = other, other, other
+	case !bytes.Equal(owner, other) && room.Rows >= d.most+d.most/2:
+		owner = other
+	default:
+		n := weight(name, previous)
+		if room.Rows, room.Summed = room.Rows+n, room.Summed || summed; tagged {
+			room.Tagged += n
+		}
+		return true
+	}
+	coarser := string(labels.Append(slices.Concat(name[:2], organization, []byte{0}, owner, []byte{0}, subject)))
+	d.coarser[coarser] = state.UsageCells{}.AppendSum(d.coarser[coarser], cells)
+	return false
+}
+
+func (d *bound) room(day uint16, organization []byte) *state.UsageRoom {
+	key := record.UsageRoomKey(day, string(organization))
+	if d.rooms[string(key)] == nil {
+		d.rooms[string(key)] = batch.LoadOrZero[state.UsageRoom](d.b, key)
+	}
+	return d.rooms[string(key)]
+}
+
+// weight returns how many rows a name counts for.
+func weight(name, previous state.UsageName) uint64 {
+	shared := 0
+	for shared < min(len(name), len(previous)) && name[shared] == previous[shared] {
+		shared++
+	}
+	return uint64(1 + (len(name)-shared)/rowBytes)
+}
+
+// dropRooms removes some rooms of earlier days.
+func dropRooms(b *batch.Batch, extent *state.UsageExtent, before uint16) (count int) {
+	end := record.UsageRoomKey(before, "")
+	for _, room := range b.Scan(record.UsageRooms, nil, maxRooms) {
+		if bytes.Compare(room.Key, end) >= 0 {
+			break
+		}
+		b.Delete(room.Key)
+		extent.Bytes -= int64(len(room.Key) + roomBytes)
+		count++
+	}
+	return count
+}

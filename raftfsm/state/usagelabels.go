@@ -1,0 +1,67 @@
+package state
+
+import "bytes"
+
+// From level 5 on, labels may follow the subject in the name of a row of usage:
+//
+//	1, route, 1, tag, 1, '0' + quarter, '0' + measure, policy
+//
+// A row whose labels are all zero has none of these bytes. Subjects and labels have no bytes 0 and 1.
+
+const (
+	// UsageLabelsLevel is the cluster's level from which usage has labels, a bound for each organization, and gaps.
+	UsageLabelsLevel = 5
+	// MaxLabeledUsageName takes the place of MaxUsageName from that level on.
+	MaxLabeledUsageName = 2048
+	// UsageOther is the owner, subject, route or tag of a row that sums up what had no room. No real one has this value.
+	UsageOther = "\x02"
+)
+
+// UsageMeasure says what the counts of a row mean. The values are on disk.
+type UsageMeasure uint8
+
+// Most requests cost one unit or none. They need no row for their units.
+const (
+	MeasureBoth     UsageMeasure = 0 // requests, and one unit for each that was admitted
+	MeasureRequests UsageMeasure = 1 // only requests
+	MeasureUnits    UsageMeasure = 2 // only units, which are the first count
+)
+
+// UsageLabels tell the rows of one subject and day apart.
+type UsageLabels[T string | []byte] struct {
+	Route, Tag T
+	Quarter    uint8 // the row's hours begin this many quarters of an hour after those of UTC
+	Measure    UsageMeasure
+	Policy     T // that charged the units; empty for the route's cost
+}
+
+// Append appends the labels to a name that ends with its subject.
+func (l *UsageLabels[T]) Append(name UsageName) UsageName {
+	if len(l.Route) == 0 && len(l.Tag) == 0 && l.Quarter == 0 && l.Measure == MeasureBoth {
+		return name
+	}
+	name = append(append(name, 1), l.Route...)
+	name = append(append(name, 1), l.Tag...)
+	return append(append(name, 1, '0'+l.Quarter, '0'+byte(l.Measure)), l.Policy...)
+}
+
+// Labels returns the labels of a whole name. They are zero if they are malformed.
+func (n UsageName) Labels() (l UsageLabels[[]byte]) {
+	_, rest, labeled := bytes.Cut(n[bytes.LastIndexByte(n, 0)+1:], []byte{1})
+	if !labeled {
+		return l
+	}
+	route, rest, _ := bytes.Cut(rest, []byte{1})
+	tag, rest, _ := bytes.Cut(rest, []byte{1})
+	if len(rest) < 2 {
+		return l
+	}
+	return UsageLabels[[]byte]{route, tag, rest[0] & 3, UsageMeasure(rest[1] - '0'), rest[2:]}
+}
+
+// UsageRoom says how many rows an organization has made on one day.
+type UsageRoom struct {
+	Rows   uint64 `cbor:"1,keyasint"` // a row with a long name counts as several
+	Tagged uint64 `cbor:"2,keyasint"` // those of Rows that have a tag
+	Summed bool   `cbor:"3,keyasint"` // some rows have UsageOther as their subject
+}
