@@ -13,6 +13,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/node/quotas"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
@@ -32,7 +33,7 @@ const (
 func (n *Node) openMeter() error {
 	dir, err := n.data.Sub(datadir.UsageDir)
 	if err == nil {
-		n.meter, err = meter.Open(dir, n.opts.clock())
+		n.meter, err = meter.Open(dir, raftfsm.BootID(), n.opts.clock())
 	}
 	return err
 }

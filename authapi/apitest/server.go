@@ -41,7 +41,7 @@ func NewConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster,
 		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(), ReadTimeout: ServerTimeout, WriteTimeout: ServerTimeout,
 	}
 	cfg.Usage.Table = cluster
-	cfg.Usage.Meter, _ = meter.Open("", Epoch) // in memory, it cannot fail
+	cfg.Usage.Meter, _ = meter.Open("", "", Epoch) // in memory, it cannot fail
 	if change != nil {
 		change(&cfg)
 	}

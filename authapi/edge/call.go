@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/meter"
 	"sluice/authapi/oauthclient"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
@@ -47,6 +48,8 @@ type Call struct {
 	onBehalf    bool // the request is one that a service describes; route is that of the service's call
 	// proxied: the answer is an upstream's.
 	proxied bool
+	tag     string         // of the request in usage
+	pending *meter.Pending // see DeferCount
 	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
 	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.

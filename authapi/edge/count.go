@@ -38,7 +38,24 @@ func (c *Call) count(status int) {
 	if c.usedKey && who.Subject == p.KeyID {
 		use = meter.Use{At: c.Now, From: c.Client.Addr}
 	}
-	c.edge.cfg.Meter.Count(who, outcome, now, use)
+	r := meter.Request{Who: who, Outcome: outcome, Use: use, Tag: c.tag}
+	if c.target != nil {
+		r.Route = c.target.Name
+	}
+	if c.pending != nil {
+		c.pending.Begin(r)
+		return
+	}
+	c.edge.cfg.Meter.Record(&r, now)
+}
+
+// DeferCount keeps the call out of the usage until the result is done, so that its answer can still state a cost or a tag. The
+// result may outlive the call.
+func DeferCount(c *Call) *meter.Pending {
+	if c.pending == nil {
+		c.pending = c.edge.cfg.Meter.Defer(c.edge.clock)
+	}
+	return c.pending
 }
 
 // countCheck is count for a check that has no answer of its own, and has ended with err.

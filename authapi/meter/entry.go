@@ -1,7 +1,6 @@
 package meter
 
 import (
-	"bytes"
 	"encoding/binary"
 	"hash/crc32"
 	"math"
@@ -12,10 +11,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// An entry counts the requests of one credential in one hour. The slice runs from the entry to the end of its page.
+// An entry counts one row of usage in one hour. The slice runs from the entry to the end of its page.
 //
 //	 0  checksum of the bytes from 16 to the end of the name, seeded by the batch
-//	 4  admitted, refused, failed: 4 bytes each, in the machine's byte order
+//	 4  admitted, refused, failed: 4 bytes each, in the machine's byte order; or 4 zeros and 8 bytes of units
 //	16  length of the name
 //	18  hour of the day
 //	19  the name of its row (state.UsageName)
@@ -45,8 +44,6 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func nameLength(who *Who) int { return 4 + len(who.Organization) + len(who.Owner) + len(who.Subject) }
-
 // entrySize returns the size of an entry without its uses.
 func entrySize(nameLength int) int { return (entryHeader + nameLength + 15) &^ 15 }
 
@@ -62,14 +59,25 @@ func (e entry) name() state.UsageName {
 }
 
 func (e entry) subject() []byte {
-	name := e.name()
-	return name[bytes.LastIndexByte(name, 0)+1:]
+	_, _, subject := e.name().Parts()
+	return subject
 }
 
 // began returns the beginning of the entry's hour, in Unix seconds.
 func (e entry) began() int64 { return int64(e.name().Day())*86400 + int64(e.hour())*3600 }
 
+// units returns the count of an entry with state.MeasureUnits.
+func (e entry) units() *atomic.Uint64 { return (*atomic.Uint64)(unsafe.Pointer(&e[8])) }
+
+// maxUnits is the highest count that a row can hold.
+const maxUnits = 1<<53 - 1
+
+func (e entry) addUnits(n uint64) { e.units().Store(min(e.units().Load()+n, maxUnits)) }
+
 func (e entry) counts() state.UsageCounts {
+	if e.name().Labels().Measure == state.MeasureUnits {
+		return state.UsageCounts{min(e.units().Load(), maxUnits)}
+	}
 	return state.UsageCounts{uint64(e.word(1).Load()), uint64(e.word(2).Load()), uint64(e.word(3).Load())}
 }
 
@@ -77,38 +85,24 @@ func (e entry) checksum(id batchID) uint32 {
 	return crc32.Update(uint32(id.random+id.number), castagnoli, e[16:entryHeader+e.length()])
 }
 
-// write fills an entry of zeros, and counts its first request. The checksum comes last. The entry has no use yet.
-func (e entry) write(id batchID, who *Who, day uint16, hour uint8, outcome int) {
-	binary.NativeEndian.PutUint32(e[4+4*outcome:], 1)
-	b := append(binary.LittleEndian.AppendUint16(e[:16], uint16(nameLength(who))), hour)
-	b = append(binary.BigEndian.AppendUint16(b, day), who.Organization...)
-	b = append(append(b, 0), who.Owner...)
-	copy(e[len(b)+1:], who.Subject)
+// write fills an entry of zeros. The checksum comes last. The entry has no count and no use yet.
+func (e entry) write(id batchID, name []byte, hour uint8) {
+	binary.LittleEndian.PutUint16(e[16:], uint16(len(name)))
+	e[18] = hour
+	copy(e[entryHeader:], name)
 	checksum := e.checksum(id)
 	entry(e.uses()).word(0).Store(^checksum)
 	e.word(0).Store(checksum)
 }
 
-// add counts a request, and reports whether the count had room.
-func (e entry) add(outcome int) bool {
-	count := e.word(1 + outcome)
-	if count.Load() == math.MaxUint32 {
-		return false
-	}
-	count.Add(1)
-	return true
-}
-
-// is reports whether the entry counts these requests.
-func (e entry) is(who *Who, day uint16, hour uint8) bool {
-	name, owner := e.name(), 3+len(who.Organization)
-	return len(name) == nameLength(who) && e.hour() == hour && name.Day() == day && string(name[2:owner-1]) == who.Organization &&
-		string(name[owner:owner+len(who.Owner)]) == who.Owner && string(name[len(name)-len(who.Subject):]) == who.Subject
+// full reports whether one more request could overflow a count.
+func (e entry) full() bool {
+	return max(e.word(1).Load(), e.word(2).Load(), e.word(3).Load()) == math.MaxUint32
 }
 
 // valid reports whether e begins with a whole entry of the batch.
 func (e entry) valid(id batchID) bool {
-	if len(e) < entryHeader || e.length() > min(len(e)-entryHeader, state.MaxUsageName) || e.hour() >= state.WholeDay {
+	if len(e) < entryHeader || e.length() > min(len(e)-entryHeader, state.MaxLabeledUsageName) || e.hour() >= state.WholeDay {
 		return false
 	}
 	organization, _, _ := e.name().Parts()

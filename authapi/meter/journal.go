@@ -287,11 +287,8 @@ func (j *journal) close() error {
 	if j.file == nil {
 		return nil
 	}
-	var err error
+	err := j.sync() // also if it is empty: a draft that was released must not come back
 	empty := j.mapped > 0 && j.free.pages == j.mapped*segmentPages
-	if !empty {
-		err = j.sync()
-	}
 	for _, segment := range j.segments[:j.mapped] {
 		err = errors.Join(err, unix.Munmap(segment))
 	}

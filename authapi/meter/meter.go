@@ -1,6 +1,6 @@
 // Package meter counts each credential's requests on one node, and keeps the counts until the cluster has them.
 //
-// Start with [Meter.Count] and [Meter.Send]. [Meter.Recent] tells who is busy now. A key's entry also holds its last use, and
+// Start with [Meter.Record] and [Meter.Send]. [Meter.Recent] tells who is busy now. A key's entry also holds its last use, and
 // [Meter.Unsent] tells readers of keys what the cluster does not have yet.
 //
 // # Nothing is lost, and nothing counts twice
@@ -15,11 +15,13 @@
 //
 // # Bounds
 //
-// The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and are reported as lost. A batch has one
-// entry for each credential and hour, of 128 bytes without an owner. Its index takes 11 to 22 bytes per entry, and sending it 16.
+// The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and [Meter.SendGaps] reports the loss. A batch
+// has one entry for each credential, route, tag and hour, of 128 bytes without these texts and an owner. A cost above 1 takes
+// another entry, and so does each policy. The index takes 11 to 22 bytes per entry, and sending it 16.
 package meter
 
 import (
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
@@ -47,6 +49,13 @@ type Use struct {
 // shards is high enough that a shard's index grows in a fraction of a millisecond, with a million keys in use.
 const shards = 64
 
+// If the journal has crowdedJournal bytes, an organization with more than fairShare bytes in the open batch gets no new entries.
+// Its requests are summed up under state.UsageOther. So one organization cannot fill the journal for the others.
+const (
+	crowdedJournal = MaxJournal / 4 * 3
+	fairShare      = 1 << 20
+)
+
 // Meter counts requests. It is safe for concurrent use. Lock order: sending -> a shard -> the journal.
 type Meter struct {
 	journal  *journal
@@ -54,6 +63,11 @@ type Meter struct {
 	seed     maphash.Seed
 	shards   [shards]shard
 	lost     atomic.Uint64
+	status   status
+	level    func() uint64 // see Configure
+	zone     Zone
+	shares   [4096]atomic.Int64 // bytes in the open batch, by the hash of their organization
+	drafts   atomic.Uint64      // how many were made
 
 	sending sync.Mutex // guards what follows
 	open    batchID
@@ -62,9 +76,9 @@ type Meter struct {
 }
 
 type shard struct {
-	mu    sync.Mutex // guards what follows
-	batch batch      // the shard's pages of the open batch
-	used  int        // bytes of its last page
+	mu   sync.Mutex                      // guards what follows
+	tail                                 // of the shard's pages in the open batch
+	name [state.MaxLabeledUsageName]byte // a buffer
 	// parts has an element for each batch in the journal. The open batch is the last. It is nil once the meter is closed.
 	parts  []part
 	recent [recentSets]recentSet
@@ -77,13 +91,49 @@ type part struct {
 }
 
 // Open returns a meter whose journal lies in dir, with the counts that earlier processes have left there. If dir is "", the
-// journal is only in memory. The caller must keep other processes away from dir.
-func Open(dir string, now time.Time) (*Meter, error) {
+// journal is only in memory. boot identifies the machine's present boot; if it is "", every crash counts as a power cut. The
+// caller must keep other processes away from dir.
+func Open(dir, boot string, now time.Time) (*Meter, error) {
 	j, err := openJournal(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open the journal of usage: %w", err)
 	}
-	return newMeter(j, now), nil
+	m := newMeter(j, now)
+	if dir == "" {
+		return m, nil
+	}
+	powerLoss, err := m.status.open(dir, boot, now)
+	if powerLoss {
+		m.dropDrafts()
+	}
+	if err == nil {
+		err = errors.Join(m.Sync(now), syncDir(dir))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the status of usage: %w", errors.Join(err, m.status.close(false), j.close()))
+	}
+	return m, nil
+}
+
+// dropDrafts forgets the drafts of earlier processes. After a power cut, a draft may be one whose request was counted later.
+func (m *Meter) dropDrafts() {
+	var kept []batch
+	for _, b := range m.closed {
+		if b.id.number >= firstDraft {
+			m.release(b)
+		} else {
+			kept = append(kept, b)
+		}
+	}
+	m.closed = kept
+}
+
+// Configure tells the meter how to read the cluster's level, and where hours begin. Call it before the first request. Without it,
+// or below state.UsageLabelsLevel, the meter counts only requests, by the hours of UTC. Older versions can send such a journal.
+func (m *Meter) Configure(level func() uint64, zone Zone) { m.level, m.zone = level, zone }
+
+func (m *Meter) labeled() bool {
+	return m.level != nil && !m.usesOnly && m.level() >= state.UsageLabelsLevel
 }
 
 // ForUses returns a meter in memory for a server that keeps no usage. It sends only the uses of keys, as a record for each key.
@@ -105,7 +155,7 @@ func newMeter(j *journal, now time.Time) *Meter {
 	}
 	for n, b := range m.closed {
 		j.eachEntry(b, func(at uint32, e entry) {
-			if e.hasUses() {
+			if e.hasUses() && e.uses().count().Load() > 0 {
 				s, hash := m.shardOf(maphash.Bytes(m.seed, e.subject()))
 				s.parts[n].index.add(hash, at)
 			}
@@ -119,61 +169,16 @@ func (m *Meter) shardOf(hash uint64) (*shard, uint32) {
 	return &m.shards[hash%shards], uint32(hash >> 32)
 }
 
-// Count counts one request. outcome is an index of state.UsageCounts. The meter may keep the strings of who.
-//
-// Count allocates only when a shard's index doubles. It makes no system call, unless the journal fills faster than [Meter.Reserve]
-// extends it.
-func (m *Meter) Count(who Who, outcome int, now time.Time, use Use) {
-	s, hash := m.shardOf(maphash.String(m.seed, who.Subject))
-	seconds := min(max(now.Unix(), 0), lastSecond)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.recent[hash%recentSets].count(&who, hash, outcome, uint32(seconds/60))
-	if e := s.count(m.journal, &who, hash, outcome, seconds); e == nil {
-		m.lost.Add(1)
-	} else if !use.At.IsZero() {
-		e.use(use, now.UnixMilli())
-	}
-}
-
-// lastSecond is the end of the last day that a row can name.
-const lastSecond = 1<<16*86400 - 1
-
-// count counts a request in the journal. It returns the entry, or nil if there was no room.
-func (s *shard) count(j *journal, who *Who, hash uint32, outcome int, seconds int64) entry {
-	if s.parts == nil {
-		return nil
-	}
-	day, hour, open := uint16(seconds/86400), uint8(seconds/3600%24), &s.parts[len(s.parts)-1].index
-	for at := range open.find(hash) {
-		if e := j.entry(at); e.is(who, day, hour) && e.add(outcome) {
-			return e
-		}
-	}
-	length := nameLength(who)
-	if length > state.MaxUsageName {
-		return nil
-	}
-	size := entrySize(length) + usesSize
-	if s.batch.entries == 0 || s.used+size > pageSize {
-		if !j.extend(&s.batch) {
-			return nil
-		}
-		s.used = pageHeader
-	}
-	at := s.batch.last*pageSize + uint32(s.used)
-	j.entry(at).write(s.batch.id, who, day, hour, outcome)
-	s.used += size
-	s.batch.note(1, seconds)
-	open.add(hash, at)
-	return j.entry(at)
-}
-
 // Reserve extends the journal if few pages are free, so that requests need not. Call it about once a second.
 func (m *Meter) Reserve() error { return m.journal.reserve() }
 
-// Sync writes the journal to the disk.
-func (m *Meter) Sync() error { return m.journal.sync() }
+// Sync writes what was counted before now to the disk.
+func (m *Meter) Sync(now time.Time) error {
+	if err := m.journal.sync(); err != nil {
+		return err
+	}
+	return m.status.synced(now)
+}
 
 // Lost returns how many requests could not be counted.
 func (m *Meter) Lost() uint64 { return m.lost.Load() }
@@ -192,5 +197,6 @@ func (m *Meter) Close() error {
 		s.mu.Unlock()
 	}
 	m.closed, m.head = nil, progress{}
-	return m.journal.close()
+	err := m.journal.close()
+	return errors.Join(err, m.status.close(err == nil))
 }

@@ -34,7 +34,7 @@ func reopen(t *testing.T, journal []byte) *Meter {
 	if err := os.WriteFile(filepath.Join(dir, journalFile), journal, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m, err := Open(dir, noon)
+	m, err := Open(dir, "boot", noon)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +316,7 @@ func TestMeter_ReportsWhatFindsNoRoom(t *testing.T) {
 
 func TestRecent_KeepsTheBusyInACrowd(t *testing.T) {
 	t.Parallel()
-	m, _ := Open("", noon)
+	m, _ := Open("", "", noon)
 	busy := sender(1)
 	for i := range 40_000 {
 		at := noon.Add(time.Duration(i) * 3 * time.Millisecond)
@@ -339,7 +339,7 @@ func TestRecent_KeepsTheBusyInACrowd(t *testing.T) {
 
 // Whatever the file holds, the state accepts what is sent of it. Otherwise the node could never send again.
 func FuzzJournal(f *testing.F) {
-	m, _ := Open("", noon)
+	m, _ := Open("", "", noon)
 	m.Count(sender(1), state.UsageAdmitted, noon, Use{noon, client})
 	m.Count(sender(1), state.UsageFailed, noon.Add(time.Hour), Use{noon.Add(time.Hour), client})
 	f.Add(bytes.TrimRight(m.journal.page(0), "\x00"))

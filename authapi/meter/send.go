@@ -60,6 +60,9 @@ func (m *Meter) Send(level uint64, propose Propose) error {
 	}
 	whole := batch{id: m.open}
 	m.open.number++
+	for i := range m.shares {
+		m.shares[i].Store(0)
+	}
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
@@ -88,16 +91,21 @@ func (m *Meter) sendClosed(level uint64, propose Propose) error {
 		if err := m.sendCounts(b, propose); err != nil {
 			return err
 		}
-		for i := range m.shards {
-			s := &m.shards[i]
-			s.mu.Lock()
-			s.parts = slices.DeleteFunc(s.parts, func(p part) bool { return p.id == b.id })
-			s.mu.Unlock()
-		}
-		m.journal.release(b)
+		m.release(b)
 		m.closed, m.head = slices.Delete(m.closed, 0, 1), progress{}
 	}
 	return nil
+}
+
+// release frees a closed batch.
+func (m *Meter) release(b batch) {
+	for i := range m.shards {
+		s := &m.shards[i]
+		s.mu.Lock()
+		s.parts = slices.DeleteFunc(s.parts, func(p part) bool { return p.id == b.id })
+		s.mu.Unlock()
+	}
+	m.journal.release(b)
 }
 
 func (m *Meter) sendUses(b batch, level uint64, propose Propose) (err error) {

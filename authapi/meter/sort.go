@@ -5,21 +5,27 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+
+	"sluice/raftfsm/state"
 )
 
 // sortable is an entry with 8 bytes of the name of its row.
 type sortable struct {
-	part uint64
-	at   uint32
-	from uint16 // where the name of the row begins in the entry's name
+	part     uint64
+	at       uint32
+	from, to uint16 // where the name of the row lies in the entry's name
 }
 
-func (j *journal) rowName(item sortable) []byte { return j.entry(item.at).name()[item.from:] }
+func (j *journal) rowName(item sortable) []byte { return j.entry(item.at).name()[item.from:item.to] }
 
 // sorted returns the entries of a closed batch in the order of their rows of usage.
 func (j *journal) sorted(b batch) []sortable {
 	list := make([]sortable, 0, b.entries)
-	j.eachEntry(b, func(at uint32, _ entry) { list = append(list, sortable{at: at}) })
+	j.eachEntry(b, func(at uint32, e entry) {
+		if e.counts() != (state.UsageCounts{}) { // an entry may hold only uses
+			list = append(list, sortable{at: at, to: uint16(e.length())})
+		}
+	})
 	j.sort(list, 0)
 	return list
 }

@@ -1,6 +1,7 @@
 package meter
 
 import (
+	"bytes"
 	"hash/maphash"
 	"math"
 	"slices"
@@ -69,7 +70,8 @@ func (m *Meter) used(id batchID) []sortable {
 	used := list[:0]
 	for _, item := range list {
 		if e := m.journal.entry(item.at); e.uses().count().Load() > 0 && state.ValidKeyUseName(e.subject()) {
-			item.from = uint16(e.length() - len(e.subject()))
+			item.from = uint16(bytes.LastIndexByte(e.name(), 0) + 1)
+			item.to = item.from + uint16(len(e.subject()))
 			used = append(used, item)
 		}
 	}

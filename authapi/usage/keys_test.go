@@ -97,7 +97,7 @@ func TestOfKeys_CatchesUpWithWhatAMemberHasSent(t *testing.T) {
 			return []*usage.Answer{nil, {SentIndex: k.Cluster.Index() + 1}}
 		}
 	})
-	other, _ := meter.Open("", apitest.Epoch)
+	other, _ := meter.Open("", "", apitest.Epoch)
 	other.Count(meter.Who{Organization: k.Ada.Org, Subject: k.id}, state.UsageAdmitted, apitest.Epoch, meter.Use{At: apitest.Epoch, From: netip.IPv6Loopback()})
 	k.Cluster.OnCatchUp = func() { k.Cluster.Propose(t.Context(), [16]byte{}, other.Unsent([]string{k.id})[0]) }
 	if got, err := k.Server.Usage().OfKeys([]string{k.id}); err != nil || got[0].Count != 1 || got[0].LastIP != "::1" {

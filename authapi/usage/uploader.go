@@ -129,9 +129,7 @@ func (s *Service) Run(ctx context.Context) {
 		}
 		err := m.Reserve()
 		if time.Since(synced) >= syncEvery {
-			if m.Bytes() > 0 {
-				err = errors.Join(err, m.Sync())
-			}
+			err = errors.Join(err, m.Sync(s.cfg.Clock()))
 			if err != nil || m.Lost() > lost {
 				log.Error("usage cannot be written to the journal", "error", err, "requests_lost", m.Lost()-lost)
 			}

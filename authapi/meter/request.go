@@ -1,0 +1,212 @@
+package meter
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/maphash"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"sluice/raftfsm/state"
+)
+
+// Longer labels are cut to these bytes. With them, the longest name of a row stays below state.MaxLabeledUsageName.
+const (
+	MaxTag    = 100
+	maxRoute  = 200
+	maxPolicy = 128
+)
+
+// Request is a request that has been decided.
+type Request struct {
+	Who
+	Outcome    int // an index of state.UsageCounts
+	Use        Use
+	Route, Tag string
+	Units      int64 // the route's cost, if the request spent quotas
+	Charges    []Charge
+}
+
+// Charge is what a policy has charged for a request.
+type Charge struct {
+	Policy string
+	Units  int64
+}
+
+// Count is [Meter.Record] for a request without a route. It costs one unit if it was admitted.
+func (m *Meter) Count(who Who, outcome int, now time.Time, use Use) {
+	r := Request{Who: who, Outcome: outcome, Use: use}
+	r.Units = r.usualUnits()
+	m.Record(&r, now)
+}
+
+// usualUnits returns the units that state.MeasureBoth implies.
+func (r *Request) usualUnits() int64 {
+	if r.Outcome == state.UsageAdmitted {
+		return 1
+	}
+	return 0
+}
+
+// Record counts one request. The meter may keep the strings of r.Who.
+//
+// Record allocates only when a shard's index doubles, or a label is not plain text. It makes no system call, unless the journal
+// fills faster than [Meter.Reserve] extends it.
+func (m *Meter) Record(r *Request, now time.Time) {
+	s, hash := m.shardOf(maphash.String(m.seed, r.Subject))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recent[hash%recentSets].count(&r.Who, hash, r.Outcome, uint32(secondsOf(now)/60))
+	if s.parts == nil || !m.write(s, &s.tail, &s.parts[len(s.parts)-1].index, r, hash, now) {
+		m.lost.Add(1)
+		m.status.lose(now)
+	}
+}
+
+// lastSecond is the end of the last day that a row can name.
+const lastSecond = 1<<16*86400 - 1
+
+func secondsOf(now time.Time) int64 { return min(max(now.Unix(), 0), lastSecond) }
+
+// tail is the end of a batch, where entries are added.
+type tail struct {
+	batch batch
+	used  int // bytes of the batch's last page
+}
+
+// writer finds and adds the entries of one request.
+type writer struct {
+	meter         *Meter
+	tail          *tail
+	index         *index
+	buffer        []byte
+	hash          uint32 // of the subject
+	seconds, hour int64  // of the request, and the beginning of its hour
+	labeled       bool   // the cluster's level allows labels
+	summed        bool   // an entry is that of state.UsageOther
+}
+
+type labels = state.UsageLabels[string]
+
+// write counts a request in a batch, and reports whether all of it had room. The caller holds s.mu.
+func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now time.Time) bool {
+	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, seconds: secondsOf(now), labeled: m.labeled()}
+	w.hour = w.seconds - w.seconds%3600
+	var l labels
+	if w.labeled {
+		w.hour = m.zone.HourStart(w.seconds)
+		l = labels{Route: label(r.Route, maxRoute), Tag: label(r.Tag, MaxTag), Quarter: uint8(w.hour % 3600 / 900)}
+		if r.Units != r.usualUnits() {
+			l.Measure = state.MeasureRequests
+		}
+	}
+	e := w.entry(&r.Who, &l)
+	if e == nil {
+		return false
+	}
+	e.word(1 + r.Outcome).Add(1)
+	whole := !w.labeled || w.addUnits(r, l)
+	if !r.Use.At.IsZero() {
+		if l.Tag != "" { // readers of uses find only the entries without a tag
+			l.Tag = ""
+			e = w.entry(&r.Who, &l)
+		}
+		if e != nil && !w.summed {
+			e.use(r.Use, now.UnixMilli())
+		}
+	}
+	return whole
+}
+
+// addUnits counts the units that the request's own entry, with the labels l, does not imply. It reports whether they had room.
+func (w *writer) addUnits(r *Request, l labels) bool {
+	implied, whole := l.Measure == state.MeasureBoth, true
+	add := func(policy string, units int64) {
+		if units <= 0 {
+			return
+		}
+		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
+		if e := w.entry(&r.Who, &l); e != nil {
+			e.addUnits(uint64(units))
+		} else {
+			whole = false
+		}
+	}
+	if !implied {
+		add("", r.Units)
+	}
+	for _, c := range r.Charges {
+		add(c.Policy, c.Units)
+	}
+	return whole
+}
+
+// entry returns an entry that has room for a count, or nil if the journal is full.
+func (w *writer) entry(who *Who, l *labels) entry {
+	name := append(binary.BigEndian.AppendUint16(w.buffer, uint16(w.hour/86400)), who.Organization...)
+	name = append(append(name, 0), who.Owner...)
+	name = l.Append(append(append(name, 0), who.Subject...))
+	hash, hour, j := w.hash, uint8(w.hour/3600%24), w.meter.journal
+	if l.Tag != "" || l.Measure == state.MeasureUnits || who.Subject == state.UsageOther {
+		hash = uint32(maphash.Bytes(w.meter.seed, name)) // a subject may have too many of these to search them one by one
+	}
+	for at := range w.index.find(hash) {
+		if e := j.entry(at); e.hour() == hour && bytes.Equal(e.name(), name) && !e.full() {
+			return e
+		}
+	}
+	share := &w.meter.shares[maphash.String(w.meter.seed, who.Organization)%uint64(len(w.meter.shares))]
+	tooLong := len(name) > state.MaxLabeledUsageName || !w.labeled && len(name) > state.MaxUsageName
+	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= crowdedJournal && share.Load() >= fairShare) {
+		w.summed = true
+		sum := *l
+		if w.labeled {
+			sum.Route, sum.Tag = state.UsageOther, state.UsageOther
+		}
+		return w.entry(&Who{who.Organization, state.UsageOther, state.UsageOther}, &sum)
+	}
+	size, t := entrySize(len(name))+usesSize, w.tail
+	if tooLong || !t.makeRoom(j, size) {
+		return nil
+	}
+	at := t.batch.last*pageSize + uint32(t.used)
+	j.entry(at).write(t.batch.id, name, hour)
+	t.used += size
+	t.batch.note(1, w.seconds)
+	w.index.add(hash, at)
+	share.Add(int64(size))
+	return j.entry(at)
+}
+
+// makeRoom adds a page if the last one has fewer than size bytes left. It reports whether there is room.
+func (t *tail) makeRoom(j *journal, size int) bool {
+	if t.batch.entries == 0 || t.used+size > pageSize {
+		if !j.extend(&t.batch) {
+			return false
+		}
+		t.used = pageHeader
+	}
+	return true
+}
+
+// label returns text as valid UTF-8 without control characters, cut to at most this many bytes.
+func label(text string, most int) string {
+	if text == "" {
+		return ""
+	}
+	text = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return utf8.RuneError
+		}
+		return r
+	}, text)
+	if len(text) <= most {
+		return text
+	}
+	for !utf8.RuneStart(text[most]) {
+		most--
+	}
+	return text[:most]
+}
