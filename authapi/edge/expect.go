@@ -49,7 +49,7 @@ type waitingCall Call
 // Close implements io.Closer. fasthttp calls it if the connection ends before handle has taken the call.
 func (c *waitingCall) Close() error {
 	c.decision.Failed()
-	c.decision.ReturnHolds()
+	c.decision.End()
 	return nil
 }
 

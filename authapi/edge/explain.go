@@ -58,7 +58,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	case err != nil:
 		return CredentialReport{}, err
 	}
-	p, limit := cred.Principal, cred.Payer.Rule()
+	p, limit := cred.Principal, cred.Payer.Rule(e.clock())
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
 		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),

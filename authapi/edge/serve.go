@@ -118,7 +118,7 @@ func (c *Call) finish() {
 		return // handle continues when the body arrives
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	c.decision.ReturnHolds()
+	c.decision.End()
 	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
 	c.edge.writeForBrowsers(c)
 	n := c.HTTP.Request.Header.ContentLength()

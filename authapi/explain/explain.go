@@ -157,19 +157,20 @@ type Service struct {
 	Clock         cluster.Clock
 }
 
-// Routes returns the endpoint for users. It is a POST to keep a key's hash out of URLs.
+// Routes returns the endpoint for users and backends. It is a POST to keep a key's hash out of URLs.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, ConsoleRead: true}}
 }
 
 // asker is who asks.
 type asker struct {
-	user         string // "" for an operator
+	user         string // "" for an operator or a key
+	key          bool   // a key of the organization asks
 	organization string // "" for all; only an operator may leave it out
 	onlyOwn      bool   // the user may see no requests of others
 }
 
-func (a asker) operator() bool { return a.user == "" }
+func (a asker) operator() bool { return a.user == "" && !a.key }
 
 // filter selects all refusals that the asker may see.
 func (a asker) filter() refusal.Filter {
@@ -190,7 +191,9 @@ func (s *Service) handle(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	answer, err := s.answer(ctx, asker{user: c.Principal.UserID, organization: c.Param(0), onlyOwn: !access.Administers()}, q)
+	by := asker{user: c.Principal.UserID, key: c.Principal.KeyID != "", organization: c.Param(0)}
+	by.onlyOwn = !by.key && !access.Administers()
+	answer, err := s.answer(ctx, by, q)
 	if err != nil {
 		return err
 	}
@@ -233,6 +236,9 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
 		}
 		t = &target{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}}
+	}
+	if by.key {
+		out.Refusals = slices.DeleteFunc(out.Refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
 	if out.RequestID == "" {
 		out.Refusals = append(out.Refusals, checks...)

@@ -2,8 +2,9 @@ package explain
 
 import (
 	"context"
+	"errors"
 
-	"sluice/authapi/organization"
+	"sluice/authapi/operator"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/raftfsm/state"
@@ -17,29 +18,15 @@ func (s *Service) byOwner(by asker, owner string) (*target, error) {
 	if by.organization == "" || by.onlyOwn {
 		return nil, nil
 	}
-	set := s.Settings.Live()
-	filter, wrong := organization.ReadKeyFilter(set, func(name string) string { return map[string]string{"owner": owner}[name] })
-	if wrong != nil { // no owner can have this name
-		return nil, nil
-	}
-	for after := ""; ; {
-		keys, err := filter.Candidates(s.State, by.organization, after, 1)
-		if len(keys) == 0 {
-			return nil, err
-		}
-		if after = keys[0].ID; keys[0].Owner == owner {
-			return s.owner(by.organization, owner)
-		}
-	}
+	return ownerTarget(s.Subjects.Subject(kindOwner + ":" + by.organization + ":" + owner))
 }
 
-func (s *Service) owner(organizationID, owner string) (*target, error) {
-	org, err := s.State.Organization(organizationID)
-	if org == nil {
-		return nil, err
+// ownerTarget turns the result of a look-up into a target. It returns nil if there is no such owner.
+func ownerTarget(owner policy.Subject, err error) (*target, error) {
+	if errors.Is(err, operator.ErrNoSubject) || errors.Is(err, operator.ErrSubject) {
+		return nil, nil
 	}
-	subject, err := s.Settings.Live().ExplainOwner(s.Limits, policy.Subject{Kind: kindOwner, ID: owner, OrganizationID: org.ID}, org, owner)
-	return &target{Subject: subject, filter: refusal.Filter{Organization: org.ID, Owner: owner}, counters: true}, err
+	return &target{Subject: owner, filter: refusal.Filter{Organization: owner.OrganizationID, Owner: owner.ID}, counters: true}, err
 }
 
 // searchOwner finds an owner by its newest refusal, which outlasts its keys. For an operator who has named no organization, it
@@ -48,7 +35,7 @@ func (s *Service) searchOwner(ctx context.Context, by asker, owner string) (t *t
 	f := by.filter()
 	f.Owner = owner
 	if found, _ := s.Nodes.Refusals(ctx, f); len(found) > 0 {
-		return s.owner(found[0].OrganizationID, owner)
+		return ownerTarget(operator.OwnerSubject(s.Subjects, found[0].OrganizationID, owner))
 	}
 	var all []state.Organization
 	if by.organization == "" {

@@ -98,7 +98,7 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 		t.filter.Address, t.counters = t.ID, by.operator()
 	case t.Kind == cluster.KindUser && (by.operator() || t.ID == by.user):
 		t.filter = refusal.Filter{User: t.ID}
-	case by.onlyOwn:
+	case by.onlyOwn, by.key && t.Kind == cluster.KindUser: // a key that manages keys may not read members
 		return nil, nil
 	case t.Kind == cluster.KindUser:
 		if member, err := s.State.Membership(by.organization, t.ID); member == nil {

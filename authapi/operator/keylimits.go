@@ -51,7 +51,8 @@ func (s *Service) abovePlan(k *state.APIKey) (bool, error) {
 	if err != nil || org == nil || org.DeletedAt != 0 {
 		return false, err
 	}
-	return s.settings.Live().AbovePlan(k, org), nil
+	a, err := organization.AccountOf(s.state, org, k.Owner, s.clock())
+	return s.settings.Live().AbovePlan(k, a), err
 }
 
 // keysAbovePlan returns up to limit keys that are above their plan, after the key id of the organization org. If of is not "", it looks only at

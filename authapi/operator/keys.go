@@ -62,7 +62,11 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 		if err != nil {
 			return nil, err
 		}
-		body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), &usage[i], s.clock())
+		a, err := organization.AccountOf(s.state, cmp.Or(org, &state.Organization{}), k.Owner, s.clock())
+		if err != nil {
+			return nil, err
+		}
+		body := organization.NewKeyBody(s.settings.Live(), k, a, &usage[i])
 		shown[i] = Key{*body, web.TimeOrNull(k.RevokedAt), above}
 	}
 	return shown, nil

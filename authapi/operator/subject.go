@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -25,11 +27,13 @@ var (
 )
 
 // Subject returns the subject that text names, with the buckets that count its requests. text is an id ("key_…", "usr_…",
-// "org_…"), an IP address, a user name, an e-mail address, an API key, "check:ORGANIZATION:KEY" or
+// "org_…"), an IP address, a user name, an e-mail address, an API key, "owner:ORGANIZATION:OWNER", "check:ORGANIZATION:KEY" or
 // "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
 		return callersSubject(s, parts[0], parts[1], parts[2])
+	} else if len(parts) == 3 && parts[0] == cluster.KindOwner {
+		return ownerSubject(s, parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -114,6 +118,10 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	if err != nil {
 		return policy.Subject{}, err
 	}
+	a, err := organization.AccountOf(s.state, org, k.Owner, s.clock())
+	if err != nil {
+		return policy.Subject{}, err
+	}
 	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
 	switch now := s.clock().UnixMilli(); {
 	case k.RevokedAt != 0, org.DeletedAt != 0:
@@ -122,9 +130,50 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 		out.Note = "the key is disabled, so every request with it gets a 401"
 	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
 		out.Note = "the key has expired, so every request with it gets a 401"
+	case a.Owner != nil && a.Owner.Disabled:
+		out.Note = noteOwnerDisabled
 	}
 	out.Rejected = out.Note != ""
-	return s.settings.Live().ExplainKey(s.limits, out, k, org)
+	return s.settings.Live().ExplainKey(s.limits, out, k, a)
+}
+
+const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
+
+// ownerSubject returns the subject of an owner that has a record or a key.
+func ownerSubject(s *Service, organizationID, owner string) (policy.Subject, error) {
+	filter, wrong := organization.ReadKeyFilter(s.settings.Live(), func(name string) string { return map[string]string{"owner": owner}[name] })
+	if wrong != nil || owner == "" || !web.PlainID(organizationID) {
+		return policy.Subject{}, ErrSubject
+	}
+	record, err := cluster.OwnerOf(s.state, organizationID, owner)
+	for after, known := "", record != nil; !known && err == nil; {
+		var keys []state.APIKey
+		if keys, err = filter.Candidates(s.state, organizationID, after, 1); len(keys) == 0 {
+			return policy.Subject{}, cmp.Or(err, ErrNoSubject)
+		}
+		after, known = keys[0].ID, keys[0].Owner == owner
+	}
+	if err != nil {
+		return policy.Subject{}, err
+	}
+	return OwnerSubject(s, organizationID, owner)
+}
+
+// OwnerSubject is like [Service.Subject] for an owner, even if it has neither a record nor a key any more.
+func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, error) {
+	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(organizationID) })
+	if err != nil {
+		return policy.Subject{}, err
+	}
+	a, err := organization.AccountOf(s.state, org, owner, s.clock())
+	if err != nil {
+		return policy.Subject{}, err
+	}
+	out := policy.Subject{Kind: cluster.KindOwner, ID: owner, OrganizationID: org.ID}
+	if a.Owner != nil && a.Owner.Disabled {
+		out.Note, out.Rejected = noteOwnerDisabled, true
+	}
+	return s.settings.Live().ExplainOwner(s.limits, out, a, owner)
 }
 
 func (s *Service) userSubject(id string) (policy.Subject, error) {
@@ -136,7 +185,11 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note, out.Rejected = "the account is closed, so every request with its tokens gets a 401", true
 	}
-	return s.settings.Live().ExplainUser(s.limits, out, s.state, user)
+	org, err := s.state.Organization(user.PersonalOrg)
+	if err != nil {
+		return policy.Subject{}, err
+	}
+	return s.settings.Live().ExplainUser(s.limits, out, s.state, user, policy.Account{Organization: org, Now: s.clock()})
 }
 
 func (s *Service) organizationSubject(id string) (policy.Subject, error) {
@@ -148,7 +201,7 @@ func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 	if org.DeletedAt != 0 {
 		out.Note = "the organization is deleted"
 	}
-	return s.settings.Live().ExplainOrganization(s.limits, out, org)
+	return s.settings.Live().ExplainOrganization(s.limits, out, policy.Account{Organization: org, Now: s.clock()})
 }
 
 func (s *Service) addressSubject(text string) (policy.Subject, error) {

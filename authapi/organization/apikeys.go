@@ -47,13 +47,13 @@ type KeyBody struct {
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 }
 
-// NewKeyBody returns a key of org as the API shows it, without its secret.
-func NewKeyBody(set *policy.Set, k *state.APIKey, org *state.Organization, usage *state.KeyUsage, now time.Time) *KeyBody {
+// NewKeyBody returns a key as the API shows it, without its secret.
+func NewKeyBody(set *policy.Set, k *state.APIKey, a policy.Account, usage *state.KeyUsage) *KeyBody {
 	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
-		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(set, k, org),
+		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(set, k, a),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
@@ -61,7 +61,7 @@ func NewKeyBody(set *policy.Set, k *state.APIKey, org *state.Organization, usage
 	if k.RateLimit > 0 && k.RateWindow > 0 {
 		b.RateLimit = RateLimitOf(k.RateLimit, k.RateWindow)
 	}
-	if k.PreviousUntil > now.UnixMilli() {
+	if k.PreviousUntil > a.Now.UnixMilli() {
 		b.PreviousUntil = web.TimeOrNull(k.PreviousUntil)
 	}
 	return b
@@ -139,11 +139,11 @@ func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 			key.Inherit(maker)
 		}
 	}
-	org, err := s.keysOrganization(&key)
+	a, err := s.keysAccount(&key, c.Now)
 	if err != nil {
 		return nil, err
 	}
-	return NewKeyBody(c.Settings, &key, org, &state.KeyUsage{}, c.Now), nil
+	return NewKeyBody(c.Settings, &key, a, &state.KeyUsage{}), nil
 }
 
 // newKey returns the key that a request describes, without a secret, if the caller may make it. What the request leaves out, a key's

@@ -3,7 +3,9 @@ package organization
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
@@ -18,7 +20,7 @@ import (
 const (
 	SourceKey     = "key"     // the key's own limit
 	SourceMaker   = "maker"   // the limit of a key that this one descends from; both spend from it
-	SourcePlan    = "plan"    // the plan of the key's organization
+	SourcePlan    = "plan"    // the plan of the key's owner or organization
 	SourceDefault = "default" // the limit of keys in organizations without a plan
 )
 
@@ -31,10 +33,16 @@ type EffectiveLimit struct {
 	SharedWith *string `json:"shared_with"`
 }
 
-// EffectiveLimits returns the limits in force for a key of org, the tightest in the long run first.
-func EffectiveLimits(set *policy.Set, k *state.APIKey, org *state.Organization) []EffectiveLimit {
+// AccountOf reads what decides the limits of an owner in org. owner is "" for keys without one.
+func AccountOf(from cluster.State, org *state.Organization, owner string, now time.Time) (policy.Account, error) {
+	record, err := cluster.OwnerOf(from, org.ID, owner)
+	return policy.Account{Organization: org, Owner: record, Now: now}, err
+}
+
+// EffectiveLimits returns the limits in force for a key, the tightest in the long run first.
+func EffectiveLimits(set *policy.Set, k *state.APIKey, a policy.Account) []EffectiveLimit {
 	var list []EffectiveLimit
-	for _, l := range set.LimitsInForce(k, org) {
+	for _, l := range set.LimitsInForce(k, a) {
 		shown := EffectiveLimit{RateLimitBody: *RateLimitOf(l.Rule.Limit, l.Rule.Window), Source: SourceKey, Plan: web.TextOrNull(l.Plan)}
 		if l.KeyID != k.ID {
 			shown.Source, shown.SharedWith = SourceMaker, &l.KeyID
@@ -116,14 +124,14 @@ func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.Update
 	if !cmd.SetRateLimit || cmd.RateLimit == 0 {
 		return nil
 	}
-	org, err := s.keysOrganization(key)
+	a, err := s.keysAccount(key, c.Now)
 	if err != nil {
 		return err
 	}
 	after := *key
 	after.ChangeLimit(cmd.RateLimit, cmd.RateWindow, s.state.Level() >= 3)
-	if !key.RateCapped && after.RateCapped && c.Settings.AbovePlan(key, org) {
-		if first := EffectiveLimits(c.Settings, &after, org)[0]; first.Source == SourcePlan || first.Source == SourceDefault {
+	if !key.RateCapped && after.RateCapped && c.Settings.AbovePlan(key, a) {
+		if first := EffectiveLimits(c.Settings, &after, a)[0]; first.Source == SourcePlan || first.Source == SourceDefault {
 			return errBeyond(fmt.Sprintf("only an operator can raise this limit: the key has %v, and after this change it would get %v; "+
 				"to give up the raised limit, set rate_limit to null", RateLimitOf(key.RateLimit, key.RateWindow), first.RateLimitBody))
 		}

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -37,20 +38,23 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	if err != nil {
 		return err
 	}
-	org, err := s.keysOrganization(key)
+	a, err := s.keysAccount(key, c.Now)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, org, &usage[0], c.Now))
+	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, a, &usage[0]))
 }
 
-// keysOrganization returns the organization of a key. If the error is nil, the organization is not.
-func (s *Service) keysOrganization(key *state.APIKey) (*state.Organization, error) {
+// keysAccount reads what decides the limits of a key.
+func (s *Service) keysAccount(key *state.APIKey, now time.Time) (policy.Account, error) {
 	org, err := s.state.Organization(key.OrganizationID)
-	if err == nil && org == nil {
-		err = web.NotFound()
+	if err != nil {
+		return policy.Account{}, err
 	}
-	return org, err
+	if org == nil {
+		return policy.Account{}, web.NotFound()
+	}
+	return AccountOf(s.state, org, key.Owner, now)
 }
 
 var keyListQuery = slices.Concat([]string{"organization_id"}, KeyFilterQuery, edge.PageQuery)
@@ -89,15 +93,13 @@ func (s *Service) writeKeys(c *edge.Call, keys []state.APIKey, next string) erro
 	if err != nil {
 		return err
 	}
-	var org *state.Organization
-	if len(keys) > 0 {
-		if org, err = s.keysOrganization(&keys[0]); err != nil {
-			return err
-		}
-	}
 	list := make([]*KeyBody, 0, len(keys))
 	for i := range keys {
-		list = append(list, NewKeyBody(c.Settings, &keys[i], org, &usage[i], c.Now))
+		a, err := s.keysAccount(&keys[i], c.Now)
+		if err != nil {
+			return err
+		}
+		list = append(list, NewKeyBody(c.Settings, &keys[i], a, &usage[i]))
 	}
 	return c.WritePage(list, next)
 }

@@ -59,7 +59,7 @@ var matrix = [...]Permission{
 	opLeave:                {"leave it", policy.RolesAll, ""},
 	OpManageKeys:           {"make, list, change, rotate and revoke API keys", policy.RolesAdmin, scopeManageKeys},
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
-	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, ""},
+	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, scopeManageKeys},
 	OpReadUsage:            {"read the usage", policy.RolesAdmin, scopeReadOrganizations},
 }
 
@@ -97,7 +97,7 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 		case c.Principal.Owner != "" && !slices.Contains(ownersOperations, op):
 			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
 		case c.Principal.IsTest() && !slices.Contains(testOperations, op):
-			return Access{}, errBeyond("a test key cannot change organizations or members; this needs a live key")
+			return Access{}, errBeyond("a test key acts only on test keys; this needs a live key")
 		case (op == OpManageKeys || op == opManageMembers) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
 			return Access{}, errBeyond("a token cannot change keys or members; send the API key itself")
 		}

@@ -184,26 +184,30 @@ func (b *Bill) Settle(cost int64) {
 
 // ReturnHold lowers the advance to the route's cost. Call it instead of Settle if the request gets no answer from an upstream.
 func (b *Bill) ReturnHold() {
-	if !b.unpaid && b.advance.Cost != b.RouteCost {
+	if !b.unpaid {
 		b.Settle(b.RouteCost)
 	}
 }
 
-// ReturnHolds lowers each hold to the route's cost, unless Billed was called. Call it once, when the request ends.
-func (d *Decision) ReturnHolds() {
+// End makes the charges final that no bill has taken over, and lowers their holds to the route's cost. Call it once, when the request ends.
+func (d *Decision) End() {
 	if !d.Proxied || !d.charged {
 		return
 	}
 	for i, p := range d.policies[:d.n+d.shadows] {
-		if p.hold > 0 && d.bills(p) && d.spent[i] > 0 {
+		switch {
+		case d.spent[i] == 0:
+		case p.hold > 0 && d.bills(p):
 			d.spent[i] = d.cost
 			settle(d.limits, &d.charges[i], d.cost)
 			d.showAgain(i)
+		case d.charges[i].Provisional:
+			settle(d.limits, &d.charges[i], d.spent[i])
 		}
 	}
 }
 
-// Billed notes that the caller settles the bills, so that ReturnHolds does nothing. It updates the limit headers for the bills
+// Billed notes that the caller settles the bills, so that End leaves them alone. It updates the limit headers for the bills
 // that have been settled.
 func (d *Decision) Billed() {
 	for i, p := range d.policies[:d.n+d.shadows] {

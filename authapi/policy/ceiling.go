@@ -26,48 +26,45 @@ const nameCeiling = policyAPIKey + ".ceiling"
 func (set *Set) KeyPayer(k *Key) Payer {
 	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
 	p.organizationTenant = k.Tenant
-	p.policy, p.group = set.keyPlan(k.Plan)
-	p.terms = terms{p.group.plan, p.group.plan}
+	p.terms = set.newTerms(k.Plan, k.OrgOverrides, &k.Terms)
+	p.policy, p.group = set.keyPlan(p.terms.plan)
 	if k.Environment == state.EnvTest {
 		p.group = p.group.test
 	}
 	if k.Owner != "" {
 		p.group = p.group.owned
 	}
-	own, ok := set.ownRule(k.First)
-	switch plan := p.policy.Rule; {
-	case !ok:
-		return p
-	case !set.underCeiling(k.First, k.Organization, p.group):
-	case own.Window == plan.Window && own.Algorithm == plan.Algorithm: // both name the same bucket
-		own.Limit, own.Burst = min(own.Limit, plan.Limit), min(own.Burst, plan.Burst)
-		if own == plan {
-			return p
-		}
-	default:
-		p.capped = true
+	if own, ok := set.ownRule(k.First); ok {
+		p.own, p.capped = own, set.underCeiling(k.First, k.Organization, p.group)
 	}
-	p.own = own
 	return p
 }
 
 // keyLimits is the memory for the limits that are made for one key. They are made for each request, because they would take
 // several times as much memory as all else that is cached about a key.
 type keyLimits struct {
-	own, ceiling packedLimit
-	narrower     *[state.MaxKeyChain]packedLimit // nil until it is needed
+	overridden, own, ceiling packedLimit
+	narrower                 *[state.MaxKeyChain]packedLimit // nil until it is needed
 }
 
-// of returns the payer's limit, and its ceiling if that needs a second bucket. They are valid until the next call.
-func (l *keyLimits) of(p *Payer) (limit, ceiling *Limit) {
-	if p.own.Window == 0 {
-		return p.policy, nil
+// of returns the payer's limit at a time in Unix milliseconds, and its ceiling if that needs a second bucket. They are valid until
+// the next call.
+func (l *keyLimits) of(p *Payer, now int64) (limit, ceiling *Limit) {
+	plan, own := p.terms.apply(p.policy, now, &l.overridden), p.own
+	switch {
+	case own.Window == 0:
+		return plan, nil
+	case !p.capped:
+	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm: // both name the same bucket
+		own.Limit, own.Burst = min(own.Limit, plan.Rule.Limit), min(own.Burst, plan.Rule.Burst)
+		if own == plan.Rule {
+			return plan, nil
+		}
+	default:
+		ceiling = l.ceiling.set(nameCeiling, plan.index, plan.Rule)
+		ceiling.Space = plan.Space
 	}
-	if p.capped {
-		ceiling = l.ceiling.set(nameCeiling, p.policy.index, p.policy.Rule)
-		ceiling.Space = p.policy.Space
-	}
-	return l.own.set(policyAPIKey, p.policy.index, p.own), ceiling
+	return l.own.set(policyAPIKey, plan.index, own), ceiling
 }
 
 // ownRule returns the rule of a key's own limit. ok is false if the key has none.
@@ -99,8 +96,9 @@ type LimitInForce struct {
 
 // LimitsInForce returns the limits of a key, its makers and its plan, the tightest in the long run first. It leaves out a limit that
 // cannot be reached because of another one.
-func (set *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce []LimitInForce) {
-	plan, group := set.keyPlan(org.Plan)
+func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForce) {
+	p := set.KeyPayer(KeyOf(k, a))
+	plan := p.terms.apply(p.policy, a.Now.UnixMilli(), new(packedLimit))
 	first, narrower := k.Limits()
 	var all []LimitInForce
 	for _, l := range append([]state.KeyLimit{first}, narrower...) {
@@ -108,8 +106,8 @@ func (set *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce
 			all = append(all, LimitInForce{Rule: own, KeyID: l.KeyID, Own: true})
 		}
 	}
-	if _, ok := set.ownRule(first); !ok || set.underCeiling(first, k.OrganizationID, group) {
-		all = append(all, LimitInForce{Rule: plan.Rule, KeyID: first.KeyID, Plan: group.plan})
+	if p.own.Window == 0 || p.capped {
+		all = append(all, LimitInForce{Rule: plan.Rule, KeyID: first.KeyID, Plan: p.terms.plan})
 	}
 	slices.SortStableFunc(all, func(a, b LimitInForce) int {
 		switch {
@@ -138,10 +136,10 @@ func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
 }
 
 // AbovePlan reports whether a key may send more than its plan allows, in the long run or at once.
-func (set *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
-	p := set.KeyPayer(KeyOf(k, org))
-	own := Limit{Rule: p.Rule()}
-	return !p.capped && (moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most())
+func (set *Set) AbovePlan(k *state.APIKey, a Account) bool {
+	p := set.KeyPayer(KeyOf(k, a))
+	own := Limit{Rule: p.own}
+	return p.own.Window != 0 && !p.capped && (moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most())
 }
 
 // count adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have one label, so only one of

@@ -82,7 +82,7 @@ func TestCharge_WhichLimitsAreQuotas(t *testing.T) {
 				p.By = append(p.By, policy.Dimension(by))
 			}
 			g := newGathering(t, policy.LimitConfig{Policies: []policy.Policy{p}})
-			payer := g.set.KeyPayer(policy.KeyOf(keyOne, orgOne))
+			payer := g.set.KeyPayer(policy.KeyOf(keyOne, policy.Account{Organization: orgOne}))
 			if slices.Contains(p.By, policy.ByUser) {
 				payer = g.set.MemberPayer("usr_1", orgOne)
 			}
@@ -111,10 +111,10 @@ func TestCharge_NamesItsCustomer(t *testing.T) {
 		}
 		g := newGathering(t, policy.LimitConfig{Policies: []policy.Policy{p}})
 		org := &state.Organization{ID: "org_1", CreatedBy: "usr_maker"}
-		key := policy.KeyOf(keyOne, org)
+		key := policy.KeyOf(keyOne, policy.Account{Organization: org})
 		key.Tenant = policy.TenantOf(g.limits, policy.CustomerOf(org))
 		payer, own := g.set.KeyPayer(key), key.Tenant
-		explained, _ := g.set.ExplainKey(g.limits, policy.Subject{}, keyOne, org)
+		explained, _ := g.set.ExplainKey(g.limits, policy.Subject{}, keyOne, policy.Account{Organization: org})
 		if slices.Contains(p.By, policy.ByUser) { // the user's own limit must not suffer from what the user's keys do
 			payer, own = g.set.MemberPayer("usr_1", org).WithCustomer(g.limits, policy.CustomerOf(org)), 0
 		}
@@ -156,16 +156,16 @@ func TestCharge_ExplanationsNameTheSameQuotas(t *testing.T) {
 			explained[b.Bucket] = b.Quota
 		}
 	}
-	add(g.set.ExplainKey(g.limits, policy.Subject{}, &key, orgOne))
-	add(g.set.ExplainOwner(g.limits, policy.Subject{}, orgOne, key.Owner))
-	add(g.set.ExplainOrganization(g.limits, policy.Subject{}, orgOne))
-	add(g.set.ExplainUser(g.limits, policy.Subject{}, nil, &state.User{ID: "usr_1", PersonalOrg: "org_1"}))
+	add(g.set.ExplainKey(g.limits, policy.Subject{}, &key, policy.Account{Organization: orgOne}))
+	add(g.set.ExplainOwner(g.limits, policy.Subject{}, policy.Account{Organization: orgOne}, key.Owner))
+	add(g.set.ExplainOrganization(g.limits, policy.Subject{}, policy.Account{Organization: orgOne}))
+	add(g.set.ExplainUser(g.limits, policy.Subject{}, nil, &state.User{ID: "usr_1", PersonalOrg: "org_1"}, policy.Account{}))
 	add(g.set.ExplainAddress(g.limits, policy.Subject{}, home))
 	// The child spends from its maker's limit, and the user acts for another organization than the personal one.
-	child := policy.KeyOf(&key, orgOne)
+	child := policy.KeyOf(&key, policy.Account{Organization: orgOne})
 	child.ID, child.Shared = "key_2", true
-	payers := []policy.Payer{g.set.KeyPayer(policy.KeyOf(&key, orgOne)), g.set.KeyPayer(child), g.set.MemberPayer("usr_1", &state.Organization{ID: "org_2"})}
-	add(g.set.ExplainOrganization(g.limits, policy.Subject{}, &state.Organization{ID: "org_2"}))
+	payers := []policy.Payer{g.set.KeyPayer(policy.KeyOf(&key, policy.Account{Organization: orgOne})), g.set.KeyPayer(child), g.set.MemberPayer("usr_1", &state.Organization{ID: "org_2"})}
+	add(g.set.ExplainOrganization(g.limits, policy.Subject{}, policy.Account{Organization: &state.Organization{ID: "org_2"}}))
 	for _, p := range []*policy.Payer{&payers[0], &payers[1], &payers[2], nil} {
 		g.last(p, false)
 		for i := range g.Len() {
@@ -178,7 +178,7 @@ func TestCharge_ExplanationsNameTheSameQuotas(t *testing.T) {
 
 func TestCharge_AllocatesNothing(t *testing.T) {
 	g := newGathering(t, policy.LimitConfig{APIKey: apitest.Monthly(9), Policies: []policy.Policy{apitest.PolicyBy("p", apitest.Monthly(9), policy.ByOwner)}})
-	payer := g.set.KeyPayer(policy.KeyOf(keyOne, orgOne))
+	payer := g.set.KeyPayer(policy.KeyOf(keyOne, policy.Account{Organization: orgOne}))
 	if n := testing.AllocsPerRun(100, func() { g.last(&payer, false) }); n != 0 {
 		t.Errorf("%v allocations, want none", n)
 	}

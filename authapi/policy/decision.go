@@ -53,9 +53,10 @@ type Decision struct {
 	rates        []limiter.Charge
 	rateVerdicts []limiter.Verdict
 
-	set  *policySet  // nil: the layer's policy is alone
-	made packedLimit // a limit that exists only for this request
-	key  keyLimits
+	set        *policySet  // nil: the layer's policy is alone
+	made       packedLimit // a limit that exists only for this request
+	key        keyLimits
+	overridden [mostCharges]packedLimit // by the position in policies
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
@@ -99,6 +100,7 @@ func (d *Decision) Charged() bool { return d.charged }
 
 // add appends an enforced policy. Compile ensures that there is room.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
+	charge.Provisional = d.Proxied && !charge.Quota.IsZero()
 	d.policies[d.n] = p
 	d.charges[d.n] = charge
 	d.verdicts[d.n], d.spent[d.n] = limiter.Verdict{}, 0
@@ -113,7 +115,7 @@ func (d *Decision) counted() subjectOf {
 	}
 	if p := d.payer; p != nil {
 		s.key, s.user, s.organization, s.owner = p.key, p.user, p.organization, p.owner
-		s.userTenant, s.organizationTenant = p.userTenant, p.organizationTenant
+		s.userTenant, s.organizationTenant, s.billing = p.userTenant, p.organizationTenant, p.terms.billing
 	}
 	return s
 }
@@ -125,6 +127,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 }
 
 // applied returns a configured policy with the limit that it has for this request, or nil if it does not select the method.
+// The result is valid for the next free position.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
 	case !d.Methods.Among(p.methods):
@@ -132,7 +135,7 @@ func (d *Decision) applied(p *Limit) *Limit {
 	case d.payer == nil:
 		return p
 	}
-	return p.under(&d.payer.terms)
+	return d.payer.terms.apply(p, d.Now, &d.overridden[d.n+d.shadows])
 }
 
 // gatherSet adds the configured policies of a set.
@@ -143,8 +146,11 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	d.set = set
 	s := d.counted()
 	for _, p := range set.enforced {
-		if p = d.applied(p); p != nil {
-			d.add(p, p.charge(d.limits, &s, d.advance(p, max(cost, 1))))
+		if p = d.applied(p); p == nil {
+			continue
+		}
+		if c := p.charge(d.limits, &s, d.advance(p, max(cost, 1))); c.Quota.IsZero() || !d.free() {
+			d.add(p, c)
 		}
 	}
 	d.subject = s.buf[:0]
@@ -153,7 +159,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 // GatherOwn names the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no configured policy.
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
-	limit, ceiling := d.key.of(p)
+	limit, ceiling := d.key.of(p, d.Now)
 	d.addID(limit, p.subject(), p.tenant(), max(cost, 1))
 	if ceiling != nil {
 		d.addID(ceiling, p.key, p.tenant(), max(cost, 1))
@@ -343,10 +349,10 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 	h.SetCanonical(web.HeaderRemaining, b)
 	b = strconv.AppendInt(b[:0], reset, 10)
 	h.SetCanonical(web.HeaderReset, b)
-	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], now))
+	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], d.charges[tightest].Terms.Billing, now))
 	b = d.policies[0].AppendItem(b[:0], now)
-	for _, other := range d.policies[1:d.n] {
-		b = other.AppendItem(append(b, ", "...), now)
+	for i := 1; i < d.n; i++ {
+		b = d.policies[i].appendItem(append(b, ", "...), d.charges[i].Terms.Billing, now)
 	}
 	h.SetCanonical(web.HeaderPolicy, b)
 	b = b[:0]

@@ -30,7 +30,7 @@ func newFailedAddress(anonymous *Limit) *Limit {
 
 // GatherFailure names what a failed check of a service spends from. byAddress means that the service has named its client.
 func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
-	limit, ceiling := d.key.of(service)
+	limit, ceiling := d.key.of(service, d.Now)
 	own := cmp.Or(ceiling, limit)
 	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
 	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))

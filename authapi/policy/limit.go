@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/price"
 	"sluice/authapi/route"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -107,7 +108,7 @@ type Limit struct {
 	methods      []string
 	refund       statuses
 	byPlan       map[string]*Limit // see Policy.PlanLimits
-	NotifyAt     []int64           // sorted
+	quota        *limiter.QuotaPolicy
 	Shadow       bool
 	Charge       string
 	finder       *price.Finder // nil unless answers state the cost
@@ -161,19 +162,25 @@ func (l *packedLimit) writeTexts() *Limit {
 }
 
 // AppendItem appends the policy's item of RateLimit-Policy at a Unix time.
-func (p *Limit) AppendItem(b []byte, now int64) []byte {
+func (p *Limit) AppendItem(b []byte, now int64) []byte { return p.appendItem(b, "", now) }
+
+// appendItem is AppendItem for an owner with this billing day.
+func (p *Limit) appendItem(b []byte, billing calendar.Billing, now int64) []byte {
 	if b = append(b, p.item...); p.window == nil {
-		return p.appendWindow(b, now)
+		return p.appendWindow(b, billing, now)
 	}
 	return b
 }
 
 // appendWindow appends the length of the present window in seconds.
-func (p *Limit) appendWindow(b []byte, now int64) []byte {
-	if p.window == nil {
-		return strconv.AppendInt(b, p.Rule.Seconds(now), 10)
+func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []byte {
+	switch {
+	case p.window != nil:
+		return append(b, p.window...)
+	case billing != "":
+		return strconv.AppendInt(b, billing.Cycle(p.Name, calendar.Window(p.Rule.Window)).Seconds(now), 10)
 	}
-	return append(b, p.window...)
+	return strconv.AppendInt(b, p.Rule.Seconds(now), 10)
 }
 
 // newConfigured prepares a configured policy.
@@ -181,7 +188,10 @@ func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
 	p.environments, p.Charge, p.hold = from.Environments, from.Charge, from.Hold
-	p.methods, p.refund, p.NotifyAt = from.Methods, parseStatuses(from.Refund), slices.Sorted(slices.Values(from.NotifyAt))
+	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: from.Name}
+	if !p.Shadow {
+		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
+	}
 	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name
@@ -234,13 +244,14 @@ type subjectOf struct {
 	claimed                        bool // as Decision.Claimed
 	key, user, organization        string
 	owner, route                   string
-	userTenant, organizationTenant limiter.Tenant // as in Payer
-	buf                            []byte         // the subject is built here
+	userTenant, organizationTenant limiter.Tenant   // as in Payer
+	billing                        calendar.Billing // of the owner
+	buf                            []byte           // the subject is built here
 }
 
 // charge returns p's charge for a subject. A subject of several parts has each part's length before it.
 func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
-	b := s.buf[:0]
+	b, of := s.buf[:0], limiter.Terms{Policy: p.quota}
 	for _, d := range p.by {
 		at := len(b)
 		if len(p.by) > 1 {
@@ -254,15 +265,16 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 			}
 			b = append(b, s.address...)
 		case ByKey:
-			b = append(b, s.key...)
+			b, of.Key = append(b, s.key...), s.key
 		case ByUser:
-			b = append(b, s.user...)
+			b, of.User = append(b, s.user...), s.user
 		case ByOrganization:
 			b = append(b, s.organization...)
 		case ByOwner:
 			b = append(append(append(b, s.organization...), 0), s.owner...)
+			of.Owner, of.Billing = s.owner, s.billing
 		case ByRoute:
-			b = append(b, s.route...)
+			b, of.Route = append(b, s.route...), s.route
 		}
 		if len(p.by) > 1 {
 			n := len(b) - from
@@ -270,7 +282,14 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 		}
 	}
 	s.buf = b
-	return NewCharge(limits, p.Space, p.Rule, b, p.tenant(s), cost)
+	tenant := p.tenant(s)
+	c := NewCharge(limits, p.Space, p.Rule, b, tenant, cost)
+	if tenant.Account && !c.Quota.IsZero() {
+		if c.Terms = of; p.ofOrganization() {
+			c.Terms.Organization = s.organization
+		}
+	}
+	return c
 }
 
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.

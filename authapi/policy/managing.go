@@ -65,7 +65,7 @@ func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 func (d *Decision) GatherManaging(p *Payer) {
 	d.payer = p
 	subject := cmp.Or(p.self, p.user)
-	limit, ceiling := d.key.of(p)
+	limit, ceiling := d.key.of(p, d.Now)
 	if !p.shared && isRate(limit.Rule) {
 		d.addID(limit, subject, p.tenant(), 1)
 	}

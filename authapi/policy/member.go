@@ -10,6 +10,6 @@ func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
 	if plan := set.policies.userPlans[org.Plan]; plan != nil {
 		p.policy, p.group = plan, set.policies.users[org.Plan]
 	}
-	p.terms.organizationPlan = p.group.plan
+	p.terms.organizationPlan, p.terms.organizationOverrides = p.group.plan, org.Overrides
 	return p
 }

@@ -2,6 +2,8 @@ package policy
 
 import (
 	"cmp"
+	"slices"
+	"time"
 
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -14,7 +16,7 @@ type Payer struct {
 	terms  terms
 	// own is a key's own limit, which takes the place of policy. Its window is 0 if there is none.
 	own limiter.Rule
-	// capped means that policy counts the key besides own, in a separate bucket.
+	// capped means that policy counts the key besides own.
 	capped bool
 	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
 	shared   bool
@@ -42,15 +44,18 @@ type Key struct {
 	Seller       bool // the organization is one
 }
 
-// KeyOf returns what decides the limits of k, which belongs to org. It leaves out the Tenant.
-func KeyOf(k *state.APIKey, org *state.Organization) *Key {
+// KeyOf returns what decides the limits of k, which belongs to a. It leaves out the Tenant.
+func KeyOf(k *state.APIKey, a Account) *Key {
+	org := a.Organization
 	key := &Key{ID: k.ID, Organization: k.OrganizationID, Owner: k.Owner, Environment: k.Environment, Plan: org.Plan, Shared: k.SharesItsLimit()}
 	key.First, key.Narrower = k.Limits()
+	key.Terms, key.OrgOverrides, key.Seller = a.Owner.Terms(org), org.Overrides, org.Seller
 	return key
 }
 
 // PlanState is the part of the replicated state that decides a user's plan.
 type PlanState interface {
+	OrganizationState
 	// PlannedOrganizations returns those of the user's organizations that have a plan.
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 }
@@ -58,8 +63,16 @@ type PlanState interface {
 // UserPayer returns the limits of a user whose token is for the organization own.
 func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
 	p.user, p.organization = userID, own
-	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err == nil {
-		p.terms.organizationPlan = p.group.plan
+	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err != nil {
+		return p, err
+	}
+	p.terms.organizationPlan = p.group.plan
+	if !slices.ContainsFunc(set.policies.configured, func(l *Limit) bool { return l.by[0] == ByOrganization }) {
+		return p, nil // no override can apply
+	}
+	org, err := plans.Organization(own)
+	if org != nil {
+		p.terms.organizationOverrides = org.Overrides
 	}
 	return p, err
 }
@@ -68,14 +81,15 @@ func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err err
 func (p *Payer) subject() string { return cmp.Or(p.key, p.user) }
 
 // Rule returns the limit of the payer's layer, plan or key.
-func (p *Payer) Rule() limiter.Rule {
-	if p.own.Window != 0 {
-		return p.own
-	}
-	return p.policy.Rule
+func (p *Payer) Rule(now time.Time) limiter.Rule {
+	limit, _ := new(keyLimits).of(p, now.UnixMilli())
+	return limit.Rule
 }
 
-// Plan returns the plan of the credential's organization. It is PlanNone if there is no plan, or if the settings no longer have it.
+// PlanName is like Plan, but returns "" in place of PlanNone.
+func (p *Payer) PlanName() string { return p.group.plan }
+
+// Plan returns the plan of the credential's owner or organization. It is PlanNone if the settings have no such plan.
 func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }
 
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.

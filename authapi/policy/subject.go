@@ -12,7 +12,7 @@ import (
 
 // Subject is an address, key, user or organization with all the buckets that count it, as operators see it.
 type Subject struct {
-	Kind string // "address", "api_key", "user" or "organization"; "bucket" is for callers that have only its name
+	Kind string // "address", "api_key", "owner", "user" or "organization"; "bucket" is for callers that have only its name
 	ID   string // an address in its usual form, with /64 for IPv6
 	// OrganizationID is the one that the subject belongs to, "" for none.
 	OrganizationID string
@@ -32,6 +32,7 @@ type SubjectBucket struct {
 	Bucket limiter.BucketID
 	Quota  limiter.QuotaID // zero if the limit is a rate
 	Tenant limiter.Tenant  // 0 if no customer is behind the bucket
+	Terms  limiter.Terms   // whose quota it is
 	Hold   int64           // see Policy.Hold
 	Route  string          // set if the policy also counts by route
 	Source string          // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
@@ -49,7 +50,9 @@ func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tena
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
 // the first of which is its own.
-func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
+func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectOf, have ...Dimension) {
+	t, now := set.termsOf(a), a.Now.UnixMilli()
+	subject.billing = t.billing
 	type place struct {
 		p     *Limit
 		route string
@@ -93,10 +96,10 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 			}
 		case others == 0:
 			subject.route = f.route
-			c := f.p.charge(limits, &subject, 1)
+			c := t.apply(f.p, now, new(packedLimit)).charge(limits, &subject, 1)
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.Name, Rule: f.p.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.hold, Route: f.route,
-				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
+				Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.hold, Route: f.route,
+				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]), Terms: c.Terms, Source: t.source(f.p, now),
 			})
 		}
 	}
@@ -113,17 +116,14 @@ func (s Subject) named() (Subject, error) {
 }
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
-func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
+func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Account) (Subject, error) {
 	var made keyLimits
-	key := KeyOf(k, org)
-	key.Tenant = TenantOf(limits, CustomerOf(org))
+	key := KeyOf(k, a)
+	key.Tenant = TenantOf(limits, CustomerOf(a.Organization))
 	payer := set.KeyPayer(key)
-	p, ceiling := made.of(&payer)
+	p, ceiling := made.of(&payer, a.Now.UnixMilli())
 	group := payer.group
-	planSource := ""
-	if group.plan != "" {
-		planSource = "plan " + group.plan
-	}
+	planSource := payer.terms.source(payer.policy, a.Now.UnixMilli())
 	sourceOf := func(keyID string) string {
 		if keyID == k.ID {
 			return "the key's own limit"
@@ -131,7 +131,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *sta
 		return "the limit of its maker " + keyID
 	}
 	source := sourceOf(payer.key)
-	if p == payer.policy {
+	if p != &made.own.Limit {
 		source = planSource
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key), payer.tenant())}
@@ -142,14 +142,14 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *sta
 		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
 	of := subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
-	set.countedBy(limits, &out, []*policyGroup{group}, of, ByKey, ByOrganization, ByOwner)
+	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()
 }
 
 // keyGroups returns the groups of an organization's keys without an owner, in one environment or in both ("").
-func (set *Set) keyGroups(org *state.Organization, environment string) []*policyGroup {
-	_, live := set.keyPlan(org.Plan)
+func (set *Set) keyGroups(a Account, environment string) []*policyGroup {
+	_, live := set.keyPlan(set.termsOf(a).plan)
 	switch environment {
 	case state.EnvLive:
 		return []*policyGroup{live}
@@ -160,17 +160,17 @@ func (set *Set) keyGroups(org *state.Organization, environment string) []*policy
 }
 
 // ExplainOwner returns out with the buckets that all keys of an owner share.
-func (set *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization, owner string) (Subject, error) {
-	groups := set.keyGroups(org, out.Environment)
+func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string) (Subject, error) {
+	org, groups := a.Organization, set.keyGroups(a, out.Environment)
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOwner, ByOrganization)
+	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOwner, ByOrganization)
 	return out.named()
 }
 
-// ExplainUser returns out with the buckets that count the requests of a user.
-func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User) (Subject, error) {
+// ExplainUser returns out with the buckets that count the requests of a user. a has the personal organization.
+func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User, a Account) (Subject, error) {
 	p, group, err := set.userPolicy(plans, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
@@ -184,18 +184,18 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
 	tenant := TenantOf(limits, user.ID)
 	of := subjectOf{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
-	set.countedBy(limits, &out, []*policyGroup{group}, of, ByUser, ByOrganization)
+	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID, 0)
 	return out.named()
 }
 
 // ExplainOrganization returns out with the buckets that count the requests of an organization.
-func (set *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
-	groups := set.keyGroups(org, out.Environment)
+func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subject, error) {
+	org, groups := a.Organization, set.keyGroups(a, out.Environment)
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOrganization)
+	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOrganization)
 	return out.named()
 }
 
@@ -212,6 +212,6 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	for _, g := range set.policies.users {
 		groups = append(groups, g)
 	}
-	set.countedBy(limits, &out, groups, subjectOf{address: subject}, ByAddress)
+	set.countedBy(limits, &out, groups, Account{}, subjectOf{address: subject}, ByAddress)
 	return out.named()
 }

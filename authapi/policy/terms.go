@@ -4,30 +4,102 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"sluice/limiter"
+	"sluice/limiter/calendar"
+	"sluice/raftfsm/state"
 )
+
+// Account has the records that decide a customer's limits.
+type Account struct {
+	Organization *state.Organization
+	Owner        *state.Owner // nil if there is no owner, or if it has no record
+	Now          time.Time    // says which overrides have expired
+}
 
 // terms is what makes a policy's limit differ from one customer to the next.
 type terms struct {
 	// plan is the owner's plan, or else the organization's. Both fields are "" for none.
-	plan, organizationPlan string
+	plan, organizationPlan           string
+	overrides, organizationOverrides state.Overrides
+	billing                          calendar.Billing
 }
 
-// ofOwner reports whether each bucket of p counts the keys of at most one owner. Only then do an owner's terms change its limit.
-func (p *Limit) ofOwner() bool { return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) }
+// newTerms returns the terms of an owner in an organization with this plan and these overrides. A plan that the settings no longer
+// have is ignored.
+func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
+	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: calendar.Billing(owner.Billing)}
+	if plan != "" && set.policies.keyPlans[plan] != nil {
+		t.plan, t.organizationPlan = plan, plan
+	}
+	if owner.Plan != "" && set.policies.keyPlans[owner.Plan] != nil {
+		t.plan = owner.Plan
+	}
+	return t
+}
 
-// under returns a configured policy as it applies to a customer.
-func (p *Limit) under(t *terms) *Limit {
+// termsOf returns the terms of an account, whose organization may be nil.
+func (set *Set) termsOf(a Account) terms {
+	if a.Organization == nil {
+		return terms{}
+	}
+	owner := a.Owner.Terms(a.Organization)
+	return set.newTerms(a.Organization.Plan, a.Organization.Overrides, &owner)
+}
+
+// The sources of a limit that is overridden, as explanations show them.
+const (
+	sourceOwner        = "an override for the owner"
+	sourceOrganization = "an override for the organization"
+)
+
+// override returns the limit that replaces that of p at a time in Unix milliseconds. source is "" if there is no such limit.
+func (t *terms) override(p *Limit, now int64) (limit int64, source string) {
+	if limit, ok := t.overrides.Limit(p.Name, now); ok && p.ofOwner() {
+		return limit, sourceOwner
+	}
+	if limit, ok := t.organizationOverrides.Limit(p.Name, now); ok && p.ofOrganization() {
+		return limit, sourceOrganization
+	}
+	return 0, ""
+}
+
+// planFor returns the plan that decides the limit of p.
+func (t *terms) planFor(p *Limit) string {
+	if p.ofOwner() {
+		return cmp.Or(t.plan, PlanNone)
+	}
+	return cmp.Or(t.organizationPlan, PlanNone)
+}
+
+// apply returns p with the customer's limit at a time in Unix milliseconds. It allocates nothing: an overridden limit is made in room.
+func (t *terms) apply(p *Limit, now int64, room *packedLimit) *Limit {
+	if limit, source := t.override(p, now); source != "" {
+		return room.vary(p, withLimit(p.Rule, limit))
+	}
 	if p.byPlan == nil {
 		return p
 	}
-	plan := t.organizationPlan
-	if p.ofOwner() {
-		plan = t.plan
-	}
-	return cmp.Or(p.byPlan[cmp.Or(plan, PlanNone)], p)
+	return cmp.Or(p.byPlan[t.planFor(p)], p)
 }
+
+// source returns where the result of apply comes from; see [SubjectBucket.Source].
+func (t *terms) source(p *Limit, now int64) string {
+	_, source := t.override(p, now)
+	if plan := t.planFor(p); source == "" && (p.byPlan[plan] != nil || p.Name == policyAPIKey && plan != PlanNone) {
+		return "plan " + plan
+	}
+	return source
+}
+
+// ofOwner reports whether each bucket of p counts the keys of at most one owner. Only then do an owner's terms change its limit.
+func (p *Limit) ofOwner() bool {
+	return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) || p.Name == policyAPIKey
+}
+
+// ofOrganization reports whether each bucket of p belongs to one organization.
+func (p *Limit) ofOrganization() bool { return p.ofOwner() || slices.Contains(p.by, ByOrganization) }
 
 // withLimit returns r with another limit. A token bucket's burst changes in proportion.
 func withLimit(r limiter.Rule, limit int64) limiter.Rule {
@@ -57,7 +129,7 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 		return fmt.Sprintf("must name api_key or one of limits.policies, not %.80q", policy)
 	case ofOwner && !p.ofOwner():
 		return "must name a policy by owner or key, and " + policy + " is not one"
-	case !p.ofOwner() && p.by[0] != ByOrganization:
+	case !p.ofOrganization():
 		return "must name a policy by organization, owner or key, and " + policy + " is not one"
 	case limit > 0 && Never(withLimit(p.Rule, limit), p.hold):
 		return fmt.Sprintf("must have a limit of 0, or one that covers the hold of %s, which is %d", policy, p.hold)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -72,7 +73,7 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		return nil, nil, err
 	}
 	report.Data, report.NextCursor = q.by.rows(groups), q.cursors.Cursor(next)
-	report.Quotas, err = s.quotas(ctx, org, q.owner, q.environment, key)
+	report.Quotas, err = s.Quotas(ctx, org, q.owner, q.environment, key)
 	return report, nil, err
 }
 
@@ -105,17 +106,27 @@ func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, err
 	return entity, err
 }
 
-// quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
-func (s *Service) quotas(ctx context.Context, org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
+// Quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
+func (s *Service) Quotas(ctx context.Context, org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
+	if org == nil {
+		return []Quota{}, nil
+	}
+	if key != nil {
+		owner = key.Owner
+	}
+	a, err := organization.AccountOf(s.cfg.State, org, owner, s.cfg.Clock())
+	if err != nil {
+		return nil, err
+	}
 	set, limits := s.cfg.InForce.Live(), s.cfg.Limits
 	subject := policy.Subject{Environment: environment}
 	switch {
 	case key != nil:
-		subject, err = set.ExplainKey(limits, subject, key, org)
-	case org != nil && owner != "":
-		subject, err = set.ExplainOwner(limits, subject, org, owner)
-	case org != nil:
-		subject, err = set.ExplainOrganization(limits, subject, org)
+		subject, err = set.ExplainKey(limits, subject, key, a)
+	case owner != "":
+		subject, err = set.ExplainOwner(limits, subject, a, owner)
+	default:
+		subject, err = set.ExplainOrganization(limits, subject, a)
 	}
 	quotas = []Quota{}
 	var asked []policy.SubjectBucket

@@ -109,9 +109,9 @@ func (a *Server) resolve(q adminapi.LimitsQuery, only func(authapi.SubjectBucket
 	case errors.Is(err, authapi.ErrSubject):
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
 			"subject is neither an id (key_…, usr_…, org_…), nor a user's name, nor an address, nor a bucket's name of 32 hexadecimal digits, "+
-				"nor check:ORGANIZATION:KEY, nor descriptor:DOMAIN:KEY=VALUE")
+				"nor owner:ORGANIZATION:OWNER, nor check:ORGANIZATION:KEY, nor descriptor:DOMAIN:KEY=VALUE")
 	case errors.Is(err, authapi.ErrNoSubject):
-		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization")
+		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization, or no such owner in it")
 	case err != nil:
 		return s, err
 	}

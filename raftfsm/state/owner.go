@@ -34,6 +34,7 @@ type OwnerTerms struct {
 	Overrides Overrides
 	AnchorDay int64
 	TimeZone  string
+	Billing   string // a calendar.Billing
 }
 
 // Terms returns what applies to the owner's keys. o may be nil. If org is no longer a seller, only the billing day still applies,

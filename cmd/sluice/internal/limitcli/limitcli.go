@@ -30,7 +30,7 @@ type LimitsCommand struct {
 
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
-	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
 	Policy  string `placeholder:"NAME" help:"Only this policy."`
 	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }
