@@ -79,7 +79,7 @@ func (l *Limiter) Settle(paid *Charge, cost int64) {
 		l.Refund([]Charge{*paid})
 	}
 	if cost > 0 {
-		l.Spend(Charge{Bucket: paid.Bucket, Quota: paid.Quota, Tenant: paid.Tenant, Rule: paid.Rule, Cost: cost})
+		l.Spend(Charge{Bucket: paid.Bucket, Quota: paid.Quota, Tenant: paid.Tenant, Terms: paid.Terms, Rule: paid.Rule, Cost: cost})
 	}
 }
 

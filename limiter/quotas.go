@@ -169,6 +169,27 @@ func (q *QuotaLog) Recount(ctx context.Context) error {
 	})
 }
 
+// RecountSoon is Recount for callers that may be many. They share recounts, which are the rarer the more quotas the node has. The
+// nodes whose Holder.Counted is above mark have reported during the call. If ctx has ended, there may be others.
+func (q *QuotaLog) RecountSoon(ctx context.Context) (mark uint64) {
+	node := q.limiter.Quotas()
+	if node == nil {
+		return 0
+	}
+	before, asked := node.Book(), false
+	pause := min(20+int64(node.Len())/1000, 1000) // in milliseconds
+	due := min(before.RecountAt, q.limiter.instant().Millis) + pause
+	_ = pollUntil(ctx, func() bool {
+		book := node.Book()
+		if !asked && book.Recount == before.Recount && q.limiter.instant().Millis >= due {
+			node.Recount()
+			asked = true
+		}
+		return !slices.ContainsFunc(book.Holders, func(h quota.Holder) bool { return h.Counted <= before.Recount })
+	})
+	return before.Recount
+}
+
 // Drain returns this node's allowances, and waits until the log has them. Call it once the node takes no more requests. It
 // returns the error of ctx if ctx ends first.
 func (q *QuotaLog) Drain(ctx context.Context) error {

@@ -50,7 +50,7 @@ var layers = []area{
 	},
 	{
 		folder:   "authapi",
-		uses:     "limiter limiter/calendar raftfsm/state",
+		uses:     "limiter limiter/calendar limiter/quota raftfsm/state",
 		testsUse: "raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
@@ -63,7 +63,7 @@ var layers = []area{
 			"gateway idempotency keycheck ratelimit",
 			"edge",
 			"browser forwardauth oauthclient payload refusal spans subprotocol",
-			"conn credential",
+			"conn credential period",
 			"apiconfig policy",
 			"cluster identity issuer password route traffic",
 			"console console/renew gubernatorpb hashworker histogram meter price queue router textfile tick web",
@@ -91,7 +91,7 @@ var layers = []area{
 			". recordtest",
 			"rules",
 			"rules/usage",
-			"access",
+			"access rules/quotas",
 			"batch",
 			"record shares",
 			"logstore state state/flatgen",

@@ -88,16 +88,22 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.epoch.Store(1)
 	n.sentAt.Store(rule.Forever)
 	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
+	var refunds []*slot
 	for _, page := range c.File.Pages {
 		for _, s := range slotsOf(page) {
 			if id := s.quota(); id.IsZero() {
 				n.tenants.free = append(n.tenants.free, s)
+			} else if s[wordAllowance] == refundMark {
+				refunds = append(refunds, s)
 			} else {
 				n.shardOf(id).add(&entry{
 					id: id, tenant: n.tenants.join(t, id), slot: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
 				})
 			}
 		}
+	}
+	for _, s := range refunds {
+		n.loadRefund(s)
 	}
 	return n
 }
@@ -184,6 +190,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		n.follow(t, e, r, epoch)
 	}
 	e.bucket, e.limit, e.usedAt = c.Bucket, c.Rule.Limit, t.Mono
+	sh.noteTerms(t, e, c)
 	return e, 0, 0
 }
 

@@ -14,6 +14,7 @@ type entry struct {
 	tenant *tenant
 	slot   *slot
 	index  int // in shard.all
+	terms
 
 	// The node's copy of the replicated state.
 	epoch       uint64          // Node.epoch when the record was read
@@ -29,9 +30,10 @@ type entry struct {
 	held            int64 // by requests that other limits may still refuse
 	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
 	carry int64
-	// refunds wait to be added to the total refunded; see moveRefunds. late waits to be sent as Item.Late. Both are rare, and are
-	// lost when the process ends.
-	refunds, late []quota.Units
+	// refunds wait to be added to the total refunded; see moveRefunds.
+	refunds []refund
+	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted, and is lost when the process ends.
+	late []quota.Units
 
 	// The last item.
 	sent     bool                            // the item is under way
@@ -63,7 +65,7 @@ func (e *entry) unreported() int64 {
 
 // dirty reports whether the node knows anything that the record lacks.
 func (e *entry) dirty() bool {
-	return e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.carry > 0 || len(e.refunds)+len(e.late) > 0
+	return e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.carry > 0 || len(e.refunds)+len(e.late) > 0 || e.termsChanged()
 }
 
 // follow updates the entry from a new version of the record. epoch is Node.epoch from before the record was read.
@@ -71,6 +73,7 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	book, old := n.book.Load(), e.record
 	window := r.Tally(e.id, book, n.Off)
 	e.epoch, e.record, e.used, e.load = epoch, r, window.Used(), window.Load()
+	e.setCycle(r.Cycle)
 	if e.limit < 0 {
 		e.limit = r.Limit
 	}
@@ -82,24 +85,18 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	if a := r.AllowanceOf(holder); a != nil {
 		mine = *a
 	}
-	if old.Since != 0 && r.Since != old.Since && !n.Off.Lacks(quota.RefundNotAcrossReset) {
-		for _, u := range e.refunds {
-			e.addLate(u.Part, -u.Units)
-		}
-		e.refunds = nil
-	}
 	// A reset drops the carry, but not while a new process replays the log: that reset may be older than the carry in the file.
 	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
-		e.addLate(quota.GridOf(e.id).At(book.Time), carry)
+		e.addLate(e.parts().At(book.Time), carry)
 	}
 	e.caughtUp = true
 	if mine.ID != e.mine.ID {
 		n.replaceAllowance(e, mine)
 	}
 	if mine.ID != 0 && (mine.Part != e.mine.Part || e.untilMillis == 0) {
-		e.untilMillis = quota.GridOf(e.id).End(mine.Part)
+		e.untilMillis = e.parts().End(mine.Part)
 	}
 	e.mine = mine
 	if !e.sent || n.Off.Lacks(quota.RaiseAfterSync) {
@@ -150,18 +147,6 @@ func (e *entry) setCarry(units int64) {
 	e.slot.set(wordCarry, e.carry)
 }
 
-// moveRefunds adds waiting refunds to the allowance's total. All unreported refunds in that total must be for the same part.
-func (n *Node) moveRefunds(e *entry) {
-	if len(e.refunds) == 0 || e.mine.ID == 0 || e.closing {
-		return
-	}
-	if u := e.refunds[0]; e.refunded == e.mine.Refunded || u.Part == e.slot.get(wordRefundPart) {
-		e.refunded, e.refunds = min(e.refunded+u.Units, quota.MaxUnits), slices.Delete(e.refunds, 0, 1)
-		e.slot.set(wordRefundPart, u.Part)
-		e.slot.set(wordRefunded, e.refunded)
-	}
-}
-
 // addLate queues units that count in what a calendar period has served, but not against the limit.
 func (e *entry) addLate(part, units int64) {
 	if units != 0 && quota.HasPeriods(e.id) {
@@ -190,10 +175,10 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	if e.refunded > e.mine.Refunded {
 		t.Book(e.slot.get(wordRefundPart), e.mine.Refunded-e.refunded)
 	}
-	for _, u := range e.refunds {
-		t.Book(u.Part, -u.Units)
+	for _, r := range e.refunds {
+		t.Book(r.units().Part, -r.units().Units)
 	}
-	t.Roll(quota.GridOf(e.id).At(max(book.Time, nowMillis)), limit)
+	t.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
 	t.Owed += e.carry
 	return t
 }

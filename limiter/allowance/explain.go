@@ -16,7 +16,10 @@ func (n *Node) Explain(t rule.Instant, id quota.ID, bucket rule.BucketID, limit 
 	closed := sh.closed
 	if e := sh.byID[id]; e != nil && !closed { // the slot has the totals even before a new process has applied its first Sync
 		v.Allowance, v.Spent, v.Refunded = e.slot[wordAllowance], e.slot.get(wordSpent), e.slot.get(wordRefunded)
-		v.RefundPart, v.Carry, v.Refunds = e.slot.get(wordRefundPart), e.carry, slices.Clone(e.refunds)
+		v.RefundPart, v.Carry = e.slot.get(wordRefundPart), e.carry
+		for _, r := range e.refunds {
+			v.Refunds = append(v.Refunds, r.units())
+		}
 		if limit < 0 {
 			v.Limit = e.limit
 		}

@@ -47,6 +47,11 @@ func (s *slot) quota() (id quota.ID) {
 // assign gives a free slot to a quota.
 func (s *slot) assign(id quota.ID) {
 	clear(s[:])
+	s.name(id)
+}
+
+// name writes the ID of the slot's quota, which marks the slot as used.
+func (s *slot) name(id quota.ID) {
 	for i := range wordInUse + 1 {
 		atomic.StoreUint64(&s[i], binary.LittleEndian.Uint64(id[8*i:]))
 	}

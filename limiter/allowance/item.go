@@ -61,7 +61,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	if usable {
 		kept = min(e.room(), size)
 	}
-	it = quota.Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0}
+	it = quota.Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds)+len(e.running) == 0}
 	if n.Off.Lacks(quota.KeepHolds) {
 		it.Keep = kept
 	}
@@ -95,7 +95,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		t.Mono < e.tightUntil && (surplus || e.dirty()),  // another node waits
 		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of spending beyond the allowance
 		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
-		len(e.refunds)+len(e.late) > 0:                   // these are not in the file, and may need several items
+		len(e.refunds)+len(e.late) > 0:                   // these may need several items
 		return it, urgent, size, ask
 	case surplus, e.dirty(), it.Close && e.mine.ID != 0, n.canAdopt(e):
 		return it, routine, size, ask
@@ -151,7 +151,8 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		e.recent, e.low = recent, false
 		return
 	}
-	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, quota.DatesOf(e.id, s.At)
+	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, e.parts().Dates(s.At)
+	it.Cycle, it.Running, it.Label, e.label = e.cycle, e.unsettled(), e.label, nil
 	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
 	if e.refunded > e.mine.Refunded {
 		it.RefundPart = e.slot.get(wordRefundPart)
@@ -171,4 +172,5 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		r.asked, r.askedAt = asks && r.Charge.Rule.Limit == it.Limit, t.Mono
 	}
 	s.Items, n.entries = append(s.Items, it), append(n.entries, e)
+	n.bytes += len(quota.Encode(&it))
 }

@@ -76,7 +76,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.Lacks(quota.LoadChecked)) {
 		first, end := e.mine.Part, e.untilMillis
 		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
-			g := quota.GridOf(e.id)
+			g := e.parts()
 			first, end = g.First(e.mine.Part), g.End(g.Last(e.mine.Part))
 		}
 		remaining := limit - e.used - e.unreported()
@@ -96,7 +96,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	}
 	switch w := n.view(e, limit, clock); {
 	case w.Used()+r.Total > limit:
-		r.Verdict = quota.UsedUp(t, &w, &r.Charge, r.Total)
+		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
 	case w.Load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.Lacks(quota.RepeatRefusal)):
 		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.Used())
@@ -129,7 +129,7 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
 	if !n.Available {
 		return false
 	}
-	limit, g := r.Charge.Rule.Limit, quota.GridOf(e.id)
+	limit, g := r.Charge.Rule.Limit, e.parts()
 	w := n.view(e, limit, t.Millis)
 	free := limit - w.Load() + e.carry - e.room()
 	if e.carry+e.held+r.Charge.Cost > free/int64(max(len(n.book.Load().Holders), 1)) {
@@ -231,6 +231,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	}
 	n.refresh(t, e) // after Reload, the record may have been reset
 	e.held -= r.Charge.Cost
+	e.countRunning(&r.Charge, cost)
 	switch {
 	case cost == 0:
 		*ticket = rule.Ticket{}
@@ -259,7 +260,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	if ticket.Charged != 0 {
 		more -= c.Cost
 	}
-	if more == 0 {
+	if more == 0 && !isRunning(c) {
 		return rule.Admitted, 0
 	}
 	sh := n.shardOf(c.Quota)
@@ -268,6 +269,10 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	e, outcome, reason := n.obtain(t, sh, c)
 	if e == nil {
 		return outcome, reason
+	}
+	if e.countRunning(c, -c.Cost); more == 0 {
+		sh.note(t, e)
+		return rule.Admitted, 0
 	}
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
 	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
@@ -279,11 +284,10 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
 	case more > 0, // an isolated request's refund comes out of the carry, unless the part of its advance has ended
-		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > quota.GridOf(e.id).At(max(n.book.Load().Time, t.Millis)):
+		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > e.parts().At(max(n.book.Load().Time, t.Millis)):
 		e.setCarry(e.carry + more)
 	default:
-		e.refunds = addUnits(e.refunds, ticket.Charged-1, -more)
-		n.moveRefunds(e)
+		n.refund(e, quota.Units{Part: ticket.Charged - 1, Units: -more})
 	}
 	n.serve(t, e, false)
 	n.review(t, sh, e)
@@ -306,11 +310,12 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	limit, g := c.Rule.Limit, quota.GridOf(c.Quota)
+	limit := c.Rule.Limit
 	e := n.inspect(t, sh, c.Quota)
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
+	e.noteBilling(c)
 	if book := n.book.Load(); e.record.Since == 0 && book.Upgrading() || e.record.Outdated(book) {
 		copied, r := *e, *e.record
 		r.Spent, r.Allowances, r.Losses = slices.Clone(r.Spent), slices.Clone(r.Allowances), slices.Clone(r.Losses)
@@ -319,10 +324,10 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.Used()+c.Cost > limit {
-		return quota.UsedUp(t, &w, c, c.Cost)
+		return quota.UsedUp(t, &w, e.parts(), limit, c.Cost)
 	}
 	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: limit - w.Used()}
-	rule.SetReset(&v, g.End(max(w.NextPass(limit, limit)-1, w.Part)))
+	rule.SetReset(&v, e.parts().End(max(w.NextPass(limit, limit)-1, w.Part)))
 	return v
 }
 
@@ -341,5 +346,5 @@ func (n *Node) inspect(t rule.Instant, sh *shard, id quota.ID) *entry {
 	if err != nil {
 		return nil
 	}
-	return &entry{id: id, record: r}
+	return &entry{id: id, record: r, terms: terms{cycle: r.Cycle}}
 }

@@ -22,6 +22,7 @@ type syncer struct {
 	number  uint64   // of the last Sync
 	pending bool     // that Sync is under way
 	entries []*entry // the entries with an item in that Sync
+	bytes   int      // the encoded size of its items
 
 	tidiedAt int64
 	budget   int64 // how many routine items may be sent now
@@ -62,9 +63,10 @@ func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
 
 // fill adds the urgent items to s, and then routine ones.
 func (n *Node) fill(t rule.Instant, s *quota.Sync) {
+	n.bytes = 0
 	for p := range priorities {
 		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
-		for tries := 4 * quota.MaxItems; tries > 0 && len(s.Items) < quota.MaxItems && (p == urgent || n.flushing || n.budget > 0); tries-- {
+		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && (p == urgent || n.flushing || n.budget > 0); tries-- {
 			e, before := n.tenants.pop(p), len(s.Items)
 			if e == nil {
 				break
@@ -117,7 +119,8 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 		if sh.cursor--; sh.cursor < 0 {
 			sh.cursor = len(sh.all) - 1
 		}
-		switch e := sh.all[sh.cursor]; {
+		e := sh.all[sh.cursor]
+		switch e.expireRunning(t); {
 		case e.epoch != n.epoch.Load(), n.canAdopt(e), e.dirty(): // after a start, the file may have counts that no request has queued
 			sh.note(t, e)
 		case !n.idle(t, e):

@@ -79,20 +79,30 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 	case len(owner.queues[urgent]) >= maxQueued || owner.paidUntil > t.Mono:
 		return rule.Refused, rule.ReasonQueue
 	}
-	if len(ts.free) == 0 {
-		page, err := n.File.Grow()
-		if err != nil {
-			return rule.Undecided, rule.ReasonRoom
-		}
-		ts.free = slotsOf(page)
+	var err error
+	if e.slot, err = n.takeSlot(); err != nil {
+		return rule.Undecided, rule.ReasonRoom
 	}
-	e.slot, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
 	e.slot.assign(e.id)
 	e.tenant = ts.join(t, e.id)
 	if e.tenant.pay(t); ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
 	}
 	return 0, 0
+}
+
+// takeSlot returns a free slot, and grows the file if there is none. The caller holds tenants.mu.
+func (n *Node) takeSlot() (s *slot, err error) {
+	ts := &n.tenants
+	if len(ts.free) == 0 {
+		page, err := n.File.Grow()
+		if err != nil {
+			return nil, err
+		}
+		ts.free = slotsOf(page)
+	}
+	s, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
+	return s, nil
 }
 
 // leave frees an entry's slot, and no longer counts the entry for its tenant.

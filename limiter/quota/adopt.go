@@ -209,7 +209,7 @@ func (s *Rules) pledge(src *Source, it *Item, number int64) (units int64, ok boo
 func (r *Record) Preview(read func(key []byte) ([]byte, error), book Book, it *Item) {
 	t := r.Tally(it.Quota, &book, 0)
 	r.dropLost(&book)
-	t.Roll(DatesOf(it.Quota, book.Time).Part, it.Limit)
+	t.Roll(PartsOf(it.Quota, r.Cycle).At(book.Time), it.Limit)
 	r.Part = t.Part
 	(&Rules{store: readOnly(read), book: &book}).adopt(r, &t, it)
 	r.store(&t)

@@ -65,7 +65,7 @@ const (
 func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
-	book, r, g := &newest.Book, &newest.Record, GridOf(id)
+	book, r, g := &newest.Book, &newest.Record, PartsOf(id, newest.Record.Cycle)
 	w := r.Tally(id, book, 0)
 	total := Total{Holdings: map[string]Holding{}}
 
@@ -125,7 +125,7 @@ func Sum(views []View, cost int64) Total {
 	case w.Used()+cost <= limit:
 		total.Reason = rule.ReasonSilent
 	default:
-		v := UsedUp(rule.Instant{}, &w, &rule.Charge{Quota: id, Rule: id.Rule(limit)}, cost)
+		v := UsedUp(rule.Instant{}, &w, g, limit, cost)
 		if total.Reason = v.Reason; cost <= limit {
 			total.Next = v.ResetAtMillis
 		}

@@ -21,8 +21,8 @@ func parsePeriodKey(key []byte) PeriodID {
 }
 
 // Bounds returns when the period begins and ends. It reads the table of time zones, so the state machine must not call it.
-func (p PeriodID) Bounds() (from, until int64) {
-	g := GridOf(p.Quota)
+func (p Statement) Bounds() (from, until int64) {
+	g := PartsOf(p.Quota, p.Cycle)
 	return g.Begin(p.Part), g.End(p.Part)
 }
 
@@ -44,7 +44,7 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 	add := func(part int64, p Period) {
 		i, found := slices.BinarySearchFunc(stored, part, func(s Statement, part int64) int { return cmp.Compare(s.Part, part) })
 		if !found {
-			stored = slices.Insert(stored, i, Statement{PeriodID: PeriodID{id, part}})
+			stored = slices.Insert(stored, i, Statement{PeriodID: PeriodID{id, part}, Period: Period{Cycle: r.Cycle}})
 		}
 		stored[i].add(p)
 	}
@@ -52,7 +52,7 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 		return stored
 	}
 	if r.Period != (Period{}) || len(r.Allowances) > 0 {
-		add(r.Part, Period{Limit: r.Limit, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
+		add(r.Part, Period{Limit: r.lastLimit(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
 	}
 	for _, a := range r.Allowances {
 		if book.IsLost(a.Holder) && a.Out > 0 {
@@ -60,4 +60,30 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 		}
 	}
 	return stored
+}
+
+// History is a quota with all its periods, as of one entry of the log.
+type History struct {
+	Quota      ID
+	Book       *Book
+	Record     *Record
+	Statements []Statement
+}
+
+// Pending says what a period's Statement may lack. A node is silent if it has answered no recount after the mark. inDoubt is what
+// silent nodes may have spent of their allowances. final is true if no node can change the period once it has ended.
+func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
+	final = h.Record.Adoption.Reserved == 0 || h.Record.Adoption.Part != part
+	for _, holder := range h.Book.Holders {
+		a, silent := h.Record.AllowanceOf(holder.ID), holder.Counted <= mark
+		switch {
+		case a == nil: // the node may still report on an allowance that a reset has deleted
+			final = final && (!silent || !h.Record.Reset || part < h.Record.Part-1)
+		case silent && a.Part == part:
+			inDoubt, final = inDoubt+a.Out, false
+		case a.Running.Units > 0 && a.Running.Part <= part:
+			final = false
+		}
+	}
+	return inDoubt, final
 }

@@ -12,16 +12,19 @@ type Prune struct {
 	At      int64      `cbor:"1,keyasint"`
 	Records []Unused   `cbor:"2,keyasint,omitempty"`
 	Periods []PeriodID `cbor:"3,keyasint,omitempty"`
+	// Index has the keys of the index whose quotas had neither a record nor a period.
+	Index [][]byte `cbor:"55,keyasint,omitempty"`
 }
 
 // Unused names a record that held nothing when the proposer read it.
 type Unused struct {
 	Quota ID    `cbor:"1,keyasint"`
 	Dates Dates `cbor:"2,keyasint"`
+	Cycle int64 `cbor:"55,keyasint,omitempty"` // the version of the cycle that Dates are from
 }
 
-// Len returns the number of records and periods in the command.
-func (c *Prune) Len() int { return len(c.Records) + len(c.Periods) }
+// Len returns the number of records and periods in the command. A key of the index can be long, so it counts as several.
+func (c *Prune) Len() int { return len(c.Records) + len(c.Periods) + 8*len(c.Index) }
 
 // Consider adds a stored key to the command if it can be deleted at c.At. A period can be deleted if it ended before keepFrom.
 func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
@@ -32,13 +35,16 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 			return err
 		}
 		id := ID(key[1:])
-		if dates := DatesOf(id, c.At); r.holdsNothing(id, book, dates.Part, 0) {
-			c.Records = append(c.Records, Unused{id, dates})
+		if dates := PartsOf(id, r.Cycle).Dates(c.At); r.holdsNothing(id, book, dates.Part, 0) {
+			c.Records = append(c.Records, Unused{id, dates, r.Cycle.Version})
 		}
 	case PeriodPrefix:
-		p := parsePeriodKey(key)
+		p, err := DecodeStatement(key, value)
+		if err != nil {
+			return err
+		}
 		if _, until := p.Bounds(); until < keepFrom {
-			c.Periods = append(c.Periods, p)
+			c.Periods = append(c.Periods, p.PeriodID)
 		}
 	}
 	return nil
@@ -55,7 +61,7 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	}
 	t := r.Tally(id, book, off)
 	t.Roll(part, r.Limit)
-	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts))
+	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts)) && !r.remembers(&t)
 }
 
 // Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has
@@ -72,9 +78,15 @@ func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 		s.store.Delete(PeriodKey(p.Quota, p.Part))
 		deleted++
 	}
+	for _, key := range c.Index {
+		if isIndexKey(key) && s.store.Get(RecordKey(IndexedQuota(key))) == nil {
+			s.store.Delete(key)
+			deleted++
+		}
+	}
 	for _, u := range c.Records {
 		id, r := u.Quota, read[Record](s, RecordKey(u.Quota))
-		if r.Since == 0 || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.Lacks(PruneChecksAgain) {
+		if r.Since == 0 || r.Cycle.Version != u.Cycle || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.Lacks(PruneChecksAgain) {
 			continue
 		}
 		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods

@@ -29,6 +29,7 @@ const MaxUnits = int64(1) << 57
 const (
 	BookPrefix    = 'b' // b -> Book
 	PagePrefix    = 'l' // l<source><page> -> a page of a node's report of its ledger
+	IndexPrefix   = 'n' // n<organization>0<owner>0<policy>0<quota> -> Label
 	RecordPrefix  = 'r' // r<quota> -> Record
 	PeriodPrefix  = 's' // s<quota><part> -> Period
 	TenantPrefix  = 't' // t<tenant> -> Tenant
@@ -99,6 +100,8 @@ func Check(key, value []byte) (err error) {
 		_, err = Decode[Record](value)
 	case is(PeriodKey(ID{}, 0)):
 		_, err = Decode[Period](value)
+	case isIndexKey(key):
+		_, err = Decode[Label](value)
 	case is(TenantKey(0)):
 		_, err = Decode[Tenant](value)
 	case is(UpgradeKey()):

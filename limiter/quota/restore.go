@@ -63,6 +63,8 @@ func (m *Merge) Add(key, ownValue, backupValue []byte) error {
 	case key[0] == BookPrefix:
 		return m.book(values)
 	case m.books == nil:
+	case key[0] == IndexPrefix && ownValue == nil:
+		return m.Put(key, backupValue)
 	case key[0] == RecordPrefix:
 		return m.record(ID(key[1:]), values)
 	case key[0] == PeriodPrefix:
@@ -178,7 +180,13 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	if from.At > r.At || r.Since == 0 {
 		r.At, r.Limit = from.At, from.Limit
 	}
-	r.Since = cmp.Or(r.Since, m.since)
+	r.Since, r.Cycle, r.Label = cmp.Or(r.Since, m.since), r.Cycle.Newer(from.Cycle), cmp.Or(r.Label, from.Label)
+	r.Imported = cmp.Or(r.Imported, from.Imported)
+	for _, n := range from.Notified {
+		if !slices.Contains(r.Notified, n) {
+			r.Notified = append(r.Notified, n)
+		}
+	}
 	r.store(t)
 
 	if n := len(m.tenants); n == 0 || m.tenants[n-1].tenant != id.Tenant() {
@@ -216,7 +224,7 @@ func (m *Merge) period(id PeriodID, values [2][]byte) error {
 		m.periods = m.periods[1:]
 	}
 	if m.related {
-		p = &Period{cmp.Or(p.Limit, from.Limit), max(p.Served, from.Served), max(p.InDoubt, from.InDoubt)}
+		p = &Period{cmp.Or(p.Limit, from.Limit), max(p.Served, from.Served), max(p.InDoubt, from.InDoubt), p.Cycle.Newer(from.Cycle)}
 	} else {
 		from.add(*p)
 		p = from

@@ -4,11 +4,16 @@ import (
 	"cmp"
 	"slices"
 
+	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 )
 
-// MaxItems is the maximum number of items in a Sync. Even the largest items then fit into one entry of the log.
+// MaxItems is the maximum number of items in a Sync.
 const MaxItems = 256
+
+// Full reports whether a command must take no further item. size is the encoded size of its items. Until then, even the largest
+// item still fits into one entry of the log.
+func Full(items []Item, size int) bool { return len(items) >= MaxItems || size >= 52<<10 }
 
 // Sync is a node's report and request to the log. A node has at most one Sync under way, and retries it until it is applied.
 type Sync struct {
@@ -54,21 +59,23 @@ type Item struct {
 	Rise       Units `cbor:"13,keyasint,omitempty"`
 	Late       Units `cbor:"14,keyasint,omitempty"`
 	RefundRise int64 `cbor:"15,keyasint,omitempty"`
+
+	// Cycle is the one from which Dates were computed. Label is nil unless it has changed. Running is as in an Allowance.
+	Cycle   calendar.Cycle `cbor:"55,keyasint,omitzero"`
+	Label   *Label         `cbor:"56,keyasint,omitempty"`
+	Running Units          `cbor:"57,keyasint,omitzero"`
 }
 
-// Dates are the part that contains a time, and the end of that part. The proposer computes them, because the replicas' tables of
+// Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
 // time zones may differ.
 type Dates struct {
-	Part int64 `cbor:"1,keyasint"`
-	End  int64 `cbor:"2,keyasint"`
+	Part  int64 `cbor:"1,keyasint"`
+	End   int64 `cbor:"2,keyasint"`
+	Begin int64 `cbor:"3,keyasint,omitempty"`
 }
 
-// DatesOf returns a quota's dates at a time.
-func DatesOf(id ID, at int64) Dates {
-	g := GridOf(id)
-	part := g.At(at)
-	return Dates{part, g.End(part)}
-}
+// DatesOf returns the dates of a quota without a cycle at a time.
+func DatesOf(id ID, at int64) Dates { return PartsOf(id, calendar.Cycle{}).Dates(at) }
 
 // Units is an amount in a part.
 type Units struct {
@@ -78,7 +85,7 @@ type Units struct {
 
 func (it *Item) valid() bool {
 	rl := it.Quota.Rule(it.Limit)
-	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare}
+	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units}
 	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
@@ -100,6 +107,7 @@ type Rules struct {
 	err   error // the first value that could not be decoded
 
 	upgrading *Upgrade // read when it is first needed
+	notices   []Notice
 }
 
 // Open begins a command. Only tests switch safeguards off.
@@ -166,14 +174,30 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	return nil
 }
 
-// item counts what a node has spent, and resizes its allowance.
-func (s *Rules) item(holder uint64, at int64, it *Item) {
+// begin reads or makes an item's record, and brings it up to date. The parameter at is as for touch.
+func (s *Rules) begin(at int64, it *Item) (*Record, Tally) {
 	id, r := it.Quota, read[Record](s, RecordKey(it.Quota))
 	if r.Since == 0 {
 		r.Since = s.book.next()
 		s.countRecords(id, 1)
 	}
-	t := s.touch(id, r, at, it.Dates, it.Limit)
+	s.setCycle(id, r, it.Cycle)
+	t := s.touch(id, r, at, r.datesFor(it), it.Limit)
+	s.setLabel(id, r, it.Label)
+	return r, t
+}
+
+// end stores the record that begin has returned.
+func (s *Rules) end(r *Record, t *Tally, it *Item) {
+	s.notify(it.Quota, r, t, r.datesFor(it))
+	r.store(t)
+	s.store.Put(RecordKey(it.Quota), Encode(r))
+}
+
+// item counts what a node has spent, and resizes its allowance.
+func (s *Rules) item(holder uint64, at int64, it *Item) {
+	id := it.Quota
+	r, t := s.begin(at, it)
 	s.adopt(r, &t, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
@@ -193,6 +217,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		}
 	}
 	s.serve(id, r, it.Late.Part, Period{Served: it.Late.Units})
+	a.Running = it.Running
 
 	t.Allow(a.Part, -a.Out)
 	if a.Out > it.Keep || s.off.Lacks(KeepWithinOut) {
@@ -213,8 +238,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	if it.Close && it.Keep == 0 && a.Out == 0 {
 		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
 	}
-	r.store(&t)
-	s.store.Put(RecordKey(id), Encode(r))
+	s.end(r, &t, it)
 }
 
 // report counts the increase in an allowance's totals.
@@ -294,24 +318,27 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 	case part == r.Part:
 		rest := r.Period.Served + p.Served
 		if r.Period.add(p); rest < 0 { // the refunded advance moved to the period's key when an earlier record was deleted
-			s.addToPeriod(id, part, Period{Served: rest})
+			s.addToPeriod(id, r, part, Period{Served: rest})
 		}
 	default:
-		s.addToPeriod(id, part, p)
+		s.addToPeriod(id, r, part, p)
 	}
 }
 
 // closePeriod moves the record's period to its own key.
 func (s *Rules) closePeriod(id ID, r *Record) {
 	if r.Period != (Period{}) || HasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
-		r.Period.Limit = r.Limit
-		s.addToPeriod(id, r.Part, r.Period)
+		r.Period.Limit, r.Period.Cycle = r.lastLimit(), r.Cycle
+		s.addToPeriod(id, r, r.Part, r.Period)
 	}
 	r.Period = Period{}
 }
 
-func (s *Rules) addToPeriod(id ID, part int64, p Period) {
+func (s *Rules) addToPeriod(id ID, r *Record, part int64, p Period) {
 	closed := read[Period](s, PeriodKey(id, part))
+	if *closed == (Period{}) {
+		closed.Cycle = r.Cycle
+	}
 	closed.add(p)
 	s.store.Put(PeriodKey(id, part), Encode(closed))
 }
@@ -339,7 +366,10 @@ func (s *Rules) Reset(id ID) {
 	for _, a := range r.Allowances {
 		s.book.countAllowance(a.Holder, a.Out, 0)
 	}
-	s.store.Put(RecordKey(id), Encode(Record{Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period}))
+	s.store.Put(RecordKey(id), Encode(Record{
+		Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period,
+		Cycle: r.Cycle, Label: r.Label, Notified: r.Notified, Imported: r.Imported,
+	}))
 }
 
 // Remove gives up the allowances of a node that was removed. The caller must refuse the node's later Syncs.

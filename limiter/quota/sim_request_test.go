@@ -159,11 +159,11 @@ func (w *world) settle(n *node, c *charge) {
 		return
 	}
 	w.trace("%s settles %+d of %s", n.name, more, c.subject.name)
-	before, quotas, ticket := slices.Concat(n.file.Pages...), n.Len(), *rule.TicketOf(&c.Charge)
+	ticket := *rule.TicketOf(&c.Charge)
 	outcome, reason := n.Settle(w.clock(n), &c.Charge, c.cost)
 	if outcome != rule.Admitted {
 		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
 		return
 	}
-	w.settled(n, c, ticket, more, n.Len() == quotas && !slices.Equal(before, slices.Concat(n.file.Pages...)))
+	w.settled(n, c, ticket, more)
 }

@@ -31,7 +31,7 @@ type event struct {
 	committed   bool  // the request has spent the advance that it held
 	file        *file
 	process     *process
-	// volatile means that a refund is not in the file. forfeit means that it need not count at all.
+	// volatile means that a refund's record is gone. forfeit means that it need not count at all.
 	volatile, forfeit bool
 	// blind means that the node could not tell whether a later reset came before or after the event.
 	blind bool
@@ -168,8 +168,8 @@ func (q *subject) admittedIn(era int, last int64, index int) int64 {
 	})
 }
 
-// settled adds a charge after the answer, or a refund, to the truth. inFile means that it has changed the counts in the node's file.
-func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64, inFile bool) {
+// settled adds a charge after the answer, or a refund, to the truth.
+func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64) {
 	q := c.subject
 	e := &event{kind: overage, units: more, part: q.grid.At(n.Book().Time), era: q.era(n.applied), file: n.file, process: n.process}
 	e.blind = !n.Stats().Ready || w.log.record(n.applied, q).Since == 0
@@ -177,12 +177,7 @@ func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64, inFi
 	case more < 0 && ticket.Isolated: // the advance may have been booked in another part
 		e.kind, e.part, e.era, e.index, e.forfeit = refund, ticket.Charged-1, a.era, int(rule.Forever), true
 	case more < 0:
-		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, !inFile
-		// The file has room for the refunds of one part, and only together with an allowance.
-		other := slices.ContainsFunc(q.events, func(o *event) bool { return o.kind == refund && o.file == n.file && o.part != e.part })
-		r, self := w.log.record(n.applied, q), n.Book().Holder(n.name)
-		fits := !other && !n.Pending() && self != nil && r.Since == ticket.Since && allowanceOf(r, self.ID).ID != 0
-		w.check(inFile || !fits, "charged twice: kill -9 would lose a refund of %s", q.name)
+		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, w.log.record(n.visible, q).Since != ticket.Since
 	case a != nil:
 		e.era, e.blind = a.era, e.blind || a.blind
 	}

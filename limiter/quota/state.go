@@ -3,6 +3,7 @@ package quota
 import (
 	"slices"
 
+	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 )
 
@@ -123,6 +124,13 @@ type Record struct {
 	Period Period `cbor:"11,keyasint,omitempty"`
 	// Adoption is zero unless there is an Upgrade.
 	Adoption Adoption `cbor:"15,keyasint,omitempty"`
+
+	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
+	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`
+	Label    *Label         `cbor:"56,keyasint,omitempty"`
+	Notified []Notified     `cbor:"57,keyasint,omitempty"`
+	// Imported is the figure of the last Import.
+	Imported Units `cbor:"58,keyasint,omitzero"`
 }
 
 // Allowance is what one node may spend of a quota in one part.
@@ -135,6 +143,8 @@ type Allowance struct {
 	Refunded int64 `cbor:"5,keyasint,omitempty"`
 	// Out is what the node may spend beyond Spent.
 	Out int64 `cbor:"6,keyasint,omitempty"`
+	// Running has the reported units that the node may still refund, and the oldest part that has any of them.
+	Running Units `cbor:"55,keyasint,omitzero"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If
@@ -151,12 +161,14 @@ type Period struct {
 	Limit   int64 `cbor:"1,keyasint,omitempty"`
 	Served  int64 `cbor:"2,keyasint,omitempty"`
 	InDoubt int64 `cbor:"3,keyasint,omitempty"` // not included in Served
+	// Cycle gives the period's bounds.
+	Cycle calendar.Cycle `cbor:"55,keyasint,omitzero"`
 }
 
 // add adds the counts of q. The limit is q's, if q has one.
 func (p *Period) add(q Period) {
 	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), MaxUnits), min(p.InDoubt+q.InDoubt, MaxUnits)
-	if q.Limit != 0 {
+	if p.Cycle = p.Cycle.Newer(q.Cycle); q.Limit != 0 {
 		p.Limit = q.Limit
 	}
 }

@@ -129,8 +129,7 @@ func (t *Tally) NextPass(limit, cost int64) int64 {
 }
 
 // UsedUp returns the refusal of a cost that does not fit into the window w, even if all allowances come back.
-func UsedUp(t rule.Instant, w *Tally, c *rule.Charge, cost int64) rule.Verdict {
-	limit, g := c.Rule.Limit, GridOf(c.Quota)
+func UsedUp(t rule.Instant, w *Tally, g Parts, limit, cost int64) rule.Verdict {
 	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonUsedUp, Limit: limit, Remaining: max(limit-w.Used(), 0)}
 	last := g.Last(w.Part) // the last part in which the cost does not pass
 	if cost > limit {

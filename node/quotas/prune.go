@@ -15,7 +15,7 @@ import (
 )
 
 // The leader reads up to pageKeys records after each pagePause, and waits for passPause when it has read them all. It does the same
-// with the periods.
+// with the periods and with the index.
 const (
 	pageKeys  = 1024
 	pagePause = time.Second
@@ -39,6 +39,7 @@ type Pruner struct {
 func (p *Pruner) Run(ctx context.Context) {
 	var periods sync.WaitGroup
 	periods.Go(func() { p.passes(ctx, quota.PeriodPrefix) })
+	periods.Go(func() { p.passes(ctx, quota.IndexPrefix) })
 	p.passes(ctx, quota.RecordPrefix)
 	periods.Wait()
 }
@@ -73,13 +74,22 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 	}
 	now := p.Clock()
 	c, keepFrom, read := quota.Prune{At: now.UnixMilli()}, now.Add(-p.Retention).UnixMilli(), 0
+	var indexed [][]byte
 	err = p.View.EachQuota([]byte{prefix}, from, func(key, value []byte) (bool, error) {
 		if read++; read > pageKeys || c.Len() == quota.MaxItems {
 			next = bytes.Clone(key)
 			return false, nil
 		}
+		if prefix == quota.IndexPrefix {
+			indexed = append(indexed, bytes.Clone(key))
+		}
 		return true, c.Consider(book, key, value, keepFrom)
 	})
+	if err == nil {
+		if indexed, err = p.considerIndexed(&c, indexed); len(indexed) > 0 {
+			next = indexed[0]
+		}
+	}
 	if err == nil && c.Len() > 0 {
 		ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 		defer cancel()
@@ -89,4 +99,25 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		}
 	}
 	return next, err
+}
+
+// considerIndexed adds those keys of the index to c whose quotas have nothing left. If c gets full, it returns the remaining keys.
+func (p *Pruner) considerIndexed(c *quota.Prune, keys [][]byte) ([][]byte, error) {
+	for ; len(keys) > 0 && c.Len() < quota.MaxItems; keys = keys[1:] {
+		id, used := quota.IndexedQuota(keys[0]), false
+		record, err := p.View.Quota(quota.RecordKey(id))
+		if err == nil && record == nil {
+			err = p.View.EachQuota(quota.PeriodsOf(id), nil, func(_, _ []byte) (bool, error) {
+				used = true
+				return false, nil
+			})
+		}
+		if err != nil {
+			return nil, err
+		}
+		if record == nil && !used {
+			c.Index = append(c.Index, keys[0])
+		}
+	}
+	return keys, nil
 }

@@ -34,7 +34,7 @@ func (f *Fixture) SpendQuota(file uint64, id quota.ID, units int64) {
 // Served returns what a quota has served in each of its periods.
 func (f *Fixture) Served(id quota.ID) (units []int64) {
 	f.T.Helper()
-	for _, s := range Get[[]quota.Statement](f.T)(f.View.QuotaPeriods(id)) {
+	for _, s := range Get[*quota.History](f.T)(f.View.QuotaHistory(id)).Statements {
 		units = append(units, s.Served)
 	}
 	return units

@@ -1,6 +1,8 @@
 package record
 
 import (
+	"bytes"
+
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -35,24 +37,32 @@ func findQuota[T any](r Reader, key []byte) (*T, error) {
 	return quota.Decode[T](value)
 }
 
-// QuotaPeriods returns what a quota has served in each calendar period, the oldest first. The present period is included.
-func (v *View) QuotaPeriods(id quota.ID) (list []quota.Statement, err error) {
-	err = v.read(func(r Reading) error {
-		book, err := findQuota[quota.Book](r, quota.BookKey())
-		if err != nil {
+// QuotaHistory returns what a quota has served in each calendar period, the oldest first. The present period is included.
+func (v *View) QuotaHistory(id quota.ID) (*quota.History, error) {
+	h := &quota.History{Quota: id}
+	return h, v.read(func(r Reading) (err error) {
+		if h.Book, err = findQuota[quota.Book](r, quota.BookKey()); err != nil {
 			return err
 		}
-		record, err := findQuota[quota.Record](r, quota.RecordKey(id))
-		if err != nil {
+		if h.Record, err = findQuota[quota.Record](r, quota.RecordKey(id)); err != nil {
 			return err
 		}
 		err = eachQuota(r, quota.PeriodsOf(id), nil, func(key, value []byte) (bool, error) {
 			s, err := quota.DecodeStatement(key, value)
-			list = append(list, s)
+			h.Statements = append(h.Statements, s)
 			return true, err
 		})
-		list = record.Statements(id, book, list)
+		h.Statements = h.Record.Statements(id, h.Book, h.Statements)
 		return err
+	})
+}
+
+// IndexedQuotas returns up to limit entries of the index of quotas whose keys begin with prefix and are at or after from.
+func (v *View) IndexedQuotas(prefix, from []byte, limit int) (list []quota.Indexed, err error) {
+	err = v.EachQuota(prefix, from, func(key, value []byte) (bool, error) {
+		label, err := quota.Decode[quota.Label](value)
+		list = append(list, quota.Indexed{Key: bytes.Clone(key), Quota: quota.IndexedQuota(key), Label: label})
+		return len(list) < limit, err
 	})
 	return list, err
 }

@@ -5,6 +5,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
@@ -64,6 +65,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return raisePledges(b, c)
 	case state.SyncQuotas:
 		return syncQuotas(b, c)
+	case state.ImportSpent:
+		return quotas.ImportSpent(b, c)
 	case state.PruneQuotas:
 		return pruneQuotas(b, c)
 	case state.ReportLedger:

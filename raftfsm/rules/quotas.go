@@ -1,34 +1,12 @@
 package rules
 
 import (
-	"fmt"
-
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/state"
 )
-
-// quotaStore adapts a Batch to quota.Store.
-type quotaStore struct{ *batch.Batch }
-
-func (s quotaStore) Get(key []byte) []byte { return s.Batch.Get(record.QuotaKey(key)) }
-func (s quotaStore) Put(key, value []byte) { s.Batch.Put(record.QuotaKey(key), value) }
-func (s quotaStore) Delete(key []byte)     { s.Batch.Delete(record.QuotaKey(key)) }
-
-// withQuotas opens the rules of quotas, advances their time to that of the log entry, and calls change.
-func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
-	rules := quota.Open(quotaStore{b}, 0)
-	horizon := record.TimeOf(b.Get(record.AtHorizon))
-	if horizon == 0 {
-		horizon = loadLimiter(b).Horizon
-	}
-	rules.Advance(b.At.Time, horizon)
-	change(rules)
-	if err := rules.Close(); err != nil {
-		b.Fail(fmt.Errorf("decode state: quotas: %w", err))
-	}
-}
 
 func syncQuotas(b *batch.Batch, c state.SyncQuotas) state.Result {
 	sync, err := quota.Decode[quota.Sync](c.Sync)
@@ -38,7 +16,7 @@ func syncQuotas(b *batch.Batch, c state.SyncQuotas) state.Result {
 	if wasRemoved(b, c.Node) {
 		return batch.Refuse(state.CodeConflict)
 	}
-	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
+	if quotas.With(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return state.Result{}
@@ -49,7 +27,7 @@ func pruneQuotas(b *batch.Batch, c state.PruneQuotas) (result state.Result) {
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	if withQuotas(b, func(rules *quota.Rules) { result.Count, err = rules.Prune(prune) }); err != nil {
+	if quotas.With(b, func(rules *quota.Rules) { result.Count, err = rules.Prune(prune) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return result
@@ -64,5 +42,5 @@ func wasRemoved(b *batch.Batch, id string) bool {
 
 // loseAllowances counts the allowances of a removed node as spent.
 func loseAllowances(b *batch.Batch, node string) {
-	withQuotas(b, func(rules *quota.Rules) { rules.Remove(node) })
+	quotas.With(b, func(rules *quota.Rules) { rules.Remove(node) })
 }

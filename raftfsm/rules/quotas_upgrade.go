@@ -8,6 +8,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
@@ -29,31 +30,16 @@ func beginUpgrade(b *batch.Batch) {
 	slices.Sort(members)
 	members = slices.DeleteFunc(slices.Compact(members), func(id string) bool { return wasRemoved(b, id) })
 	rosters, heirs := record.QuotaShares(limiter)
-	withQuotas(b, func(rules *quota.Rules) { rules.BeginUpgrade(limiter.Horizon, rosters, members, heirs) })
+	quotas.With(b, func(rules *quota.Rules) { rules.BeginUpgrade(limiter.Horizon, rosters, members, heirs) })
 }
 
 func reportLedger(b *batch.Batch, c state.ReportLedger) state.Result {
 	report, err := quota.Decode[quota.Report](c.Report)
 	if err == nil {
-		withQuotas(b, func(rules *quota.Rules) { err = rules.Report(c.Node, report) })
+		quotas.With(b, func(rules *quota.Rules) { err = rules.Report(c.Node, report) })
 	}
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return state.Result{}
-}
-
-// Pledge and LastReset implement quota.Pledges.
-func (s quotaStore) Pledge(node string, bucket [16]byte, number, until int64) int64 {
-	if p := batch.Load[state.Pledge](s.Batch, record.PledgeKey(node, &state.Pledge{Bucket: bucket[:], Number: number, Until: until})); p != nil {
-		return p.Units
-	}
-	return 0
-}
-
-func (s quotaStore) LastReset(bucket [16]byte) (generation uint64, returns bool) {
-	if r := batch.Load[state.Reset](s.Batch, record.Reset.Key(string(bucket[:]))); r != nil {
-		return r.Generation, r.Until != 0
-	}
-	return 0, false
 }

@@ -8,6 +8,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/state"
 )
 
@@ -36,7 +37,7 @@ func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
 	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !batch.ValidID(c.Owner) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	var quotas []quota.ID
+	var ids []quota.ID
 	rates := c
 	rates.Buckets = nil
 	for _, t := range c.Buckets {
@@ -44,7 +45,7 @@ func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
 		case len(t.Quota) == 0:
 			rates.Buckets = append(rates.Buckets, t)
 		case len(t.Quota) == len(quota.ID{}) && quota.Valid(quota.ID(t.Quota)):
-			quotas = append(quotas, quota.ID(t.Quota))
+			ids = append(ids, quota.ID(t.Quota))
 		default:
 			return batch.Refuse(state.CodeInvalid)
 		}
@@ -54,9 +55,9 @@ func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
 			return result
 		}
 	}
-	if len(quotas) > 0 {
-		withQuotas(b, func(rules *quota.Rules) {
-			for _, id := range quotas {
+	if len(ids) > 0 {
+		quotas.With(b, func(rules *quota.Rules) {
+			for _, id := range ids {
 				rules.Reset(id)
 			}
 		})

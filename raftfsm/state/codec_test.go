@@ -40,7 +40,7 @@ var samples = []state.Command{
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
 	&state.StartSession{},
 	&state.PutSettings{},
-	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ReportLedger{},
+	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{},
 	&state.PutGossipKeyring{},
 	&state.RotateSecretsKey{}, &state.Reseal{},

@@ -28,3 +28,12 @@ type ReportLedger struct {
 
 // CommandType implements Command.
 func (ReportLedger) CommandType() uint16 { return TypeReportLedger }
+
+// ImportSpent sets what quotas have spent in their present windows before an import. A repetition changes nothing. Refused with
+// CodeInvalid.
+type ImportSpent struct {
+	Import []byte `cbor:"1,keyasint"` // an encoded quota.Import
+}
+
+// CommandType implements Command.
+func (ImportSpent) CommandType() uint16 { return TypeImportSpent }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -35,7 +36,14 @@ func TestSyncQuotas_LargestFits(t *testing.T) {
 	)
 	widen(reflect.ValueOf(&sync).Elem())
 	widen(reflect.ValueOf(&item).Elem())
-	sync.Items = slices.Repeat([]quota.Item{item}, quota.MaxItems)
+	for size := len(quota.Encode(item)); !quota.Full(sync.Items, len(sync.Items)*size); {
+		sync.Items = append(sync.Items, item)
+	}
+	long := strings.Repeat("x", 5000)
+	sync.Items[0].Label = quota.NewLabel(&limiter.Charge{Terms: limiter.Terms{
+		Policy:  &limiter.QuotaPolicy{Name: long[:63], NotifyAt: slices.Repeat([]int64{100}, 100)},
+		Subject: limiter.QuotaSubject{Organization: long, Owner: long, Key: long, User: long, Route: long},
+	}}, math.MaxInt64)
 	command := state.SyncQuotas{Node: strings.Repeat("n", 1024), Sync: quota.Encode(&sync)}
 	if _, err := state.Encode(state.Envelope{Command: command}); err != nil {
 		t.Fatal(err)

@@ -77,6 +77,7 @@ const (
 	TypeNoteUsage  uint16 = 185
 
 	TypeSyncQuotas   uint16 = 150
+	TypeImportSpent  uint16 = 180
 	TypePruneQuotas  uint16 = 151
 	TypeReportLedger uint16 = 152
 
@@ -173,6 +174,7 @@ var commands = table(
 	define[ResetBucket](1, narrows|essential),
 	define[RaisePledges](4, essential),
 	define[SyncQuotas](5, essential),
+	define[ImportSpent](5, 0),
 	define[PruneQuotas](5, essential),
 	define[ReportLedger](5, essential),
 	define[ReportLosses](5, essential),

@@ -1,0 +1,130 @@
+package period
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter/quota"
+)
+
+// Row is what one quota has served in one period. Owner, KeyID, UserID and Route are set if the policy counts by them.
+type Row struct {
+	OrganizationID string  `json:"organization_id"`
+	Owner          *string `json:"owner"`
+	KeyID          string  `json:"key_id,omitempty"`
+	UserID         string  `json:"user_id,omitempty"`
+	Route          string  `json:"route,omitempty"`
+	Policy         string  `json:"policy"`
+	From           string  `json:"from"`
+	Until          string  `json:"until"`
+	Limit          int64   `json:"limit"`
+	Spent          int64   `json:"spent"`
+	InDoubt        int64   `json:"in_doubt"` // not part of Spent
+	Closed         bool    `json:"closed"`   // the figures are final
+
+	Quota quota.ID `json:"-"`
+}
+
+// Query selects periods.
+type Query struct {
+	Organization, Owner string // "" for all
+	Policy              func(name string) bool
+	Now                 time.Time
+	Retention           time.Duration // periods that ended longer ago are left out
+	Limit               int
+	After               string // Page.Next of the previous page, or ""
+}
+
+// Page is a part of the result of a Query. It is sorted by organization, owner and policy, and each quota's periods by time.
+type Page struct {
+	Rows []Row
+	Next string // "" after the last page
+	// From is when the earliest of the periods began, or 0. SilentFrom is the same for the periods in which a node that did not
+	// answer has an allowance. Both are Unix milliseconds.
+	From, SilentFrom int64
+}
+
+const (
+	// MaxPosition bounds the length of Page.Next.
+	MaxPosition = 2200
+	// closeAfter is how long after its end a period stays open in any case, in milliseconds. It covers requests that were being decided.
+	closeAfter = 2000
+	// A page reads the index in steps. It ends after maxSteps even if it is not full, because a filter may match few quotas.
+	stepQuotas, maxSteps = 500, 100
+)
+
+// position returns the Page.Next at which a period of a quota comes first.
+func position(indexKey []byte, part int64) string {
+	return string(binary.BigEndian.AppendUint64(bytes.Clone(indexKey), uint64(part)))
+}
+
+// prefix returns the part of the index that has all results.
+func (q *Query) prefix() []byte {
+	switch {
+	case q.Organization == "":
+		return quota.IndexOf()
+	case q.Owner == "":
+		return quota.IndexOf(q.Organization)
+	}
+	return quota.IndexOf(q.Organization, q.Owner)
+}
+
+// List returns a page of periods. It has no row for a period without any request.
+func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
+	r, page := newReader(limits), &Page{Rows: []Row{}}
+	from := []byte(max(q.After[:max(len(q.After)-8, 0)], string(q.prefix())))
+	for range maxSteps {
+		indexed, err := r.index(q.prefix(), from, stepQuotas+1)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range indexed[:min(len(indexed), stepQuotas)] {
+			if !q.Policy(x.Policy.Name) || q.Owner != "" && x.Subject.Owner != q.Owner {
+				continue
+			}
+			h, err := r.history(ctx, x.Quota)
+			if err != nil {
+				return nil, err
+			}
+			if page.add(&q, x, h, r.mark); page.Next != "" {
+				return page, nil
+			}
+		}
+		if len(indexed) <= stepQuotas {
+			return page, nil
+		}
+		from = indexed[stepQuotas].Key
+	}
+	page.Next = position(from, 0)
+	return page, nil
+}
+
+// add appends a quota's periods. If the page is full, it sets Next.
+func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
+	for _, s := range h.Statements {
+		from, until := s.Bounds()
+		at := position(x.Key, s.Part)
+		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() {
+			continue
+		}
+		if len(p.Rows) == q.Limit {
+			p.Next = at
+			return
+		}
+		unreported, final := h.Pending(s.Part, mark)
+		if p.From = min(cmp.Or(p.From, from), from); unreported > 0 {
+			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
+		}
+		of := x.Subject
+		p.Rows = append(p.Rows, Row{
+			OrganizationID: of.Organization, Owner: web.TextOrNull(of.Owner), KeyID: of.Key, UserID: of.User, Route: of.Route,
+			Policy: x.Policy.Name, From: web.FormatTime(from), Until: web.FormatTime(until), Limit: s.Limit, Spent: s.Served,
+			InDoubt: s.InDoubt + unreported, Closed: final && until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time), Quota: x.Quota,
+		})
+	}
+}

@@ -1,0 +1,66 @@
+// Package period lists the calendar periods of quotas for invoices, and moves them when an owner's billing day changes.
+//
+// [List] and [Reschedule] first ask all nodes for their counts. The caller must have caught up with the log.
+package period
+
+import (
+	"context"
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Source is an optional part of policy.Limits. Limits without it have no periods.
+type Source interface {
+	// Recount asks all nodes to report their counts, and waits for them until ctx ends. mark is for quota.History.Pending.
+	Recount(ctx context.Context) (mark uint64, err error)
+	// IndexedQuotas and QuotaHistory are those of raftfsm.View.
+	IndexedQuotas(prefix, from []byte, limit int) ([]quota.Indexed, error)
+	QuotaHistory(id quota.ID) (*quota.History, error)
+}
+
+// recountTimeout bounds the wait for a node that does not answer.
+const recountTimeout = 2 * time.Second
+
+// reader reads quotas for one call. It asks for one recount, and only if it reads a history.
+type reader struct {
+	source  Source // may be nil
+	counted bool
+	mark    uint64
+}
+
+func newReader(limits policy.Limits) *reader {
+	source, _ := limits.(Source)
+	return &reader{source: source}
+}
+
+func (r *reader) index(prefix, from []byte, limit int) ([]quota.Indexed, error) {
+	if r.source == nil {
+		return nil, nil
+	}
+	return r.source.IndexedQuotas(prefix, from, limit)
+}
+
+func (r *reader) history(ctx context.Context, id quota.ID) (_ *quota.History, err error) {
+	if !r.counted {
+		ctx, cancel := context.WithTimeout(ctx, recountTimeout)
+		defer cancel()
+		if r.mark, err = r.source.Recount(ctx); err != nil {
+			return nil, err
+		}
+		r.counted = true
+	}
+	return r.source.QuotaHistory(id)
+}
+
+// ImportSpent returns the commands that make each charge's Cost what its quota has spent in the running period before an import.
+// Every charge must name a quota. What the cluster has served itself stays spent, and an earlier import's figure is replaced.
+func ImportSpent(now time.Time, charges []limiter.Charge) (commands []state.ImportSpent) {
+	for _, c := range quota.NewImports(now.UnixMilli(), charges) {
+		commands = append(commands, state.ImportSpent{Import: quota.Encode(c)})
+	}
+	return commands
+}

@@ -1,0 +1,82 @@
+package period
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter/calendar"
+	"sluice/limiter/quota"
+)
+
+// maxRescheduled bounds the quotas that one command moves. An owner has many only under a policy by owner and key.
+const maxRescheduled = 2000
+
+// schedule is what Reschedule knows of an owner under one policy.
+type schedule struct {
+	policy    string
+	window    calendar.Window // the policy's
+	cycle     calendar.Cycle
+	usedUntil int64 // see calendar.Cycle.Change
+}
+
+// Reschedule returns an owner's Billing after a change to this anchor day and time zone. It returns old if both stay the same.
+// It changes nothing: the caller stores the result, on the condition that the owner still has old.
+func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now time.Time, organization, owner string,
+	old calendar.Billing, anchorDay int64, timeZone string,
+) (calendar.Billing, error) {
+	if old.AnchorDay() == anchorDay && old.TimeZone() == timeZone {
+		return old, nil
+	}
+	next, bad := calendar.NewBilling(anchorDay, timeZone)
+	if bad != nil {
+		return "", web.InvalidFields([]web.FieldError{{Field: bad.Field, Detail: bad.Problem}})
+	}
+	var list []schedule
+	find := func(name string, w calendar.Window) *schedule {
+		i := slices.IndexFunc(list, func(s schedule) bool { return s.policy == name && s.window == w })
+		if i < 0 {
+			i, list = len(list), append(list, schedule{policy: name, window: w, cycle: old.Cycle(name, w)})
+		}
+		return &list[i]
+	}
+	for name, w := range set.OwnerCalendars() {
+		find(name, w)
+	}
+	r := newReader(limits)
+	indexed, err := r.index(quota.IndexOf(organization, owner), nil, maxRescheduled+1)
+	if err != nil {
+		return "", err
+	}
+	if len(indexed) > maxRescheduled {
+		return "", web.InvalidFields([]web.FieldError{{Field: "anchor_day", Detail: "and time_zone cannot change while the owner has more than 2,000 quotas"}})
+	}
+	for _, q := range indexed { // these include policies that were removed, and may come back
+		h, err := r.history(ctx, q.Quota)
+		if err != nil {
+			return "", err
+		}
+		find(q.Policy.Name, calendar.Window(q.Quota.Rule(0).Window)).add(h, r.mark, now)
+	}
+	for _, s := range list {
+		next = next.With(s.policy, s.window, s.cycle.Change(next.Window(s.window), now.Unix(), s.usedUntil))
+	}
+	return next, nil
+}
+
+// add notes in which periods a quota was used. Units that are in doubt count as spent, and so do debts that the running period pays.
+func (s *schedule) add(h *quota.History, mark uint64, now time.Time) {
+	s.cycle = s.cycle.Newer(h.Record.Cycle) // a restore takes back the owner, but not the quota
+	for _, p := range h.Statements {
+		if unreported, _ := h.Pending(p.Part, mark); p.Served+p.InDoubt+unreported > 0 {
+			_, until := p.Bounds()
+			s.usedUntil = max(s.usedUntil, until/1000)
+		}
+	}
+	running, window := s.cycle.At(now.Unix()), h.Record.Tally(h.Quota, h.Book, 0)
+	if window.Roll(running, h.Record.Limit); window.Used() > 0 {
+		s.usedUntil = s.cycle.Begin(running + 1)
+	}
+}

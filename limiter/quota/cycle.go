@@ -1,0 +1,79 @@
+package quota
+
+import (
+	"sluice/limiter/calendar"
+	"sluice/limiter/internal/rule"
+)
+
+// Parts divides time into a quota's parts. Times are Unix milliseconds. For a calendar window, the methods read the table of time
+// zones, so the state machine must not call them.
+type Parts struct {
+	rule.Grid
+	cycle calendar.Cycle
+}
+
+// PartsOf returns a quota's parts. If cycle is zero, they are those of the window in the ID.
+func PartsOf(id ID, cycle calendar.Cycle) Parts { return Parts{GridOf(id), cycle} }
+
+// At returns the part that contains a time.
+func (p Parts) At(ms int64) int64 {
+	if p.cycle.Window.Valid() {
+		return p.cycle.At(ms / 1000)
+	}
+	return p.Grid.At(ms)
+}
+
+// Begin returns when a part begins. Unlike that of a Grid, the result is exact.
+func (p Parts) Begin(part int64) int64 { return p.End(part - 1) }
+
+// End returns when a part ends.
+func (p Parts) End(part int64) int64 {
+	if p.cycle.Window.Valid() {
+		return p.cycle.Begin(part+1) * 1000
+	}
+	return p.Grid.End(part)
+}
+
+// Dates returns the dates at a time.
+func (p Parts) Dates(at int64) Dates {
+	part := p.At(at)
+	return Dates{Part: part, Begin: p.Begin(part), End: p.End(part)}
+}
+
+// Reschedule gives the quota with this key of the index the cycle that its owner's new calendar.Billing has for it. That cannot wait
+// for the next request: by its old cycle, the record would move on or be deleted before an extended period ends.
+func (s *Rules) Reschedule(indexKey []byte, billing string) {
+	id, label := IndexedQuota(indexKey), read[Label](s, indexKey)
+	cycle := calendar.Billing(billing).Stored(label.Policy.Name, calendar.Window(id.Rule(0).Window))
+	r := read[Record](s, RecordKey(id))
+	if s.setCycle(id, r, cycle); r.Since != 0 {
+		s.store.Put(RecordKey(id), Encode(r))
+	}
+}
+
+// setCycle changes the record's cycle if c is newer. Periods that ended before the change keep their bounds.
+func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
+	if c.Version <= r.Cycle.Version || !HasPeriods(id) {
+		return
+	}
+	if r.Part < c.Number {
+		t := s.touch(id, r, 0, Dates{Part: c.Number, End: rule.Forever}, r.Limit)
+		r.store(&t)
+	}
+	if r.Cycle = c; s.store.Get(PeriodKey(id, c.Number)) != nil {
+		s.addToPeriod(id, r, c.Number, Period{Cycle: c})
+	}
+}
+
+// datesFor returns the item's dates. If they were computed from an older cycle than the record's, it returns dates that cannot end
+// a period too early.
+func (r *Record) datesFor(it *Item) Dates {
+	switch c := r.Cycle; {
+	case it.Cycle.Version >= c.Version:
+		return it.Dates
+	case c.Until == 0:
+		return Dates{Part: r.Part, End: rule.Forever}
+	default:
+		return Dates{Part: c.Number, Begin: c.From * 1000, End: c.Until * 1000}
+	}
+}

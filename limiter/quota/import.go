@@ -1,0 +1,48 @@
+package quota
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// Import is the command that says what quotas have spent in their present windows before they came to this cluster. Item.Spent has
+// that figure, and the fields for allowances are unused. A later Import in the same window replaces the figure.
+type Import struct {
+	Items []Item `cbor:"1,keyasint"`
+}
+
+// NewImports returns the commands that import each charge's cost at a time. Each command fits into one entry of the log.
+func NewImports(at int64, charges []rule.Charge) (list []Import) {
+	size := 0
+	for i := range charges {
+		c, cycle := &charges[i], rule.CycleOf(&charges[i])
+		if i == 0 || Full(list[len(list)-1].Items, size) {
+			list, size = append(list, Import{}), 0
+		}
+		it := Item{Quota: c.Quota, Limit: c.Rule.Limit, Dates: PartsOf(c.Quota, cycle).Dates(at), Cycle: cycle, Label: NewLabel(c, at), Spent: c.Cost}
+		last := &list[len(list)-1]
+		last.Items, size = append(last.Items, it), size+len(Encode(it))
+	}
+	return list
+}
+
+// Import applies an Import. Units beyond the limit are not owed. If it returns ErrInvalid, it has changed nothing.
+func (s *Rules) Import(c *Import) error {
+	if len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, func(it Item) bool { return !it.valid() }) {
+		return ErrInvalid
+	}
+	for i := range c.Items {
+		it := &c.Items[i]
+		r, t := s.begin(0, it)
+		if !t.inView(r.Imported.Part) {
+			r.Imported = Units{Part: t.Part}
+		}
+		more := it.Spent - r.Imported.Units
+		t.Book(r.Imported.Part, more)
+		s.serve(it.Quota, r, r.Imported.Part, Period{Served: more})
+		r.Imported.Units = it.Spent
+		s.end(r, &t, it)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package quota
+
+import (
+	"slices"
+	"strings"
+
+	"sluice/limiter/internal/rule"
+)
+
+// Label says whose quota a record is, and under which terms its last request came.
+type Label struct {
+	Policy  rule.QuotaPolicy `cbor:"1,keyasint"`
+	Subject rule.Subject     `cbor:"2,keyasint"`
+	// Limit is the limit that a request had at the time At. Record.Limit can be older, because an idle node's items repeat the last
+	// limit that the node saw.
+	Limit int64 `cbor:"3,keyasint,omitempty"`
+	At    int64 `cbor:"4,keyasint,omitempty"`
+}
+
+// maxName bounds each text of a Label's subject, in bytes. No valid name is that long.
+const maxName = 1024
+
+// NewLabel returns the label for a charge at a time, or nil if the charge has no terms. It copies the subject's texts.
+func NewLabel(c *rule.Charge, at int64) *Label {
+	if c.Terms.Policy == nil {
+		return nil
+	}
+	l := &Label{Subject: c.Terms.Subject}
+	for _, name := range []*string{&l.Subject.Organization, &l.Subject.Owner, &l.Subject.Key, &l.Subject.User, &l.Subject.Route} {
+		// A Sync that is too large, or has invalid UTF-8, would be retried for ever.
+		*name = strings.Clone(strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "?"))
+	}
+	l.Update(c, at)
+	return l
+}
+
+// Update takes the limit and the policy from a later charge of the same quota.
+func (l *Label) Update(c *rule.Charge, at int64) {
+	l.Policy, l.Limit, l.At = *c.Terms.Policy, c.Rule.Limit, at
+}
+
+// Describes reports whether Update would change only the time. l may be nil.
+func (l *Label) Describes(c *rule.Charge) bool {
+	return l != nil && l.Limit == c.Rule.Limit && slices.Equal(l.Policy.NotifyAt, c.Terms.Policy.NotifyAt)
+}
+
+// IndexOf returns a key prefix of the index, which lists the organizations' calendar quotas. names are an organization, an owner
+// and a policy, or only the first of these.
+func IndexOf(names ...string) []byte {
+	key := []byte{IndexPrefix}
+	for _, name := range names {
+		key = append(append(key, name...), 0)
+	}
+	return key
+}
+
+// Indexed is an entry of the index. Its Label has only the subject and the name of the policy.
+type Indexed struct {
+	Key   []byte
+	Quota ID
+	*Label
+}
+
+// IndexedQuota returns the quota that a key of the index names.
+func IndexedQuota(key []byte) ID { return ID(key[len(key)-len(ID{}):]) }
+
+func isIndexKey(key []byte) bool { return len(key) > len(ID{}) && key[0] == IndexPrefix }
+
+// setLabel gives a record the label l, unless l is nil or older. The first label also puts the quota into the index.
+func (s *Rules) setLabel(id ID, r *Record, l *Label) {
+	old := r.Label
+	if l == nil || old != nil && l.At < old.At && old.At < s.book.Time+maxPause {
+		return
+	}
+	if r.Label = l; old == nil && HasPeriods(id) && l.Subject.Organization != "" {
+		key := append(IndexOf(l.Subject.Organization, l.Subject.Owner, l.Policy.Name), id[:]...)
+		s.store.Put(key, Encode(Label{Policy: rule.QuotaPolicy{Name: l.Policy.Name}, Subject: l.Subject}))
+	}
+}
+
+// lastLimit returns the limit of the quota's last request, as far as the record knows it.
+func (r *Record) lastLimit() int64 {
+	if r.Label != nil {
+		return r.Label.Limit
+	}
+	return r.Limit
+}
