@@ -22,6 +22,7 @@ type Check struct {
 	Scopes     string            // separated by spaces; all are required
 	Need       route.Requirement // of the route and the method that the service names
 	Cost       int64
+	Tag        string // for usage reports
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
 	NoDraw     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
@@ -37,7 +38,7 @@ func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall(service.HTTP)
 	c.Settings, c.route, c.id = q.Settings, service.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
-	c.need, c.target = q.Need, q.Need.Counted
+	c.need, c.target, c.tag = q.Need, q.Need.Counted, q.Tag
 	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
 	return c
 }

@@ -25,6 +25,8 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	b = appendText(append(b, `,"code":`...), v.code)
 	b = appendText(append(b, `,"detail":`...), v.detail)
 	b = v.appendIdentity(b, q)
+	b = appendList(append(b, `,"violated_policies":`...), v.standing.Violated[:])
+	b = appendText(append(b, `,"exceeded":`...), v.standing.Exceeded)
 	if v.standing == (policy.Standing{}) {
 		return append(b, `,"rate_limit":null}`...)
 	}
@@ -36,9 +38,9 @@ func (v *verdict) append(b []byte, q *check) []byte {
 }
 
 func (v *verdict) appendIdentity(b []byte, q *check) []byte {
-	p := new(credential.Principal)
+	p, plan := new(credential.Principal), ""
 	if q.Credential != nil {
-		p = q.Credential.Principal
+		p, plan = q.Credential.Principal, q.Credential.Payer.PlanName()
 	}
 	issuer, user, scopes := "", p.UserID, p.Scopes
 	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
@@ -53,20 +55,27 @@ func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
 	b = appendText(append(b, `,"owner":`...), p.Owner)
 	b = appendText(append(b, `,"environment":`...), p.Environment)
+	b = appendText(append(b, `,"plan":`...), plan)
 	if b = append(append(b, `,"metadata":`...), v.metadata...); v.metadata == nil {
 		b = append(b, "{}"...)
 	}
-	b = append(b, `,"scopes":[`...)
-	for i, scope := range scopes {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendText(b, scope)
-	}
-	if b = append(b, `],"expires_at":`...); p.ExpiresAt == 0 {
+	b = appendList(append(b, `,"scopes":`...), scopes)
+	if b = append(b, `,"expires_at":`...); p.ExpiresAt == 0 {
 		return append(b, "null"...)
 	}
 	return appendTime(b, p.ExpiresAt)
+}
+
+// appendList appends a JSON array of the texts that are not empty.
+func appendList(b []byte, texts []string) []byte {
+	b = append(b, '[')
+	separator := ""
+	for _, text := range texts {
+		if text != "" {
+			b, separator = appendText(append(b, separator...), text), ","
+		}
+	}
+	return append(b, ']')
 }
 
 // appendText appends a JSON string, or null for "".

@@ -15,6 +15,7 @@ func FuzzScan(f *testing.F) {
 		` {"credential":"a\u00e4\n", "scope":"a b","ip":"::1","cost":2.0,"dry_run":true} `, `{"credential":"","cost":null,"dry_run":false}`, `{}`,
 		`{"cost":1,"cost":2}`, `{"cost":01}`, `{"cost":1e30}`, `{"ip":"\ud800"}`, "{\"ip\":\"\xff\"}", `{"Scope":"a"}`, `{"ip":null,}`, `{}{}`, ``,
 		`{"ip":"fe80::1%eth0"}`, `{"ip":""}`, `{"ip":"1.2.3.4:80"}`,
+		`{"route":"\u0061","method":"G\u0045T","tag":"b"}`, `{"route":"","method":null,"tag":""}`,
 	} {
 		f.Add([]byte(body), false)
 		f.Add([]byte(`{"checks":[`+body+`]}`), true)
@@ -35,7 +36,7 @@ func FuzzAnswer(f *testing.F) {
 		var q check
 		q.Credential = &credential.Entry{Principal: &credential.Principal{Owner: text}}
 		written, valid := (&verdict{code: "c", detail: text}).append(nil, &q), web.TextOrNull(string([]rune(text)))
-		want := Answer{Code: "c", Detail: valid, Owner: valid, Metadata: json.RawMessage("{}"), Scopes: []string{}}
+		want := Answer{Code: "c", Detail: valid, Owner: valid, Metadata: json.RawMessage("{}"), Scopes: []string{}, Violated: []string{}}
 		var got Answer
 		if err := json.Unmarshal(written, &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v", written, err)

@@ -13,12 +13,16 @@ import (
 
 // sent holds the fields of a Request.
 type sent struct {
-	raw    []byte // the credential; nil if it is absent. It may point into the body, so whoever keeps it must copy it
-	scope  string
-	ip     netip.Addr // zero if it is absent or malformed
-	badIP  bool       // the ip is malformed
-	cost   int64
-	dryRun bool
+	raw     []byte // the credential; nil if it is absent. It may point into the body, so whoever keeps it must copy it
+	scope   string
+	ip      netip.Addr // zero if it is absent or malformed
+	badIP   bool       // the ip is malformed
+	cost    int64
+	dryRun  bool
+	hasCost bool
+	// route and method are nil if they are absent or empty. They may point into the body.
+	route, method []byte
+	tag           string
 }
 
 // setIP parses the field ip. An empty text counts as absent, and a zone is dropped.
@@ -31,13 +35,14 @@ func (q *sent) setIP(text []byte) {
 }
 
 func (r *Request) sent() sent {
-	q := sent{scope: r.Scope, cost: 1, dryRun: r.DryRun}
+	q := sent{scope: r.Scope, dryRun: r.DryRun, tag: r.Tag}
+	q.route, q.method = append(q.route, r.Route...), append(q.method, r.Method...)
 	q.setIP([]byte(r.IP))
 	if r.Credential != nil {
 		q.raw = []byte(*r.Credential)
 	}
 	if r.Cost != nil {
-		q.cost = *r.Cost
+		q.cost, q.hasCost = *r.Cost, true
 	}
 	return q
 }
@@ -112,7 +117,7 @@ func (x *exchange) scanCheck() bool {
 	if len(x.checks) == maxChecks {
 		return false
 	}
-	x.checks = append(x.checks, check{sent: sent{cost: 1}})
+	x.checks = append(x.checks, check{})
 	seen := 0
 	return x.List('{', '}', func() bool {
 		name, ok := x.Quoted()
@@ -133,22 +138,37 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 		q.raw, ok = x.Quoted()
 		return 1, ok
 	case "scope":
-		return 2, x.Word("null") || x.scanScope(q)
+		return 2, x.Word("null") || x.scanInterned(&q.scope)
 	case "ip":
 		return 4, x.Word("null") || x.scanIP(q)
 	case "cost":
-		return 8, x.Word("null") || x.scanNumber(&q.cost)
+		q.hasCost = !x.Word("null")
+		return 8, !q.hasCost || x.scanNumber(&q.cost)
 	case "dry_run":
 		q.dryRun = x.Word("true")
 		return 16, q.dryRun || x.Word("false") || x.Word("null")
+	case "route":
+		return 32, x.Word("null") || x.scanBytes(&q.route)
+	case "method":
+		return 64, x.Word("null") || x.scanBytes(&q.method)
+	case "tag":
+		return 128, x.Word("null") || x.scanInterned(&q.tag)
 	}
 	return 0, false
 }
 
-// scanScope interns the scope. A service asks for the same few scopes again and again, so that saves a copy for each request.
-func (x *exchange) scanScope(q *sent) bool {
+// scanInterned interns a text. A service sends the same few scopes and tags again and again, so that saves a copy for each request.
+func (x *exchange) scanInterned(to *string) bool {
 	text, ok := x.Quoted()
-	q.scope = unique.Make(string(text)).Value()
+	*to = unique.Make(string(text)).Value()
+	return ok
+}
+
+func (x *exchange) scanBytes(to *[]byte) bool {
+	text, ok := x.Quoted()
+	if len(text) > 0 {
+		*to = text
+	}
 	return ok
 }
 

@@ -14,7 +14,9 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
+	"sluice/authapi/meter"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -24,7 +26,10 @@ type Request struct {
 	Scope      string  `json:"scope,omitempty"` // several are separated by spaces
 	Cost       *int64  `json:"cost,omitempty"`
 	DryRun     bool    `json:"dry_run,omitempty"`
-	IP         string  `json:"ip,omitempty"` // of the service's client
+	IP         string  `json:"ip,omitempty"`    // of the service's client
+	Route      string  `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
+	Method     string  `json:"method,omitempty"`
+	Tag        string  `json:"tag,omitempty"` // for usage reports
 }
 
 // Answer says who holds a credential and whether the request may pass. The identity is empty if the credential itself is invalid.
@@ -39,10 +44,14 @@ type Answer struct {
 	OrganizationID *string         `json:"organization_id"`
 	Owner          *string         `json:"owner"`
 	Environment    *string         `json:"environment"`
+	Plan           *string         `json:"plan"`
 	Metadata       json.RawMessage `json:"metadata"`
 	Scopes         []string        `json:"scopes"`
 	ExpiresAt      *string         `json:"expires_at"`
 	RateLimit      *RateLimit      `json:"rate_limit"`
+	// Violated names the policies that refuse the request, and Exceeded is then "quota" or "rate".
+	Violated []string `json:"violated_policies"`
+	Exceeded *string  `json:"exceeded"`
 }
 
 // RateLimit describes the credential's tightest limit.
@@ -65,7 +74,7 @@ type check struct {
 // prepare fills q from what was sent, and returns the mistakes in that.
 func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: set, Client: q.ip, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
+	q.Check = edge.Check{Settings: set, Client: q.ip, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
 	q.hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
@@ -73,13 +82,41 @@ func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) 
 	if q.scope != "" && !validScopes(q.scope) {
 		add("scope", "must be a scope, or several separated by spaces")
 	}
-	if q.cost < 1 || q.cost > policy.MaxCost {
+	if q.hasCost && (q.cost < 1 || q.cost > policy.MaxCost) {
 		add("cost", fmt.Sprintf("must be from 1 to %d; dry_run spends nothing", policy.MaxCost))
 	}
 	if q.badIP {
 		add("ip", "must be an IP address without a port")
 	}
+	if len(q.tag) > meter.MaxTag || web.Printable(q.tag) != q.tag {
+		add("tag", fmt.Sprintf("must have at most %d bytes, and no control characters", meter.MaxTag))
+	}
+	if field, detail := q.findRule(); field != "" {
+		add(field, detail)
+	}
 	return wrong
+}
+
+// findRule sets what the request needs and costs under q.Settings, or returns a mistake. As in the forward-auth check, the caller
+// can only raise a route's cost.
+func (q *check) findRule() (field, detail string) {
+	q.Need, q.Cost = route.Requirement{Methods: route.Methods{Sent: q.method}}, max(q.cost, 1)
+	if q.method != nil && !route.PlainMethod(q.method) {
+		return "method", "must be an HTTP method in capitals, such as GET"
+	}
+	if q.route == nil {
+		return "", ""
+	}
+	r := q.Settings.Route(q.route)
+	if r == nil {
+		return "route", "must be the name of a configured route"
+	}
+	if q.Need = r.Requirement(q.method); q.Need.Rule != nil {
+		q.Cost = max(q.cost, q.Need.Rule.Cost)
+	} else if q.method == nil {
+		return "method", "is required, because the rules of the route differ by method"
+	}
+	return "", ""
 }
 
 func validScopes(list string) bool {
@@ -184,7 +221,8 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 	cluster.BestFirst(waiting,
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
-			return a.hash == b.hash && a.cost == b.cost && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings
+			return a.hash == b.hash && a.Cost == b.Cost && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
+				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag
 		},
 		func(i, j int) bool {
 			a, b := &checks[i].verdict, &checks[j].verdict
@@ -292,6 +330,9 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "the limit has no room for this cost")
 	case errors.Is(err, policy.ErrMoved):
 		q.Settings = s.Settings.Live()
+		if field, detail := q.findRule(); field != "" {
+			return v, web.Invalid(field, detail)
+		}
 		s.lookUp(c, q)
 		return s.decide(c, q)
 	default:

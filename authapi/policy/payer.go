@@ -87,10 +87,10 @@ func (p *Payer) Rule(now time.Time) limiter.Rule {
 }
 
 // PlanName is like Plan, but returns "" in place of PlanNone.
-func (p *Payer) PlanName() string { return p.group.plan }
+func (p *Payer) PlanName() string { return cmp.Or(p.terms.plan, p.terms.organizationPlan) }
 
 // Plan returns the plan of the credential's owner or organization. It is PlanNone if the settings have no such plan.
-func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }
+func (p *Payer) Plan() string { return cmp.Or(p.PlanName(), PlanNone) }
 
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
 //
