@@ -56,8 +56,9 @@ func (c *Call) setIssuer(h web.HeaderSetter) {
 		h.SetCanonical(names.Issuer, b)
 	}
 	for _, name := range c.edge.credentials.Issuers().Headers() {
-		// Of the identity headers, a claim may fill only those for the user's name and address, and the environment.
-		shared := t != nil && (name.Text == string(names.Username) || name.Text == string(names.Email) || name.Text == string(names.Environment))
+		// Of the identity headers, a claim may fill only those for the user's name and address, the environment and the plan.
+		shared := t != nil && (name.Text == string(names.Username) || name.Text == string(names.Email) || name.Text == string(names.Environment) ||
+			name.Text == string(names.Plan))
 		if !shared && slices.Contains(names.All, name.Text) {
 			continue
 		}

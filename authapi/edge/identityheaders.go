@@ -52,6 +52,12 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 		b = append(b[:0], p.Environment...)
 		h.SetCanonical(names.Environment, b)
 	}
+	if names.Plan != nil {
+		if b = b[:0]; c.Credential != nil {
+			b = append(b, c.Credential.Payer.PlanName()...)
+		}
+		h.SetCanonical(names.Plan, b)
+	}
 	if names.Username != nil || names.Email != nil {
 		var u credential.UserNames
 		if c.Credential != nil && c.Credential.Names != nil {

@@ -34,22 +34,24 @@ type Headers struct {
 	Issuer string
 	// Owner, Metadata and Environment describe a key. Every preset names them. "": not sent.
 	Owner, Metadata, Environment string
+	// Plan is the plan of the key's owner, or else of the organization. Every preset names it. "": not sent.
+	Plan string
 }
 
 // presets are names that applications may know already, by the name of the preset.
 var presets = map[string]Headers{
 	"x-auth": {
 		Method: "X-Auth-Method", User: "X-Auth-User", Organization: "X-Auth-Organization", Key: "X-Auth-Key", Scopes: "X-Auth-Scopes",
-		Issuer: "X-Auth-Issuer", Owner: "X-Auth-Owner", Metadata: "X-Auth-Metadata", Environment: "X-Auth-Environment",
+		Issuer: "X-Auth-Issuer", Owner: "X-Auth-Owner", Metadata: "X-Auth-Metadata", Environment: "X-Auth-Environment", Plan: "X-Auth-Plan",
 	},
 	"x-auth-request": {
 		Method: "X-Auth-Request-Method", User: "X-Auth-Request-User", Organization: "X-Auth-Request-Groups", Key: "X-Auth-Request-Key",
 		Scopes: "X-Auth-Request-Scopes", Issuer: "X-Auth-Request-Issuer", Owner: "X-Auth-Request-Owner", Metadata: "X-Auth-Request-Metadata",
-		Environment: "X-Auth-Request-Environment",
+		Environment: "X-Auth-Request-Environment", Plan: "X-Auth-Request-Plan",
 	},
 	"remote": {
 		Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes", Issuer: "Remote-Issuer",
-		Owner: "Remote-Owner", Metadata: "Remote-Metadata", Environment: "Remote-Environment",
+		Owner: "Remote-Owner", Metadata: "Remote-Metadata", Environment: "Remote-Environment", Plan: "Remote-Plan",
 	},
 }
 
@@ -81,9 +83,9 @@ func NameProblem(name string) string {
 
 // Names are Headers, checked and as they are sent.
 type Names struct {
-	Method, User, Organization, Key, Scopes               []byte
-	Username, Email, Issuer, Owner, Metadata, Environment []byte // nil: not sent
-	All                                                   []string
+	Method, User, Organization, Key, Scopes                     []byte
+	Username, Email, Issuer, Owner, Metadata, Environment, Plan []byte // nil: not sent
+	All                                                         []string
 }
 
 // NewNames checks h and returns its names. The error lists all mistakes.
@@ -103,6 +105,7 @@ func NewNames(h Headers) (Names, error) {
 		{standard.Key, &n.Key, false}, {standard.Scopes, &n.Scopes, false}, {h.Username, &n.Username, true}, {h.Email, &n.Email, true},
 		{cmp.Or(h.Issuer, standard.Issuer), &n.Issuer, true}, {cmp.Or(h.Owner, standard.Owner), &n.Owner, true},
 		{cmp.Or(h.Metadata, standard.Metadata), &n.Metadata, true}, {cmp.Or(h.Environment, standard.Environment), &n.Environment, true},
+		{cmp.Or(h.Plan, standard.Plan), &n.Plan, true},
 	} {
 		if field.name == "" && field.optional {
 			continue
@@ -136,7 +139,7 @@ var ownNames = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
 	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
-	"remote-issuer": true, "remote-owner": true, "remote-metadata": true, "remote-environment": true,
+	"remote-issuer": true, "remote-owner": true, "remote-metadata": true, "remote-environment": true, "remote-plan": true,
 }
 
 var ownPrefixes = []string{"x-auth-", "x-forwarded-"}

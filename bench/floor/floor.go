@@ -25,6 +25,7 @@ var headers = [][2]string{
 	{"X-Auth-Owner", ""},
 	{"X-Auth-Metadata", ""},
 	{"X-Auth-Environment", "test"},
+	{"X-Auth-Plan", ""},
 	{"X-Auth-Issuer", ""},
 	{"X-Request-Id", "bkrnz98dwwxkryz7zxfaymrt"},
 	{"X-RateLimit-Limit", "1000000"},

@@ -13,7 +13,7 @@ local decisive = {
 
 local identity = {
   "x-auth-method", "x-auth-user", "x-auth-organization", "x-auth-key", "x-auth-scopes", "x-auth-issuer", "x-auth-owner", "x-auth-metadata",
-  "x-auth-environment",
+  "x-auth-environment", "x-auth-plan",
 }
 
 -- What the client gets of an answer, and the variables in which haproxy.cfg finds it where the request passes.
@@ -26,7 +26,7 @@ local limits = {
   ["ratelimit-policy"] = "txn.sluice_policies",
   ["ratelimit"] = "txn.sluice_limits",
 }
-local denial = { "content-type", "cache-control", "www-authenticate", "retry-after" }
+local denial = { "content-type", "cache-control", "www-authenticate", "retry-after", "x-should-retry" }
 local denials = { [400] = true, [401] = true, [403] = true, [429] = true, [503] = true }
 
 local function all(headers, name)

@@ -21,6 +21,7 @@ type IdentityHeadersConfig struct {
 	Owner        string `toml:"owner"`
 	Metadata     string `toml:"metadata"`
 	Environment  string `toml:"environment"`
+	Plan         string `toml:"plan"`
 	Username     string `toml:"username"` // "": not sent
 	Email        string `toml:"email"`    // "": not sent
 }
@@ -33,7 +34,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
 	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
-	// Files from before these three headers may use their default names for something else.
+	// Files from before these four headers may use their default names for something else.
 	unlessTaken := func(name string) string {
 		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
 			if strings.EqualFold(name, other) {
@@ -43,7 +44,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 		return name
 	}
 	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
-	h.Environment = cmp.Or(c.Environment, unlessTaken(h.Environment))
+	h.Environment, h.Plan = cmp.Or(c.Environment, unlessTaken(h.Environment)), cmp.Or(c.Plan, unlessTaken(h.Plan))
 	return h
 }
 
@@ -58,7 +59,7 @@ func (v *validator) identityHeaders() {
 	seen := make(map[string]string)
 	for _, name := range []struct{ key, value string }{
 		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
-		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment},
+		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment}, {"plan", h.Plan},
 	} {
 		if name.value == "" {
 			continue // only those without a default can be

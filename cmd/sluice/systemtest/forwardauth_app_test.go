@@ -35,7 +35,7 @@ type seen struct {
 }
 
 // identityHeaders are those that only Sluice may set.
-var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata", "X-Auth-Environment"}
+var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata", "X-Auth-Environment", "X-Auth-Plan"}
 
 func startApp(t *testing.T) *app {
 	t.Helper()
