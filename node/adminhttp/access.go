@@ -101,7 +101,8 @@ func (a *Access) check(r *http.Request, need adminapi.Role) *web.AdminProblem {
 	}
 	role, p, why := a.caller(r)
 	if p == nil && role < need {
-		why, p = refusedRole, web.NewAdminProblem(http.StatusForbidden, "forbidden", fmt.Sprintf("this call needs the role %s, and this caller has %s", need, role))
+		why, p = refusedRole, web.NewAdminProblem(http.StatusForbidden, "forbidden",
+			fmt.Sprintf("this call needs the role %s, and this caller has %s; or add %q to the calls of its token", need, role, r.Pattern))
 	}
 	if p != nil {
 		a.count(r, why)
@@ -120,7 +121,7 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
 			switch t := a.tokenOf(strings.TrimSpace(token)); {
-			case slices.Contains(t.Calls, r.Pattern):
+			case permits(t.Calls, r.Pattern):
 				return adminapi.Operate, nil, 0
 			case t.Digest != [sha256.Size]byte{}:
 				return t.Role, nil, 0
@@ -129,7 +130,7 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 		return adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
 	}
 	switch _, rights, ok := a.session(r); {
-	case ok && slices.Contains(rights.Calls, r.Pattern):
+	case ok && permits(rights.Calls, r.Pattern):
 		return adminapi.Operate, nil, 0
 	case ok:
 		return rights.Role, nil, 0
@@ -151,6 +152,13 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 		return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
 	}
 	return adminapi.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+}
+
+// permits reports whether a list of calls allows the call with this pattern. Whoever may change the settings may preview a change:
+// the change needs the version that the preview returns, and its own answer shows the same differences.
+func permits(calls []string, pattern string) bool {
+	return slices.Contains(calls, pattern) || pattern == adminapi.CheckSettings.Pattern &&
+		(slices.Contains(calls, adminapi.PutSettings.Pattern) || slices.Contains(calls, adminapi.RollBackSettings.Pattern))
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.

@@ -35,9 +35,11 @@ func TestOperators_HaveNames(t *testing.T) {
 		return path
 	}
 	ada, old, mailer, viewer, nameless := secret.New(), secret.New(), secret.New(), secret.New(), secret.New()
+	ci := secret.New()
 	cfg := trust.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []privilege.Entry{
 		{Name: "ada", File: file("ada", ada, old)},
 		{Name: "mailer", File: file("mailer", mailer), Calls: []string{"POST /v1/users/{user}/password"}},
+		{Name: "ci", File: file("ci", ci), Calls: []string{"PUT /v1/settings"}},
 		{Name: "viewer", File: file("viewer", viewer), Calls: []string{"read"}},
 	}}
 	if token, err := cfg.BearerToken(); err != nil || token != nameless {
@@ -51,6 +53,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	}
 	mux := NewMux(a, slog.New(slog.DiscardHandler), []Route{
 		Raw(adminapi.ListAuditEvents, handler), Raw(adminapi.ResetPassword, handler), Raw(adminapi.DisableUser, handler),
+		Raw(adminapi.CheckSettings, handler),
 	})
 	certificate := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{CommonName: "grace"}}}}
 	for _, c := range []struct {
@@ -64,6 +67,9 @@ func TestOperators_HaveNames(t *testing.T) {
 		{mailer, "POST /v1/users/x/password", nil, 200, "mailer"},
 		{mailer, "POST /v1/users/x/disable", nil, 403, ""},
 		{mailer, "GET /v1/audit", nil, 403, ""},
+		{mailer, "POST /v1/settings/check", nil, 403, ""},
+		{ci, "POST /v1/settings/check", nil, 200, "ci"},
+		{ci, "GET /v1/audit", nil, 403, ""},
 		{viewer, "GET /v1/audit", nil, 200, "viewer"},
 		{viewer, "POST /v1/users/x/disable", nil, 403, ""},
 		{nameless, "GET /v1/audit", certificate, 200, "grace"},
