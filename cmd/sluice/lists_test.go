@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -94,6 +95,25 @@ func TestErrors_AsDocumented(t *testing.T) {
 		fmt.Fprintf(&list, "## %s\n\n%s", status, sections[status])
 	}
 	docstest.Check(t, page, "errors", list.String())
+	docstest.CheckFile(t, "../../authapi/openapi/codes.json", codesSchema(t, slices.Sorted(maps.Keys(codes)), statusOf, textOf))
+}
+
+// codesSchema returns the part of the OpenAPI document that lists the codes.
+func codesSchema(t *testing.T, codes []string, statusOf, textOf map[string]string) string {
+	t.Helper()
+	link := regexp.MustCompile(`\[([^]]+)\]\([^)]+\)`)
+	var texts []string
+	for _, code := range codes {
+		texts = append(texts, statusOf[code]+": "+link.ReplaceAllString(strings.ReplaceAll(textOf[code], "\n", " "), "$1"))
+	}
+	part, err := json.MarshalIndent(map[string]any{"components": map[string]any{"schemas": map[string]any{"ErrorCode": map[string]any{
+		"type": "string", "enum": codes, "x-enum-descriptions": texts,
+		"description": "The values of `code` in this version. No field refers to this schema, so that generated clients accept later codes.",
+	}}}}, "", " ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(part) + "\n"
 }
 
 // The sources give the events. If a name does not explain itself, the page has a note after it.

@@ -42,6 +42,23 @@ func Check(t testing.TB, path, name, want string) {
 		path, name, without(got, want), without(want, got))
 }
 
+// CheckFile is Check for a file that is generated as a whole.
+func CheckFile(t testing.TB, path, want string) {
+	t.Helper()
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf("%s differs from the code; run `go generate ./docs/docstest`\nonly in the code:\n%s", path, without(want, string(got)))
+	}
+}
+
 func split(t testing.TB, path, name string) (before, list, after string) {
 	t.Helper()
 	page, err := os.ReadFile(path)

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"slices"
 	"strings"
@@ -21,13 +22,14 @@ import (
 	validator "github.com/pb33f/libopenapi-validator"
 	"github.com/pb33f/libopenapi-validator/schema_validation"
 	"github.com/pb33f/libopenapi/datamodel/high/base"
+	v3 "github.com/pb33f/libopenapi/datamodel/high/v3"
 )
 
 // Checker checks against one document. It is safe for concurrent use.
 type Checker interface {
 	// Check fails the test if the document does not describe an answer of a known operation, or a request that succeeded.
 	Check(t testing.TB, req *http.Request, body string, a Answer)
-	// CheckDocument fails the test if the document does not fit the schema of OpenAPI 3.1.
+	// CheckDocument fails the test if the document does not fit the schema of OpenAPI 3.1, or an example does not fit its schema.
 	CheckDocument(t testing.TB)
 	// Calls returns a line for each success that the document promises. The line says whether Check has seen that success:
 	// "called GET /livez 200" or "uncalled GET /readyz 200".
@@ -44,6 +46,7 @@ type Answer struct {
 type checker struct {
 	validator validator.Validator
 	schema    func(name string) *base.Schema
+	paths     *v3.Paths
 	// documented are the statuses of each operation, "GET /api/v1/…" as the document spells it.
 	documented map[string][]string
 
@@ -72,7 +75,7 @@ func New(openAPI []byte) Checker {
 	if err := json.Unmarshal(openAPI, &doc); err != nil {
 		panic(err)
 	}
-	c := &checker{validator: v, schema: schema, documented: map[string][]string{}, seen: map[string]map[string]bool{}}
+	c := &checker{validator: v, schema: schema, paths: model.Model.Paths, documented: map[string][]string{}, seen: map[string]map[string]bool{}}
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
 			for status := range op.Responses {
@@ -234,6 +237,37 @@ func (c *checker) CheckDocument(t testing.TB) {
 	if ok, errs := c.validator.ValidateDocument(); !ok {
 		for _, e := range errs {
 			t.Errorf("%s: %s", e.Message, e.Reason)
+			for _, s := range e.SchemaValidationErrors {
+				t.Errorf("  %s: %s", s.FieldPath, s.Reason)
+			}
+		}
+	}
+	for item := range c.paths.PathItems.ValuesFromOldest() {
+		for op := range item.GetOperations().ValuesFromOldest() {
+			if op.RequestBody != nil {
+				checkExamples(t, op.OperationId+" request", op.RequestBody.Content.FromOldest())
+			}
+			for status, response := range op.Responses.Codes.FromOldest() {
+				checkExamples(t, op.OperationId+" "+status, response.Content.FromOldest())
+			}
+		}
+	}
+}
+
+// checkExamples fails the test for each media type whose example does not fit its schema.
+func checkExamples(t testing.TB, where string, content iter.Seq2[string, *v3.MediaType]) {
+	t.Helper()
+	for mediaType, body := range content {
+		if body.Example == nil {
+			continue
+		}
+		var example any
+		if err := body.Example.Decode(&example); err != nil {
+			t.Fatalf("%s: %v", where, err)
+		}
+		_, errs := schema_validation.NewSchemaValidator().ValidateSchemaObject(body.Schema.Schema(), example)
+		for _, e := range errs {
+			t.Errorf("%s: the example in %s: %s", where, mediaType, e.Reason)
 			for _, s := range e.SchemaValidationErrors {
 				t.Errorf("  %s: %s", s.FieldPath, s.Reason)
 			}

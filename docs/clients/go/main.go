@@ -31,11 +31,11 @@ func main() {
 	organization := answer(user.CreateOrganizationWithResponse(ctx, nil, made.CreateOrganizationJSONRequestBody{Name: "Lamps"})).JSON201
 	expiry := time.Now().Add(time.Hour)
 	key := answer(user.CreateKeyWithResponse(ctx, nil, made.CreateKeyJSONRequestBody{
-		Name: "k", OrganizationId: organization.Id, Scopes: []string{"limits:check"}, ExpiresAt: &expiry,
+		Name: "k", OrganizationId: &organization.Id, Scopes: []string{"limits:check"}, ExpiresAt: &expiry,
 	})).JSON201
 	expect(key.Environment == made.NewAPIKeyEnvironmentLive)
 	name := "renamed"
-	renamed := answer(user.UpdateKeyWithResponse(ctx, key.Id, made.UpdateKeyJSONRequestBody{Name: &name})).JSON200
+	renamed := answer(user.UpdateKeyWithResponse(ctx, key.Id, nil, made.UpdateKeyJSONRequestBody{Name: &name})).JSON200
 	expect(renamed.Name == name && renamed.ExpiresAt != nil)
 	listed := answer(user.ListKeysWithResponse(ctx, &made.ListKeysParams{OrganizationId: &organization.Id})).JSON200
 	expect(len(listed.Data) == 1 && listed.Data[0].Id == key.Id)
@@ -44,7 +44,7 @@ func main() {
 	verified := answer(application.VerifyWithResponse(ctx, nil)).HTTPResponse
 	expect(verified.Header.Get("X-Auth-Key") == key.Id)
 	limit, window := 5, 60
-	check := answer(application.CheckLimitsWithResponse(ctx, made.LimitCheck{Key: "login:ada", Limit: &limit, WindowSeconds: &window})).JSON200
+	check := answer(application.CheckLimitsWithResponse(ctx, nil, made.LimitCheck{Key: "login:ada", Limit: &limit, WindowSeconds: &window})).JSON200
 	expect(check.Allowed && check.Remaining == 4)
 
 	revoked := answer(user.DeleteKeyWithResponse(ctx, key.Id, nil))
