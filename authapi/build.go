@@ -97,11 +97,11 @@ func (s *Server) buildHandlers() {
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
 		HTTP: listener,
 	})
+	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.limits = ratelimit.New(ratelimit.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
-		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset,
+		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset, Idempotency: s.idempotency,
 	})
-	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.exports = organization.NewExports()
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{

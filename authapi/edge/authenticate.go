@@ -131,10 +131,17 @@ func (c *Call) refuse(err error) error {
 func (c *Call) reject(p *web.Problem) error {
 	c.noteFailedKey(p)
 	c.gatherAddress(false, 1)
-	if err := c.take(); err != nil {
+	if err := c.take(); err != nil && (!errors.Is(err, policy.ErrRefused) || !pausedKey(p)) {
 		return err
 	}
 	return p
+}
+
+// pausedKey reports whether p refuses a key that its organization can make valid again. The holder gets p even if the address has used up
+// its limit: a 429 would say that waiting helps. The key is genuine, so nobody is guessing.
+func pausedKey(p *web.Problem) bool {
+	k := p.Concern()
+	return k != nil && k.Kind == cluster.KindKey && (k.Why == cluster.WhyDisabled || k.Why == cluster.WhyExpired)
 }
 
 // peekAddress puts the address's policies into the limit headers without spending. It reports whether one of them is used up.

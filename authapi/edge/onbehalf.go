@@ -87,7 +87,7 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 	c.noteFailedKey(bad)
 	q.gatherFailure(c, service)
 	// If the limiter cannot decide, the credential is still invalid. A 503 would let it through a service that fails open.
-	if err := c.take(); errors.Is(err, policy.ErrRefused) || errors.Is(err, policy.ErrMoved) {
+	if err := c.take(); errors.Is(err, policy.ErrRefused) && !pausedKey(bad) || errors.Is(err, policy.ErrMoved) {
 		return err
 	}
 	c.decision.Reset() // an invalid credential has no limit to show

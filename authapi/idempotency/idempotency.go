@@ -1,7 +1,7 @@
 // Package idempotency lets a client repeat a request without repeating its effect, by the header Idempotency-Key.
 //
 // A handler calls [Store.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
-// replies with [Once.Answer].
+// replies with [Once.Answer]. If the effect is not a command, the handler calls [Store.Do] instead.
 //
 // The answer is stored by the same command as the change, so every node can replay it, and there is never a change
 // without its answer. A key counts only for the caller that sent it.
@@ -96,7 +96,9 @@ type Once struct {
 
 // Begin reads the request's Idempotency-Key and claims it on this node. The caller must call End. Scope and fingerprint are
 // keyed hashes: a body may hold a password, which could be guessed from a plain hash in a stolen backup.
-func (s *Store) Begin(c *edge.Call) (Once, error) {
+func (s *Store) Begin(c *edge.Call) (Once, error) { return s.begin(c, c.Body) }
+
+func (s *Store) begin(c *edge.Call, readBody func() ([]byte, error)) (Once, error) {
 	o := Once{store: s, call: c}
 	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
@@ -113,7 +115,7 @@ func (s *Store) Begin(c *edge.Call) (Once, error) {
 	if err != nil {
 		return o, err
 	}
-	body, err := c.Body()
+	body, err := readBody()
 	if err != nil {
 		return o, err
 	}
@@ -129,6 +131,9 @@ func (s *Store) Begin(c *edge.Call) (Once, error) {
 
 // caller names the credential, or the address if there is none.
 func caller(c *edge.Call) string {
+	if t := c.Principal.Foreign; t != nil {
+		return fmt.Sprintf("%q %q %q", t.Issuer, t.Organization, t.Subject)
+	}
 	switch c.Principal.Method {
 	case credential.MethodAPIKey:
 		return c.Principal.KeyID

@@ -15,6 +15,7 @@ const codeValid = "valid"
 // verdict is what became of a check.
 type verdict struct {
 	code, detail string
+	reason       string // as in a problem
 	metadata     []byte // JSON; nil for none
 	standing     policy.Standing
 }
@@ -24,6 +25,7 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	b = strconv.AppendBool(append(b, `{"valid":`...), v.code == codeValid)
 	b = appendText(append(b, `,"code":`...), v.code)
 	b = appendText(append(b, `,"detail":`...), v.detail)
+	b = appendText(append(b, `,"reason":`...), v.reason)
 	b = v.appendIdentity(b, q)
 	b = appendList(append(b, `,"violated_policies":`...), v.standing.Violated[:])
 	b = appendText(append(b, `,"exceeded":`...), v.standing.Exceeded)

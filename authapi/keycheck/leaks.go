@@ -53,7 +53,7 @@ func (s *Service) knownLeaks(body *edge.Report) (leaks []leak, err error) {
 		if known[hash] {
 			return nil
 		}
-		key, err := s.State.KeyByHash(hash)
+		key, _, err := s.leakedKey(hash)
 		if key != nil {
 			known[hash], leaks = true, append(leaks, l)
 		}
@@ -73,7 +73,7 @@ func (s *Service) reportAll(c *edge.Call, leaks []leak) error {
 		l.URL, l.Source = web.Printable(hide.Replace(l.URL)), web.Printable(hide.Replace(l.Source))
 		ctx, cancel := c.Context()
 		err := s.report(ctx, c, l)
-		if cluster.RefusedWith(err, state.CodeConflict) { // a rotation came first
+		if cluster.RefusedWith(err, state.CodeConflict) || cluster.RefusedWith(err, state.CodeNotFound) { // a rotation may have come first
 			err = s.report(ctx, c, l)
 		}
 		cancel()
@@ -84,40 +84,71 @@ func (s *Service) reportAll(c *edge.Call, leaks []leak) error {
 	return nil
 }
 
-// report acts on one leak. The secret from before a rotation ends only itself.
+// earlierSecrets is an optional part of the state.
+type earlierSecrets interface {
+	KeyOfEarlierSecret(hash [32]byte) (id string, err error)
+}
+
+// Which secret of a key has leaked, as the audit log names it.
+const (
+	secretCurrent  = "current"
+	secretPrevious = "previous" // the one before the last rotation
+	secretEarlier  = "earlier"  // any replaced secret of a key that rotates itself
+)
+
+// leakedKey returns the key that has or had the secret with this hash, or nil.
+func (s *Service) leakedKey(hash [32]byte) (key *state.APIKey, secret string, err error) {
+	if key, err = s.State.KeyByHash(hash); err != nil || key != nil && subtle.ConstantTimeCompare(hash[:], key.Hash) == 1 {
+		return key, secretCurrent, err
+	}
+	var id string
+	if view, ok := s.State.(earlierSecrets); ok {
+		id, err = view.KeyOfEarlierSecret(hash)
+	}
+	if id == "" || err != nil {
+		return key, secretPrevious, err
+	}
+	key, err = s.State.Key(id)
+	return key, secretEarlier, err
+}
+
+// report acts on one leak. The current secret revokes its key, and the previous one ends only itself. An earlier secret disables
+// the key, because a thief may have rotated it. That holds for an expired key too, which could be extended.
 func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 	hash, now := sha256.Sum256([]byte(l.Token)), c.Now.UnixMilli()
-	key, err := s.State.KeyByHash(hash)
+	key, secret, err := s.leakedKey(hash)
 	if err != nil || key == nil {
 		return err
 	}
-	previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
-	if key.RevokedAt != 0 || key.ExpiresAt != 0 && key.ExpiresAt <= now || previous && key.PreviousUntil <= now {
+	expired := key.ExpiresAt != 0 && key.ExpiresAt <= now
+	if key.RevokedAt != 0 || expired && secret != secretEarlier || secret == secretPrevious && key.PreviousUntil <= now {
 		return nil
 	}
-	action, secret := "revoked", "current"
+	action := "revoked"
 	if s.Auth.KeepLeakedKeys {
 		action = "warned"
-	}
-	if previous {
-		secret = "previous"
+	} else if secret == secretEarlier {
+		action = "disabled"
 	}
 	events := []state.AuditEvent{
 		c.Event("api_key.leaked", key.OrganizationID, cluster.KindKey, key.ID, "action", action, "secret", secret, "url", l.URL, "source", l.Source),
 	}
 	var cmd state.Command
-	if s.Auth.KeepLeakedKeys {
+	switch {
+	case s.Auth.KeepLeakedKeys:
 		end := c.Now.Truncate(warnEvery).Add(warnEvery).UnixMilli()
 		once := sha256.Sum256(fmt.Appendf(nil, "leak %d %x", end, hash))
 		if warned, err := s.State.Once(once[:]); warned != nil || err != nil { // no limit stops repeated reports, so they must not write
 			return err
 		}
 		cmd = state.UseOnce{Once: state.Once{Kind: "leak", Hash: once[:], ExpiresAt: end}, Audit: events}
-	} else {
-		if !previous {
-			events = cluster.InOrder(events[0], c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
-		}
-		cmd = state.RevokeKeyBySecret{Hash: hash[:], At: now, Previous: previous, Audit: events}
+	case secret == secretEarlier:
+		cmd = state.DisableLeakedKey{Hash: hash[:], Audit: events}
+	case secret == secretPrevious:
+		cmd = state.RevokeKeyBySecret{Hash: hash[:], At: now, Previous: true, Audit: events}
+	default:
+		events = cluster.InOrder(events[0], c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
+		cmd = state.RevokeKeyBySecret{Hash: hash[:], At: now, Audit: events}
 	}
 	if _, err := s.Cluster.Propose(ctx, cmd); err != nil {
 		return err

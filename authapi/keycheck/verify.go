@@ -37,6 +37,7 @@ type Answer struct {
 	Valid          bool            `json:"valid"`
 	Code           string          `json:"code"`
 	Detail         *string         `json:"detail"`
+	Reason         *string         `json:"reason"`
 	Method         *string         `json:"method"`
 	Issuer         *string         `json:"issuer"`
 	KeyID          *string         `json:"key_id"`
@@ -323,7 +324,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	case err == nil:
 		v.code = codeValid
 	case refused:
-		v.code, v.detail = bad.Code, bad.Detail
+		v.code, v.detail, v.reason = bad.Code, bad.Detail, bad.Reason
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
 		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "too many requests had an invalid credential")
 	case errors.Is(err, policy.ErrRefused):

@@ -81,6 +81,9 @@ type CreateKeyRequest struct {
 func (s *Service) handleCreateKey(c *edge.Call) error {
 	var req CreateKeyRequest
 	wrong := c.Decode(&req)
+	if req.OrganizationID == "" && c.Principal.Method == credential.MethodAPIKey {
+		req.OrganizationID = c.Principal.OrganizationID
+	}
 	// Permission before the rest of the body: a stranger learns nothing from how it is checked.
 	var err error
 	if wrong == nil && req.OrganizationID != "" {
@@ -317,6 +320,8 @@ type updateKeyRequest struct {
 	Scopes    json.RawMessage `json:"scopes"`
 	ExpiresAt json.RawMessage `json:"expires_at"`
 	RateLimit json.RawMessage `json:"rate_limit"`
+
+	MetadataPatch json.RawMessage `json:"metadata_patch"`
 }
 
 var jsonNull = []byte("null")
@@ -334,8 +339,17 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if cmd.Audit == nil { // nothing to change
+	if cmd.IfMatch, err = IfMatch(c); err != nil {
+		return err
+	}
+	if slices.Contains(cmd.IfMatch, "*") { // the rules refuse a key that is gone
+		cmd.IfMatch = nil
+	}
+	if cmd.Audit == nil && cmd.IfMatch == nil { // nothing to change or to decide
 		return s.writeKey(c, key)
+	}
+	if (cmd.IfMatch != nil || cmd.MetadataPatch != nil) && s.state.Level() < patchLevel {
+		return conflict("If-Match and metadata_patch work ten minutes after all nodes run this version; the cluster is being upgraded")
 	}
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
 		return err
@@ -436,6 +450,13 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 				wrong = append(wrong, CheckRateLimit(limit, c.Level())...)
 			}
 		}
+	}
+	if req.MetadataPatch != nil {
+		detail := "must not be sent together with metadata"
+		if req.Metadata == nil {
+			cmd.MetadataPatch, detail = ReadMetadataPatch(req.MetadataPatch)
+		}
+		add("metadata_patch", detail)
 	}
 	values := req.update(&cmd, add)
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {

@@ -42,6 +42,7 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	if err != nil {
 		return err
 	}
+	c.HTTP.Response.Header.Set("ETag", key.ETag())
 	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, a, &usage[0]))
 }
 

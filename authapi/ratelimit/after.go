@@ -9,6 +9,16 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// chargesAfter reports whether a check has "charge": "after". Only such calls are worth the writes of an Idempotency-Key.
+func chargesAfter(list []check) bool {
+	for i := range list {
+		if string(list[i].charge) == policy.ChargeAfter {
+			return true
+		}
+	}
+	return false
+}
+
 // spendChecks charges the checks with "charge": "after". It comes last, because it cannot be undone. covered is false if one
 // of them leaves a debt.
 func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool, err error) {

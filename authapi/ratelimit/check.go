@@ -93,6 +93,14 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	if err != nil {
 		return err
 	}
+	if chargesAfter(list) {
+		return s.cfg.Idempotency.Do(c, s.cluster, body, func() error { return s.answerChecks(c, buf, list, single) })
+	}
+	return s.answerChecks(c, buf, list, single)
+}
+
+// answerChecks decides checks that have been read, and writes the answer.
+func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, single bool) error {
 	slots := buf.slots[:len(list)]
 	set := c.Settings
 	allowed, err := s.decideChecks(c, set, buf, list, slots, single)

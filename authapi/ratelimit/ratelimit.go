@@ -32,6 +32,7 @@ package ratelimit
 import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/limiter"
@@ -45,6 +46,8 @@ type Config struct {
 	Shadows *policy.Shadows
 	Edge    *edge.Edge
 	Clock   cluster.Clock
+
+	Idempotency *idempotency.Store
 
 	NodeID   string
 	Health   func() (checks []cluster.HealthCheck, ready bool) // as /readyz reports it

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"sluice/raftfsm/state"
@@ -18,6 +19,7 @@ type Problem struct {
 	Status     int          `json:"status"`
 	Detail     string       `json:"detail"`
 	Code       string       `json:"code"`
+	Reason     string       `json:"reason,omitempty"` // one of endReasons
 	RequestID  string       `json:"request_id"`
 	Errors     []FieldError `json:"errors,omitempty"`
 	RetryAfter int64        `json:"retry_after,omitempty"` // seconds
@@ -172,9 +174,15 @@ type Concern struct {
 	Environment  string // of a key
 }
 
-// Concerning attaches a Concern to p and returns p. The client does not see it.
+// endReasons say why a genuine credential is invalid. Only its holder can learn them.
+var endReasons = []string{"disabled", "expired", "revoked", "replaced", "session_ended"}
+
+// Concerning attaches a Concern to p and returns p. The client sees only why, and only if it is one of endReasons.
 func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
 	p.concern = &Concern{Organization: organization, Kind: kind, ID: id, Why: why}
+	if p.Code == "invalid_credential" && slices.Contains(endReasons, why) {
+		p.Reason = why
+	}
 	return p
 }
 

@@ -33,6 +33,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.Invitation))
 	case APIKey:
 		err = state.Unmarshal(value, new(state.APIKey))
+	case EarlierSecret:
+		err = state.Unmarshal(value, new(SecretSeries))
 	case KeyUsage:
 		err = state.Unmarshal(value, new(state.KeyUsage))
 	case Session:

@@ -5,6 +5,8 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/claim"
+	"sluice/raftfsm/rules/leak"
 	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
@@ -113,6 +115,12 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return recordKeyUse(b, c)
 	case state.RevokeKeyBySecret:
 		return revokeKeyBySecret(b, c)
+	case state.DisableLeakedKey:
+		return leak.DisableKey(b, c)
+	case state.ClaimRequest:
+		return claim.Begin(b, c)
+	case state.EndClaim:
+		return claim.End(b, c)
 	case state.RevokeKeyAndSuspend:
 		return revokeKeyAndSuspend(b, c)
 	case state.RevokeKeyAlone:

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"slices"
 	"strings"
 
 	"sluice/raftfsm/access"
@@ -18,7 +19,7 @@ const (
 
 func validKeyFields(k *state.APIKey) bool {
 	return len(k.Owner) <= maxOwner && strings.IndexByte(k.Owner, 0) < 0 && len(k.Networks) <= maxNetworks && len(k.Metadata) <= maxMetadata &&
-		(k.DisabledBy == "" || k.DisabledBy == state.ByOrganization || k.DisabledBy == state.ByOperator)
+		slices.Contains([]string{"", state.ByOrganization, state.ByOperator, state.ByLeak}, k.DisabledBy)
 }
 
 // putMetadata stores the metadata of a key or an organization. It writes nothing if there neither is nor was any.
@@ -64,6 +65,25 @@ func unindexOwner(b *batch.Batch, key *state.APIKey) {
 	if key.Owner != "" {
 		b.Delete(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID))
 	}
+}
+
+// resolveUpdate handles the parts of c that depend on the present values of a key from withTerms: it checks IfMatch, and turns
+// MetadataPatch into Metadata. It returns the code of a refusal, or "".
+func resolveUpdate(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) string {
+	if len(c.IfMatch) > 0 {
+		shown, makers := *key, access.LineageOf(b, key)
+		if makers.Bind(&shown); !slices.Contains(c.IfMatch, shown.ETag()) {
+			return state.CodePreconditionFailed
+		}
+	}
+	if c.MetadataPatch != nil {
+		patched, fits := c.MetadataPatch.Apply(key.Metadata)
+		if !fits {
+			return state.CodeMetadataLimit
+		}
+		c.Metadata = &patched
+	}
+	return ""
 }
 
 // changeKeyFields changes the owner, metadata, networks and switch of a key from withTerms, which the caller saves. It returns the

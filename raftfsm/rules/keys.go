@@ -9,6 +9,7 @@ import (
 	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/leak"
 	"sluice/raftfsm/state"
 )
 
@@ -154,6 +155,9 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	key = withTerms(b, key)
+	if code := resolveUpdate(b, key, &c); code != "" {
+		return batch.Refuse(code)
+	}
 	if code := changeKeyFields(b, key, &c); code != "" {
 		return batch.Refuse(code)
 	}
@@ -209,6 +213,7 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	if len(key.PreviousHash) > 0 {
 		b.Delete(record.KeyHash.Key(string(key.PreviousHash)))
 	}
+	leak.NoteRotation(b, key)
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)

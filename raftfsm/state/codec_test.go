@@ -48,7 +48,7 @@ var samples = []state.Command{
 	&state.RecoverCluster{},
 	&state.DenyToken{},
 	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{}, &state.NoteUsage{},
-	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{},
+	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{}, &state.DisableLeakedKey{}, &state.ClaimRequest{}, &state.EndClaim{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }
 

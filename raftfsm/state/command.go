@@ -153,6 +153,9 @@ type UpdateKey struct {
 	Metadata *Metadata `cbor:"21,keyasint,omitempty" level:"4"`
 	Enabled  *bool     `cbor:"22,keyasint,omitempty" level:"4"`
 	Networks *Networks `cbor:"23,keyasint,omitempty" level:"4"`
+
+	IfMatch       []string       `cbor:"70,keyasint,omitempty" level:"5"` // unless empty, it must hold the key's ETag: CodePreconditionFailed
+	MetadataPatch *MetadataPatch `cbor:"71,keyasint,omitempty" level:"5"` // in place of Metadata; the result must fit: CodeMetadataLimit
 }
 
 // RotateKey replaces the secret of a key by compare-and-set on OldHash; the old secret works until PreviousUntil (0: invalid at

@@ -38,6 +38,15 @@ type RevokeKeyAndSuspend struct {
 // CommandType implements Command.
 func (RevokeKeyAndSuspend) CommandType() uint16 { return TypeRevokeKeyAndSuspend }
 
+// DisableLeakedKey disables a key with ScopeRotateSelf because one of its earlier secrets has leaked. Refused with CodeNotFound.
+type DisableLeakedKey struct {
+	Hash  []byte       `cbor:"1,keyasint"` // SHA-256 of the secret
+	Audit []AuditEvent `cbor:"2,keyasint"`
+}
+
+// CommandType implements Command.
+func (DisableLeakedKey) CommandType() uint16 { return TypeDisableLeakedKey }
+
 // SetKeyLimit is an operator's change of a key's own limit. Neither the plan nor the key's maker caps this limit.
 // Refused with CodeNotFound (gone or revoked) or CodeInvalid.
 type SetKeyLimit struct {

@@ -51,6 +51,10 @@ const (
 	TypeRaisePledges      uint16 = 105
 
 	TypeRevokeKeyAndSuspend uint16 = 140
+	TypeDisableLeakedKey    uint16 = 200
+
+	TypeClaimRequest uint16 = 201
+	TypeEndClaim     uint16 = 202
 
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
@@ -142,8 +146,13 @@ var commands = table(
 	define[RevokeKeyAlone](3, narrows|essential),
 	define[RevokeKeyAndSuspend](5, narrows|essential),
 	define[RevokeKeyBySecret](1, narrows|essential),
+	define[DisableLeakedKey](5, narrows|essential),
 	define[RecordKeyUse](1, 0),
 	define[TouchKeys](1, 0),
+
+	// Requests whose effect is outside the log
+	define[ClaimRequest](5, 0),
+	define[EndClaim](5, essential),
 
 	// Secrets
 	define[InitCluster](1, essential),

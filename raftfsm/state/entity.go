@@ -126,7 +126,7 @@ type APIKey struct {
 	// Metadata is left out of the key's record, which has HasMetadata instead. The rules decide HasMetadata.
 	Metadata    Metadata `cbor:"31,keyasint,omitempty" level:"4"`
 	HasMetadata bool     `cbor:"32,keyasint,omitempty" level:"4"`
-	// DisabledBy is ByOrganization or ByOperator while the key is switched off. After Lineage.Bind it may be the id of a maker
+	// DisabledBy is ByOrganization, ByOperator or ByLeak while the key is switched off. After Lineage.Bind it may be the id of a maker
 	// that is disabled, or whose revocation has suspended the key.
 	DisabledBy string `cbor:"33,keyasint,omitempty" level:"4"`
 	// Networks are where requests with the key may come from.

@@ -10,6 +10,7 @@ import (
 const (
 	ByOrganization = "organization"
 	ByOperator     = "operator" // only an operator can enable the key again
+	ByLeak         = "leak"     // see DisableLeakedKey
 )
 
 // Networks lists CIDR prefixes, separated by spaces. The empty list stands for all addresses.

@@ -1,6 +1,10 @@
 package state
 
-import "slices"
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+)
 
 // KeyFamilyLevel is the cluster's level from which keys can be suspended, follow their maker's terms, or have ScopeRotateSelf.
 const KeyFamilyLevel = 5
@@ -128,4 +132,12 @@ func (k *APIKey) ChangeLimit(limit, window int64, capped bool) {
 	}
 	k.RateLimit, k.RateWindow = limit, window
 	k.Inherits &^= InheritsLimit
+}
+
+// ETag returns the entity tag of the fields that UpdateKey can change. k has its metadata, and has been through Lineage.Bind.
+// Commands in the log hold such tags, so the formula must never change.
+func (k *APIKey) ETag() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %x %d %d %d", []string{k.ID, k.Name, k.Owner, string(k.Metadata), k.DisabledBy, string(k.Networks)},
+		k.Scopes, k.ExpiresAt, k.RateLimit, k.RateWindow))
+	return fmt.Sprintf(`"%x"`, sum[:12])
 }

@@ -1,0 +1,92 @@
+package idempotency
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// endTimeout bounds the wait for the end of a claim. It outlasts an election.
+	endTimeout = 5 * time.Second
+	// abandonedAfter is the age from which a claim will not get an answer any more.
+	abandonedAfter = time.Minute
+)
+
+var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
+	"the first request with this Idempotency-Key was interrupted, and may have had its effect; to repeat it all the same, use another key")
+
+// Do calls handle at most once for the request's Idempotency-Key, for an effect that is not a command. body is the request's. handle
+// must either write an answer in JSON, or return an error and have no effect.
+//
+// The key is claimed in the log before the effect, and the answer is stored after it. If the node fails between the two, repetitions get
+// a 409. While some node may not know claims, the key is ignored.
+func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
+	if len(c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)) == 0 || s.state.Level() < state.LevelOf(state.TypeClaimRequest) {
+		return handle()
+	}
+	once, err := s.begin(c, func() ([]byte, error) { return body, nil })
+	if err != nil {
+		return err
+	}
+	defer once.End()
+	claim, err := once.Record(0, nil)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	res, err := log.Propose(ctx, state.ClaimRequest{Claim: *claim})
+	switch {
+	case errors.Is(err, state.ErrUnknown):
+		endClaim(log, claim)
+		return err
+	case err != nil:
+		return err
+	case res.Replay != nil:
+		return once.repeat(res)
+	}
+	if err := handle(); err != nil {
+		endClaim(log, claim)
+		return err
+	}
+	// The effect has happened, so the client gets its answer even if that cannot be stored.
+	if answer, err := once.Record(c.HTTP.Response.StatusCode(), json.RawMessage(c.HTTP.Response.Body())); err == nil {
+		endClaim(log, answer)
+	}
+	return nil
+}
+
+// repeat answers a request whose key was claimed before.
+func (o *Once) repeat(res state.Result) error {
+	switch {
+	case res.Replay.Status != 0:
+		return o.Answer(res, 0, nil)
+	case o.call.Now.Sub(time.UnixMilli(res.Replay.CreatedAt)) < abandonedAfter:
+		return errIdempotencyInFlight
+	}
+	return errAbandoned
+}
+
+// endClaim proposes state.EndClaim. If that fails, the claim stays, which still prevents a second effect.
+func endClaim(log *cluster.Client, answer *state.Idempotency) {
+	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
+	defer cancel()
+	for {
+		if _, err := log.Propose(ctx, state.EndClaim{Answer: *answer}); !errors.Is(err, state.ErrUnavailable) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(endTimeout / 20):
+		}
+	}
+}
