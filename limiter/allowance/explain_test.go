@@ -25,6 +25,7 @@ type explained struct {
 	applied map[string]version
 	nodes   map[string]*Node
 	starts  uint64
+	notices []quota.Notice
 }
 
 const explainedDay = 86_400_000
@@ -69,6 +70,7 @@ func (x *explained) commit(change func(*quota.Rules)) {
 	rules := quota.Open(x.newest, 0)
 	rules.Advance(x.now.Millis, rule.Forever)
 	change(rules)
+	x.notices = append(x.notices, rules.Notices()...)
 	x.must(rules.Close())
 }
 

@@ -1,0 +1,102 @@
+package calendar
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+func day2027(text string) int64 { return must(time.Parse(time.DateOnly, "2027-"+text)).Unix() }
+
+func monthFrom(day int64) Window { return Month + Window(day-1) }
+
+func TestCycle_Change(t *testing.T) {
+	type change struct {
+		on     string
+		anchor int64
+	}
+	for name, test := range map[string]struct {
+		spentOn           string
+		changes           []change
+		from, until, next string
+	}{
+		"nothing spent":             {"", []change{{"03-10", 15}}, "02-15", "03-15", "04-15"},
+		"spent long ago":            {"01-05", []change{{"03-10", 15}}, "02-15", "03-15", "04-15"},
+		"spent in the new period":   {"02-20", []change{{"03-10", 15}}, "03-01", "04-15", "05-15"},
+		"a later day":               {"03-05", []change{{"03-10", 15}}, "03-01", "04-15", "05-15"},
+		"today":                     {"03-05", []change{{"03-10", 10}}, "03-01", "04-10", "05-10"},
+		"the last day":              {"03-05", []change{{"03-10", 31}}, "03-01", "04-30", "05-31"},
+		"twice":                     {"03-05", []change{{"03-10", 15}, {"03-11", 7}}, "03-01", "04-07", "05-07"},
+		"and back":                  {"03-05", []change{{"03-10", 15}, {"03-11", 1}}, "03-01", "04-01", "05-01"},
+		"back during the extension": {"03-05", []change{{"03-10", 15}, {"04-05", 1}}, "03-01", "05-01", "06-01"},
+	} {
+		c, now := Cycle{Window: Month}, int64(0)
+		for _, ch := range test.changes {
+			var usedUntil int64
+			if now = day2027(ch.on); test.spentOn != "" {
+				usedUntil = c.Begin(c.At(day2027(test.spentOn)) + 1)
+			}
+			c = c.Change(monthFrom(ch.anchor), now, usedUntil)
+		}
+		for i, want := range []string{test.from, test.until, test.next} {
+			if got := c.Begin(c.At(now) + int64(i)); got != day2027(want) {
+				t.Errorf("%s: bound %d is %v, want %s", name, i, time.Unix(got, 0).UTC(), want)
+			}
+		}
+	}
+}
+
+// However often the calendar changes, each period in use is at least as long as an ordinary one, and no two overlap.
+func TestCycle_NoSecondQuota(t *testing.T) {
+	zones := []string{"", "Pacific/Kiritimati", "Pacific/Pago_Pago", "Europe/Berlin", "Asia/Kathmandu", "America/Santiago"}
+	random := rand.New(rand.NewPCG(1, 2))
+	for policy, days := range map[Window]int64{Day: 1, Week: 7, Month: 28, Year: 365} {
+		var b Billing
+		var used, usedUntil, previousUntil int64
+		now := day2027("01-01")
+		for range 3000 {
+			now += random.Int64N(policy.Seconds() / 2)
+			c := b.Cycle("p", policy)
+			n := c.At(now)
+			if random.IntN(2) == 0 {
+				b, _ = NewBilling(random.Int64N(32), zones[random.IntN(len(zones))])
+				b = b.With("other", policy, Cycle{}).With("p", policy, c.Change(b.Window(policy), now, usedUntil))
+				c = b.Cycle("p", policy)
+			} else if n != used {
+				used, previousUntil = n, usedUntil
+			}
+			from, until := c.Begin(n), c.Begin(n+1)
+			if c.At(now) != n || now < from || now >= until || c.At(until) != n+1 || from < previousUntil || until-from < days*daySeconds-3600 {
+				t.Fatalf("%s at %d: period %d of %+v is from %d until %d, and the last one ended at %d", policy, now, n, c, from, until, previousUntil)
+			}
+			if n == used {
+				usedUntil = until
+			}
+		}
+	}
+}
+
+func TestBilling_Window(t *testing.T) {
+	b, _ := NewBilling(15, "Asia/Tokyo")
+	for policy, want := range map[Window]string{Day: "day", Week + 2: "week from day 3", Month + 2: "month from day 15", Year: "year"} {
+		if got := b.Cycle("p", policy).Window.String(); got != want+" in Asia/Tokyo" {
+			t.Errorf("%s becomes %s", policy, got)
+		}
+	}
+	b = b.With("p", Month, Cycle{Month + 14, 2, 3, 4, 5, 6})
+	if want := Billing("f Asia/Tokyo;p 1vfb4 1vfbi 2 3 4 5 6"); b != want {
+		t.Errorf("the stored text is %q, want %q", b, want)
+	}
+	if n := testing.AllocsPerRun(10, func() { b.Cycle("p", Month).Seconds(b.Cycle("q", Day).Begin(20_000)) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+func FuzzBilling(f *testing.F) {
+	f.Add("f Asia/Tokyo;p 1vfb4 1vfbi 2 3 4 5 6")
+	f.Fuzz(func(t *testing.T, text string) {
+		if c := Billing(text).Cycle("p", Month); !c.Window.Valid() {
+			t.Errorf("got %+v", c)
+		}
+	})
+}
