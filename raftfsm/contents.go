@@ -261,6 +261,16 @@ func (m *Moment) Metadata(id string) (state.Metadata, error) {
 	return record.ReadMetadata(stored{m.txn}, id)
 }
 
+// Owners calls fn for every record of an owner, by organization, deleted ones too, until it returns an error.
+func (m *Moment) Owners(fn func(*state.Owner) error) error {
+	return record.Each(stored{m.txn}, record.Owner, func(o *state.Owner) (err error) {
+		if o.Metadata, err = m.Metadata(record.OwnerID(o.OrganizationID, o.ID)); err != nil {
+			return err
+		}
+		return fn(o)
+	})
+}
+
 // Members calls fn for every membership, by organization, until it returns an error.
 func (m *Moment) Members(fn func(*state.Membership) error) error {
 	return record.Each(stored{m.txn}, record.Member, fn)

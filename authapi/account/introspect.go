@@ -147,7 +147,7 @@ func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, e
 
 func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*introspection, error) {
 	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
-	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org {
+	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckOwner() != nil {
 		return nil, err
 	}
 	key, err := s.state.Key(cred.Principal.KeyID)
@@ -166,7 +166,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
 	cred, err := s.credentials.Examine(c.Settings, []byte(token), edge.Asker(c, netip.Addr{}), c.Now)
-	if err != nil {
+	if err != nil || cred.CheckOwner() != nil {
 		return nil, err
 	}
 	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)

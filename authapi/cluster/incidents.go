@@ -64,9 +64,10 @@ const (
 	WhyUnknown        = "unknown"   // well-formed, and never heard of
 	WhyInvalid        = "invalid"   // a token that was forged, or is meant for others
 	WhyExpired        = "expired"
-	WhyRevoked        = "revoked"         // a key, or its organization
-	WhyDisabled       = "disabled"        // a key that is disabled, or whose maker is
-	WhyNetwork        = "network"         // a key outside its allowed networks
+	WhyRevoked        = "revoked"  // a key, or its organization
+	WhyDisabled       = "disabled" // a key that is disabled, or whose maker is
+	WhyNetwork        = "network"  // a key outside its allowed networks
+	WhyOwnerDisabled  = "owner_disabled"
 	WhyReplaced       = "replaced"        // the previous secret of a rotated key
 	WhySessionEnded   = "session_ended"   // or its user's account
 	WhyRefreshInvalid = "refresh_invalid" // a refresh token that this cluster did not make

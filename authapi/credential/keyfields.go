@@ -86,8 +86,27 @@ func (e *Entry) Networks() []netip.Prefix {
 	return e.key.fields.networks
 }
 
-// CheckNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.
-func (e *Entry) CheckNetwork(client netip.Addr) *web.Problem {
+// CheckUse returns the 403 for a valid credential that this client may not use now, or nil.
+func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
+	if outside := e.checkNetwork(client); outside != nil {
+		return outside
+	}
+	return e.CheckOwner()
+}
+
+// CheckOwner returns the 403 for a credential whose owner is disabled, or nil. Such a credential stays in the cache, because a
+// suspended customer's programs keep sending it.
+func (e *Entry) CheckOwner() *web.Problem {
+	if !e.ownerDisabled {
+		return nil
+	}
+	p := e.Principal
+	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this API key is suspended; ask the provider of this API").
+		Concerning(p.OrganizationID, cluster.KindKey, p.KeyID, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment)
+}
+
+// checkNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.
+func (e *Entry) checkNetwork(client netip.Addr) *web.Problem {
 	networks := e.Networks()
 	if networks == nil {
 		return nil

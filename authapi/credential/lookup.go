@@ -27,6 +27,8 @@ type Entry struct {
 	Payer     policy.Payer
 	key       packedKey // of a key or a key's token
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
+
+	ownerDisabled bool // see CheckOwner
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
@@ -122,7 +124,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 		validTo = min(validTo, k.ExpiresAt)
 	}
 	switch {
-	case org == nil || org.DeletedAt != 0:
+	case org == nil || org.DeletedAt != 0, auth.Owner != nil && auth.Owner.Revoking:
 		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
 	case auth.Disabled, k.DisabledBy != "":
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -17,11 +18,27 @@ import (
 type packedKey struct {
 	// text has the hash of the secret, and then numbers as varints and texts after their length:
 	//
-	//	Entry.ValidTo, or 0 for Never; the key's id; its organization; the dependencies of its makers, 8 bytes each
+	//	Entry.ValidTo, or 0 for Never; the key's id; its organization; the dependencies of its makers and its owner, 8 bytes each
 	//	owner, environment, the organization's plan, scopes with spaces between them
-	//	its tenant, expiry, own limit, its window, and 1 if it is capped
+	//	its tenant, expiry, own limit, its window, and the flags below
+	//	with flagTerms: the owner's plan and overrides, the organization's overrides, the owner's billing
 	text   packed
 	fields *keyFields // nil for most keys
+}
+
+// The flags of a packedKey.
+const (
+	flagCapped = 1 << iota // state.APIKey.RateCapped
+	flagSeller
+	flagOwnerDisabled
+	flagTerms
+)
+
+func flagIf(set bool, flag int64) int64 {
+	if set {
+		return flag
+	}
+	return 0
 }
 
 // Buffer is the memory for the Entry of an API key. The zero value is ready for use.
@@ -47,9 +64,13 @@ func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, tenant limiter.
 	number(validTo % Never)
 	text(k.ID)
 	text(k.OrganizationID)
-	number(int64(8 * len(auth.Makers)))
-	for _, maker := range auth.Makers {
-		b = binary.LittleEndian.AppendUint64(b, uint64(maker))
+	others := auth.Makers
+	if k.Owner != "" {
+		others = append(slices.Clip(others), state.OnOwner(k.OrganizationID, k.Owner))
+	}
+	number(int64(8 * len(others)))
+	for _, dependency := range others {
+		b = binary.LittleEndian.AppendUint64(b, uint64(dependency))
 	}
 	text(k.Owner)
 	text(k.Environment)
@@ -59,10 +80,15 @@ func packKey(auth *state.KeyAuth, hash *[32]byte, validTo int64, tenant limiter.
 	number(k.ExpiresAt)
 	number(k.RateLimit)
 	number(k.RateWindow)
-	if k.RateCapped {
-		number(1)
-	} else {
-		number(0)
+	org, terms := auth.Organization, auth.Owner.Terms(auth.Organization)
+	hasTerms := terms != state.OwnerTerms{} || org.Overrides != ""
+	number(flagIf(k.RateCapped, flagCapped) | flagIf(org.Seller, flagSeller) | flagIf(hasTerms, flagTerms) |
+		flagIf(auth.Owner != nil && auth.Owner.Disabled, flagOwnerDisabled))
+	if hasTerms {
+		text(terms.Plan)
+		text(string(terms.Overrides))
+		text(string(org.Overrides))
+		text(string(terms.Billing))
 	}
 	return packedKey{packed(b), fields}
 }
@@ -75,13 +101,19 @@ func (k packedKey) unpack(buf *Buffer, set *policy.Set) *Entry {
 	rest := k.text[sha256.Size:]
 	e.ValidTo = rest.end()
 	key := policy.Key{ID: rest.text(), Organization: rest.text()}
-	rest.text() // the makers
+	rest.text() // the dependencies
 	key.Owner, key.Environment, key.Plan, e.Scopes = rest.text(), rest.text(), rest.text(), rest.text()
 	key.Tenant = limiter.Tenant(rest.number())
 	*p = Principal{Method: MethodAPIKey, KeyID: key.ID, OrganizationID: key.Organization, Owner: key.Owner, ExpiresAt: rest.number()}
 	p.Environment = (&state.APIKey{Environment: key.Environment}).Env()
 	key.First = state.KeyLimit{
-		KeyID: key.ID, Environment: key.Environment, RateLimit: rest.number(), RateWindow: rest.number(), RateCapped: rest.number() == 1,
+		KeyID: key.ID, Environment: key.Environment, RateLimit: rest.number(), RateWindow: rest.number(),
+	}
+	flags := rest.number()
+	key.First.RateCapped, key.Seller, e.ownerDisabled = flags&flagCapped != 0, flags&flagSeller != 0, flags&flagOwnerDisabled != 0
+	if flags&flagTerms != 0 {
+		key.Terms.Plan, key.Terms.Overrides, key.OrgOverrides = rest.text(), state.Overrides(rest.text()), state.Overrides(rest.text())
+		key.Terms.Billing = calendar.Billing(rest.text())
 	}
 	if f := k.fields; f != nil && f.limits != nil {
 		key.Shared, key.First, key.Narrower = true, f.limits[0], f.limits[1:]
@@ -123,7 +155,7 @@ func (k packedKey) validTo() int64 {
 	return rest.end()
 }
 
-// dependencies returns the ids of the key and its organization, and a word for each maker.
+// dependencies returns the ids of the key and its organization, and a word for each maker and the owner.
 func (k packedKey) dependencies() (id, organization string, makers packed) {
 	rest := k.text[sha256.Size:]
 	rest.end()

@@ -65,7 +65,7 @@ func (s *Store) CacheSize() (size CacheSize) {
 	return size
 }
 
-// keyChanged reports whether the key, its organization or one of its makers may have changed after an epoch.
+// keyChanged reports whether the key, its organization, its owner or one of its makers may have changed after an epoch.
 func (s *Store) keyChanged(key packedKey, since uint64) bool {
 	id, organization, makers := key.dependencies()
 	changed := s.changes.Changed(state.OnRecord(id), since) || s.changes.Changed(state.OnRecord(organization), since)

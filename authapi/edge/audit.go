@@ -55,7 +55,7 @@ func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...strin
 // noteRefusal audits an answer that refused the caller.
 func (c *Call) noteRefusal(p *web.Problem) {
 	switch {
-	case p.Concern() != nil && (p.Status == http.StatusUnauthorized || p.Concern().Why == cluster.WhyNetwork):
+	case p.Concern() != nil && (p.Status == http.StatusUnauthorized || p.Concern().Why == cluster.WhyNetwork || p.Concern().Why == cluster.WhyOwnerDisabled):
 		c.Note(cluster.CredentialFailed, *p.Concern())
 	case c.Principal.Method == credential.MethodAnonymous:
 		// There is no actor to audit.

@@ -37,7 +37,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		err = errForeignHere()
 	}
 	if cred != nil {
-		if outside := cred.CheckNetwork(c.Client.Addr); outside != nil {
+		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
 				c.noteFailedKey(outside)

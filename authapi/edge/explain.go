@@ -57,6 +57,8 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		return CredentialReport{Reason: bad.Detail}, nil
 	case err != nil:
 		return CredentialReport{}, err
+	case cred.CheckOwner() != nil:
+		return CredentialReport{Reason: cred.CheckOwner().Detail}, nil
 	}
 	p, limit := cred.Principal, cred.Payer.Rule(e.clock())
 	report := CredentialReport{

@@ -100,7 +100,7 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if cred == nil {
 		return q.reject(c, service)
 	}
-	if outside := cred.CheckNetwork(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
+	if outside := cred.CheckUse(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
 	c.Credential, c.Principal, c.noDraw = cred, cred.Principal, q.NoDraw

@@ -165,7 +165,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 				return true
 			}
 		}
-		if cred.CheckNetwork(c.Client.Addr) != nil || cred.Principal.Owner != p.owner {
+		if cred.CheckUse(c.Client.Addr) != nil || cred.Principal.Owner != p.owner {
 			return false
 		}
 		c.Principal, c.Credential = cred.Principal, cred

@@ -152,7 +152,7 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from netip.Addr, op Operation, org string) error {
 	if p.Method == credential.MethodAPIKey {
 		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())
-		return orEnded(err == nil && now.Principal.Owner == "" && now.CheckNetwork(from) == nil && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
+		return orEnded(err == nil && now.Principal.Owner == "" && now.CheckUse(from) == nil && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
 	}
 	o, err := s.state.Organization(org)
 	if err != nil {

@@ -29,7 +29,7 @@ type terms struct {
 // newTerms returns the terms of an owner in an organization with this plan and these overrides. A plan that the settings no longer
 // have is ignored.
 func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
-	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: calendar.Billing(owner.Billing)}
+	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: owner.Billing}
 	if plan != "" && set.policies.keyPlans[plan] != nil {
 		t.plan, t.organizationPlan = plan, plan
 	}

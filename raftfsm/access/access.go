@@ -58,6 +58,9 @@ func May(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bo
 		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled || key.DisabledBy != "" {
 			return nil, false
 		}
+		if o := Owner(b, org, key.Owner); o != nil && (o.Disabled || o.Revoking) {
+			return nil, false
+		}
 		return &key.Scopes, true
 	}
 	return nil, false
@@ -88,4 +91,12 @@ func ManagesOwners(b *batch.Batch, actor state.Actor, org string) bool {
 	}
 	key := batch.Load[state.APIKey](b, record.APIKey.Key(actor.KeyID))
 	return key != nil && key.Owner == "" && key.Env() == state.EnvLive
+}
+
+// Owner loads the record of an owner without its metadata, even a deleted one. id may be "".
+func Owner(b *batch.Batch, org, id string) *state.Owner {
+	if id == "" {
+		return nil
+	}
+	return batch.Load[state.Owner](b, record.Owner.Pair(org, id))
 }

@@ -220,11 +220,15 @@ func entrySize(key string, value []byte) int { return len(key) + len(value) + 24
 
 // Fits reports whether the finished entries and the current one together stay within maxSize bytes and maxCount changes.
 func (b *Batch) Fits(maxSize, maxCount int) bool {
-	size := b.size
+	return b.size+b.Written() <= maxSize && len(b.done)+len(b.cmd) <= maxCount
+}
+
+// Written returns the size of the current entry's changes. Rules bound their work by it, so its formula is part of the rules.
+func (b *Batch) Written() (size int) {
 	for key, value := range b.cmd {
 		size += entrySize(key, value)
 	}
-	return size <= maxSize && len(b.done)+len(b.cmd) <= maxCount
+	return size
 }
 
 // Keep finishes the current entry: its changes become part of Changes.

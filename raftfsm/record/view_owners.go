@@ -73,11 +73,10 @@ func nextOwners(r Reader, org, after string) (owners []state.Owner, last string,
 		for len(keyed) > 0 && keyed[0] < o.ID {
 			takeKeyed()
 		}
-		hasKeys := len(keyed) > 0 && keyed[0] == o.ID
-		if hasKeys {
+		if len(keyed) > 0 && keyed[0] == o.ID {
 			keyed = keyed[1:]
 		}
-		if o.DeletedAt == 0 || hasKeys && !o.Revoking {
+		if !o.Deleted() {
 			owners = append(owners, o)
 		}
 		if records++; records == ownerStep {

@@ -105,6 +105,14 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return removeMember(b, c)
 	case state.TransferOrg:
 		return transferOrg(b, c)
+	case state.UpdateOwner:
+		return updateOwner(b, c)
+	case state.ImportOwners:
+		return importOwners(b, c)
+	case state.DeleteOwner:
+		return deleteOwner(b, c)
+	case state.SetOrgTerms:
+		return setOrgTerms(b, c)
 	case state.SetPlan:
 		return setPlan(b, c)
 	case state.DeleteUser:

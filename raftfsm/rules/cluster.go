@@ -196,6 +196,9 @@ func prune(b *batch.Batch, c state.Prune) state.Result {
 		limit = maxPrune
 	}
 	count := 0
+	if pruneOwners(b) {
+		count = limit // so that the leader goes on at once
+	}
 	if c.IdempotencyBefore > 0 {
 		count += batch.PruneByTime(b, record.IdempotencyAge, c.IdempotencyBefore, limit, func(_ int64, scope string) {
 			b.Delete(record.Idempotency.Key(scope))

@@ -96,7 +96,7 @@ func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
 		// A key that was revoked here must not come back by a repeated import.
 		return state.RowKeyTaken
 	}
-	if b.Has(record.APIKey.Key(key.ID)) {
+	if b.Has(record.APIKey.Key(key.ID)) || !openOwner(b, &key) {
 		return state.RowConflict
 	}
 	decideFields(b, &key)

@@ -130,6 +130,9 @@ func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) stri
 		}
 	}
 	if key.Owner != before.Owner {
+		if !openOwner(b, &before) || !openOwner(b, key) {
+			return state.CodeConflict
+		}
 		unindexOwner(b, &before)
 		indexOwner(b, key)
 	}

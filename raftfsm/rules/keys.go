@@ -29,7 +29,7 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 	if !ok || !covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(&key) != "" {
 		return batch.Refuse(state.CodeForbidden)
 	}
-	if b.Has(record.APIKey.Key(key.ID)) || b.Has(record.KeyHash.Key(string(key.Hash))) {
+	if b.Has(record.APIKey.Key(key.ID)) || b.Has(record.KeyHash.Key(string(key.Hash))) || !openOwner(b, &key) {
 		return batch.Refuse(state.CodeConflict)
 	}
 	if key.LastUsedAt != 0 {

@@ -154,6 +154,7 @@ func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
 	}
 	org.DeletedAt = max(c.At, 1)
 	putMetadata(b, org.ID, "")
+	abandonOwners(b, org)
 	b.Store(record.Org.Key(org.ID), org)
 	b.Touch(state.OnRecord(org.ID))
 	batch.Audit(b, c.Audit)

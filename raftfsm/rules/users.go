@@ -72,6 +72,7 @@ func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code strin
 		case len(list) == 1:
 			org.DeletedAt = at
 			putMetadata(b, id, "")
+			abandonOwners(b, org)
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}

@@ -41,6 +41,11 @@ const (
 	TypeDeleteUser      uint16 = 32
 	TypeSetUserDisabled uint16 = 33
 
+	TypeUpdateOwner  uint16 = 170
+	TypeImportOwners uint16 = 171
+	TypeDeleteOwner  uint16 = 172
+	TypeSetOrgTerms  uint16 = 173
+
 	TypeInvite           uint16 = 70
 	TypeAcceptInvitation uint16 = 71
 	TypeEndInvitation    uint16 = 72
@@ -136,6 +141,12 @@ var commands = table(
 	define[Invite](3, 0),
 	define[AcceptInvitation](3, 0),
 	define[EndInvitation](3, essential),
+
+	// Owners
+	define[SetOrgTerms](5, narrows|essential),
+	define[UpdateOwner](5, narrows|essential),
+	define[DeleteOwner](5, narrows|essential),
+	define[ImportOwners](5, 0),
 
 	// API keys
 	define[CreateKey](1, 0),

@@ -233,11 +233,9 @@ func (o *Owner) read(r *flatReader, field uint64) {
 	case 8:
 		o.Overrides = Overrides(r.string())
 	case 9:
-		o.AnchorDay = r.int()
-	case 10:
-		o.TimeZone = r.string()
+		o.Billing = r.string()
 	case 11:
-		o.DeletedAt = r.int()
+		o.KeepUntil = r.int()
 	case 12:
 		o.Revoking = r.bool()
 	default:

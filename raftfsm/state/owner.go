@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"sluice/limiter/calendar"
 )
 
 // OwnerLevel is the cluster's level from which owners have records and organizations can be sellers.
@@ -20,21 +22,24 @@ type Owner struct {
 	Disabled  bool      `cbor:"6,keyasint,omitempty"`
 	Plan      string    `cbor:"7,keyasint,omitempty"`
 	Overrides Overrides `cbor:"8,keyasint,omitempty"`
-	AnchorDay int64     `cbor:"9,keyasint,omitempty"`  // 0: that of each policy
-	TimeZone  string    `cbor:"10,keyasint,omitempty"` // "": that of each policy
-	// DeletedAt is set if the record only keeps the billing day of a deleted owner. The owner may have new keys.
-	DeletedAt int64 `cbor:"11,keyasint,omitempty"`
+	Billing   string    `cbor:"9,keyasint,omitempty"` // a calendar.Billing
+	// KeepUntil is set if the owner is deleted. The record keeps the billing day until then, in case the owner comes back.
+	KeepUntil int64 `cbor:"11,keyasint,omitempty"`
 	// Revoking is true while a deletion has not reached all keys. They count as revoked already.
 	Revoking bool `cbor:"12,keyasint,omitempty"`
 }
+
+// Deleted reports whether the record is what remains of a deleted owner.
+func (o *Owner) Deleted() bool { return o.KeepUntil != 0 }
+
+// ETag returns the entity tag of the record's version, with its quotes.
+func (o *Owner) ETag() string { return `"` + strconv.FormatUint(o.Version, 10) + `"` }
 
 // OwnerTerms is the part of an Owner that decides the limits of its keys.
 type OwnerTerms struct {
 	Plan      string
 	Overrides Overrides
-	AnchorDay int64
-	TimeZone  string
-	Billing   string // a calendar.Billing
+	Billing   calendar.Billing
 }
 
 // Terms returns what applies to the owner's keys. o may be nil. If org is no longer a seller, only the billing day still applies,
@@ -43,7 +48,7 @@ func (o *Owner) Terms(org *Organization) OwnerTerms {
 	if o == nil {
 		return OwnerTerms{}
 	}
-	t := OwnerTerms{AnchorDay: o.AnchorDay, TimeZone: o.TimeZone}
+	t := OwnerTerms{Billing: calendar.Billing(o.Billing)}
 	if org.Seller {
 		t.Plan, t.Overrides = o.Plan, o.Overrides
 	}

@@ -23,6 +23,10 @@ const (
 	CodeMetadataLimit = "metadata_limit"
 	// CodePreconditionFailed means that the record has none of the entity tags that the command expects.
 	CodePreconditionFailed = "precondition_failed"
+	// CodeOwnerLimit means that the organization has the maximum number of owners' records.
+	CodeOwnerLimit = "owner_limit"
+	// CodeNotASeller means that only a seller may make this change to an owner.
+	CodeNotASeller = "not_a_seller"
 	// CodeIdentityTaken means that the identity at a provider belongs to another user.
 	CodeIdentityTaken = "identity_taken"
 	// CodeLastSignIn means that the user would be left without a way to sign in.
