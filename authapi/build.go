@@ -18,6 +18,7 @@ import (
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
@@ -116,6 +117,10 @@ func (s *Server) buildHandlers() {
 		InForce: s.edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
 		AskQuotas: askQuotas, Logger: cfg.Logger, HTTP: listener,
 	})
+	s.owners = &owner.Service{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations, Usage: s.usage,
+		Clock: cfg.Clock, Retention: cfg.Usage.Retention,
+	}
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
@@ -128,7 +133,7 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer,
 		Credentials: s.credentials, Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers,
-		KeyUsage: keyUsage, HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
+		Owners: s.owners, KeyUsage: keyUsage, HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
 	})
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,

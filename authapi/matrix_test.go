@@ -127,6 +127,14 @@ var matrixRows = map[string]matrixRow{
 	// TestInvitations_AcceptRefuseExpire tries these two.
 	"POST /api/v1/auth/me/invitations/{id}/accept": {body: noBody},
 	"DELETE /api/v1/auth/me/invitations/{id}":      {body: noBody},
+	"GET /api/v1/organizations/{id}/owners": {operation: "list, read, change and delete the owners of keys",
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/owners" }, body: noBody, good: 200},
+	"GET /api/v1/organizations/{id}/owners/{owner}": {operation: "list, read, change and delete the owners of keys",
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/owners/acme" }, body: noBody, good: 200},
+	"PATCH /api/v1/organizations/{id}/owners/{owner}": {operation: "list, read, change and delete the owners of keys",
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/owners/acme" }, body: func(place) object { return object{"name": "new"} }, good: 200},
+	"DELETE /api/v1/organizations/{id}/owners/{owner}": {operation: "list, read, change and delete the owners of keys",
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/owners/acme" }, body: noBody, good: 204},
 	"POST /api/v1/api-keys": {operation: "make, list, change, rotate and revoke API keys",
 		path: func(place) string { return "/api/v1/api-keys" },
 		body: func(p place) object {
@@ -197,6 +205,9 @@ func (m *matrixTest) place() place {
 		return secret
 	}
 	put(p.key, "api-keys:manage")
+	_, owned := apitest.NewKey()
+	owned.OrganizationID, owned.Owner = p.org, "acme"
+	m.Cluster.PutKey(owned)
 	for i, scope := range []string{"organizations:read", "organizations:manage", "api-keys:manage", "audit-logs:read", "*", "events:*"} {
 		p.keys[scope] = put(fmt.Sprintf("key_of%d_%d", m.n, i), scope)
 	}

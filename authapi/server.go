@@ -24,6 +24,7 @@ import (
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -51,6 +52,7 @@ type Server struct {
 	limits        *ratelimit.Service
 	organizations *organization.Service
 	usage         *usage.Service
+	owners        *owner.Service
 	accounts      *account.Service
 	providers     *oauth.Service
 	explain       *explain.Service
@@ -64,6 +66,9 @@ type Server struct {
 
 // operations gives Server the operators' methods without an exported field.
 type operations = operator.Service
+
+// Sellers returns the operators' commands about sellers and their owners.
+func (s *Server) Sellers() *operator.Sellers { return operator.NewSellers(s.operations) }
 
 // New returns a Server and starts its background workers, which Shutdown stops. The error names what is missing or invalid in
 // cfg.

@@ -75,6 +75,9 @@ type Route struct {
 	ConsoleRead bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	Yields bool
+	// EndsInText lets the last segment have escapes that other paths must not have, such as %2F. It needs Yields, and is set for all
+	// methods of a pattern. The handler decodes the segment.
+	EndsInText bool
 	// AnyHost serves the route also on hosts that are not among Config.APIHosts.
 	AnyHost bool
 	// stats count the route's requests; nil: they are counted elsewhere.

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bytes"
 	"net/http"
 	"slices"
 
@@ -27,6 +28,8 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 		if end = e.endpoint(&e.routes, uri.Host(), plain, params); end != nil {
 			return end, n
 		}
+	} else if end = e.textEndpoint(set, ctx, told, plain, params); end != nil {
+		return end, n
 	}
 	if e.cfg.Console.isHost(uri.Host()) {
 		if string(plain) == "/" {
@@ -53,6 +56,24 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 		end = e.endpoint(&e.yielding, uri.Host(), plain, params)
 	}
 	return end, n
+}
+
+// textEndpoint finds an endpoint with EndsInText for a path whose last segment is not canonical. It returns nil if there is none, or if
+// a gateway route covers the rest of the path.
+func (e *Edge) textEndpoint(set *policy.Set, ctx *fasthttp.RequestCtx, told, path []byte, params *[router.MaxParams][]byte) *endpoint {
+	host, folder := ctx.Request.URI().Host(), path[:bytes.LastIndexByte(path, '/')+1]
+	end := e.endpoint(&e.yielding, host, path, params)
+	if end == nil || !web.CanonicalPath(folder) {
+		return nil
+	}
+	if r := end.Pick([]byte(http.MethodGet)); r == nil || !r.EndsInText {
+		return nil
+	}
+	n := set.Match(&route.Request{Method: ctx.Method(), Host: host, Path: folder, Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames})
+	if n.Bad != nil || n.Route != nil && n.Route.Upstreams != nil {
+		return nil
+	}
+	return end
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -27,6 +29,9 @@ type Organization struct {
 	CreatedAt string         `json:"created_at"`
 	DeletedAt *string        `json:"deleted_at"`
 	Metadata  state.Metadata `json:"metadata"`
+	Seller    bool           `json:"seller"`
+	// Overrides is nil if there are none, and includes expired ones. It is a pointer, so that an Organization stays comparable.
+	Overrides *[]owner.Override `json:"overrides"`
 }
 
 // Session is a live session of a user.
@@ -82,7 +87,11 @@ func (s *Service) ListOrganizations(query func(name string) string) (Page[Organi
 }
 
 func showOrganization(o *state.Organization) (Organization, error) {
-	return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata}, nil
+	shown := Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil}
+	if o.Overrides != "" {
+		shown.Overrides = new(owner.ShowOverrides(o.Overrides, time.Time{}))
+	}
+	return shown, nil
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.

@@ -32,6 +32,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -46,6 +47,7 @@ type Config struct {
 	Credentials *credential.Store
 	Passwords   *password.Hasher
 	Accounts    *account.Service
+	Owners      *owner.Service
 	Acceptor    *conn.Acceptor
 	KeyUsage    organization.KeyUsage
 	Clock       cluster.Clock

@@ -32,6 +32,8 @@ const (
 	OpAskWhy Operation = 9
 	// OpReadUsage reads the use of all keys and members over time.
 	OpReadUsage Operation = 10
+	// OpManageOwners lists, reads, changes or deletes the customers who own keys.
+	OpManageOwners Operation = 11
 )
 
 // Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
@@ -61,6 +63,7 @@ var matrix = [...]Permission{
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
 	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, scopeManageKeys},
 	OpReadUsage:            {"read the usage", policy.RolesAdmin, scopeReadOrganizations},
+	OpManageOwners:         {"list, read, change and delete the owners of keys", policy.RolesAdmin, scopeManageKeys},
 }
 
 // ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.
@@ -75,6 +78,9 @@ type Access struct {
 	org  *state.Organization
 	role string // "" for a key
 }
+
+// Organization returns the organization.
+func (a Access) Organization() *state.Organization { return a.org }
 
 // Administers reports whether the caller is an owner or an admin.
 func (a Access) Administers() bool { return slices.Contains(policy.RolesAdmin, a.role) }
@@ -98,8 +104,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
 		case c.Principal.IsTest() && !slices.Contains(testOperations, op):
 			return Access{}, errBeyond("a test key acts only on test keys; this needs a live key")
-		case (op == OpManageKeys || op == opManageMembers) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
-			return Access{}, errBeyond("a token cannot change keys or members; send the API key itself")
+		case (op == OpManageKeys || op == opManageMembers || op == OpManageOwners) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
+			return Access{}, errBeyond("a token cannot change keys, owners or members; send the API key itself")
 		}
 		return a, nil
 	}

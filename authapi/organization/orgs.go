@@ -22,13 +22,14 @@ type Body struct {
 	Role      *string        `json:"role"` // the caller's; null for a key
 	CreatedAt string         `json:"created_at"`
 	Metadata  state.Metadata `json:"metadata"`
+	Seller    bool           `json:"seller"`
 }
 
 // NewBody returns an organization as the API shows it to a caller with this role; "" for a key.
 func NewBody(o *state.Organization, role string) *Body {
 	return &Body{
 		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), Role: web.TextOrNull(role), CreatedAt: web.FormatTime(o.CreatedAt),
-		Metadata: o.Metadata,
+		Metadata: o.Metadata, Seller: o.Seller,
 	}
 }
 

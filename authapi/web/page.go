@@ -20,7 +20,7 @@ const (
 	cursorLevel = 3
 	// cursorSum is the length of the checksum in bytes.
 	cursorSum = 8
-	cursorMax = 256
+	cursorMax = 800 // bytes of the longest id, which is an owner's
 )
 
 // Cursors makes and reads the cursors of one list. A cursor is where a page ended, and a checksum of that and of the list with

@@ -57,7 +57,9 @@ var layers = []area{
 			"apitest/contract authtest authtest/idp authtest/issuertest grpcapi why",
 			".",
 			"explain internal/testhook",
-			"oauth operator usage",
+			"oauth operator",
+			"owner",
+			"usage",
 			"account",
 			"organization ratelimit",
 			"gateway idempotency keycheck",
@@ -84,8 +86,8 @@ var layers = []area{
 	},
 	{
 		folder:   "raftfsm",
-		uses:     "limiter/quota",
-		testsUse: "limiter limiter/calendar", // they make the IDs of quotas
+		uses:     "limiter/calendar limiter/quota",
+		testsUse: "limiter", // they make the IDs of quotas
 		rows: []string{
 			"fsmtest",
 			". recordtest",

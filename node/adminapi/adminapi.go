@@ -44,7 +44,7 @@ func (r Role) String() string {
 
 // Endpoint is the part of a [Call] that does not depend on its types.
 type Endpoint struct {
-	Pattern string // "METHOD /path", as http.ServeMux takes it, with at most one wildcard
+	Pattern string // "METHOD /path", as http.ServeMux takes it
 	Role    Role
 	Query   []string // the parameters that a GET takes; nil if it takes none, or if its handler checks them
 }
@@ -57,10 +57,13 @@ func (e Endpoint) Method() string {
 // Path returns the pattern without its method.
 func (e Endpoint) Path() string { return e.Pattern[strings.IndexByte(e.Pattern, '/'):] }
 
-// For returns a copy of the endpoint in which value, escaped, replaces the wildcard. It panics if there is no wildcard.
+// For returns a copy of the endpoint in which value, escaped, replaces the first wildcard. It panics if there is no wildcard.
 func (e Endpoint) For(value string) Endpoint {
 	begin, end := strings.IndexByte(e.Pattern, '{'), strings.IndexByte(e.Pattern, '}')
-	e.Pattern = e.Pattern[:begin] + url.PathEscape(value) + e.Pattern[end+1:]
+	if value = url.PathEscape(value); strings.Trim(value, ".") == "" { // the path would lead elsewhere
+		value = strings.ReplaceAll(value, ".", "%2E")
+	}
+	e.Pattern = e.Pattern[:begin] + value + e.Pattern[end+1:]
 	return e
 }
 

@@ -34,6 +34,13 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /readyz":  adminapi.Open,
 	"GET /metrics": adminapi.Open,
 
+	"POST /v1/organizations/{organization}/seller":                adminapi.Operate,
+	"POST /v1/organizations/{organization}/overrides":             adminapi.Operate,
+	"GET /v1/organizations/{organization}/owners":                 adminapi.Read,
+	"GET /v1/organizations/{organization}/owners/{owner}":         adminapi.Read,
+	"POST /v1/organizations/{organization}/owners/{owner}":        adminapi.Operate,
+	"POST /v1/organizations/{organization}/owners/{owner}/delete": adminapi.Operate,
+
 	"GET /console/":                                adminapi.Open,
 	"GET /console/session":                         adminapi.Open,
 	"POST /console/session":                        adminapi.Open,

@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 
 	"sluice/authapi/operator"
+	"sluice/authapi/owner"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -13,9 +16,18 @@ import (
 
 // OrgCommand is `sluice org`.
 type OrgCommand struct {
-	List    orgListCommand `cmd:"" help:"List organizations, the oldest first."`
-	SetPlan orgPlanCommand `cmd:"" help:"Set or remove an organization's plan."`
+	List         orgListCommand      `cmd:"" help:"List organizations, the oldest first."`
+	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
+	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys."`
+	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
 }
+
+// orgArgument is the organization that a command is about.
+type orgArgument struct {
+	Organization string `arg:"" help:"Id of the organization."`
+}
+
+func (o orgArgument) check() error { return adminclient.CheckName(o.Organization, "an organization") }
 
 type orgListCommand struct {
 	Search *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name."`
@@ -33,6 +45,12 @@ func (c *orgListCommand) Run(ctx context.Context, env shell.Env) error {
 		if o.Personal {
 			kind = ", personal"
 		}
+		if o.Seller {
+			kind += ", seller"
+		}
+		if o.Overrides != nil {
+			kind += ", overrides " + owner.DescribeOverrides(*o.Overrides)
+		}
 		if o.DeletedAt != nil {
 			kind += ", deleted since " + *o.DeletedAt
 		}
@@ -42,9 +60,9 @@ func (c *orgListCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 type orgPlanCommand struct {
-	Organization string `arg:"" help:"Id of the organization."`
-	Plan         string `arg:"" optional:"" help:"Name of a plan in the configuration."`
-	None         bool   `help:"Remove the plan, so that the layers' own limits apply."`
+	orgArgument
+	Plan string `arg:"" optional:"" help:"Name of a plan in the configuration."`
+	None bool   `help:"Remove the plan, so that the layers' own limits apply."`
 	adminclient.Flags
 }
 
@@ -53,7 +71,7 @@ func (c *orgPlanCommand) Run(ctx context.Context, env shell.Env) error {
 	if (c.Plan == "") != c.None {
 		return shell.Usagef("give a plan, or --none")
 	}
-	if err := adminclient.CheckName(c.Organization, "an organization"); err != nil {
+	if err := c.check(); err != nil {
 		return err
 	}
 	req := adminclient.NewRequest(adminapi.SetPlan.For(c.Organization), adminapi.PlanRequest{Plan: &c.Plan}, adminclient.DefaultTimeout)
@@ -61,4 +79,70 @@ func (c *orgPlanCommand) Run(ctx context.Context, env shell.Env) error {
 		_, err := fmt.Fprintf(w, "%s: plan %s\n", change.OrganizationID, shell.OrDash(shell.TextOf(change.Plan)))
 		return err
 	})
+}
+
+type orgSellerCommand struct {
+	orgArgument
+	Off  bool   `help:"End it. The owners' plans and overrides no longer apply; their billing days stay."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run makes the organization a seller, or ends that.
+func (c *orgSellerCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	in := adminapi.SellerRequest{Seller: new(!c.Off), NoteRequest: adminapi.NoteRequest{Note: c.Note}}
+	req := adminclient.NewRequest(adminapi.SetSeller.For(c.Organization), in, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, o operator.Organization) error {
+		_, err := fmt.Fprintf(w, "%s: seller %s\n", o.ID, shell.YesNo(o.Seller))
+		return err
+	})
+}
+
+type orgOverridesCommand struct {
+	orgArgument
+	Overrides []string `arg:"" optional:"" help:"POLICY=LIMIT for each override. They replace all earlier ones."`
+	Until     *string  `placeholder:"TIME" help:"When the overrides end, in RFC 3339 (default: never)."`
+	None      bool     `help:"Remove all overrides."`
+	Note      string   `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run replaces the overrides.
+func (c *orgOverridesCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	if (len(c.Overrides) == 0) != c.None {
+		return shell.Usagef("give POLICY=LIMIT, or --none")
+	}
+	list, err := parseOverrides(c.Overrides, c.Until)
+	if err != nil {
+		return err
+	}
+	in := adminapi.OverridesRequest{Overrides: list, NoteRequest: adminapi.NoteRequest{Note: c.Note}}
+	req := adminclient.NewRequest(adminapi.SetOverrides.For(c.Organization), in, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, o operator.Organization) error {
+		_, err := fmt.Fprintf(w, "%s: overrides %s\n", o.ID, shell.OrDash(owner.DescribeOverrides(list)))
+		return err
+	})
+}
+
+// parseOverrides reads texts of the form POLICY=LIMIT. The list is never nil.
+func parseOverrides(texts []string, until *string) ([]owner.Override, error) {
+	if until != nil && len(texts) == 0 {
+		return nil, shell.Usagef("--until needs an override")
+	}
+	list := make([]owner.Override, len(texts))
+	for i, text := range texts {
+		name, number, _ := strings.Cut(text, "=")
+		limit, err := strconv.ParseInt(number, 10, 64)
+		if err != nil {
+			return nil, shell.Usagef("%q is not an override: want POLICY=LIMIT, as in month=5000", text)
+		}
+		list[i] = owner.Override{Policy: name, Limit: &limit, ExpiresAt: until}
+	}
+	return list, nil
 }

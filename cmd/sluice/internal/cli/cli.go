@@ -67,6 +67,7 @@ type commandLine struct {
 	Policy     limitcli.PolicyCommand    `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
 	User       accountcli.UserCommand    `cmd:"" help:"Manage users."`
 	Org        accountcli.OrgCommand     `cmd:"" help:"Manage organizations."`
+	Owner      accountcli.OwnerCommand   `cmd:"" help:"Manage an organization's customers: their plans, billing days and overrides."`
 	Key        keycli.Command            `cmd:"" help:"Manage API keys, as a user or as an operator."`
 	Login      keycli.LoginCommand       `cmd:"" help:"Sign in to the public API, for the key commands."`
 	Logout     keycli.LogoutCommand      `cmd:"" help:"End the saved sign-in."`

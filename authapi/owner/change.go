@@ -1,0 +1,107 @@
+package owner
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/period"
+	"sluice/authapi/usage"
+	"sluice/authapi/web"
+	"sluice/limiter/calendar"
+	"sluice/raftfsm/state"
+)
+
+// Caller is who asks for a change, and on which condition.
+type Caller struct {
+	Actor   state.Actor
+	IfMatch []string
+	// Event makes an audit event with the caller as its actor.
+	Event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
+}
+
+func (c Caller) audit(name, org, id string, detail ...string) []state.AuditEvent {
+	return []state.AuditEvent{c.Event(name, org, cluster.KindOwner, id, append([]string{"owner", id}, detail...)...)}
+}
+
+// Writable returns a 409 while some node may not know owners' records and sellers.
+func (s *Service) Writable() error {
+	if s.State.Level() < state.OwnerLevel {
+		return web.NewProblem(http.StatusConflict, state.CodeConflict,
+			"owners and sellers cannot be changed while the cluster is being upgraded; try again ten minutes after all nodes run this version")
+	}
+	_, err := s.records()
+	return err
+}
+
+// Command returns the command for a change, without its caller, and the owner's present record, which may be empty.
+func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner, old *state.Owner, err error) {
+	cmd = c.cmd
+	if old, err = cluster.OwnerOf(s.State, cmd.OrganizationID, cmd.Owner); err != nil {
+		return cmd, nil, err
+	}
+	if old = cmp.Or(old, new(state.Owner)); old.Revoking {
+		return cmd, nil, web.NewProblem(http.StatusConflict, state.CodeConflict, "the owner was deleted, and its keys are still being removed; try again later")
+	}
+	if c.anchorDay == nil && c.timeZone == nil {
+		return cmd, old, nil
+	}
+	billing := calendar.Billing(old.Billing)
+	day, zone := *cmp.Or(c.anchorDay, new(billing.AnchorDay())), *cmp.Or(c.timeZone, new(billing.TimeZone()))
+	billing, err = period.Reschedule(ctx, s.Limits, s.Settings.Live(), s.Clock(), cmd.OrganizationID, cmd.Owner, billing, day, zone)
+	cmd.Billing, cmd.OldBilling = new(string(billing)), old.Billing
+	return cmd, old, err
+}
+
+// Update changes an owner, and makes its record if there is none. ctx must have a deadline.
+func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization, id string, fields *Fields) (Detail, error) {
+	if err := s.Writable(); err != nil {
+		return Detail{}, err
+	}
+	change, err := fields.Read(s.Settings.Live(), org, id, s.Clock())
+	if err != nil {
+		return Detail{}, err
+	}
+	for {
+		cmd, _, err := s.Command(ctx, change)
+		if err != nil {
+			return Detail{}, err
+		}
+		cmd.Actor, cmd.IfMatch, cmd.Audit = by.Actor, by.IfMatch, by.audit("owner.updated", org.ID, id, change.detail...)
+		if _, err = s.Cluster.Propose(ctx, cmd); err == nil {
+			return s.Get(ctx, org, id)
+		}
+		// After a conflict, this node has the billing day that came first.
+		if !cluster.RefusedWith(err, state.CodeConflict) || ctx.Err() != nil {
+			return Detail{}, err
+		}
+	}
+}
+
+// deleteSteps bounds the entries with which one call marks keys as revoked. The leader's upkeep does the rest.
+const deleteSteps = 40
+
+// Delete ends an owner's keys, and erases all but the billing day.
+func (s *Service) Delete(ctx context.Context, by Caller, org *state.Organization, id string) error {
+	if err := s.Writable(); err != nil {
+		return err
+	}
+	if organization.CheckOwner(id) != "" {
+		return errNoSuchOwner()
+	}
+	keep := max(s.Retention, usage.DefaultRetention) // longer than a yearly quota
+	result, err := s.Cluster.Propose(ctx, state.DeleteOwner{
+		OrganizationID: org.ID, Owner: id, Actor: by.Actor, IfMatch: by.IfMatch, KeepUntil: s.Clock().Add(keep).UnixMilli(),
+		Audit: by.audit("owner.deleted", org.ID, id),
+	})
+	if cluster.RefusedWith(err, state.CodeNotFound) {
+		return errNoSuchOwner()
+	}
+	for step := 1; step < deleteSteps && result.Outcome == state.OutcomeMore; step++ {
+		// The deletion is in force already, so a failure only leaves more to the leader.
+		result, _ = s.Cluster.Propose(ctx, state.DeleteOwner{OrganizationID: org.ID, Owner: id, Continue: true})
+	}
+	return err
+}

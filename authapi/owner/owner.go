@@ -1,0 +1,144 @@
+// Package owner manages an organization's customers: their plans, billing days, overrides and suspensions.
+//
+// Start with [Service.Routes]. The operators' calls and imports use the same methods of [Service], which check no permissions.
+//
+// A change carries only the fields that were sent, and the state machine applies them to the present record. So two changes of
+// different fields both take effect. The state machine also decides If-Match, and checks the caller and the seller again.
+//
+// Requests do not come here for an owner's terms: package credential caches those with each key.
+package owner
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/authapi/usage"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Service reads and changes owners. All fields are required. It is safe for concurrent use.
+type Service struct {
+	State         cluster.State
+	Cluster       *cluster.Client
+	Limits        policy.Limits
+	Settings      policy.InForce
+	Organizations *organization.Service
+	Usage         *usage.Service
+	Clock         cluster.Clock
+	Retention     time.Duration // of usage; 0: the default
+}
+
+// Summary is an owner as lists and exports show it.
+type Summary struct {
+	Owner     string         `json:"owner"`
+	Name      *string        `json:"name"`
+	Plan      *string        `json:"plan"`
+	Enabled   bool           `json:"enabled"`
+	AnchorDay *int64         `json:"anchor_day"`
+	TimeZone  *string        `json:"time_zone"`
+	Metadata  state.Metadata `json:"metadata"`
+	Overrides []Override     `json:"overrides"`
+}
+
+// NewSummary returns an owner with the terms that are in force at a time.
+func NewSummary(o *state.Owner, org *state.Organization, now time.Time) Summary {
+	terms := o.Terms(org)
+	s := Summary{
+		Owner: o.ID, Name: web.TextOrNull(o.Name), Plan: web.TextOrNull(terms.Plan), Enabled: !o.Disabled,
+		TimeZone: web.TextOrNull(terms.Billing.TimeZone()), Metadata: o.Metadata, Overrides: ShowOverrides(terms.Overrides, now),
+	}
+	if day := terms.Billing.AnchorDay(); day != 0 {
+		s.AnchorDay = &day
+	}
+	return s
+}
+
+// Detail is an owner with its quotas.
+type Detail struct {
+	Summary
+	Quotas []usage.Quota `json:"quotas"`
+	etag   string
+}
+
+// records returns the owners in the state. A program that embeds the API may have a State without them.
+func (s *Service) records() (cluster.OwnerRecords, error) {
+	records, ok := s.State.(cluster.OwnerRecords)
+	if !ok {
+		return nil, web.NotFound()
+	}
+	return records, nil
+}
+
+func errNoSuchOwner() error {
+	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the organization has no such owner")
+}
+
+// find returns an owner that has a record or a key.
+func (s *Service) find(org, id string) (*state.Owner, error) {
+	records, err := s.records()
+	if err != nil || organization.CheckOwner(id) != "" {
+		return nil, errNoSuchOwner()
+	}
+	switch o, err := records.Owner(org, id); {
+	case err != nil, o != nil && !o.Deleted():
+		return o, err
+	case o != nil:
+		return nil, errNoSuchOwner()
+	}
+	keys, err := records.KeysOfOwner(org, id, "", 1)
+	if err == nil && len(keys) == 0 {
+		err = errNoSuchOwner()
+	}
+	return &state.Owner{OrganizationID: org, ID: id}, err
+}
+
+// Get returns an owner. It asks the other nodes for the quotas.
+func (s *Service) Get(ctx context.Context, org *state.Organization, id string) (Detail, error) {
+	o, err := s.find(org.ID, id)
+	if err != nil {
+		return Detail{}, err
+	}
+	quotas, err := s.Usage.Quotas(ctx, org, id, "", nil)
+	return Detail{Summary: NewSummary(o, org, s.Clock()), Quotas: append([]usage.Quota{}, quotas...), etag: o.ETag()}, err
+}
+
+// ListQuery names the parameters of a list of owners.
+var ListQuery = []string{"plan", "enabled", "search", "limit", "cursor"}
+
+// maxSearched bounds the owners that one call reads. Parts of names have no index, so a filter goes through the list.
+const maxSearched = 100_000
+
+// List returns a page of the owners that the query selects. A page may be empty and still have a next.
+func (s *Service) List(org *state.Organization, query func(string) string, after string, limit int) (page []Summary, next string, err error) {
+	plan, enabled, search := query("plan"), query("enabled"), fold(strings.TrimSpace(query("search")))
+	if enabled != "" && enabled != "true" && enabled != "false" {
+		return nil, "", web.Invalid("enabled", "must be true or false")
+	}
+	records, err := s.records()
+	if err != nil {
+		return nil, "", err
+	}
+	found, next, err := records.Owners(org.ID, after, limit, maxSearched, func(o *state.Owner) bool {
+		return (plan == "" || plan == cmp.Or(o.Terms(org).Plan, policy.PlanNone)) && (enabled == "" || enabled == strconv.FormatBool(!o.Disabled)) &&
+			(search == "" || strings.Contains(fold(o.ID), search) || strings.Contains(fold(o.Name), search))
+	})
+	page = make([]Summary, len(found))
+	for i := range found {
+		page[i] = NewSummary(&found[i], org, s.Clock())
+	}
+	return page, next, err
+}
+
+// fold returns the same text for all ways to write it in upper and lower case. Some letters, such as sigma, have two lower cases.
+func fold(text string) string {
+	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+}

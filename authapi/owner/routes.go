@@ -1,0 +1,117 @@
+package owner
+
+import (
+	"net/http"
+	"net/url"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Routes returns the endpoints of this package.
+func (s *Service) Routes() []edge.Route {
+	const all = "/api/v1/organizations/{id}/owners"
+	one := func(method string, handle edge.Handler) edge.Route {
+		return edge.Route{
+			Method: method, Pattern: all + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, Yields: true, EndsInText: true,
+		}
+	}
+	return []edge.Route{
+		{Method: "GET", Pattern: all, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Yields: true, Query: ListQuery},
+		one("GET", s.handleGet), one("PATCH", s.handleUpdate), one("DELETE", s.handleDelete),
+	}
+}
+
+// allow checks the caller's permission. It returns the organization, and the owner that the path names, if any.
+func (s *Service) allow(c *edge.Call) (org *state.Organization, id string, err error) {
+	s.Cluster.CatchUpToRead()
+	access, err := s.Organizations.Allow(c, organization.OpManageOwners, c.Param(0))
+	if err != nil {
+		return nil, "", err
+	}
+	if id, err = url.PathUnescape(c.Param(1)); err != nil {
+		return nil, "", web.NewProblem(http.StatusBadRequest, "invalid_path", "the owner must be percent-encoded; write %25 for a percent sign")
+	}
+	return access.Organization(), id, nil
+}
+
+func callerOf(c *edge.Call) (Caller, error) {
+	tags, err := organization.IfMatch(c)
+	return Caller{Actor: organization.Actor(c, organization.OpManageOwners), IfMatch: tags, Event: c.Event}, err
+}
+
+func (d *Detail) write(c *edge.Call) error {
+	c.HTTP.Response.Header.Set("ETag", d.etag)
+	return c.WriteJSON(http.StatusOK, d)
+}
+
+func (s *Service) handleList(c *edge.Call) error {
+	org, _, err := s.allow(c)
+	if err != nil {
+		return err
+	}
+	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	page, next, err := s.List(org, c.Query, after, limit)
+	if err != nil {
+		return err
+	}
+	return c.WritePage(page, next)
+}
+
+func (s *Service) handleGet(c *edge.Call) error {
+	org, id, err := s.allow(c)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	detail, err := s.Get(ctx, org, id)
+	if err != nil {
+		return err
+	}
+	return detail.write(c)
+}
+
+func (s *Service) handleUpdate(c *edge.Call) error {
+	org, id, err := s.allow(c)
+	if err != nil {
+		return err
+	}
+	by, err := callerOf(c)
+	if err != nil {
+		return err
+	}
+	var fields Fields
+	if err := c.Decode(&fields); err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	detail, err := s.Update(ctx, by, org, id, &fields)
+	if err != nil {
+		return err
+	}
+	return detail.write(c)
+}
+
+func (s *Service) handleDelete(c *edge.Call) error {
+	org, id, err := s.allow(c)
+	if err != nil {
+		return err
+	}
+	by, err := callerOf(c)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	if err := s.Delete(ctx, by, org, id); err != nil {
+		return err
+	}
+	return c.NoContent()
+}

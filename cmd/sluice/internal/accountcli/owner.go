@@ -1,0 +1,203 @@
+package accountcli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"sluice/authapi/organization"
+	"sluice/authapi/owner"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// OwnerCommand is `sluice owner`.
+type OwnerCommand struct {
+	List   ownerListCommand   `cmd:"" help:"List an organization's owners, by id."`
+	Show   ownerShowCommand   `cmd:"" help:"Show an owner and what is left of its quotas."`
+	Set    ownerSetCommand    `cmd:"" help:"Change an owner, or create it. What you leave out stays as it is."`
+	Delete ownerDeleteCommand `cmd:"" help:"Revoke an owner's keys, and erase all but its billing day and its counts."`
+}
+
+// ownerArguments are the owner that a command is about.
+type ownerArguments struct {
+	orgArgument
+	Owner string `arg:"" help:"Id of the owner, as its keys have it."`
+}
+
+func (o ownerArguments) check() error {
+	if wrong := organization.CheckOwner(o.Owner); wrong != "" {
+		return shell.Usagef("the owner %s", wrong)
+	}
+	return o.orgArgument.check()
+}
+
+type ownerListCommand struct {
+	orgArgument
+	Search   *string `placeholder:"TEXT" help:"Only owners with this text in their id or name."`
+	Plan     string  `placeholder:"NAME" help:"Only owners with this plan; none for those without one."`
+	Disabled bool    `help:"Only disabled owners."`
+	adminclient.ListFlags
+}
+
+// Run prints the owners.
+func (c *ownerListCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	query, err := searchQuery(c.Search)
+	if err != nil {
+		return err
+	}
+	if c.Plan != "" {
+		query.Set("plan", c.Plan)
+	}
+	if c.Disabled {
+		query.Set("enabled", "false")
+	}
+	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListOwners.For(c.Organization), query, writeOwnerLine)
+}
+
+func writeOwnerLine(w io.Writer, o *owner.Summary) error {
+	line := o.Owner
+	if o.Name != nil {
+		line += " (" + *o.Name + ")"
+	}
+	line += ": plan " + shell.OrDash(shell.TextOf(o.Plan))
+	if !o.Enabled {
+		line += ", disabled"
+	}
+	if o.AnchorDay != nil {
+		line += fmt.Sprint(", anchor day ", *o.AnchorDay)
+	}
+	if o.TimeZone != nil {
+		line += ", time zone " + *o.TimeZone
+	}
+	if len(o.Overrides) > 0 {
+		line += ", overrides " + owner.DescribeOverrides(o.Overrides)
+	}
+	_, err := fmt.Fprintln(w, line)
+	return err
+}
+
+func writeOwner(w io.Writer, o owner.Detail) error {
+	if err := writeOwnerLine(w, &o.Summary); err != nil {
+		return err
+	}
+	for name, value := range o.Metadata.All() {
+		fmt.Fprintf(w, "metadata %s: %q\n", name, value)
+	}
+	if len(o.Quotas) == 0 {
+		return nil
+	}
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "POLICY\tROUTE\tLIMIT\tREMAINING\tRESET")
+	for _, q := range o.Quotas {
+		fmt.Fprintf(table, "%s\t%s\t%d\t%d\t%s\n", q.Policy, shell.OrDash(shell.TextOf(q.Route)), q.Limit, q.Remaining, q.ResetAt)
+	}
+	return table.Flush()
+}
+
+type ownerShowCommand struct {
+	ownerArguments
+	adminclient.Flags
+}
+
+// Run prints the owner.
+func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.GetOwner.For(c.Organization).For(c.Owner), nil, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeOwner)
+}
+
+type ownerSetCommand struct {
+	ownerArguments
+	Name      *string           `placeholder:"TEXT" help:"Name for people."`
+	Plan      *string           `placeholder:"NAME" help:"Plan that applies in place of the organization's."`
+	Enable    bool              `xor:"switch" help:"Accept the owner's keys again."`
+	Disable   bool              `xor:"switch" help:"Refuse the owner's present and later keys."`
+	AnchorDay *int64            `placeholder:"DAY" help:"Day on which the owner's month begins (1 to 31)."`
+	TimeZone  *string           `placeholder:"ZONE" help:"Time zone in which the owner's days begin, such as Europe/Berlin."`
+	Metadata  map[string]string `placeholder:"NAME=VALUE" mapsep:"none" help:"Set one pair of the metadata. Repeat it for more."`
+	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more; together they replace all earlier overrides."`
+	Until     *string           `placeholder:"TIME" help:"When the overrides end, in RFC 3339 (default: never)."`
+	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
+	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// fields returns what the flags change.
+func (c *ownerSetCommand) fields() (f owner.Fields, err error) {
+	overrides, err := parseOverrides(c.Override, c.Until)
+	if err != nil {
+		return f, err
+	}
+	f = owner.Fields{
+		Name: jsonIf(c.Name != nil, c.Name), Plan: jsonIf(c.Plan != nil, c.Plan), Enabled: jsonIf(c.Enable || c.Disable, c.Enable),
+		AnchorDay: jsonIf(c.AnchorDay != nil, c.AnchorDay), TimeZone: jsonIf(c.TimeZone != nil, c.TimeZone),
+		MetadataPatch: jsonIf(len(c.Metadata) > 0, c.Metadata), Overrides: jsonIf(len(overrides) > 0, overrides),
+	}
+	clearable := map[string]*json.RawMessage{
+		"name": &f.Name, "plan": &f.Plan, "anchor-day": &f.AnchorDay, "time-zone": &f.TimeZone, "metadata": &f.Metadata, "overrides": &f.Overrides,
+	}
+	for _, name := range c.Clear {
+		switch field := clearable[name]; {
+		case field == nil:
+			return f, shell.Usagef("--clear: want one of %s, not %q", strings.Join(slices.Sorted(maps.Keys(clearable)), ", "), name)
+		case *field != nil:
+			return f, shell.Usagef("--clear: another flag changes %s too", name)
+		default:
+			*field = json.RawMessage("null")
+		}
+	}
+	return f, nil
+}
+
+// jsonIf returns the value of a flag as JSON, or nil if the flag was not given.
+func jsonIf(given bool, value any) json.RawMessage {
+	if !given {
+		return nil
+	}
+	text, _ := json.Marshal(value) // texts and numbers cannot fail
+	return text
+}
+
+// Run changes the owner and prints it.
+func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	fields, err := c.fields()
+	if err != nil {
+		return err
+	}
+	in := adminapi.OwnerRequest{Fields: fields, NoteRequest: adminapi.NoteRequest{Note: c.Note}}
+	req := adminclient.NewRequest(adminapi.UpdateOwner.For(c.Organization).For(c.Owner), in, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeOwner)
+}
+
+type ownerDeleteCommand struct {
+	ownerArguments
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run deletes the owner.
+func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.DeleteOwner.For(c.Organization).For(c.Owner), adminapi.NoteRequest{Note: c.Note}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, _ struct{}) error {
+		_, err := fmt.Fprintf(w, "%s: deleted; its keys are revoked\n", c.Owner)
+		return err
+	})
+}

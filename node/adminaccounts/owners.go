@@ -1,0 +1,41 @@
+package adminaccounts
+
+import (
+	"net/http"
+
+	"sluice/authapi"
+	"sluice/authapi/operator"
+	"sluice/authapi/owner"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
+	"sluice/node/adminhttp"
+)
+
+func ownerRoutes(api *authapi.Server) []adminhttp.Route {
+	return []adminhttp.Route{
+		adminhttp.JSON(adminapi.SetSeller, func(r *http.Request, in adminapi.SellerRequest) (operator.Organization, error) {
+			if in.Seller == nil {
+				return operator.Organization{}, web.Invalid("seller", "is required: true or false")
+			}
+			return api.Sellers().SetSeller(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Seller, in.Note)
+		}),
+		adminhttp.JSON(adminapi.SetOverrides, func(r *http.Request, in adminapi.OverridesRequest) (operator.Organization, error) {
+			if in.Overrides == nil {
+				return operator.Organization{}, web.Invalid("overrides", "is required; [] removes all")
+			}
+			return api.Sellers().SetOverrides(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Overrides, in.Note)
+		}),
+		adminhttp.Get(adminapi.ListOwners, func(r *http.Request) (operator.Page[owner.Summary], error) {
+			return api.Sellers().ListOwners(r.Context(), r.PathValue("organization"), r.URL.Query().Get)
+		}),
+		adminhttp.Get(adminapi.GetOwner, func(r *http.Request) (owner.Detail, error) {
+			return api.Sellers().FindOwner(r.Context(), r.PathValue("organization"), r.PathValue("owner"))
+		}),
+		adminhttp.JSON(adminapi.UpdateOwner, func(r *http.Request, in adminapi.OwnerRequest) (owner.Detail, error) {
+			return api.Sellers().UpdateOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), &in.Fields, in.Note)
+		}),
+		adminhttp.JSON(adminapi.DeleteOwner, func(r *http.Request, in adminapi.NoteRequest) (struct{}, error) {
+			return struct{}{}, api.Sellers().DeleteOwner(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), r.PathValue("owner"), in.Note)
+		}),
+	}
+}

@@ -1,0 +1,34 @@
+package adminapi
+
+import (
+	"sluice/authapi/operator"
+	"sluice/authapi/owner"
+)
+
+// The calls about sellers and their customers.
+var (
+	SetSeller    = post[SellerRequest, operator.Organization]("/v1/organizations/{organization}/seller", Operate)
+	SetOverrides = post[OverridesRequest, operator.Organization]("/v1/organizations/{organization}/overrides", Operate)
+	ListOwners   = get[operator.Page[owner.Summary]]("/v1/organizations/{organization}/owners", Read, owner.ListQuery...)
+	GetOwner     = get[owner.Detail]("/v1/organizations/{organization}/owners/{owner}", Read)
+	UpdateOwner  = post[OwnerRequest, owner.Detail]("/v1/organizations/{organization}/owners/{owner}", Operate)
+	DeleteOwner  = post[NoteRequest, struct{}]("/v1/organizations/{organization}/owners/{owner}/delete", Operate)
+)
+
+// SellerRequest is the body of [SetSeller].
+type SellerRequest struct {
+	Seller *bool `json:"seller"` // required
+	NoteRequest
+}
+
+// OverridesRequest is the body of [SetOverrides].
+type OverridesRequest struct {
+	Overrides []owner.Override `json:"overrides"` // required; replaces all
+	NoteRequest
+}
+
+// OwnerRequest is the body of [UpdateOwner].
+type OwnerRequest struct {
+	owner.Fields
+	NoteRequest
+}
