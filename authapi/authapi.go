@@ -58,6 +58,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/descriptor"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/identity"
@@ -158,10 +159,10 @@ type (
 	RouteError = route.RouteError
 	// DecisionCount is [policy.DecisionCount].
 	DecisionCount = policy.DecisionCount
-	// DescriptorEntry is [policy.DescriptorEntry].
-	DescriptorEntry = policy.DescriptorEntry
-	// DescriptorRule is [policy.DescriptorRule].
-	DescriptorRule = policy.DescriptorRule
+	// DescriptorEntry is [descriptor.Entry].
+	DescriptorEntry = descriptor.Entry
+	// DescriptorRule is [descriptor.Rule].
+	DescriptorRule = descriptor.Rule
 	// Dimension is [policy.Dimension].
 	Dimension = policy.Dimension
 	// Policy is [policy.Policy].
@@ -189,9 +190,9 @@ const (
 	DefaultRouteMaxRequests    = route.DefaultRouteMaxRequests
 	DefaultRouteWebSocketIdle  = route.DefaultRouteWebSocketIdle
 	DefaultRouteMaxWebSockets  = route.DefaultRouteMaxWebSockets
-	MaxDescriptors             = policy.MaxDescriptors
-	MaxEntries                 = policy.MaxEntries
-	MaxEntryText               = policy.MaxEntryText
+	MaxDescriptors             = descriptor.MaxDescriptors
+	MaxEntries                 = descriptor.MaxEntries
+	MaxEntryText               = descriptor.MaxEntryText
 	ByAddress                  = policy.ByAddress
 	ByKey                      = policy.ByKey
 	ByOwner                    = policy.ByOwner

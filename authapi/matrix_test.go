@@ -10,24 +10,24 @@ import (
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/organization"
-	"sluice/authapi/policy"
+	"sluice/authapi/permission"
 	"sluice/raftfsm/state"
 )
 
-// permission is a row of the matrix.
-type permission struct {
+// documentedRight is a row of the matrix.
+type documentedRight struct {
 	Name  string
 	Roles []string
 	Scope string // the scope that a key needs; "" if no key is allowed, and in the rows of scopes
 }
 
 // permissions returns the matrix of operations, and which roles give the scopes of configured routes.
-func permissions() (operations, scopes []permission) {
+func permissions() (operations, scopes []documentedRight) {
 	for _, p := range organization.Permissions() {
-		operations = append(operations, permission{p.Name, p.Roles, p.Scope})
+		operations = append(operations, documentedRight{p.Name, p.Roles, p.Scope})
 	}
-	for _, r := range policy.RoleGrants() {
-		scopes = append(scopes, permission{r.Name, r.Roles, ""})
+	for _, r := range permission.RoleGrants() {
+		scopes = append(scopes, documentedRight{r.Name, r.Roles, ""})
 	}
 	return operations, scopes
 }
@@ -43,7 +43,7 @@ func TestPermissionsDocument_IsTheTable(t *testing.T) {
 	}
 	operations, scopes := permissions()
 	var want []string
-	row := func(p permission, key string) {
+	row := func(p documentedRight, key string) {
 		cells := "| " + p.Name + " |"
 		for _, role := range roles {
 			if slices.Contains(p.Roles, role) {
@@ -219,7 +219,7 @@ func TestMatrix_EveryCell(t *testing.T) {
 	t.Parallel()
 	m := newMatrixTest(t)
 	operations, _ := permissions()
-	byName := map[string]permission{}
+	byName := map[string]documentedRight{}
 	tried := map[string]bool{"leave it": true} // by TestMembers_Leave
 	for _, p := range operations {
 		byName[p.Name] = p

@@ -3,195 +3,45 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
+	"sluice/authapi/descriptor"
 	"sluice/limiter"
 )
 
 // policyDescriptor counts descriptors whose limit comes with them.
 const policyDescriptor = "descriptor"
 
-const (
-	// MaxDescriptors bounds the descriptors of a request.
-	MaxDescriptors = 100
-	// MaxEntries bounds the entries of a descriptor.
-	MaxEntries = 32
-	// MaxEntryText bounds a domain, an entry's key, and the value of a rule's entry, in bytes. Clients write the values of a
-	// request's entries, so those have no bound.
-	MaxEntryText = 1024
-)
-
-// DescriptorEntry is one key of a descriptor with its value. In a DescriptorRule, the value "" matches any value, and a
-// star matches any text, also none. Each matching value gets a separate bucket.
-type DescriptorEntry struct{ Key, Value string }
-
-// DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
-// matched entry by entry: an exact value wins over a pattern, and a pattern over any value. Of several patterns, the one with
-// the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
-type DescriptorRule struct {
-	Domain  string
-	Entries []DescriptorEntry
-	Policy  string // the name of a policy with By = ByDescriptor
-	// Unlimited lets the descriptors pass uncounted, as an exception to a wider rule. Policy must then be empty.
-	Unlimited bool
-}
-
-// domains are the trees that descriptors are looked up in.
-type domains map[string]*descriptorNode
-
-// descriptorNode is an entry of a tree.
-type descriptorNode struct {
-	rule     *descriptorLimit // of descriptors that end here; nil for none
-	exact    map[DescriptorEntry]*descriptorNode
-	patterns []descriptorPattern // in the order in which they are tried
-	any      map[string]*descriptorNode
-}
-
-// descriptorPattern is an entry whose value has stars.
-type descriptorPattern struct {
-	DescriptorEntry
-	parts []string // the texts around the stars, at least two
-	node  *descriptorNode
-}
-
-// literal returns the length of the value without its stars.
-func (p *descriptorPattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
-
-// matches takes the first occurrence of each inner part. That leaves the most for the later ones, so it never has to go back.
-func (p *descriptorPattern) matches(value string) bool {
-	last := len(p.parts) - 1
-	value, ok := strings.CutPrefix(value, p.parts[0])
-	for i := 1; ok && i < last; i++ {
-		_, value, ok = strings.Cut(value, p.parts[i])
-	}
-	return ok && strings.HasSuffix(value, p.parts[last])
-}
-
-// descriptorLimit is a rule: its policy, nil for unlimited.
-type descriptorLimit struct{ policy *Limit }
-
-// newDomains builds the trees of rules, whose policies are among configured.
-func newDomains(rules []DescriptorRule, configured []*Limit) (domains, error) {
-	d := domains{}
+// addDescriptors adds rules, which must name policies for descriptors.
+func (p *policies) addDescriptors(rules []descriptor.Rule) error {
 	var problems []error
 	for i, r := range rules {
-		if err := d.add(r, configured); err != nil {
+		err := p.domains.Add(r)
+		if err == nil && !r.Unlimited && p.descriptors[r.Policy] == nil {
+			err = fmt.Errorf("%q is not the name of a policy for descriptors", r.Policy)
+		}
+		if err != nil {
 			problems = append(problems, fmt.Errorf("descriptor %d: %w", i+1, err))
 		}
 	}
-	return d, errors.Join(problems...)
-}
-
-func (d domains) add(r DescriptorRule, configured []*Limit) error {
-	switch {
-	case r.Domain == "" || len(r.Domain) > MaxEntryText:
-		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
-	case len(r.Entries) == 0 || len(r.Entries) > MaxEntries:
-		return fmt.Errorf("it must have 1 to %d entries", MaxEntries)
-	case r.Unlimited == (r.Policy != ""):
-		return errors.New("it must have a policy, or be unlimited")
-	}
-	limit := &descriptorLimit{}
-	if !r.Unlimited {
-		at := slices.IndexFunc(configured, func(p *Limit) bool { return p.Name == r.Policy })
-		if at < 0 || !slices.Contains(configured[at].by, ByDescriptor) {
-			return fmt.Errorf("%q is not the name of a policy for descriptors", r.Policy)
-		}
-		limit.policy = configured[at]
-	}
-	n := d[r.Domain]
-	if n == nil {
-		n = &descriptorNode{}
-		d[r.Domain] = n
-	}
-	for _, e := range r.Entries {
-		if e.Key == "" || len(e.Key) > MaxEntryText || len(e.Value) > MaxEntryText {
-			return fmt.Errorf("an entry must have a key of 1 to %d bytes, and a value of no more", MaxEntryText)
-		}
-		n = n.child(e)
-	}
-	if n.rule != nil {
-		return errors.New("another one has the same domain and entries")
-	}
-	n.rule = limit
-	return nil
-}
-
-// child is the node of an entry of a rule, created if needed.
-func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
-	if e.Value == "" {
-		if n.any == nil {
-			n.any = map[string]*descriptorNode{}
-		}
-		if n.any[e.Key] == nil {
-			n.any[e.Key] = &descriptorNode{}
-		}
-		return n.any[e.Key]
-	}
-	if parts := strings.Split(e.Value, "*"); len(parts) > 1 {
-		for _, p := range n.patterns {
-			if p.DescriptorEntry == e {
-				return p.node
-			}
-		}
-		made := &descriptorNode{}
-		n.patterns = append(n.patterns, descriptorPattern{e, parts, made})
-		slices.SortStableFunc(n.patterns, func(a, b descriptorPattern) int { return b.literal() - a.literal() })
-		return made
-	}
-	if n.exact == nil {
-		n.exact = map[DescriptorEntry]*descriptorNode{}
-	}
-	if n.exact[e] == nil {
-		n.exact[e] = &descriptorNode{}
-	}
-	return n.exact[e]
-}
-
-// next is the node of an entry of a descriptor, nil for none.
-func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
-	if found := n.exact[e]; found != nil {
-		return found
-	}
-	for i := range n.patterns {
-		if p := &n.patterns[i]; p.Key == e.Key && p.matches(e.Value) {
-			return p.node
-		}
-	}
-	return n.any[e.Key]
-}
-
-// find is the rule of a descriptor, nil if none counts it.
-func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
-	for _, e := range entries {
-		if n = n.next(e); n == nil {
-			return nil
-		}
-	}
-	return n.rule
+	return errors.Join(problems...)
 }
 
 // HasDomain reports whether any descriptor rule is for this domain.
-func (set *Set) HasDomain(domain string) bool { return set.policies.domains[domain] != nil }
+func (set *Set) HasDomain(domain string) bool { return set.policies.domains.Has(domain) }
 
 // Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is
 // unlimited, p is nil and matched is true.
-func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
-	tree := set.policies.domains[domain]
-	if tree == nil {
-		return nil, false
+func (set *Set) Descriptor(domain string, entries []descriptor.Entry, own *limiter.Rule) (p *Limit, matched bool) {
+	found := set.policies.domains.Find(domain, entries)
+	if found != nil {
+		p = set.policies.descriptors[found.Policy]
 	}
-	found := tree.find(entries)
-	if own != nil {
-		p = newPolicy(policyDescriptor, set.policies.descriptor.index, *own)
-		if found != nil && found.policy != nil {
-			p.Charge = found.policy.Charge
-		}
-		return p, true
+	if own == nil || !set.HasDomain(domain) {
+		return p, found != nil
 	}
-	if found == nil {
-		return nil, false
+	made := newPolicy(policyDescriptor, set.policies.descriptor.index, *own)
+	if p != nil {
+		made.Charge = p.Charge
 	}
-	return found.policy, true
+	return made, true
 }

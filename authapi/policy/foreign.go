@@ -1,7 +1,5 @@
 package policy
 
-import "sluice/raftfsm/state"
-
 // ForeignPayer returns the limits of a subject of another issuer. Its plan is the most generous of plans that is configured.
 // A subject without an organization counts as an organization by itself.
 //
@@ -20,17 +18,6 @@ func (set *Set) ForeignPayer(issuer, subject, organization string, plans []strin
 	}
 	p.group, p.terms.organizationPlan = set.policies.users[plan], plan
 	return p
-}
-
-// ForeignAllows reports whether the scopes of another issuer's token give a scope. As for a key, "*" stands only for the scopes of the
-// configured resources: the issuer may not mean it as a wildcard at all.
-func (set *Set) ForeignAllows(granted []string, need string) bool {
-	for i, scope := range granted {
-		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !set.ForeignScope(need)) {
-			return true
-		}
-	}
-	return false
 }
 
 // Organization returns the name under which policies count the payer's organization. It contains no zero byte.

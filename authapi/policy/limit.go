@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"sluice/authapi/descriptor"
 	"sluice/authapi/price"
 	"sluice/authapi/route"
 	"sluice/limiter"
@@ -317,7 +318,8 @@ type policies struct {
 	checks map[string]*Limit
 	// descriptor counts the descriptors that bring their limit along, gubernator what comes by Gubernator's API.
 	descriptor, gubernator *Limit
-	domains                domains
+	domains                descriptor.Domains
+	descriptors            map[string]*Limit // the policies that the rules in domains may name
 
 	keyPlans, userPlans map[string]*Limit
 	exempt              KeyCeiling
@@ -346,6 +348,9 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
 		console:    newPolicy(policyConsole, 8, consoleRule),
 
+		domains:     descriptor.Domains{},
+		descriptors: map[string]*Limit{},
+
 		exempt:    cfg.KeyCeiling,
 		keyPlans:  map[string]*Limit{},
 		userPlans: map[string]*Limit{},
@@ -372,11 +377,13 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		if slices.Contains(from.By, ByCheck) {
 			p.checks[from.Name] = made
 		}
+		if slices.Contains(from.By, ByDescriptor) {
+			p.descriptors[from.Name] = made
+		}
 		p.configured = append(p.configured, made)
 		p.names = append(p.names, from.Name)
 	}
-	var err error
-	if p.domains, err = newDomains(cfg.Descriptors, p.configured); err != nil {
+	if err := p.addDescriptors(cfg.Descriptors); err != nil {
 		problems = append(problems, err)
 	}
 	group := func(layer, environment, plan string, only func(*Limit) bool) *policyGroup {

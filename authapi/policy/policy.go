@@ -19,7 +19,8 @@
 // A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
 // callers of a route share.
 //
-// Calls that manage keys, sessions and accounts spend from no quota (managing.go).
+// Calls that manage keys, sessions and accounts spend from no quota (managing.go). Neither do requests for which the customer
+// gets nothing (spending.go). An owner's plan and overrides change a policy's limit, and never its bucket (terms.go).
 //
 // Shadow policies are charged after the enforced ones have admitted the request. Each is charged alone, to show what it would
 // add. They never make a request wait ([Shadows]).
@@ -30,6 +31,7 @@ import (
 	"maps"
 	"slices"
 
+	"sluice/authapi/permission"
 	"sluice/authapi/route"
 	"sluice/limiter"
 )
@@ -54,16 +56,14 @@ type Limits interface {
 // ([ErrMoved]). A cached token is valid only for the Set that it was looked up with. It knows that Set by its number, so
 // that it does not keep the Set in memory.
 type Set struct {
+	*permission.Catalog
 	seq       uint64 // see Seq
 	policies  policies
 	matcher   *route.Matcher
 	decisions *decisions
 	shadows   *shadowSet
-	resources resources
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
-	// issuers: the tokens of other issuers are accepted.
-	issuers bool
 }
 
 // Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too
@@ -77,7 +77,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	if err != nil {
 		return nil, err
 	}
-	set := &Set{policies: p, matcher: m, resources: newResources(scopes, routes), plans: limits.Plans}
+	set := &Set{policies: p, matcher: m, Catalog: permission.NewCatalog(scopes, routes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {

@@ -67,6 +67,7 @@ var layers = []area{
 			"browser forwardauth oauthclient payload refusal spans subprotocol",
 			"conn credential period",
 			"apiconfig policy",
+			"descriptor permission",
 			"cluster identity issuer password route traffic",
 			"console console/renew gubernatorpb hashworker histogram meter price queue router textfile tick web",
 		},

@@ -34,7 +34,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
-	"sluice/authapi/policy"
+	"sluice/authapi/permission"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -276,7 +276,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	resources := slices.Clone(c.Scopes.Resources)
 	if len(resources) == 0 { // package authapi would use its default
-		resources = policy.WithBuiltInResources(nil)
+		resources = permission.WithBuiltInResources(nil)
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),

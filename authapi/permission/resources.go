@@ -1,4 +1,4 @@
-package policy
+package permission
 
 import (
 	"slices"
@@ -40,16 +40,18 @@ func OfferedResources(listed []string, routes []route.Route) []string {
 	return slices.DeleteFunc(all, func(r string) bool { return slices.Contains(demoResources, r) && !named[r] })
 }
 
-// resources is what scopes may name.
-type resources struct {
+// Catalog holds the resources that scopes may name. It is immutable once it is in use.
+type Catalog struct {
 	listed  []string // by the configuration
 	all     []string // listed, and Sluice's own
 	offered []string
+	issuers bool // the tokens of other issuers are accepted
 }
 
-func newResources(listed []string, routes []route.Route) resources {
-	return resources{listed: slices.Clone(listed), all: WithBuiltInResources(listed), offered: OfferedResources(listed, routes)}
+// NewCatalog returns the catalog of a configuration that lists these resources and has these routes.
+func NewCatalog(listed []string, routes []route.Route) *Catalog {
+	return &Catalog{listed: slices.Clone(listed), all: WithBuiltInResources(listed), offered: OfferedResources(listed, routes)}
 }
 
 // ScopeResources returns the resources to suggest for a new key, the application's first.
-func (set *Set) ScopeResources() []string { return slices.Clone(set.resources.offered) }
+func (c *Catalog) ScopeResources() []string { return slices.Clone(c.offered) }

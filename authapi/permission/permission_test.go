@@ -1,9 +1,9 @@
-package policy_test
+package permission_test
 
 import (
 	"testing"
 
-	"sluice/authapi/policy"
+	"sluice/authapi/permission"
 	"sluice/raftfsm/state"
 )
 
@@ -17,7 +17,7 @@ func TestRoleAllows(t *testing.T) {
 	} {
 		got := ""
 		for _, role := range append(roles, "", "king") {
-			if policy.RoleAllows(role, scope) {
+			if permission.RoleAllows(role, scope) {
 				got += (role + "?")[:1]
 			}
 		}
@@ -25,7 +25,7 @@ func TestRoleAllows(t *testing.T) {
 			t.Errorf("%q: given by %q, want %q", scope, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { policy.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { permission.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

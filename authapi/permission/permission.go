@@ -1,4 +1,7 @@
-package policy
+// Package permission says which scopes exist, and which of them a role or another issuer's token gives.
+//
+// Start with [NewCatalog] and [RoleAllows]. The checks that run for each request allocate nothing.
+package permission
 
 import (
 	"fmt"
@@ -14,16 +17,16 @@ const maxScopes = 100
 const maxScopeLen = 100
 
 // CheckScopes checks scopes against the catalogue and drops repetitions.
-func (set *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
+func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
 	if len(scopes) == 0 || len(scopes) > maxScopes {
 		return nil, "must have 1 to 100 scopes"
 	}
 	for _, scope := range scopes {
-		if !set.ValidScope(scope) {
+		if !c.ValidScope(scope) {
 			if len(scope) > maxScopeLen {
 				return nil, "has a scope that is too long"
 			}
-			offered := strings.Join(set.resources.offered, ", ")
+			offered := strings.Join(c.offered, ", ")
 			if resource, action, _ := strings.Cut(scope, ":"); validAction(action) && validResource(resource) {
 				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
 					scope, resource, offered)
@@ -38,12 +41,12 @@ func (set *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
 }
 
 // ValidScope reports whether a key may be given this scope.
-func (set *Set) ValidScope(scope string) bool {
+func (c *Catalog) ValidScope(scope string) bool {
 	if scope == "*" {
 		return true
 	}
 	resource, action, ok := strings.Cut(scope, ":")
-	return ok && len(scope) <= maxScopeLen && slices.Contains(set.resources.all, resource) && validAction(action)
+	return ok && len(scope) <= maxScopeLen && slices.Contains(c.all, resource) && validAction(action)
 }
 
 func resourceOf(scope string) string {
@@ -132,13 +135,13 @@ func RoleAllows(role, scope string) bool {
 }
 
 // ScopesOfRole returns the scopes that RoleAllows grants to a role.
-func (set *Set) ScopesOfRole(role string) []string {
+func (c *Catalog) ScopesOfRole(role string) []string {
 	var scopes []string
-	for _, resource := range set.resources.all {
+	for _, resource := range c.all {
 		switch every := resource + ":*"; {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
-		case set.ForeignScope(every):
+		case c.ForeignScope(every):
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
 		case RoleAllows(role, resource+":read"):
@@ -148,16 +151,27 @@ func (set *Set) ScopesOfRole(role string) []string {
 	return scopes
 }
 
-// SetIssuers says whether other issuers are configured. Call it only before the Set is in use.
-func (set *Set) SetIssuers(configured bool) { set.issuers = configured }
+// SetIssuers says whether other issuers are configured. Call it only before the Catalog is in use.
+func (c *Catalog) SetIssuers(configured bool) { c.issuers = configured }
 
 // ForeignScope reports whether only another issuer can grant a scope that a route or a check asks for. It allocates nothing.
 // Sluice's own resources count only if they are listed: a rule may mean an issuer's "tokens:read", and anybody who registers would
 // otherwise meet it.
-func (set *Set) ForeignScope(scope string) bool {
-	if !set.issuers || scope == "*" {
+func (c *Catalog) ForeignScope(scope string) bool {
+	if !c.issuers || scope == "*" {
 		return false
 	}
 	resource, _, ok := strings.Cut(scope, ":")
-	return !ok || !slices.Contains(set.resources.listed, resource)
+	return !ok || !slices.Contains(c.listed, resource)
+}
+
+// ForeignAllows reports whether the scopes of another issuer's token give a scope. As for a key, "*" stands only for the scopes of the
+// configured resources: the issuer may not mean it as a wildcard at all.
+func (c *Catalog) ForeignAllows(granted []string, need string) bool {
+	for i, scope := range granted {
+		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !c.ForeignScope(need)) {
+			return true
+		}
+	}
+	return false
 }

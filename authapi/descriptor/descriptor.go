@@ -1,0 +1,156 @@
+// Package descriptor finds the rule of a descriptor of Envoy's rate-limit service.
+//
+// Start with [Domains.Add] and [Domains.Find]. A rule only names its policy: package policy has the limits.
+package descriptor
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	// MaxDescriptors bounds the descriptors of a request.
+	MaxDescriptors = 100
+	// MaxEntries bounds the entries of a descriptor.
+	MaxEntries = 32
+	// MaxEntryText bounds a domain, an entry's key, and the value of a rule's entry, in bytes. Clients write the values of a
+	// request's entries, so those have no bound.
+	MaxEntryText = 1024
+)
+
+// Entry is one key of a descriptor with its value. In a Rule, the value "" matches any value, and a
+// star matches any text, also none. Each matching value gets a separate bucket.
+type Entry struct{ Key, Value string }
+
+// Rule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
+// matched entry by entry: an exact value wins over a pattern, and a pattern over any value. Of several patterns, the one with
+// the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
+type Rule struct {
+	Domain  string
+	Entries []Entry
+	Policy  string // the name of a policy for descriptors
+	// Unlimited lets the descriptors pass uncounted, as an exception to a wider rule. Policy must then be empty.
+	Unlimited bool
+}
+
+// Domains are the trees that descriptors are looked up in.
+type Domains map[string]*node
+
+// node is an entry of a tree.
+type node struct {
+	rule     *Rule // of descriptors that end here; nil for none
+	exact    map[Entry]*node
+	patterns []pattern // in the order in which they are tried
+	any      map[string]*node
+}
+
+// pattern is an entry whose value has stars.
+type pattern struct {
+	Entry
+	parts []string // the texts around the stars, at least two
+	node  *node
+}
+
+// literal returns the length of the value without its stars.
+func (p *pattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
+
+// matches takes the first occurrence of each inner part. That leaves the most for the later ones, so it never has to go back.
+func (p *pattern) matches(value string) bool {
+	last := len(p.parts) - 1
+	value, ok := strings.CutPrefix(value, p.parts[0])
+	for i := 1; ok && i < last; i++ {
+		_, value, ok = strings.Cut(value, p.parts[i])
+	}
+	return ok && strings.HasSuffix(value, p.parts[last])
+}
+
+// Add checks a rule and adds it.
+func (d Domains) Add(r Rule) error {
+	switch {
+	case r.Domain == "" || len(r.Domain) > MaxEntryText:
+		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
+	case len(r.Entries) == 0 || len(r.Entries) > MaxEntries:
+		return fmt.Errorf("it must have 1 to %d entries", MaxEntries)
+	case r.Unlimited == (r.Policy != ""):
+		return errors.New("it must have a policy, or be unlimited")
+	}
+	n := d[r.Domain]
+	if n == nil {
+		n = &node{}
+		d[r.Domain] = n
+	}
+	for _, e := range r.Entries {
+		if e.Key == "" || len(e.Key) > MaxEntryText || len(e.Value) > MaxEntryText {
+			return fmt.Errorf("an entry must have a key of 1 to %d bytes, and a value of no more", MaxEntryText)
+		}
+		n = n.child(e)
+	}
+	if n.rule != nil {
+		return errors.New("another one has the same domain and entries")
+	}
+	n.rule = &r
+	return nil
+}
+
+// child is the node of an entry of a rule, created if needed.
+func (n *node) child(e Entry) *node {
+	if e.Value == "" {
+		if n.any == nil {
+			n.any = map[string]*node{}
+		}
+		if n.any[e.Key] == nil {
+			n.any[e.Key] = &node{}
+		}
+		return n.any[e.Key]
+	}
+	if parts := strings.Split(e.Value, "*"); len(parts) > 1 {
+		for _, p := range n.patterns {
+			if p.Entry == e {
+				return p.node
+			}
+		}
+		made := &node{}
+		n.patterns = append(n.patterns, pattern{e, parts, made})
+		slices.SortStableFunc(n.patterns, func(a, b pattern) int { return b.literal() - a.literal() })
+		return made
+	}
+	if n.exact == nil {
+		n.exact = map[Entry]*node{}
+	}
+	if n.exact[e] == nil {
+		n.exact[e] = &node{}
+	}
+	return n.exact[e]
+}
+
+// next is the node of an entry of a descriptor, nil for none.
+func (n *node) next(e Entry) *node {
+	if found := n.exact[e]; found != nil {
+		return found
+	}
+	for i := range n.patterns {
+		if p := &n.patterns[i]; p.Key == e.Key && p.matches(e.Value) {
+			return p.node
+		}
+	}
+	return n.any[e.Key]
+}
+
+// Find returns the rule of a descriptor, or nil. The caller must not change it.
+func (d Domains) Find(domain string, entries []Entry) *Rule {
+	n := d[domain]
+	if n == nil {
+		return nil
+	}
+	for _, e := range entries {
+		if n = n.next(e); n == nil {
+			return nil
+		}
+	}
+	return n.rule
+}
+
+// Has reports whether any rule is for this domain.
+func (d Domains) Has(domain string) bool { return d[domain] != nil }

@@ -1,0 +1,57 @@
+package permission_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/authapi/permission"
+	"sluice/authapi/route"
+	"sluice/raftfsm/state"
+)
+
+var builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
+
+func TestResources_OwnOnesAlwaysExist(t *testing.T) {
+	t.Parallel()
+	c := permission.NewCatalog([]string{"orders"}, nil)
+	if _, wrong := c.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
+		t.Errorf("own scopes are refused: %s", wrong)
+	}
+	for scope, want := range map[string]string{
+		"invoices:read": "add invoices to scopes.resources",
+		"triggers:*":    "add triggers to scopes.resources",
+		"orders:Read":   "it must be <resource>:<action>",
+		"Orders:read":   "it must be <resource>:<action>",
+		"*:read":        "it must be <resource>:<action>",
+		"orders":        "it must be <resource>:<action>",
+	} {
+		if _, wrong := c.CheckScopes([]string{scope}); !strings.Contains(wrong, want) {
+			t.Errorf("%s: got %q, want %q", scope, wrong, want)
+		}
+	}
+	// A rule that names an issuer's "tokens:read" stays closed to Sluice's own credentials.
+	c.SetIssuers(true)
+	if scopes := c.ScopesOfRole(state.RoleViewer); !c.ForeignScope("tokens:read") || !slices.Equal(scopes, []string{"orders:read"}) {
+		t.Errorf("beside an issuer: tokens:read is foreign: %t, a viewer has %q", c.ForeignScope("tokens:read"), scopes)
+	}
+}
+
+func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
+	t.Parallel()
+	events := []route.Route{{PathPrefix: "/events", Rules: []route.RouteRule{{Methods: []string{"POST"}, Scopes: []string{"events:write"}}}}}
+	for _, test := range []struct {
+		listed []string
+		routes []route.Route
+		want   []string // before Sluice's own
+	}{
+		{permission.DefaultResources(), nil, nil},
+		{permission.DefaultResources(), events, []string{"events"}},
+		{[]string{"tokens", "triggers"}, nil, []string{"triggers"}},
+	} {
+		c := permission.NewCatalog(test.listed, test.routes)
+		if got := c.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !c.ValidScope("triggers:read") {
+			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, c.ValidScope("triggers:read"))
+		}
+	}
+}
