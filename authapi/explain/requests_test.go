@@ -129,3 +129,23 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 		}
 	}
 }
+
+func TestWhy_ForABackendsKey(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p, stranger := e.Register(), e.Register()
+	keyWith := func(fields object) string { return apitest.SecretOf(e.KeyWith(p.Token, p.Org, fields)) }
+	ask := func(key, subject string) apitest.Answer {
+		return e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", key, object{"subject": subject})
+	}
+	backend, customer := keyWith(object{"scopes": []string{"api-keys:manage"}}), keyWith(object{"owner": "acme"})
+	e.Want(ask(keyWith(object{"environment": "test"}), "acme"), 403, "")
+	refused := ask(customer, "acme")
+	e.Want(refused, 403, "")
+	if a := ask(backend, "acme"); a.Status != 200 || !strings.Contains(a.Body, refused.Header.Get("X-Request-Id")) {
+		t.Errorf("got %d %s, want the owner's refusal", a.Status, a.Body)
+	}
+	for _, subject := range []string{p.Name, stranger.Name, stranger.Org, e.CreateKey(stranger.Token, stranger.Org, "*")["id"].(string)} {
+		e.Want(ask(backend, subject), 404, "not_found")
+	}
+}

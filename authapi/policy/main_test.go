@@ -7,3 +7,5 @@ import (
 )
 
 func TestMain(m *testing.M) { apitest.Main(m) }
+
+type object = apitest.Object

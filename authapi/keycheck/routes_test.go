@@ -1,0 +1,63 @@
+package keycheck_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+)
+
+func TestKeyVerify_AppliesARoute(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{
+			{Name: "one", PathPrefix: "/one", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 10}}},
+			{Name: "two", PathPrefix: "/two", Rules: []authapi.RouteRule{
+				{Methods: []string{"GET"}, Free: true}, {Methods: []string{"POST"}, Scopes: []string{"events:write"}},
+			}},
+		}
+		month := apitest.PolicyBy("month", apitest.Monthly(40), authapi.ByKey)
+		month.Routes = []string{"one", "two"}
+		c.Limit.Policies = []authapi.Policy{month}
+	})
+	service, key := e.PutKey(nil, "*"), e.PutKey(nil, "events:read")
+	for _, step := range []struct {
+		check object
+		want  string // the code, the violated policies and what is exceeded
+	}{
+		{object{"route": "two", "method": "POST"}, "insufficient_scope [] <nil>"},
+		{object{"route": "one", "scope": "events:write"}, "insufficient_scope [] <nil>"},
+		{object{"route": "one", "method": "POST"}, "no_route [] <nil>"},
+		{object{"route": "one", "dry_run": true}, "valid [] <nil>"},
+		{object{"route": "one"}, "valid [] <nil>"},
+		{object{"route": "one", "method": "HEAD", "cost": 1}, "valid [] <nil>"},
+		{object{"route": "one", "cost": 20, "tag": "large"}, "valid [] <nil>"},
+		{object{"route": "two", "method": "GET", "cost": 1}, "rate_limit_exceeded [month] quota"},
+		{object{"route": "two", "method": "GET"}, "valid [] <nil>"},
+		{object{"cost": 1e9}, "rate_limit_exceeded [api_key] rate"},
+	} {
+		step.check["credential"] = key
+		a := verifyKeys(e, service, step.check)[0].(object)
+		if got := fmt.Sprintf("%v %v %v", a["code"], a["violated_policies"], a["exceeded"]); got != step.want {
+			t.Errorf("%v: got %s, want %s", step.check, got, step.want)
+		}
+	}
+	report := e.Send("GET", apitest.OrganizationsPath+"org_1/usage?by=route&tag=large", service, nil)
+	e.Want(report, 200, "")
+	apitest.WantFields(t, report.Object(t)["data"].([]any)[0], object{"route": "one", "units": 20.0})
+
+	for field, checks := range map[string][]object{
+		"route":  {{"route": "three"}},
+		"method": {{"route": "two"}, {"method": "get"}},
+		"tag":    {{"tag": strings.Repeat("a", 65)}, {"tag": "a\nb"}},
+	} {
+		for _, check := range checks {
+			check["credential"] = key
+			if a := e.Send("POST", "/api/v1/keys/verify", service, check); !e.Fields(a)[field] {
+				t.Errorf("%v: got %s, want a mistake in %s", check, a.Body, field)
+			}
+		}
+	}
+}

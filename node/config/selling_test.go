@@ -1,0 +1,51 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSettingsOfWhatIsSold(t *testing.T) {
+	t.Parallel()
+	const (
+		policy = "[plans.pro]\nlimit = 50\n[[limits.policies]]\nname = 'a'\nlimit = 20\nwindow = 'month'\n"
+		owner  = policy + "by = ['owner']\n"
+		rule   = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
+	)
+	for _, tt := range [][2]string{
+		{owner + "plan_limits = { pro = 100 }", ""},
+		{owner + "plan_limits = {}", ""},
+		{owner + "methods = ['POST']", ""},
+		{owner + "refund = ['5xx', '429']", ""},
+		{owner + "notify_at = [80, 100]", ""},
+		{rule + "cost = 0", ""},
+		{owner + "plan_limits = { gold = 1 }", `plan_limits: "gold" is not a plan`},
+		{owner + "plan_limits = { pro = -1 }", "plan_limits: want a limit"},
+		{owner + "plan_limits = { pro = 1 }\nplans = ['none']", "plan_limits: the policy does not count"},
+		{owner + "plan_limits = { pro = 1 }\n" + rule + "cost = 2", "such a request never passes"},
+		{policy + "by = ['address']\nplan_limits = { pro = 1 }", "plan_limits: needs a policy by"},
+		{owner + "methods = ['post']", "methods: want a method in capitals"},
+		{policy + "by = ['check']\nmethods = ['GET']", "methods: means nothing"},
+		{owner + "refund = ['2xx']", `refund: want "4xx"`},
+		{owner + "notify_at = [101]", "notify_at: want a percentage"},
+		{owner + "notify_at = [80, 80]", "notify_at: 80 is in the list twice"},
+		{policy + "by = ['address']\nnotify_at = [80]", "notify_at: needs a quota"},
+	} {
+		text, problem := tt[0], tt[1]
+		switch live, err := Default().WithSettings("settings", text); {
+		case problem == "" && (err != nil || live.Level() != 5):
+			t.Errorf("%q: level %d, %v; want level 5", text, live.Level(), err)
+		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
+			t.Errorf("%q: %v, want %s", text, err, problem)
+		}
+	}
+	for text, free := range map[string]bool{rule: false, rule + "cost = 0": true} {
+		live, err := Default().WithSettings("settings", text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if api, err := live.Config.APILive(); err != nil || api.Routes[0].Rules[0].Free != free {
+			t.Errorf("%q: the server gets %+v, %v", text, api.Routes, err)
+		}
+	}
+}
