@@ -28,7 +28,7 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		errs := []error{n.stopServing(ctx)}
-		n.sendLastCounts(ctx, lastCountsStopping)
+		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
 		n.departure.FindStandIn(ctx) // before an election can delay its entry
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()

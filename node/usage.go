@@ -40,7 +40,7 @@ func (n *Node) openMeter() error {
 
 // connectUsage connects the API's usage to the node's disk, state and peers.
 func (n *Node) connectUsage(s *usage.Settings) {
-	s.Meter, s.Table, s.AskOthers = n.meter, n.fsm.View(), n.askOthersForUsage
+	s.Node, s.Meter, s.Table, s.AskOthers = n.data.NodeID, n.meter, n.fsm.View(), n.askOthersForUsage
 }
 
 func (n *Node) registerUsage(s *peer.Server) {
@@ -114,16 +114,16 @@ func (n *Node) pruneQuotas(ctx context.Context) {
 }
 
 // sendLastCounts sends the usage of a node that has stopped serving, and returns its allowances.
-func (n *Node) sendLastCounts(ctx context.Context, timeout time.Duration) {
+func (n *Node) sendLastCounts(ctx context.Context, timeout time.Duration, flush func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var drained sync.WaitGroup
 	defer drained.Wait()
 	drained.Go(func() { quotas.Drain(ctx, n.limits.Limiter(), n.log) })
-	err := n.api.Usage().Flush(ctx)
+	err := flush(ctx)
 	for errors.Is(err, state.ErrUnavailable) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)
-		err = n.api.Usage().Flush(ctx)
+		err = flush(ctx)
 	}
 	if err != nil {
 		n.log.Info("usage stays in this node's journal", "error", err)
@@ -132,6 +132,6 @@ func (n *Node) sendLastCounts(ctx context.Context, timeout time.Duration) {
 
 // stopForGood is stopServing for a node that leaves the cluster.
 func (n *Node) stopForGood(ctx context.Context) error {
-	defer n.sendLastCounts(ctx, lastCountsLeaving)
+	defer n.sendLastCounts(ctx, lastCountsLeaving, n.api.Usage().Leave)
 	return n.stopServing(ctx)
 }

@@ -50,6 +50,7 @@ type Call struct {
 	proxied bool
 	tag     string         // of the request in usage
 	pending *meter.Pending // see DeferCount
+	charges []meter.Charge // reused with the call
 	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
 	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
@@ -131,7 +132,7 @@ func (c *Call) again() {
 func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
-	*c = Call{scratch: scratch, decision: decision, stripe: c.stripe}
+	*c = Call{scratch: scratch, decision: decision, charges: c.charges, stripe: c.stripe}
 	callPool.Put(c)
 }
 

@@ -38,7 +38,7 @@ func (c *Call) count(status int) {
 	if c.usedKey && who.Subject == p.KeyID {
 		use = meter.Use{At: c.Now, From: c.Client.Addr}
 	}
-	r := meter.Request{Who: who, Outcome: outcome, Use: use, Tag: c.tag}
+	r := meter.Request{Who: who, Outcome: outcome, Use: use, Tag: c.tag, Units: c.decision.Units(), Charges: c.charged()}
 	if c.target != nil {
 		r.Route = c.target.Name
 	}
@@ -47,6 +47,18 @@ func (c *Call) count(status int) {
 		return
 	}
 	c.edge.cfg.Meter.Record(&r, now)
+}
+
+// charged returns what the configured policies and the quotas have charged. The result is valid until the call ends.
+func (c *Call) charged() []meter.Charge {
+	c.charges = c.charges[:0]
+	for i := range c.decision.Len() {
+		name, units := c.decision.Spent(i)
+		if _, charge, _ := c.decision.At(i); units > 0 && (!charge.Quota.IsZero() || c.Settings.Configured(name) != nil) {
+			c.charges = append(c.charges, meter.Charge{Policy: name, Units: units})
+		}
+	}
+	return c.charges
 }
 
 // DeferCount keeps the call out of the usage until the result is done, so that its answer can still state a cost or a tag. The

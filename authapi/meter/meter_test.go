@@ -342,6 +342,8 @@ func FuzzJournal(f *testing.F) {
 	m, _ := Open("", "", noon)
 	m.Count(sender(1), state.UsageAdmitted, noon, Use{noon, client})
 	m.Count(sender(1), state.UsageFailed, noon.Add(time.Hour), Use{noon.Add(time.Hour), client})
+	m.Configure(func() uint64 { return state.Level }, Zone{})
+	m.Record(new(sold()), noon)
 	f.Add(bytes.TrimRight(m.journal.page(0), "\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		j := new(journal)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -157,7 +158,7 @@ func (w *writer) entry(who *Who, l *labels) entry {
 			return e
 		}
 	}
-	share := &w.meter.shares[maphash.String(w.meter.seed, who.Organization)%uint64(len(w.meter.shares))]
+	share := w.meter.share(who.Organization)
 	tooLong := len(name) > state.MaxLabeledUsageName || !w.labeled && len(name) > state.MaxUsageName
 	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= crowdedJournal && share.Load() >= fairShare) {
 		w.summed = true
@@ -178,6 +179,11 @@ func (w *writer) entry(who *Who, l *labels) entry {
 	w.index.add(hash, at)
 	share.Add(int64(size))
 	return j.entry(at)
+}
+
+// share returns the bytes that an organization has in the open batch.
+func (m *Meter) share(organization string) *atomic.Int64 {
+	return &m.shares[maphash.String(m.seed, organization)%uint64(len(m.shares))]
 }
 
 // makeRoom adds a page if the last one has fewer than size bytes left. It reports whether there is room.

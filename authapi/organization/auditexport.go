@@ -148,6 +148,15 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 	}
 }
 
+// WatchKey is [Service.Watch] for a key that reads what belongs to its owner, and so needs no scope.
+func (s *Service) WatchKey(c *edge.Call) func() error {
+	owner, keyHash, from := c.Principal.Owner, c.Credential.KeyHash(), c.Client.Addr
+	return func() error {
+		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())
+		return orEnded(err == nil && now.Principal.Owner == owner && now.CheckUse(from) == nil, err)
+	}
+}
+
 // stillReads returns errExportEnded if a credential may no longer do op in an organization.
 func (s *Service) stillReads(p *credential.Principal, keyHash [32]byte, from netip.Addr, op Operation, org string) error {
 	if p.Method == credential.MethodAPIKey {

@@ -3,9 +3,9 @@ package usage
 import (
 	"bytes"
 	"context"
-	"encoding/csv"
 	"encoding/json"
 	"io"
+	"slices"
 	"sync"
 
 	"sluice/raftfsm/state"
@@ -14,6 +14,7 @@ import (
 const (
 	exportGroups = 50_000 // summed up in one pass over the rows
 	exportLines  = 500    // encoded at a time
+	headerGaps   = 16
 )
 
 // Export is all rows of a report, as CSV or NDJSON. It is not safe for concurrent use.
@@ -32,26 +33,42 @@ type Export struct {
 }
 
 func (s *Service) newExport(q query, report *Report) (*Export, error) {
-	if !s.exports.Begin(q.organization) {
+	gaps, err := json.Marshal(fewGaps(report.Gaps))
+	if err != nil {
+		return nil, err
+	}
+	if !s.exports.Begin(q.tenant) {
 		return nil, state.ErrOverloaded
 	}
 	q.limit = exportGroups
-	x := &Export{query: q, table: s.cfg.Table, release: sync.OnceFunc(func() { s.exports.End(q.organization) })}
+	x := &Export{query: q, table: s.cfg.Table, release: sync.OnceFunc(func() { s.exports.End(q.tenant) })}
 	x.Header = map[string]string{
 		"Content-Type": q.mediaType, "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
-		"X-Usage-Since": report.Since, "X-Usage-Until": report.Until,
+		"X-Usage-Since": report.Since, "X-Usage-Until": report.Until, "X-Usage-Time-Zone": report.TimeZone, "X-Usage-Gaps": string(gaps),
 	}
 	if report.CompleteUntil != nil {
 		x.Header["X-Usage-Complete-Until"] = *report.CompleteUntil
 	}
 	if q.mediaType == typeCSV {
 		x.Header["Content-Type"] += "; charset=utf-8"
-		for _, name := range q.by.names() {
-			x.text.WriteString(name + ",")
-		}
-		x.text.WriteString("admitted,refused,failed\n")
+		x.text.WriteString(q.csvHeader())
 	}
 	return x, nil
+}
+
+// fewGaps returns sorted gaps for a header. If they are too many for a proxy's buffer, it joins those of each reason.
+func fewGaps(gaps []Gap) (joined []Gap) {
+	if len(gaps) <= headerGaps {
+		return gaps
+	}
+	for _, g := range gaps {
+		if i := slices.IndexFunc(joined, func(j Gap) bool { return j.Reason == g.Reason }); i >= 0 {
+			joined[i].Until = max(joined[i].Until, g.Until)
+		} else {
+			joined = append(joined, g)
+		}
+	}
+	return joined
 }
 
 // Read implements io.Reader.
@@ -80,13 +97,12 @@ func (x *Export) Read(p []byte) (n int, err error) {
 }
 
 func (x *Export) encode() (err error) {
-	rows := x.query.by.rows(x.groups[:min(len(x.groups), exportLines)])
+	rows := x.query.by.rows(x.groups[:min(len(x.groups), exportLines)], x.query.zone)
 	x.groups = x.groups[len(rows):]
-	table, lines := csv.NewWriter(&x.text), json.NewEncoder(&x.text)
-	defer table.Flush()
+	lines := json.NewEncoder(&x.text)
 	for _, row := range rows {
 		if x.query.mediaType == typeCSV {
-			err = table.Write(row.record())
+			x.text.Write(row.appendCSV(x.text.AvailableBuffer()))
 		} else {
 			err = lines.Encode(row)
 		}

@@ -14,12 +14,22 @@ import (
 // Group is the sum of the requests that agree in the fields of a query.
 type Group struct {
 	// Name is the first hour (4 bytes, big endian), organization, 0, owner, 0, and the key or user. Fields that the query does not
-	// name are zero or empty. If the query names the environment, its index in groupEnvironments follows as one byte.
+	// name are zero or empty. If the query names the environment, its index in groupEnvironments follows as one byte. If it
+	// names route or tag, 1, the route, 1 and the tag follow that.
 	Name   []byte            `cbor:"1,keyasint"`
 	Counts state.UsageCounts `cbor:"2,keyasint"`
+	Units  uint64            `cbor:"-"`
 }
 
-const maxGroupName = state.MaxUsageName + 3
+// maxUnits is where units stop growing. JSON readers can hold it exactly.
+const maxUnits = 1<<53 - 1
+
+func (g *Group) add(more Group) {
+	g.Counts.Add(more.Counts)
+	g.Units = min(g.Units+more.Units, maxUnits)
+}
+
+const maxGroupName = state.MaxLabeledUsageName + 5
 
 // groupEnvironments are the environments of groups. The indexes are on the wire between nodes.
 var groupEnvironments = []string{"", state.EnvLive, state.EnvTest}
@@ -37,7 +47,7 @@ func (f Fields) appendName(name, organization, owner, subject []byte, environmen
 		name = append(name, owner...)
 	}
 	name = append(name, 0)
-	if f&byKey != 0 && isKey(subject) || f&byUser != 0 && !isKey(subject) {
+	if f&byKey != 0 && isKey(subject) || f&byUser != 0 && !isKey(subject) || f&byKey != 0 && string(subject) == state.UsageOther {
 		name = append(name, subject...)
 	}
 	if f&byEnvironment != 0 {
@@ -46,27 +56,53 @@ func (f Fields) appendName(name, organization, owner, subject []byte, environmen
 	return name
 }
 
+// appendLabels appends the labels that belong to a group's name.
+func (f Fields) appendLabels(name []byte, l *labels) []byte {
+	if f&byLabel == 0 {
+		return name
+	}
+	if name = append(name, 1); f&byRoute != 0 {
+		name = append(name, l.Route...)
+	}
+	if name = append(name, 1); f&byTag != 0 {
+		name = append(name, l.Tag...)
+	}
+	return name
+}
+
+type labels = state.UsageLabels[[]byte]
+
+// hourIn returns the hour in the name of a group, counted from 1970 in UTC. The group's day or local hour begins in that hour.
+func hourIn[T string | []byte](name T) int64 {
+	if len(name) < 4 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint32([]byte(name[:4])))
+}
+
 // sums adds up the first `most` groups after a name, in whatever order their rows come. It holds twice as many at most.
 type sums struct {
 	after  string
 	most   int
-	groups map[string]*state.UsageCounts
-	beyond string // this group and later ones are not among the first; "" if all may be
+	groups map[string]*Group // without their names
+	beyond string            // this group and later ones are not among the first; "" if all may be
 }
 
 func newSums(after string, most int) *sums {
-	return &sums{after: after, most: most, groups: map[string]*state.UsageCounts{}}
+	return &sums{after: after, most: most, groups: map[string]*Group{}}
 }
 
-func (s *sums) add(name []byte, counts state.UsageCounts) {
+// add ignores a group without a name.
+func (s *sums) add(g Group) {
+	name := g.Name
 	if string(name) <= s.after || s.beyond != "" && string(name) >= s.beyond {
 		return
 	}
 	if sum := s.groups[string(name)]; sum != nil {
-		sum.Add(counts)
+		sum.add(g)
 		return
 	}
-	s.groups[string(name)] = new(counts)
+	s.groups[string(name)] = &Group{Counts: g.Counts, Units: g.Units}
 	if len(s.groups)/2 >= s.most {
 		s.trim()
 	}
@@ -88,7 +124,7 @@ func (s *sums) trim() []string {
 // list returns the groups in order. next is the name of the last one if others follow, otherwise "".
 func (s *sums) list() (groups []Group, next string) {
 	for _, name := range s.trim() {
-		groups = append(groups, Group{[]byte(name), *s.groups[name]})
+		groups = append(groups, Group{[]byte(name), s.groups[name].Counts, s.groups[name].Units})
 		if s.beyond != "" {
 			next = name
 		}
@@ -96,29 +132,48 @@ func (s *sums) list() (groups []Group, next string) {
 	return groups, next
 }
 
+// eachDay visits the days of UTC that have rows between two times, until visit returns false or an error.
+func eachDay(table Table, since, until int64, visit func(day int64) (bool, error)) error {
+	for day, end := clampTime(since)/daySeconds, clampTime(until); day*daySeconds < end; day++ {
+		next, err := table.NextUsageDay(state.UsageDay(uint16(day)))
+		if day = int64(next); err != nil || day < 0 || day*daySeconds >= end {
+			return err
+		}
+		if more, err := visit(day); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
 // page returns the groups of a query after q.after.
 func (q *query) page(ctx context.Context, table Table) (groups []Group, next string, err error) {
 	sums := newSums(q.after, q.limit)
-	day := q.since / 24
-	if len(q.after) >= 4 {
-		day = max(day, int(binary.BigEndian.Uint32([]byte(q.after))/24))
-	}
-	for ; day*24 < q.until; day++ {
-		if day, err = table.NextUsageDay(state.UsageDay(uint16(day))); err != nil {
-			return nil, "", err
+	err = eachDay(table, max(q.since, hourIn(q.after)*hourSeconds), q.until, func(day int64) (bool, error) {
+		if q.by&byTime != 0 && len(sums.groups) > q.limit {
+			sums.trim()
 		}
-		if day < 0 || day*24 >= q.until || q.by&byTime != 0 && (len(sums.groups) > q.limit || sums.beyond != "") {
-			break
+		if sums.beyond != "" && hourIn(sums.beyond) < int64(q.groupHour(day*daySeconds)) {
+			return false, nil // later rows belong to later pages
 		}
 		if ctx.Err() != nil {
-			return nil, "", errTooLong()
+			return false, errTooLong()
 		}
-		if err := q.addDay(table, day, sums); err != nil {
-			return nil, "", err
-		}
-	}
+		return true, q.addDay(table, day, sums)
+	})
 	groups, next = sums.list()
-	return groups, next, nil
+	return groups, next, err
+}
+
+// groupHour returns the hour in the names of the groups that a time belongs to.
+func (q *query) groupHour(at int64) uint32 {
+	switch {
+	case q.by&byHour != 0:
+		return uint32(q.zone.HourStart(at) / hourSeconds)
+	case q.by&byDay != 0:
+		return uint32(q.zone.DayStart(at) / hourSeconds)
+	}
+	return 0
 }
 
 func errTooLong() error {
@@ -127,7 +182,8 @@ func errTooLong() error {
 	return p
 }
 
-func (q *query) addDay(table Table, day int, sums *sums) error {
+// prefix returns what the names of the query's rows of a day begin with.
+func (q *query) prefix(day int64) state.UsageName {
 	prefix := state.UsageDay(uint16(day))
 	if q.organization != "" {
 		prefix = append(append(prefix, q.organization...), 0)
@@ -135,34 +191,65 @@ func (q *query) addDay(table Table, day int, sums *sums) error {
 			prefix = append(append(prefix, q.owner...), 0)
 		}
 	}
+	return prefix
+}
+
+func matches[T string | []byte](filter string, value T) bool {
+	return filter == "" || filter == string(value)
+}
+
+func (q *query) addDay(table Table, day int64, sums *sums) error {
 	var name []byte
-	key := []byte("\x00" + q.key)
-	return table.EachUsageIn(prefix, q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
-		if q.key != "" && !bytes.HasSuffix(row, key) || q.environment != "" && environment != q.environment {
-			return
-		}
+	return table.EachUsageIn(q.prefix(day), q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
 		organization, owner, subject := row.Parts()
-		if q.owner != "" && string(owner) != q.owner {
+		if !matches(q.key, subject) || !matches(q.owner, owner) || !matches(q.environment, environment) {
 			return
 		}
-		name = q.by.appendName(name[:0], organization, owner, subject, environment)
-		var total state.UsageCounts
-		for len(cells) > 0 {
-			hour, counts := cells.Next()
-			switch at := day*24 + int(hour%state.WholeDay); {
-			case at < q.since || at >= q.until:
-			case q.by&byHour != 0:
-				binary.BigEndian.PutUint32(name, uint32(at))
-				sums.add(name, counts)
-			default:
-				total.Add(counts)
-			}
+		l := row.Labels()
+		if !matches(q.route, l.Route) || !matches(q.tag, l.Tag) || l.Measure == state.MeasureUnits && string(l.Policy) != q.policy {
+			return
 		}
-		if total != (state.UsageCounts{}) {
-			if q.by&byDay != 0 {
-				binary.BigEndian.PutUint32(name, uint32(day*24))
-			}
-			sums.add(name, total)
-		}
+		name = q.by.appendLabels(q.by.appendName(name[:0], organization, owner, subject, environment), &l)
+		q.addCells(sums, name, day*daySeconds+int64(l.Quarter)*hourSeconds/4, l.Measure, cells)
 	})
+}
+
+// addCells adds a row's cells to their groups. start is when the row's hour 0 begins. addCells changes the hour in name.
+func (q *query) addCells(sums *sums, name []byte, start int64, measure state.UsageMeasure, cells state.UsageCells) {
+	var run Group // neighbouring cells of one group are added at once
+	for len(cells) > 0 {
+		hour, counts := cells.Next()
+		at := start + int64(hour%state.WholeDay)*hourSeconds
+		if at < q.since || at >= q.until {
+			continue
+		}
+		if group := q.groupHour(at); run.Name == nil || int64(group) != hourIn(name) {
+			sums.add(run)
+			binary.BigEndian.PutUint32(name, group)
+			run = Group{Name: name}
+		}
+		switch {
+		case measure == state.MeasureUnits:
+			run.add(Group{Units: counts[0]})
+		case measure == state.MeasureBoth && q.policy == "":
+			run.add(Group{Counts: counts, Units: counts[state.UsageAdmitted]})
+		default:
+			run.add(Group{Counts: counts})
+		}
+	}
+	sums.add(run)
+}
+
+// hasPolicy reports whether the query's policy has charged anything on the days of the query.
+func (q *query) hasPolicy(ctx context.Context, table Table) (found bool, err error) {
+	err = eachDay(table, q.since, q.until, func(day int64) (bool, error) {
+		if ctx.Err() != nil {
+			return false, errTooLong()
+		}
+		err := table.EachUsageIn(q.prefix(day), nil, func(row state.UsageName, _ state.UsageCells, _ string) {
+			found = found || string(row.Labels().Policy) == q.policy
+		})
+		return !found, err
+	})
+	return found, err
 }

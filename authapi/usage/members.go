@@ -2,6 +2,7 @@ package usage
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +23,8 @@ type Question struct {
 	Environment  string `cbor:"3,keyasint,omitempty"` // "": all; from state.EnvironmentLevel on
 	// Keys asks for the unsent uses of the keys with these ids, which are separated by spaces. From level 5 on.
 	Keys string `cbor:"4,keyasint,omitempty"`
+	// All asks the member to send its counts however many they are. From level 5 on.
+	All bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Answer is one member's answer to a Question.
@@ -43,7 +46,7 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if err := s.uploader.send(ctx, s.uploader.forReport); err != nil {
+	if err := s.uploader.send(ctx, func(entries int) bool { return q.All || s.uploader.forReport(entries) }); err != nil {
 		s.cfg.Logger.Debug("usage not recorded yet", "error", err)
 	}
 	return Answer{CompleteUntil: s.uploader.complete.Load()}
@@ -67,20 +70,36 @@ func (s *Service) ask(ctx context.Context, q Question) ([]*Answer, error) {
 
 // collect asks all members to send their counts. It returns up to when this node's state then has all requests, in Unix
 // milliseconds, or 0 if that is unknown.
-func (s *Service) collect(ctx context.Context) (until int64, err error) {
+func (s *Service) collect(ctx context.Context, all bool) (until int64, members int, err error) {
 	until = s.cfg.Clock().UnixMilli()
-	answers, err := s.ask(ctx, Question{})
+	answers, err := s.ask(ctx, Question{All: all})
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	if s.cfg.Cluster.CatchUp() != nil {
-		until = 0
+	if s.cfg.Cluster.CatchUp() != nil || slices.Contains(answers, nil) {
+		return 0, len(answers), nil
 	}
 	for _, a := range answers {
-		if a == nil {
-			return 0, nil
-		}
 		until = min(until, a.CompleteUntil)
 	}
-	return until, nil
+	return until, len(answers), nil
+}
+
+// collectRounds bounds how often Collect asks. A member with a large backlog goes on in each round.
+const collectRounds = 8
+
+// Collect asks all members to send all their counts, and returns up to when this node's state then has all usage. It returns the
+// zero time if a member does not answer, or if the cluster's level is too low to know of gaps.
+func (s *Service) Collect(ctx context.Context) (complete time.Time) {
+	began, labeled := s.cfg.Clock().UnixMilli(), s.cfg.labeled()
+	for range collectRounds {
+		until, _, err := s.collect(ctx, labeled)
+		if err != nil || until == 0 || !labeled {
+			break
+		}
+		if complete = time.UnixMilli(until).UTC(); until >= began {
+			break
+		}
+	}
+	return complete
 }

@@ -7,13 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/meter"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // Fields is a set of the fields that rows are grouped by. The bits are on the wire between nodes.
-type Fields uint8
+type Fields uint16
 
 const (
 	byDay          Fields = 1
@@ -23,13 +24,20 @@ const (
 	byKey          Fields = 16
 	byUser         Fields = 32
 	byEnvironment  Fields = 64
+	byRoute        Fields = 128
+	byTag          Fields = 256
 
 	byTime   = byDay | byHour
 	bySender = byOrganization | byOwner | byKey | byUser | byEnvironment
+	byLabel  = byRoute | byTag
+	byID     = byOrganization | byKey | byUser
 )
 
-// fieldNames are the names of the bits of Fields, in the order in which rows are sorted.
-var fieldNames = [...]string{"day", "hour", "organization", "owner", "key", "user", "environment"}
+// idSuffix makes the second name of each field in byID. The rest of the API uses that name.
+const idSuffix = "_id"
+
+// fieldNames are the names of the bits of Fields, in the order of the columns.
+var fieldNames = [...]string{"day", "hour", "organization", "owner", "key", "user", "environment", "route", "tag"}
 
 func (f Fields) names() (names []string) {
 	for i, name := range fieldNames {
@@ -42,8 +50,11 @@ func (f Fields) names() (names []string) {
 
 // The query parameters of a report and of the busiest.
 var (
-	ReportQuery = []string{"since", "until", "by", "key", "owner", "environment", "limit", "cursor", "format"}
+	ReportQuery = slices.Concat(level4Query, level5Query)
 	TopQuery    = []string{"by", "environment", "limit"}
+
+	level4Query = []string{"since", "until", "by", "key", "owner", "environment", "limit", "cursor", "format"}
+	level5Query = []string{"key_id", "route", "tag", "policy"}
 )
 
 // The media types of exports.
@@ -55,8 +66,10 @@ const (
 const (
 	maxRows     = 10_000 // of a page, and the default
 	defaultDays = 30
-	// lastHour is the beginning of the last day that a row can name.
-	lastHour = (1<<16 - 1) * 24
+	hourSeconds = 3600
+	daySeconds  = 24 * hourSeconds
+	// lastTime is the beginning of the last day that a row can name.
+	lastTime = (1<<16 - 1) * daySeconds
 )
 
 // Request is a call of either listener. The caller has checked that it may read the organization.
@@ -66,52 +79,58 @@ type Request struct {
 	Has          func(name string) bool // reports whether the query has a parameter, even an empty one
 	Accept       string                 // the header
 	TestOnly     bool                   // the caller is a test key
+	self         *state.APIKey          // the caller, if it may see only its owner's rows, or without an owner its own
 }
 
-// query is a Request that has been read. Times are hours since 1970.
+// query is a Request that has been read. Times are Unix seconds.
 type query struct {
 	organization, owner, key string
 	environment              string
 	environments             *state.Environments // nil unless rows are selected or grouped by environment
-	since, until             int
-	by                       Fields
+	route, tag, policy       string
+	tenant                   string // whose turn the report takes
+	zone                     meter.Zone
+	since, until             int64
+	by, asIDs                Fields // asIDs were named with idSuffix
 	limit                    int
 	after                    string // the name of a group
 	cursors                  web.Cursors
 	mediaType                string // "" for a page of JSON
 }
 
-func hourOf(t time.Time) int { return int(min(max(t.Unix()/3600, 0), lastHour)) }
+func clampTime(at int64) int64 { return min(max(at, 0), lastTime) }
 
-func timeOf(hour int) time.Time { return time.Unix(int64(hour)*3600, 0).UTC() }
+func formatTime(at int64) string { return time.Unix(at, 0).UTC().Format(time.RFC3339) }
+
+func formatDate(day int64) string { return time.Unix(day*daySeconds, 0).UTC().Format(time.DateOnly) }
 
 // parser collects the mistakes in a query.
 type parser struct {
 	Request
 	wrong []web.FieldError
+	asIDs Fields
 }
 
 func (p *parser) fail(field, detail string) {
 	p.wrong = append(p.wrong, web.FieldError{Field: field, Detail: detail})
 }
 
-func readQuery(r Request, now time.Time) (q query, err error) {
+func readQuery(r Request, now time.Time, zone meter.Zone) (q query, err error) {
 	p := parser{Request: r}
 	q = query{
-		organization: r.Organization, owner: p.filter("owner"), key: p.filter("key"), by: p.fields(byTime|bySender, byDay|byKey),
-		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: web.NewCursors(state.Level, "usage", r.Organization, ReportQuery, r.Query),
+		organization: r.Organization, owner: p.filter("owner"), key: p.key(), route: p.filter("route"), tag: p.filter("tag"),
+		policy: p.filter("policy"), by: p.fields(byTime|bySender|byLabel, byDay|byKey), zone: zone,
+		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: r.cursors(),
 	}
-	q.until = p.hour("until", time.Hour-time.Millisecond, hourOf(now)+1)
-	since := ((q.until-1)/24 - defaultDays + 1) * 24
+	q.asIDs = p.asIDs
+	q.until = p.time("until", zone, zone.HourStart(now.Unix())+hourSeconds)
+	since := zone.Midnight(zone.Day(q.until-1) - defaultDays + 1)
 	if q.by&byHour != 0 {
-		since = q.until - 24
+		since = q.until - daySeconds
 	}
-	q.since = p.hour("since", 0, max(since, 0))
+	q.since = p.time("since", zone, since)
 	if q.since >= q.until && r.Query("until") != "" && len(p.wrong) == 0 {
 		p.fail("until", "must be later than since; it is not included, so give the next day to get one day")
-	}
-	if q.key != "" && !strings.HasPrefix(q.key, web.IDKey+"_") {
-		p.fail("key", "must be the id of a key, which begins with key_; never put the key itself into a URL")
 	}
 	if q.environment, err = p.finish(); err != nil {
 		return q, err
@@ -121,6 +140,31 @@ func readQuery(r Request, now time.Time) (q query, err error) {
 	}
 	q.after, err = q.cursors.After(r.Query("cursor"), maxGroupName)
 	return q, err
+}
+
+// cursors returns the cursors of a report. If older nodes know the query, they accept its cursors too.
+func (r Request) cursors() web.Cursors {
+	names := level4Query
+	if slices.ContainsFunc(level5Query, r.Has) {
+		names = ReportQuery
+	}
+	return web.NewCursors(state.Level, "usage", r.Organization, names, r.Query)
+}
+
+// key reads the filter by key, which has two names.
+func (p *parser) key() (id string) {
+	for _, name := range []string{"key", "key_id"} {
+		switch value := p.filter(name); {
+		case value == "":
+		case !strings.HasPrefix(value, web.IDKey+"_"):
+			p.fail(name, "must be the id of a key, which begins with key_; never put the key itself into a URL")
+		case id != "" && id != value:
+			p.fail(name, "is another name of key: send only one of them")
+		default:
+			id = value
+		}
+	}
+	return id
 }
 
 // finish reads the filter by environment, and narrows it to what the caller sees. Its error has all mistakes of the query.
@@ -148,12 +192,15 @@ func (p *parser) fields(allowed, otherwise Fields) (by Fields) {
 		return otherwise
 	}
 	for name := range strings.SplitSeq(p.Query("by"), ",") {
-		i := slices.Index(fieldNames[:], strings.TrimSpace(name))
-		if i < 0 || allowed&(1<<i) == 0 {
+		name, asID := strings.CutSuffix(strings.TrimSpace(name), idSuffix)
+		i := slices.Index(fieldNames[:], name)
+		if i < 0 || allowed&(1<<i) == 0 || asID && byID&(1<<i) == 0 {
 			p.fail("by", "must be one or more of "+strings.Join(allowed.names(), ", ")+", separated by commas")
 			return otherwise
 		}
-		by |= 1 << i
+		if by |= 1 << i; asID {
+			p.asIDs |= 1 << i
+		}
 	}
 	return by
 }
@@ -169,20 +216,20 @@ func (p *parser) limit(most, otherwise int) int {
 	return n
 }
 
-// hour reads a time or a date, adds up, and rounds down to the hour.
-func (p *parser) hour(name string, up time.Duration, otherwise int) int {
+// time reads a time, or a date in the zone.
+func (p *parser) time(name string, zone meter.Zone, otherwise int64) int64 {
 	text := p.Query(name)
 	if text == "" {
-		return otherwise
+		return clampTime(otherwise)
 	}
-	if len(text) == len(time.DateOnly) {
-		text += "T00:00:00Z"
+	if date, err := time.Parse(time.DateOnly, text); err == nil {
+		return zone.Midnight(clampTime(date.Unix()) / daySeconds)
 	}
 	millis, ok := web.ParseTime(text)
 	if !ok {
 		p.fail(name, "must be a date like 2030-01-02, or a time as in RFC 3339, like 2030-01-02T15:00:00Z; write + as %2B")
 	}
-	return hourOf(time.UnixMilli(millis).Add(up))
+	return clampTime(millis / 1000)
 }
 
 // mediaType returns the type of the export that ?format= or Accept asks for, or "" for JSON.
@@ -211,18 +258,27 @@ func (p *parser) mediaType() (chosen string) {
 	return chosen
 }
 
-// fit moves since and until to what the state can tell. Days without hours count as a whole.
-func (q *query) fit(extent state.UsageExtent) {
-	hourly := int(extent.HoursFrom) * 24
-	if q.since < hourly {
-		q.since -= q.since % 24
+// fit moves since and until to what the state can tell. Both are rounded down: to the hour, or to the day if its hours are no
+// longer kept. fit returns the part of the range whose rows were dropped, if there is one.
+func (q *query) fit(extent state.UsageExtent) (dropped []Gap) {
+	hourly, kept := int64(extent.HoursFrom)*daySeconds, int64(0)
+	round := func(at int64) int64 {
+		if at = q.zone.HourStart(at); at < hourly {
+			return q.zone.DayStart(at)
+		}
+		return at
 	}
-	if q.until < hourly {
-		q.until = (q.until + 23) / 24 * 24
+	q.since, q.until = round(q.since), round(q.until)
+	if extent.DaysFrom > 0 {
+		kept = q.zone.Midnight(q.zone.Day(int64(extent.DaysFrom)*daySeconds-1) + 1)
 	}
-	if q.by&byHour != 0 {
-		q.since = max(q.since, hourly)
+	if q.by&byHour != 0 && hourly > 0 {
+		kept = max(kept, q.zone.HourStart(hourly+hourSeconds-1))
 	}
-	q.since = max(q.since, int(extent.DaysFrom)*24)
+	if end := min(kept, q.until); q.since < end {
+		dropped = []Gap{{formatTime(q.since), formatTime(end), gapDropped}}
+	}
+	q.since = max(q.since, kept)
 	q.until = max(q.until, q.since)
+	return dropped
 }

@@ -1,7 +1,9 @@
 package usage
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -16,10 +18,12 @@ type Report struct {
 	Data       []Row   `json:"data"`
 	NextCursor *string `json:"next_cursor"`
 	// Since and Until are the range that the rows cover. It may differ from the one that was asked for.
-	Since string `json:"since"`
-	Until string `json:"until"`
+	Since    string `json:"since"`
+	Until    string `json:"until"`
+	TimeZone string `json:"time_zone"` // in which days begin
 	// CompleteUntil is the time up to which all nodes' requests are in the rows. It is nil if a node did not answer.
 	CompleteUntil *string `json:"complete_until"`
+	Gaps          []Gap   `json:"gaps"`
 	Quotas        []Quota `json:"quotas"`
 }
 
@@ -36,7 +40,7 @@ type Quota struct {
 // Report answers a request with a page, or with an export that the caller must close. Errors: a *web.Problem for a wrong query or
 // an unknown id, state.ErrOverloaded, state.ErrUnavailable, and those of the store.
 func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, error) {
-	q, err := readQuery(r, s.cfg.Clock())
+	q, err := readQuery(r, s.cfg.Clock(), s.cfg.Zone)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -50,31 +54,86 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	if org != nil {
 		q.organization = org.ID
 	}
-	complete, err := s.collect(ctx)
+	q.tenant = q.organization
+	if r.self != nil {
+		if err := q.confine(r.self, key); err != nil {
+			return nil, nil, err
+		}
+		key = cmp.Or(key, r.self)
+	}
+	report, err := s.begin(ctx, &q)
 	if err != nil {
 		return nil, nil, err
 	}
-	extent, err := s.cfg.Table.UsageExtent()
-	if err != nil {
-		return nil, nil, err
-	}
-	q.fit(extent)
-	report := &Report{Since: timeOf(q.since).Format(time.RFC3339), Until: timeOf(q.until).Format(time.RFC3339), CompleteUntil: web.TimeOrNull(complete)}
 	if q.mediaType != "" {
 		export, err := s.newExport(q, report)
 		return nil, export, err
 	}
-	if !s.reports.Begin(q.organization) {
+	if !s.reports.Begin(q.tenant) {
 		return nil, nil, state.ErrOverloaded
 	}
-	defer s.reports.End(q.organization)
+	defer s.reports.End(q.tenant)
 	groups, next, err := q.page(ctx, s.cfg.Table)
 	if err != nil {
 		return nil, nil, err
 	}
-	report.Data, report.NextCursor = q.by.rows(groups), q.cursors.Cursor(next)
+	report.Data, report.NextCursor = q.by.rows(groups, q.zone), q.cursors.Cursor(next)
 	report.Quotas, err = s.Quotas(ctx, org, q.owner, q.environment, key)
 	return report, nil, err
+}
+
+// confine narrows the query to the rows of a key's owner, or of the key if it has no owner. named is the key in the query, or nil.
+func (q *query) confine(self, named *state.APIKey) error {
+	if !matches(q.owner, self.Owner) || named != nil && (named.Owner != self.Owner || self.Owner == "" && named.ID != self.ID) {
+		return web.NotFound()
+	}
+	if q.owner = self.Owner; q.owner == "" {
+		q.key = self.ID
+	}
+	q.tenant += " keys" // so that customers cannot take the turns of their seller
+	return nil
+}
+
+// begin collects the counts, fits the query to what the state holds, and returns the report without its rows and quotas.
+func (s *Service) begin(ctx context.Context, q *query) (*Report, error) {
+	complete, members, err := s.collect(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	var open state.UsageGap
+	if complete == 0 {
+		if open, err = s.unreachable(members); err != nil {
+			return nil, err
+		}
+	}
+	extent, err := s.cfg.Table.UsageExtent()
+	if err != nil {
+		return nil, err
+	}
+	dropped := q.fit(extent)
+	gaps, err := s.gaps(q.organization, time.Unix(q.since, 0), time.Unix(q.until, 0), open)
+	if err != nil {
+		return nil, err
+	}
+	return &Report{
+		Since: formatTime(q.since), Until: formatTime(q.until), TimeZone: q.zone.String(), CompleteUntil: web.TimeOrNull(complete),
+		Gaps: slices.Insert(gaps, 0, dropped...),
+	}, s.checkPolicy(ctx, q)
+}
+
+// checkPolicy refuses a policy that neither exists nor has charged anything. A misspelled name would make every invoice 0.
+func (s *Service) checkPolicy(ctx context.Context, q *query) error {
+	if q.policy == "" || s.cfg.InForce.Live().Configured(q.policy) != nil {
+		return nil
+	}
+	if !s.reports.Begin(q.tenant) {
+		return state.ErrOverloaded
+	}
+	defer s.reports.End(q.tenant)
+	if found, err := q.hasPolicy(ctx, s.cfg.Table); found || err != nil {
+		return err
+	}
+	return web.Invalid("policy", "must name a configured policy, or a quota that has charged something on these days")
 }
 
 // find returns the organization and the key that a query names, nil for what it does not name. A key names its organization. A

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
+	"sluice/authapi/web"
 )
 
 // Routes returns the endpoints of this package.
@@ -13,16 +14,21 @@ func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: TopQuery},
+		{Method: "GET", Pattern: "/api/v1/auth/usage", Handle: s.handleOwnReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 	}
 }
 
 // allowed returns the request of a caller who may read the usage of the organization in the path.
 func (s *Service) allowed(c *edge.Call) (Request, error) {
 	_, err := s.cfg.Organizations.Allow(c, organization.OpReadUsage, c.Param(0))
+	return requestOf(c, c.Param(0)), err
+}
+
+func requestOf(c *edge.Call, organization string) Request {
 	return Request{
-		Organization: c.Param(0), Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.HTTP.Request.Header.Peek("Accept")),
+		Organization: organization, Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.HTTP.Request.Header.Peek("Accept")),
 		TestOnly: c.Principal.IsTest(),
-	}, err
+	}
 }
 
 func (s *Service) handleReport(c *edge.Call) error {
@@ -30,6 +36,23 @@ func (s *Service) handleReport(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	return s.writeReport(c, r, s.cfg.Organizations.Watch(c, organization.OpReadUsage, r.Organization))
+}
+
+// handleOwnReport shows a key the usage of its owner.
+func (s *Service) handleOwnReport(c *edge.Call) (err error) {
+	if c.Principal.KeyID == "" {
+		return web.NewProblem(http.StatusForbidden, "forbidden", "this call needs an API key; users call /api/v1/organizations/{id}/usage")
+	}
+	r := requestOf(c, c.Principal.OrganizationID)
+	if r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key); err != nil {
+		return err
+	}
+	return s.writeReport(c, r, s.cfg.Organizations.WatchKey(c))
+}
+
+// writeReport answers with a page or an export. An error of stillAllowed breaks the export off.
+func (s *Service) writeReport(c *edge.Call, r Request, stillAllowed func() error) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	report, export, err := s.Report(ctx, r)
@@ -46,7 +69,7 @@ func (s *Service) handleReport(c *edge.Call) error {
 		c.HTTP.Response.SkipBody = true
 		return export.Close()
 	}
-	connection, stillAllowed := c.HTTP, s.cfg.Organizations.Watch(c, organization.OpReadUsage, r.Organization)
+	connection := c.HTTP
 	export.Proceed = func() error {
 		if err := stillAllowed(); err != nil {
 			return err

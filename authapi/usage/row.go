@@ -2,18 +2,16 @@ package usage
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"strconv"
-	"strings"
-	"time"
 
+	"sluice/authapi/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-// Row is a group as clients see it. Its JSON has the fields that the query names, with null for an empty one.
+// Row is a group as clients see it. Its JSON has the fields that the query names, with null for an empty one. It repeats
+// organization, key and user as organization_id, key_id and user_id.
 type Row struct {
 	Day          string `json:"day"`
 	Hour         string `json:"hour"`
@@ -22,50 +20,83 @@ type Row struct {
 	Key          string `json:"key"`
 	User         string `json:"user"`
 	Environment  string `json:"environment"`
+	Route        string `json:"route"`
+	Tag          string `json:"tag"`
 	Admitted     uint64 `json:"admitted"`
 	Refused      uint64 `json:"refused"`
 	Failed       uint64 `json:"failed"`
+	Units        uint64 `json:"units"`
 
-	by Fields
+	by     Fields
+	recent bool // the row is one of the busiest, which have no units
 }
 
-func (f Fields) rows(groups []Group) []Row {
+func (f Fields) rows(groups []Group, zone meter.Zone) []Row {
 	rows := make([]Row, len(groups))
 	for i, g := range groups {
 		rows[i] = f.row(g)
+		at := zone.HourStart((hourIn(g.Name)+1)*hourSeconds - 1)
+		if f&byDay != 0 {
+			rows[i].Day = formatDate(zone.Day(at))
+		}
+		if f&byHour != 0 {
+			rows[i].Hour = formatTime(at)
+		}
 	}
 	return rows
 }
 
+func (f Fields) recentRows(groups []Group) []Row {
+	rows := make([]Row, len(groups))
+	for i, g := range groups {
+		rows[i] = f.row(g)
+		rows[i].recent = true
+	}
+	return rows
+}
+
+// row returns a group without its time.
 func (f Fields) row(g Group) Row {
-	r := Row{by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed]}
+	r := Row{by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed], Units: g.Units}
 	organization, rest, _ := bytes.Cut(g.Name[min(4, len(g.Name)):], []byte{0})
+	if f&byLabel != 0 {
+		var route, tag []byte
+		rest, tag = cutLast(rest, 1)
+		rest, route = cutLast(rest, 1)
+		r.Route, r.Tag = shown(route), shown(tag)
+	}
 	if last := len(rest) - 1; f&byEnvironment != 0 && last >= 0 && int(rest[last]) < len(groupEnvironments) {
 		r.Environment, rest = groupEnvironments[rest[last]], rest[:last]
 	}
-	end := bytes.LastIndexByte(rest, 0)
-	if end < 0 {
-		return r // only a peer can send such a name
-	}
-	at := timeOf(int(binary.BigEndian.Uint32(g.Name)))
-	if f&byDay != 0 {
-		r.Day = at.Format(time.DateOnly)
-	}
-	if f&byHour != 0 {
-		r.Hour = at.Format(time.RFC3339)
-	}
-	r.Organization, r.Owner = string(organization), string(rest[:end])
-	if subject := rest[end+1:]; isKey(subject) {
-		r.Key = string(subject)
+	owner, subject := cutLast(rest, 0)
+	r.Organization, r.Owner = string(organization), shown(owner)
+	if isKey(subject) || f&byUser == 0 {
+		r.Key = shown(subject)
 	} else {
-		r.User = string(subject)
+		r.User = shown(subject)
 	}
 	return r
 }
 
+// cutLast cuts a name at the last separator. Both results are nil if there is none.
+func cutLast(name []byte, separator byte) (before, after []byte) {
+	if i := bytes.LastIndexByte(name, separator); i >= 0 {
+		return name[:i], name[i+1:]
+	}
+	return nil, nil
+}
+
+// shown returns a part of a name as clients see it.
+func shown(part []byte) string {
+	if string(part) == state.UsageOther {
+		return "(other)"
+	}
+	return string(part)
+}
+
 // texts returns the values for fieldNames.
 func (r Row) texts() [len(fieldNames)]string {
-	return [...]string{r.Day, r.Hour, r.Organization, r.Owner, r.Key, r.User, r.Environment}
+	return [...]string{r.Day, r.Hour, r.Organization, r.Owner, r.Key, r.User, r.Environment, r.Route, r.Tag}
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -80,21 +111,13 @@ func (r Row) MarshalJSON() ([]byte, error) {
 			return nil, err
 		}
 		b = fmt.Appendf(b, `"%s":%s,`, fieldNames[i], value)
-	}
-	return fmt.Appendf(b, `"admitted":%d,"refused":%d,"failed":%d}`, r.Admitted, r.Refused, r.Failed), nil
-}
-
-// record returns the row for CSV. Text that a spreadsheet would run as a formula gets an apostrophe in front. So does text that
-// begins with one, so that programs can undo it.
-func (r Row) record() (record []string) {
-	for i, text := range r.texts() {
-		if r.by&(1<<i) == 0 {
-			continue
+		if byID&(1<<i) != 0 {
+			b = fmt.Appendf(b, `"%s%s":%s,`, fieldNames[i], idSuffix, value)
 		}
-		if strings.IndexAny(strings.TrimLeft(text, " "), "=+-@\t\r\n'＝＋－＠") == 0 {
-			text = "'" + text
-		}
-		record = append(record, text)
 	}
-	return append(record, strconv.FormatUint(r.Admitted, 10), strconv.FormatUint(r.Refused, 10), strconv.FormatUint(r.Failed, 10))
+	b = fmt.Appendf(b, `"admitted":%d,"refused":%d,"failed":%d`, r.Admitted, r.Refused, r.Failed)
+	if !r.recent {
+		b = fmt.Appendf(b, `,"units":%d`, r.Units)
+	}
+	return append(b, '}'), nil
 }

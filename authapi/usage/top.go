@@ -53,13 +53,13 @@ func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 	sums := newSums("", math.MaxInt)
 	for _, a := range answers {
 		for i := 0; a != nil && i < len(a.Top); i++ {
-			sums.add(a.Top[i].Name, a.Top[i].Counts)
+			sums.add(a.Top[i])
 		}
 	}
 	groups, _ := sums.list()
 	top.Complete = !slices.Contains(answers, nil)
-	top.Busiest = by.rows(first(groups, limit, requests))
-	top.MostRefused = by.rows(first(groups, limit, refusals))
+	top.Busiest = by.recentRows(first(groups, limit, requests))
+	top.MostRefused = by.recentRows(first(groups, limit, refusals))
 	return top, nil
 }
 
@@ -78,7 +78,7 @@ func (s *Service) topHere(q Question) []Group {
 		}
 		if q.Environment == "" || q.Environment == environment {
 			name = q.Top.appendName(name[:0], []byte(who.Organization), []byte(who.Owner), []byte(who.Subject), environment)
-			sums.add(name, counts)
+			sums.add(Group{Name: name, Counts: counts})
 		}
 	})
 	groups, _ := sums.list()

@@ -42,6 +42,8 @@ type uploader struct {
 	done    uint64        // the last attempt that succeeded
 	sent    time.Time     // when the last attempt with entries ended
 	emptied time.Time     // when the backlog last had nothing that the cluster takes
+	noted   time.Time     // when the progress was last recorded
+	left    bool          // that progress was final
 }
 
 // send sends the backlog if due agrees. It does nothing if another goroutine has sent all that was counted before the call.
@@ -57,6 +59,12 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 		return nil
 	}
 	now := u.cfg.Clock()
+	propose := func(cmd state.Command) (state.Result, error) { return u.propose(ctx, cmd) }
+	if u.cfg.Table != nil && u.cfg.labeled() { // first, so that no report looks complete without its gaps
+		if err := u.cfg.Meter.SendGaps(propose); err != nil {
+			return err
+		}
+	}
 	if backlog := u.cfg.Meter.Backlog(); backlog.Entries > 0 {
 		u.complete.Store(backlog.Oldest.UnixMilli())
 		if !due(backlog.Entries) {
@@ -64,7 +72,7 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 		}
 		attempt, level := u.begun.Add(1), u.cfg.State.Level()
 		now = u.cfg.Clock()
-		err := u.cfg.Meter.Send(level, func(cmd state.Command) (state.Result, error) { return u.propose(ctx, cmd) })
+		err := u.cfg.Meter.Send(level, propose)
 		u.sent = time.Now()
 		if err != nil {
 			return err
@@ -81,6 +89,10 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 }
 
 func (u *uploader) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+	if add, ok := cmd.(state.AddUsage); ok && u.cfg.labeled() {
+		add.MaxRows = uint64(u.cfg.MaxRows)
+		cmd = add
+	}
 	result, err := u.cfg.Cluster.Propose(ctx, cmd)
 	if err == nil && cmd.CommandType() == state.TypeAddKeyUses {
 		u.usesIndex.Store(result.Index)
@@ -136,7 +148,7 @@ func (s *Service) Run(ctx context.Context) {
 			synced, lost = time.Now(), m.Lost()
 		}
 		round, cancel := context.WithTimeout(ctx, roundTimeout)
-		err = s.uploader.send(round, s.uploader.onSchedule)
+		err = errors.Join(s.uploader.send(round, s.uploader.onSchedule), s.uploader.noteProgress(round, false))
 		if time.Since(pruned) >= pruneEvery && s.cfg.Leader() {
 			pruned, err = time.Now(), errors.Join(err, s.Prune(round))
 		}
@@ -163,19 +175,34 @@ func (s *Service) Prune(ctx context.Context) error {
 			return err
 		}
 		now := s.cfg.Clock()
-		today := hourOf(now) / 24
-		drop, fold := max(hourOf(now.Add(-s.cfg.Retention))/24, int(extent.DaysFrom)), max(today-hourlyDays, 0)
+		today := int(clampTime(now.Unix()) / daySeconds)
+		drop := max(int(s.cfg.Zone.DayStart(clampTime(now.Add(-s.cfg.Retention).Unix()))/daySeconds), int(extent.DaysFrom))
+		cmd := s.fold(hourly, today)
 		switch {
-		case oldest < drop, hourly >= 0 && hourly < fold:
+		case oldest < drop, cmd.FoldBefore > 0:
 		case extent.Bytes > s.cfg.MaxBytes && oldest < today:
 			drop = oldest + 1
-			s.cfg.Logger.Warn("a day of usage is dropped early; raise usage.max_bytes", "day", timeOf(oldest*24).Format(time.DateOnly))
+			s.cfg.Logger.Warn("a day of usage is dropped early; raise usage.max_bytes", "day", formatDate(int64(oldest)))
 		default:
 			return nil
 		}
-		if result, err := s.cfg.Cluster.Propose(ctx, state.PruneUsage{DropBefore: uint16(drop), FoldBefore: uint16(fold)}); err != nil || result.Count == 0 {
+		cmd.DropBefore = uint16(drop)
+		if result, err := s.cfg.Cluster.Propose(ctx, cmd); err != nil || result.Count == 0 {
 			return err
 		}
 	}
 	return nil
+}
+
+// fold returns the command that sums up the hours of a day of UTC. It returns the zero value if the day keeps its hours for now.
+func (s *Service) fold(day, today int) state.PruneUsage {
+	if day < 0 || day >= today-hourlyDays {
+		return state.PruneUsage{}
+	}
+	start := int64(day) * daySeconds
+	midnight := max(s.cfg.Zone.DayStart(start+daySeconds-1)-start, 0) / 60
+	if midnight != 0 && !s.cfg.labeled() {
+		return state.PruneUsage{}
+	}
+	return state.PruneUsage{FoldBefore: uint16(day + 1), Midnight: uint16(midnight)}
 }

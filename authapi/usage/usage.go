@@ -1,4 +1,4 @@
-// Package usage keeps and reports how many requests each key, owner and organization has made over time.
+// Package usage keeps and reports the requests and units of each key, owner and organization over time.
 //
 // Start with [Service.Report] and [Service.Top]. Package meter counts on each node, uploader.go moves the counts into the
 // replicated state, and reports read that state. So usage outlives any one node, and it is part of backups.
@@ -7,6 +7,11 @@
 //
 // Before a report, every node is asked to send what it has counted. A node with many unsent counts declines, because a batch costs
 // less per key the larger it is. The report says up to when it is complete.
+//
+// # Days and hours
+//
+// Rows are stored by the days of UTC. Each of their cells has the instant at which its hour begins, and belongs to the report whose
+// range holds that instant. So reports that meet add up. Old hours are summed up separately before and after the local midnight.
 //
 // # The last use of a key
 //
@@ -43,11 +48,14 @@ import (
 const (
 	DefaultRetention = 400 * 24 * time.Hour
 	DefaultMaxBytes  = 2 << 30
+	DefaultMaxRows   = 100_000
 )
 
 // Table is the usage in this node's copy of the replicated state. raftfsm.View implements it, and describes the methods.
 type Table interface {
 	UsageExtent() (state.UsageExtent, error)
+	UsageCoverage() (state.UsageCoverage, error)
+	UsageRoom(day uint16, organization string) (state.UsageRoom, error)
 	NextUsageDay(after state.UsageName) (int, error)
 	EachUsageIn(prefix state.UsageName, known *state.Environments, visit func(state.UsageName, state.UsageCells, string)) error
 	KeyUsageWith(unsent []state.AddKeyUses, now int64, ids []string) (list []state.KeyUsage, index uint64, err error)
@@ -59,11 +67,14 @@ type Settings struct {
 	// [meter.ForUses] and [Service.FlushUses].
 	Meter *meter.Meter
 	Table Table
+	Node  string // this node's id; "": its progress is not recorded
 	// AskOthers calls [Service.Answer] on all other members. It returns nil for a member that does not answer. nil: there are none.
 	AskOthers func(context.Context, Question) []*Answer
 
 	Retention time.Duration // how long a day is kept after its end; 0: the default
 	MaxBytes  int64         // above this size the oldest days are dropped early; 0: the default
+	MaxRows   int64         // of one organization and day; 0: the default
+	Zone      meter.Zone    // where days begin
 }
 
 // Config is what New needs. All fields are required.
@@ -83,6 +94,9 @@ type Config struct {
 	HTTP apiconfig.HTTP
 }
 
+// labeled reports whether all nodes know units, labels and gaps.
+func (c *Config) labeled() bool { return c.State.Level() >= state.UsageLabelsLevel }
+
 // Service answers the questions about usage. It is safe for concurrent use.
 type Service struct {
 	cfg              Config
@@ -94,6 +108,8 @@ type Service struct {
 func New(cfg Config) *Service {
 	web.SetDefault(&cfg.Retention, DefaultRetention)
 	web.SetDefault(&cfg.MaxBytes, DefaultMaxBytes)
+	web.SetDefault(&cfg.MaxRows, DefaultMaxRows)
+	cfg.Meter.Configure(cfg.State.Level, cfg.Zone)
 	s := &Service{cfg: cfg, reports: queue.NewSemaphore("usage_reports", 64, 0), exports: queue.NewSemaphore("usage_exports", 16, 0)}
 	s.uploader.cfg, s.uploader.turn = &s.cfg, make(chan struct{}, 1)
 	return s

@@ -184,7 +184,7 @@ func (c *checker) Check(t testing.TB, req *http.Request, body string, a Answer) 
 		resp.Header.Set("Content-Type", "application/json")
 		rest := ""
 		if since := a.Header.Get("X-Usage-Since"); since != "" {
-			rest = `,"since":"` + since + `","until":"` + a.Header.Get("X-Usage-Until") + `","complete_until":null,"quotas":[]`
+			rest = `,"since":"` + since + `","until":"` + a.Header.Get("X-Usage-Until") + `","time_zone":"UTC","gaps":[],"complete_until":null,"quotas":[]`
 		}
 		resp.Body = io.NopCloser(strings.NewReader(`{"data":[` + list + `],"next_cursor":null` + rest + `}`))
 	}

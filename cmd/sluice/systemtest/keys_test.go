@@ -189,7 +189,7 @@ func (s *shop) commands(t *testing.T) {
 			key(0, `(?s)result +valid.*left`, "verify", rotated, "--ip", "127.0.0.1", "--scope", "triggers:read")
 			key(1, "insufficient_scope", "verify", rotated, "--ip", "127.0.0.1", "--scope", "events:read")
 		}
-		key(0, `OWNER +ADMITTED +REFUSED +FAILED\n`+as+` +[1-9]`, "usage", name, "--by", "owner", "--since", "2d")
+		key(0, `OWNER +ADMITTED +REFUSED +FAILED +UNITS\n`+as+` +[1-9]`, "usage", name, "--by", "owner", "--since", "2d")
 		key(0, `(?s)^busiest since.*\n`+as+` +[1-9]`, "usage", "--top", "--by", "owner")
 		complete := `eval "$("$0" completion bash)"; COMP_LINE="$0 key show $* ex"; COMP_WORDS=(sluice key show ex); COMP_CWORD=3; _sluice; echo "${COMPREPLY[@]}"`
 		run(needProgram(t, "bash"), "", 0, "^"+name+"\n$", append([]string{"-c", complete, binary}, flags...)...)

@@ -58,7 +58,7 @@ func (k *usageClient) ask(url string, i int) bool {
 	return true
 }
 
-// usageByKey returns a report by key, if it has all requests before since.
+// usageByKey returns a report by key, if it has all requests before since and no gap.
 func usageByKey(url string, r request, since time.Time) (map[string]used, error) {
 	res, err := send(url, r)
 	if err != nil {
@@ -70,8 +70,9 @@ func usageByKey(url string, r request, since time.Time) (map[string]used, error)
 			used
 		}
 		CompleteUntil time.Time `json:"complete_until"`
+		Gaps          []any
 	}
-	if json.Unmarshal(res.body, &report) != nil || !report.CompleteUntil.After(since) {
+	if json.Unmarshal(res.body, &report) != nil || !report.CompleteUntil.After(since) || len(report.Gaps) > 0 {
 		return nil, fmt.Errorf("not complete: %v", res)
 	}
 	rows := map[string]used{}
@@ -81,7 +82,7 @@ func usageByKey(url string, r request, since time.Time) (map[string]used, error)
 	return rows, nil
 }
 
-// The leader is killed with counts that only it has, while requests arrive. Later another node leaves for good.
+// The leader is killed with counts that only it has, while requests arrive. Later another node leaves for good. Neither makes a gap.
 func TestUsage_ExactAcrossKill_Long(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{variables: wide})

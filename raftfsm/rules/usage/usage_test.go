@@ -100,3 +100,25 @@ func TestAddKeyUses_OnceAndBounded(t *testing.T) {
 	}
 	want("key_00000", 11, 300, "2001:db8::3")
 }
+
+func TestAddUsage_ManyOrganizations(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	rows := func(from int) []byte {
+		var w state.UsageWriter
+		for i := from; i < 300; i++ {
+			w.Add(fmt.Appendf(state.UsageDay(9), "org_%03d\x00\x00key_1", i), state.UsageCells{}.Append(5, state.UsageCounts{1}))
+		}
+		return w.Rows
+	}
+	if got := f.Must(state.AddUsage{Run: "a", Batch: 1, Rows: rows(0), MaxRows: 100}).Count; got != 256 {
+		t.Errorf("one entry took %d organizations, want 256", got)
+	}
+	f.Must(state.AddUsage{Run: "a", Batch: 1, Rows: rows(200), MaxRows: 100})
+	f.WantUsage(9, "map[5:300]")
+	for f.Must(state.PruneUsage{DropBefore: 10}).Count > 0 {
+	}
+	if extent := fsmtest.Get[state.UsageExtent](t)(f.View.UsageExtent()); extent.Bytes != 0 {
+		t.Errorf("after all is dropped: %+v", extent)
+	}
+}

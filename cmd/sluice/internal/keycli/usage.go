@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/usage"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -21,8 +22,11 @@ type keyUsageCommand struct {
 	Organization *string  `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
 	Owner        *string  `placeholder:"TEXT" help:"Only this owner's keys."`
 	Environment  *string  `enum:"live,test" help:"Only live keys, or only test keys."`
-	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner, user or environment; several with commas."`
-	Since        *string  `placeholder:"TIME" help:"A date in UTC, a time as in RFC 3339, or how long ago, as in 7d."`
+	Route        *string  `placeholder:"NAME" help:"Only requests to this route."`
+	Tag          *string  `placeholder:"TEXT" help:"Only requests with this tag."`
+	Policy       *string  `placeholder:"NAME" help:"Show the units that this policy charged (default: the routes' costs)."`
+	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner, user, environment, route or tag; several with commas."`
+	Since        *string  `placeholder:"TIME" help:"A date in usage.time_zone, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
 	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
 	keyFlags
@@ -34,6 +38,8 @@ type usageAnswer struct {
 	Quotas        []map[string]json.RawMessage `json:"quotas"`
 	Since         string                       `json:"since"`
 	Until         string                       `json:"until"`
+	TimeZone      string                       `json:"time_zone,omitempty"`
+	Gaps          []usage.Gap                  `json:"gaps"`
 	CompleteUntil *string                      `json:"complete_until"`
 	NextCursor    *string                      `json:"next_cursor,omitempty"`
 }
@@ -43,19 +49,25 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 	switch {
 	case c.Top && cmp.Or(c.Key, c.Owner, c.Since, c.Until) != nil:
 		return shell.Usagef("--top takes no key, --owner, --since or --until")
+	case c.Top && cmp.Or(c.Route, c.Tag, c.Policy) != nil:
+		return shell.Usagef("--top takes no --route, --tag or --policy")
 	case c.By == nil && c.Top:
 		c.By = []string{"organization", "owner", "key", "user"}
 	case c.By == nil:
 		c.By = []string{"day"}
 	}
 	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
-		filterFlag{"environment", "environment", c.Environment},
+		filterFlag{"environment", "environment", c.Environment}, filterFlag{"route", "route", c.Route}, filterFlag{"tag", "tag", c.Tag},
+		filterFlag{"policy", "policy", c.Policy},
 		filterFlag{"since", "since", c.Since}, filterFlag{"until", "until", c.Until}, filterFlag{"by", "by", new(strings.Join(c.By, ","))})
 	if err != nil {
 		return err
 	}
 	for _, name := range []string{"since", "until"} {
-		if at, err := shell.Moment(name, query.Get(name), time.Now()); err == nil { // the node reads dates and reports mistakes
+		if _, err := time.Parse(time.DateOnly, query.Get(name)); err == nil {
+			continue // only the node knows where the day begins
+		}
+		if at, err := shell.Moment(name, query.Get(name), time.Now()); err == nil { // the node reports mistakes
 			query.Set(name, at.UTC().Format(time.RFC3339))
 		}
 	}
@@ -79,7 +91,7 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 				return err
 			}
 			if all.Data, all.NextCursor = append(all.Data, page.Data...), page.NextCursor; page.CompleteUntil == nil {
-				all.CompleteUntil = nil
+				all.CompleteUntil, all.Gaps = nil, page.Gaps
 			}
 		}
 		if until, err := time.Parse(time.RFC3339, shell.TextOf(all.CompleteUntil)); err != nil {
@@ -87,8 +99,11 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		} else if *all.CompleteUntil < all.Until && time.Since(until) > time.Minute {
 			fmt.Fprintf(env.Stderr, "sluice: requests after %s may be missing\n", *all.CompleteUntil)
 		}
+		for _, gap := range all.Gaps {
+			fmt.Fprintf(env.Stderr, "sluice: usage from %s until %s may be incomplete: %s\n", gap.From, gap.Until, gap.Reason)
+		}
 		return c.Print(env, all, func(w io.Writer) error {
-			if err := writeColumns(w, all.Data, c.columns()); err != nil || len(all.Quotas) == 0 {
+			if err := writeColumns(w, all.Data, append(c.columns(), "units")); err != nil || len(all.Quotas) == 0 {
 				return err
 			}
 			fmt.Fprintln(w)
