@@ -157,7 +157,13 @@ func TestCheck_Usage(t *testing.T) {
 		{"a lost node's reported request", at(20), Counts{1, 1, 0}, "a", true},
 	} {
 		h.Reports, h.Removals = []Report{report(10, at(10), Counts{1, 1, 0}), report(30, c.complete, c.counts)}, []Removal{{c.removed, at(15)}}
+		h.Reports[1].Gaps = []Gap{{at(0), at(15)}}
 		wantViolation(t, c.name, h, UsageWrong, c.wrong)
+	}
+	for name, gaps := range map[string][]Gap{"no gap": nil, "an earlier gap": {{at(0), at(10)}}, "a later gap": {{at(13), at(15)}}} {
+		h.Reports[1], h.Removals = report(30, at(20), Counts{2, 1, 0}), []Removal{{"a", at(15)}}
+		h.Reports[1].Gaps = gaps
+		wantViolation(t, "a lost node's last request with "+name, h, UsageWrong, true)
 	}
 }
 

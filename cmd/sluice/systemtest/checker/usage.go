@@ -13,19 +13,31 @@ const countMargin = time.Second
 // Counts are the requests of one key, by outcome.
 type Counts struct{ Admitted, Refused, Failed int }
 
-// Report is a usage report by key. It shows a gap from CompleteUntil on, and everywhere if that is zero.
+// Report is a usage report by key. It promises nothing from CompleteUntil on, and nothing at all if that is zero.
 type Report struct {
 	Span
 	Node          string
 	CompleteUntil time.Time
 	Keys          map[string]Counts
+	Gaps          []Gap
+}
+
+// Gap is a time of which a report says that usage may be missing.
+type Gap struct{ From, Until time.Time }
+
+// showsGap reports whether the request may have been counted within one of the report's gaps.
+func (r *Report) showsGap(request *Request) bool {
+	return slices.ContainsFunc(r.Gaps, func(g Gap) bool {
+		return request.Call.Before(g.Until) && !request.Return.Add(countMargin).Before(g.From)
+	})
 }
 
 func (r *Report) covers(request *Request) bool {
 	return request.Return.Add(countMargin).Before(r.CompleteUntil)
 }
 
-// Removal is the removal of a node that did not hand anything over. The counts that only this node had are lost, as docs/keys.md says.
+// Removal is the removal of a node that did not hand anything over. The counts that only this node had may be missing, but
+// only in a report that shows a gap for them.
 type Removal struct {
 	Node string
 	At   time.Time
@@ -87,8 +99,10 @@ func (h *History) expect(report *Report) map[string]*expected {
 			continue
 		}
 		e.most.add(r.Status)
+		last := removed[r.Node]
+		mayBeLost := last != nil && !last.covers(r) && report.showsGap(r)
 		// A node that answers 503 may not know whose key it is.
-		if last := removed[r.Node]; r.Status != http.StatusServiceUnavailable && report.covers(r) && (last == nil || last.covers(r)) {
+		if r.Status != http.StatusServiceUnavailable && report.covers(r) && !mayBeLost {
 			e.least.add(r.Status)
 		}
 	}
@@ -111,14 +125,14 @@ func (h *History) checkUsage(since time.Time) (found []Violation) {
 	return found
 }
 
-// unprovenUsage requires a last report that has no gap, and that counts admissions and refusals.
+// unprovenUsage requires a last report that is complete, and that counts admissions and refusals.
 func (h *History) unprovenUsage() []string {
 	if len(h.Reports) == 0 {
 		return []string{"no usage was reported"}
 	}
 	last := &h.Reports[len(h.Reports)-1]
 	if slices.ContainsFunc(h.Requests, func(r Request) bool { return !last.covers(&r) }) {
-		return []string{"the last usage report has a gap"}
+		return []string{"the last usage report is not complete"}
 	}
 	for _, c := range last.Keys {
 		if c.Admitted > 0 && c.Refused > 0 {

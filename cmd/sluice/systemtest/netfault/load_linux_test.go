@@ -410,6 +410,7 @@ type page struct {
 	}
 	Next          string    `json:"next_cursor"`
 	CompleteUntil time.Time `json:"complete_until"`
+	Gaps          []checker.Gap
 }
 
 // pages reads a whole list. path ends with ? or &.
@@ -452,6 +453,7 @@ func (l *load) report(at *member) (time.Time, error) {
 	seen := checker.Report{Span: span, Node: at.name, Keys: map[string]checker.Counts{}}
 	seen.CompleteUntil = slices.MinFunc(pages, func(a, b page) int { return a.CompleteUntil.Compare(b.CompleteUntil) }).CompleteUntil
 	for _, p := range pages {
+		seen.Gaps = append(seen.Gaps, p.Gaps...)
 		for _, row := range p.Data {
 			if strings.HasPrefix(row.Key, "key_") { // the other row is the user's
 				seen.Keys[row.Key] = row.Counts
