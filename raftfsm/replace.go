@@ -19,6 +19,9 @@ type Replacement struct {
 	EndSessionsAt int64
 	// TakenAt is when the backup was taken, in Unix milliseconds. It shows whether the nodes reported their quotas for this backup.
 	TakenAt int64
+	// UsageUntil and RestoredAt bound the gap in usage, in Unix milliseconds. If UsageUntil is 0, the gap begins at the progress that
+	// the backup's nodes had recorded. If RestoredAt is 0, or the cluster's level is too low, no gap is recorded.
+	UsageUntil, RestoredAt int64
 }
 
 // reasonRestored is why a session ended that Replacement.EndSessionsAt ended.
@@ -70,6 +73,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	ours := newOwnRecords(m.txn, out, how.TakenAt)
 	defer ours.iterator.Close()
 	replaced := false
+	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
 	var time int64
 	for {
 		key, value, err := r.next()
@@ -81,6 +85,14 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 		}
 		if err != nil {
 			return err
+		}
+		if order := bytes.Compare(key, record.AtUsageCoverage); gapDue && order >= 0 {
+			if err := ours.writeCoverage(key, value, how); err != nil {
+				return err
+			}
+			if gapDue = false; order == 0 {
+				continue
+			}
 		}
 		if string(key) == string(record.AtApplied) {
 			at, _ := record.DecodeApplied(value)

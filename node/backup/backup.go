@@ -16,6 +16,7 @@
 // be older. The node that received the file becomes the leader, which is cheaper than forwarding the file.
 //
 // Quotas are merged too (quota.Merge). So that a backup has what was spent, it first asks all nodes to report their counts.
+// It collects their usage too.
 //
 // Nothing is committed during the merge, and clients' writes are retried until their deadlines. The leader first moves the
 // horizon two to eight minutes ahead, depending on the backup's size. The next roster takes effect that much later.
@@ -131,6 +132,10 @@ func (sv *Service) BeginBackup() (done func(), err error) {
 
 // WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh.
 func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []age.Recipient) (backupfile.Header, error) {
+	var usageUntil time.Time
+	if sv.limiter() != nil && sv.replica.LeaderID() != "" {
+		usageUntil = sv.api().Usage().Collect(ctx)
+	}
 	sv.recount(ctx)
 	m, err := sv.fsm.Moment()
 	if err != nil {
@@ -138,6 +143,7 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 	}
 	defer m.Close()
 	header := sv.backupHeader(m.Header())
+	header.UsageCompleteUntil = usageUntil
 	if header.ClusterID == "" {
 		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	}

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
+	"sluice/authapi/usage"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -37,7 +39,7 @@ func (c checker) wantLeft(m *nodetest.Member, key string, limit, units int) {
 	}
 }
 
-func TestRestore_KeepsQuotasAndDebts(t *testing.T) {
+func TestRestore_KeepsQuotasDebtsAndUsage(t *testing.T) {
 	t.Parallel()
 	secret := nodetest.WithSecretsKey(node.Secret(node.NewSecret()))
 	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, 1, secret).Members[0]
@@ -62,6 +64,12 @@ func TestRestore_KeepsQuotasAndDebts(t *testing.T) {
 	backup := nodetest.TakeBackup(t, source.Members[0], "")
 
 	restored, _ := nodetest.SendBackup(t, target, "", backup, http.StatusOK)
+	var report usage.Report
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(target)+"/api/v1/organizations/"+anna.Org+"/usage?by=key&environment=live", anna.Token, nil, &report, 200)
+	from := restored.From.UsageCompleteUntil.Format(time.RFC3339)
+	if len(report.Data) != 1 || report.Data[0].Admitted != 13 || len(report.Gaps) != 1 || report.Gaps[0].Reason != state.GapRestore || report.Gaps[0].From != from {
+		t.Errorf("got %+v, want the 13 calls before the backup, and a gap from %s", report, from)
+	}
 	c.check(target, map[string]any{"key": "busy", "limit": 100_000, "cost": 5})
 	nodetest.SendBackup(t, target, "?replace="+restored.Cluster, backup, http.StatusOK)
 	c.wantLeft(target, "used-up", 300, 0)

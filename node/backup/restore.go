@@ -134,6 +134,7 @@ func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fi
 			dropFile(merged)
 		}
 	}()
+	how.RestoredAt = sv.clock().UnixMilli()
 	if err := m.WriteReplaced(merged, from, how); err != nil {
 		return nil, err
 	}
@@ -215,6 +216,9 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		}
 	}
 	how := raftfsm.Replacement{TakenAt: header.CreatedAt.UnixMilli()}
+	if !header.UsageCompleteUntil.IsZero() {
+		how.UsageUntil = header.UsageCompleteUntil.UnixMilli()
+	}
 	if options.RevokeSessions {
 		how.EndSessionsAt = sv.clock().UnixMilli()
 	}

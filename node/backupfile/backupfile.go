@@ -65,6 +65,8 @@ type Header struct {
 	CreatedAt  time.Time `json:"created_at"` // by that node's clock
 	Version    string    `json:"version"`    // of Sluice
 	Encryption string    `json:"encryption"` // "age", or "" for none
+	// UsageCompleteUntil is the time up to which the backup has the usage of all nodes. It is zero if that is unknown.
+	UsageCompleteUntil time.Time `json:"usage_complete_until,omitzero"`
 }
 
 // Encrypted reports whether a key is needed to read the body.

@@ -158,8 +158,12 @@ func describe(h backupfile.Header) string {
 	if h.Encrypted() {
 		encrypted = "encrypted"
 	}
-	return fmt.Sprintf("cluster %s (%s) at index %d, %s by %s, Sluice %s, %s",
-		h.Cluster, h.ClusterID, h.Index, h.CreatedAt.Format(time.RFC3339), h.NodeID, h.Version, encrypted)
+	usage := "recent usage may be missing"
+	if !h.UsageCompleteUntil.IsZero() {
+		usage = "usage complete until " + h.UsageCompleteUntil.Format(time.RFC3339)
+	}
+	return fmt.Sprintf("cluster %s (%s) at index %d, %s by %s, Sluice %s, %s, %s",
+		h.Cluster, h.ClusterID, h.Index, h.CreatedAt.Format(time.RFC3339), h.NodeID, h.Version, usage, encrypted)
 }
 
 type backupVerifyCommand struct {
