@@ -156,6 +156,8 @@ var matrixRows = map[string]matrixRow{
 		path: func(p place) string { return "/api/v1/audit-logs?organization_id=" + p.org }, body: noBody, good: 200},
 	"GET /api/v1/organizations/{id}/usage": {operation: "read the usage",
 		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/usage" }, body: noBody, good: 200},
+	"GET /api/v1/organizations/{id}/usage/periods": {operation: "read the usage",
+		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/usage/periods" }, body: noBody, good: 200},
 	"GET /api/v1/organizations/{id}/usage/top": {operation: "read the usage",
 		path: func(p place) string { return apitest.OrganizationsPath + p.org + "/usage/top" }, body: noBody, good: 200},
 	"DELETE /api/v1/auth/sessions/{id}": {

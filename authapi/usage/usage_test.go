@@ -79,7 +79,7 @@ func TestUsage_OfOwnersAndVerifications(t *testing.T) {
 	}
 	change(object{"owner": "acme"})
 	verify(object{"cost": 60}, object{"cost": 60}, object{"dry_run": true}, object{"scope": "events:read"})
-	for _, call := range []string{"/usage", "/usage/top"} { // they would show other customers
+	for _, call := range []string{"/usage", "/usage/top", "/usage/periods"} { // they would show other customers
 		u.Want(u.Send("GET", apitest.OrganizationsPath+u.Ada.Org+call, key, nil), 403, "forbidden")
 	}
 	for _, body := range []object{{"owner": "elsewhere", "allowed_networks": []string{"192.0.2.0/24"}}, {"owner": "off", "enabled": false}} {

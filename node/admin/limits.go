@@ -254,6 +254,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
 	if isQuota {
+		explainBilling(&p, b.Charge(), &views[0])
 		explainQuota(&p, quota.Sum(views, max(b.Hold, 1)), names)
 		noteNoRoom(&p, *unixMillis(views[0].At))
 	} else {

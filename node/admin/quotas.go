@@ -75,6 +75,18 @@ func explainQuota(p *adminapi.PolicyExplained, sum quota.Total, names map[string
 	}
 }
 
+// explainBilling gives p the owner's period in place of the policy's, if the owner has a billing day or a time zone.
+func explainBilling(p *adminapi.PolicyExplained, c limiter.Charge, v *quota.View) {
+	cycle := v.Record.Cycle
+	if w, ok := c.Rule.Calendar(); ok && c.Terms.Policy != nil {
+		cycle = cycle.Newer(c.Terms.Billing.Cycle(c.Terms.Policy.Name, w))
+	}
+	if cycle.Window.Valid() {
+		d := quota.PartsOf(v.Quota, cycle).Dates(v.At)
+		p.WindowBegin, p.WindowEnd, p.WindowSeconds = *unixMillis(d.Begin), *unixMillis(d.End), (d.End-d.Begin)/1000
+	}
+}
+
 // noRoomShown is for how long a refusal for lack of room is assumed to repeat. The views do not tell whether there is room.
 const noRoomShown = time.Minute
 

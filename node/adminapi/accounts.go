@@ -41,6 +41,7 @@ var (
 // GetUsage for a file, the answer is that file.
 var (
 	GetUsage    = get[*usage.Report]("/v1/usage", Read, append([]string{"organization_id"}, usage.ReportQuery...)...)
+	GetPeriods  = get[*usage.Periods]("/v1/usage/periods", Read, append([]string{"organization_id"}, usage.PeriodsQuery...)...)
 	GetTopUsage = get[*usage.Top]("/v1/usage/top", Read, append([]string{"organization_id"}, usage.TopQuery...)...)
 )
 

@@ -99,6 +99,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/organizations/{organization}/plan":        adminapi.Operate,
 	"GET /v1/audit":                                     adminapi.Read,
 	"GET /v1/usage":                                     adminapi.Read,
+	"GET /v1/usage/periods":                             adminapi.Read,
 	"GET /v1/usage/top":                                 adminapi.Read,
 	"GET /v1/secrets":                                   adminapi.Read,
 	"POST /v1/secrets/rotate":                           adminapi.Operate,

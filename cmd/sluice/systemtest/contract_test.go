@@ -269,6 +269,7 @@ var organizationRows = []organizationRow{
 	{op: "DELETE /api/v1/api-keys/{id}", roles: "oa", scope: "api-keys:manage", good: 204, spends: true},
 	{op: "GET /api/v1/audit-logs", roles: "oa", scope: "audit-logs:read", good: 200, query: true},
 	{op: "GET /api/v1/organizations/{id}/usage", roles: "oa", scope: "organizations:read", good: 200},
+	{op: "GET /api/v1/organizations/{id}/usage/periods", roles: "oa", scope: "organizations:read", good: 200},
 	{op: "GET /api/v1/organizations/{id}/usage/top", roles: "oa", scope: "organizations:read", good: 200},
 }
 

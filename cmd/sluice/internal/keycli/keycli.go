@@ -30,6 +30,7 @@ type Command struct {
 	Revoke  keyRevokeCommand  `cmd:"" help:"Revoke an API key and stop the keys it created, or revoke all keys of an organization."`
 	Restore keyRestoreCommand `cmd:"" help:"Enable the customers' keys that were disabled when their maker was revoked."`
 	Verify  keyVerifyCommand  `cmd:"" help:"Check a key or a token. Exits with 1 if it is refused."`
+	Periods keyPeriodsCommand `cmd:"" help:"Show what each quota has served in each period, for invoices."`
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`
 
 	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan."`

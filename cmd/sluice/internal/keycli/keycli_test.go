@@ -44,6 +44,7 @@ func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 		{Args: []string{"key", "set-limit", "key_1", "--none"}, Call: `POST /v1/keys/key_1/limit {"none":true}`, Answer: key, Stdout: "the plan's limit\n"},
 		{Args: []string{"key", "usage", "key_1"}, Call: "GET /v1/usage?by=day&format=json&key=key_1 ",
 			Answer: `{"data":[{"day":"2026-01-02","admitted":3}]}`, Stdout: "2026-01-02  3"},
+		{Args: []string{"key", "periods", "--owner", "acme"}, Call: "GET /v1/usage/periods?owner=acme ", Answer: `{"data":[{"spent":1234}]}`, Stdout: "1234"},
 		{Args: []string{"key", "usage", "--top", "--by", "key"}, Call: "GET /v1/usage/top?by=key ", Answer: `{"since":"then"}`, Stdout: "busiest since then"},
 	})
 }
@@ -65,6 +66,7 @@ func TestKeyCommands_CallThePublicAPI(t *testing.T) {
 		{"restore key_1 --before 1h", []string{"POST /api/v1/api-keys/restore?limit=200"}},
 		{"verify sk_other", []string{"POST /api/v1/keys/verify"}},
 		{"usage", []string{me, "GET /api/v1/organizations/org_1/usage?by=day&format=json"}},
+		{"periods --policy month --organization org_2", []string{"GET /api/v1/organizations/org_2/usage/periods?policy=month"}},
 		{"usage --top --by key --organization org_2", []string{"GET /api/v1/organizations/org_2/usage/top?by=key"}},
 	} {
 		var calls []string

@@ -13,6 +13,7 @@ var (
 	publicRestoreKeys = adminapi.Endpoint{Pattern: "POST /api/v1/api-keys/restore"}
 	publicVerifyKey   = adminapi.Endpoint{Pattern: "POST /api/v1/keys/verify"}
 	publicUsage       = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage"}
+	publicPeriods     = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage/periods"}
 	publicTopUsage    = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage/top"}
 	publicMe          = adminapi.Endpoint{Pattern: "GET /api/v1/auth/me"}
 	publicLogin       = adminapi.Endpoint{Pattern: "POST /api/v1/auth/login"}

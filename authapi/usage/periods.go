@@ -1,0 +1,138 @@
+package usage
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/organization"
+	"sluice/authapi/period"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// PeriodsQuery has the query parameters of the list of periods.
+var PeriodsQuery = []string{"policy", "owner", "limit", "cursor"}
+
+// defaultPeriods is the default number of rows in a page of periods.
+const defaultPeriods = 1000
+
+// Periods is one page of what quotas have served in their calendar periods.
+type Periods struct {
+	Data       []period.Row `json:"data"`
+	NextCursor *string      `json:"next_cursor"`
+	Gaps       []Gap        `json:"gaps"`
+}
+
+func (s *Service) handlePeriods(c *edge.Call) error {
+	r, err := s.allowed(c)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	periods, err := s.Periods(ctx, r)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, periods)
+}
+
+// Periods asks all nodes for their counts, and returns a page of periods. Its errors are those of [Service.Report].
+func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
+	cursors := web.NewCursors(state.Level, "periods", r.Organization, PeriodsQuery, r.Query)
+	q, err := s.readPeriodsQuery(r, cursors)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := s.find(r.Organization, ""); err != nil {
+		return nil, err
+	}
+	if !s.reports.Begin(r.Organization) {
+		return nil, state.ErrOverloaded
+	}
+	defer s.reports.End(r.Organization)
+	if err := s.cfg.Cluster.CatchUp(); err != nil {
+		return nil, err
+	}
+	page, err := period.List(ctx, s.cfg.Limits, q)
+	if err != nil {
+		return nil, err
+	}
+	for i := range page.Rows {
+		if err := s.updateLimit(&page.Rows[i], q.Now); err != nil {
+			return nil, err
+		}
+	}
+	gaps, err := s.periodGaps(&q, page)
+	return &Periods{Data: page.Rows, NextCursor: cursors.Cursor(page.Next), Gaps: gaps}, err
+}
+
+func (s *Service) readPeriodsQuery(r Request, cursors web.Cursors) (q period.Query, err error) {
+	if _, err := organization.VisibleEnvironment(r.TestOnly, state.EnvLive); err != nil { // a quota can count both environments
+		return q, err
+	}
+	p, set := parser{Request: r}, s.cfg.InForce.Live()
+	wanted := p.filter("policy")
+	q = period.Query{
+		Organization: r.Organization, Owner: p.filter("owner"), Limit: p.limit(maxRows, defaultPeriods), Now: s.cfg.Clock(), Retention: s.cfg.Retention,
+		Policy: func(name string) bool {
+			configured := set.Configured(name) // nil if it was removed; its periods stay
+			return (wanted == "" || name == wanted) && (configured == nil || !configured.Shadow)
+		},
+	}
+	if len(q.Owner) > period.MaxPosition || strings.Contains(q.Owner, "\x00") {
+		p.fail("owner", "must be the owner of a key")
+	}
+	if configured := set.Configured(wanted); configured != nil {
+		if _, ok := configured.Rule.Calendar(); !ok {
+			p.fail("policy", `has no periods, because its window is not "day", "week", "month" or "year"; read its units in the usage report`)
+		}
+	}
+	if err := web.InvalidFields(p.wrong); err != nil {
+		return q, err
+	}
+	q.After, err = cursors.After(r.Query("cursor"), period.MaxPosition)
+	return q, err
+}
+
+// updateLimit gives an owner's running period the limit that is in force. The quota knows only the limit of its last request.
+func (s *Service) updateLimit(row *period.Row, now time.Time) error {
+	if row.Owner == nil || row.Until <= web.FormatTime(now.UnixMilli()) {
+		return nil
+	}
+	org, err := s.cfg.State.Organization(row.OrganizationID)
+	if org == nil {
+		return err
+	}
+	account, err := organization.AccountOf(s.cfg.State, org, *row.Owner, now)
+	if err != nil || account.Owner != nil && account.Owner.DeletedAt != 0 {
+		return err
+	}
+	subject, err := s.cfg.InForce.Live().ExplainOwner(s.cfg.Limits, policy.Subject{}, account, *row.Owner)
+	for _, b := range subject.Buckets {
+		if b.Quota == row.Quota {
+			row.Limit = b.Rule.Limit
+		}
+	}
+	return err
+}
+
+// periodGaps returns the gaps since the first period of a page began. For an empty page it returns all that are kept.
+func (s *Service) periodGaps(q *period.Query, page *period.Page) ([]Gap, error) {
+	since := time.UnixMilli(page.From)
+	if page.From == 0 {
+		since = q.Now.Add(-q.Retention)
+	}
+	var more []state.UsageGap
+	if page.SilentFrom != 0 {
+		more = append(more, state.UsageGap{From: page.SilentFrom, Until: q.Now.UnixMilli(), Reason: gapUnreachable})
+	}
+	gaps, err := s.gaps("", since, q.Now.Add(time.Second), more...)
+	// Quotas do not count in the meter, so they lose nothing if it is full.
+	return slices.DeleteFunc(gaps, func(g Gap) bool { return g.Reason == state.GapCountsLost }), err
+}
