@@ -74,7 +74,7 @@ func (q *Query) prefix() []byte {
 	return quota.IndexOf(q.Organization, q.Owner)
 }
 
-// List returns a page of periods. It has no row for a period without any request.
+// List returns a page of periods. It has no row for a period in which nothing is spent or in doubt.
 func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
 	r, page := newReader(limits), &Page{Rows: []Row{}}
 	from := []byte(max(q.After[:max(len(q.After)-8, 0)], string(q.prefix())))
@@ -112,11 +112,14 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() {
 			continue
 		}
+		unreported, final := h.Pending(s.Part, mark)
+		if s.Served+s.InDoubt+unreported == 0 {
+			continue
+		}
 		if len(p.Rows) == q.Limit {
 			p.Next = at
 			return
 		}
-		unreported, final := h.Pending(s.Part, mark)
 		if p.From = min(cmp.Or(p.From, from), from); unreported > 0 {
 			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
 		}

@@ -110,7 +110,7 @@ func (s *Service) updateLimit(row *period.Row, now time.Time) error {
 		return err
 	}
 	account, err := organization.AccountOf(s.cfg.State, org, *row.Owner, now)
-	if err != nil || account.Owner != nil && account.Owner.DeletedAt != 0 {
+	if err != nil || account.Owner != nil && account.Owner.Deleted() {
 		return err
 	}
 	subject, err := s.cfg.InForce.Live().ExplainOwner(s.cfg.Limits, policy.Subject{}, account, *row.Owner)
