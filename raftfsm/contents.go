@@ -64,6 +64,8 @@ var sections = []struct {
 	{"used_once", record.Once, "wW", false},
 	{"usage_pages", record.UsagePage, "GJLY", false},
 	{"quotas", record.Quota, "F", false},
+	{"blocks", record.Block, "7", false},
+	{"webhook_events", record.WebhookEvent, "89", false},
 }
 
 // inspector adds up what it is shown, records in key order.

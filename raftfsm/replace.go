@@ -32,6 +32,15 @@ const reasonRestored = "restored"
 // leaked key back.
 const kept = "NXlHPZmvy"
 
+// keptKinds returns kept, and the webhooks' kinds if the cluster has queued events. Their delivery then goes on unchanged.
+// A new cluster takes the backup's queues instead, and delivers what was pending.
+func keptKinds(r record.Reader) (string, error) {
+	if has, err := record.HasWebhookQueues(r); err != nil || !has {
+		return kept, err
+	}
+	return kept + string(record.Webhook) + string(record.WebhookEvent), nil
+}
+
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up.
 const joined = "fwW"
 
@@ -70,7 +79,11 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err != nil {
 		return err
 	}
-	ours := newOwnRecords(m.txn, out, how.TakenAt)
+	keep, err := keptKinds(stored{m.txn})
+	if err != nil {
+		return err
+	}
+	ours := newOwnRecords(m.txn, keep, out, how.TakenAt)
 	defer ours.iterator.Close()
 	replaced := false
 	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
@@ -98,7 +111,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 			at, _ := record.DecodeApplied(value)
 			time = at.Time
 		}
-		if bytes.IndexByte([]byte(kept+dropped), key[0]) >= 0 || isResetCode(key, value) {
+		if bytes.IndexByte([]byte(keep+dropped), key[0]) >= 0 || isResetCode(key, value) {
 			continue
 		}
 		done, err := ours.writeUpTo(key, value, time)
@@ -178,12 +191,13 @@ func ended(value []byte, at int64) ([]byte, error) {
 // ownRecords are those that stay, in key order.
 type ownRecords struct {
 	iterator *badger.Iterator
+	kept     string // see keptKinds
 	out      *snapshotWriter
 	quotas   quota.Merge
 }
 
-func newOwnRecords(txn *badger.Txn, out *snapshotWriter, takenAt int64) *ownRecords {
-	o := &ownRecords{iterator: txn.NewIterator(badger.DefaultIteratorOptions), out: out}
+func newOwnRecords(txn *badger.Txn, kept string, out *snapshotWriter, takenAt int64) *ownRecords {
+	o := &ownRecords{iterator: txn.NewIterator(badger.DefaultIteratorOptions), kept: kept, out: out}
 	o.quotas = quota.Merge{TakenAt: takenAt, Put: func(key, value []byte) error { return out.record(record.QuotaKey(key), value) }}
 	o.iterator.Rewind()
 	o.skip()
@@ -194,7 +208,7 @@ func newOwnRecords(txn *badger.Txn, out *snapshotWriter, takenAt int64) *ownReco
 func (o *ownRecords) skip() {
 	for o.iterator.Valid() {
 		kind := o.iterator.Item().Key()[0]
-		if bytes.IndexByte([]byte(kept+joined+merged), kind) >= 0 {
+		if bytes.IndexByte([]byte(o.kept+joined+merged), kind) >= 0 {
 			return
 		}
 		o.iterator.Seek([]byte{kind + 1})

@@ -49,6 +49,7 @@ func RememberAnswer(b *Batch, answer *state.Idempotency) {
 // Audit records events. One whose id exists is left as it is; one without a usable id is dropped, because an audit record must
 // not be what refuses a revocation.
 func Audit(b *Batch, events []state.AuditEvent) {
+	var added []*state.AuditEvent
 	for i := range events {
 		event := &events[i]
 		if !ValidID(event.ID) || event.OrganizationID != "" && !ValidID(event.OrganizationID) {
@@ -62,8 +63,10 @@ func Audit(b *Batch, events []state.AuditEvent) {
 		b.Store(record.Audit.Timed(event.At, event.ID), event)
 		if event.OrganizationID != "" {
 			b.Put(record.OrgAuditKey(event.OrganizationID, event.At, event.ID), nil)
+			added = append(added, event)
 		}
 	}
+	queueForWebhooks(b, added)
 }
 
 // PruneByTime removes up to limit records of an index by time, those before a time, and calls remove for each first.

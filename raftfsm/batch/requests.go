@@ -25,7 +25,7 @@ func remembers(e state.Envelope) bool {
 		return false
 	}
 	switch e.Command.CommandType() {
-	case state.TypeBarrier, state.TypeHorizon, state.TypeTouchKeys, state.TypeAddUsage, state.TypeAddKeyUses, state.TypePruneUsage,
+	case state.TypeAckWebhook, state.TypeBarrier, state.TypeHorizon, state.TypeTouchKeys, state.TypeAddUsage, state.TypeAddKeyUses, state.TypePruneUsage,
 		state.TypeNoteUsage:
 		return false
 	}

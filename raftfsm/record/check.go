@@ -43,7 +43,11 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.Denial))
 	case SigningKey:
 		err = state.Unmarshal(value, new(state.SigningKey))
-	case Audit:
+	case Block:
+		err = state.Unmarshal(value, new(state.Block))
+	case Webhook:
+		err = checkWebhook(key, value)
+	case Audit, WebhookEvent:
 		err = state.Unmarshal(value, new(state.AuditEvent))
 	case Idempotency:
 		err = state.Unmarshal(value, new(state.Idempotency))

@@ -57,6 +57,9 @@ const (
 	Audit          Kind = 'a' // a<time><event> -> AuditEvent
 	OrgAudit       Kind = 'A' // A<org> 0 <time><event>
 	AuditTime      Kind = 'b' // b<event> -> time
+	Block          Kind = '7' // 7<network> -> Block. From level 5 on
+	Webhook        Kind = '8' // 8 -> []Webhook; 8<name> -> WebhookQueue. From level 5 on
+	WebhookEvent   Kind = '9' // 9<name> 0 <number> -> AuditEvent
 	Idempotency    Kind = 'd' // d<scope> -> Idempotency
 	IdempotencyAge Kind = 'D' // D<time><scope>
 	Request        Kind = 'q' // q<request> -> <log index><Result>

@@ -17,6 +17,7 @@ type View struct {
 	noLastUse bool // see WithoutLastUse
 
 	denials atomic.Pointer[knownDenials]
+	blocks  knownBlocks
 }
 
 // Store is the state behind a View. All methods are safe for concurrent use.

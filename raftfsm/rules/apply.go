@@ -5,10 +5,12 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/blocks"
 	"sluice/raftfsm/rules/claim"
 	"sluice/raftfsm/rules/leak"
 	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/rules/usage"
+	"sluice/raftfsm/rules/webhooks"
 	"sluice/raftfsm/state"
 )
 
@@ -135,6 +137,14 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return revokeKeyAlone(b, c)
 	case state.DenyToken:
 		return denyToken(b, c)
+	case state.SetBlock:
+		return blocks.Set(b, c)
+	case state.PutWebhook:
+		return webhooks.Put(b, c)
+	case state.RemoveWebhook:
+		return webhooks.Remove(b, c)
+	case state.AckWebhook:
+		return webhooks.Ack(b, c)
 	case state.AddUsage:
 		return usage.Add(b, c)
 	case state.AddKeyUses:

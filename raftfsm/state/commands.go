@@ -80,6 +80,11 @@ const (
 
 	TypeDenyToken uint16 = 80
 
+	TypeSetBlock      uint16 = 190
+	TypePutWebhook    uint16 = 191
+	TypeRemoveWebhook uint16 = 192
+	TypeAckWebhook    uint16 = 193
+
 	TypeAddUsage   uint16 = 125
 	TypePruneUsage uint16 = 126
 	TypeAddKeyUses uint16 = 127
@@ -186,6 +191,12 @@ var commands = table(
 	define[AppendAudit](1, 0),
 	define[Prune](1, essential),
 	define[Barrier](1, essential),
+	define[SetBlock](5, narrows|essential),
+
+	// Webhooks
+	define[PutWebhook](5, essential),
+	define[RemoveWebhook](5, essential),
+	define[AckWebhook](5, essential),
 
 	// The limiter
 	define[Horizon](1, essential),

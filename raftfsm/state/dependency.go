@@ -9,6 +9,8 @@ const (
 	OnEverything Dependency = 0
 	// OnSigningKeys is a dependency of all tokens that the cluster has issued.
 	OnSigningKeys Dependency = 1
+	// OnBlocks is a dependency of the table of blocked networks, and of no credential.
+	OnBlocks Dependency = 2
 )
 
 // OnRecord returns the dependency on the API key, organization, user or session with this id. It covers only what decides about

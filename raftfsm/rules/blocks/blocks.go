@@ -1,0 +1,48 @@
+// Package blocks has the rule that blocks networks.
+package blocks
+
+import (
+	"net/netip"
+
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// Set applies [state.SetBlock].
+func Set(b *batch.Batch, c state.SetBlock) state.Result {
+	network, err := netip.ParsePrefix(c.Block.Network)
+	if err != nil || network.Masked().String() != c.Block.Network || c.Block.ExpiresAt < 0 {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	key, left := record.Block.Key(c.Block.Network), prune(b, c.PruneAt)
+	switch exists := b.Has(key); {
+	case c.Remove && !exists:
+		return batch.Refuse(state.CodeNotFound)
+	case c.Remove:
+		b.Delete(key)
+	case !exists && left >= state.MaxBlocks:
+		return batch.Refuse(state.CodeConflict)
+	default:
+		b.Store(key, c.Block)
+	}
+	b.Touch(state.OnBlocks)
+	batch.Audit(b, c.Audit)
+	return state.Result{}
+}
+
+// prune removes the blocks that had expired at a time, and returns how many are left.
+func prune(b *batch.Batch, at int64) (left int) {
+	for _, r := range b.Scan(record.Block.Prefix(), nil, state.MaxBlocks) {
+		var block state.Block
+		switch err := state.Unmarshal(r.Value, &block); {
+		case err != nil:
+			b.Fail(err)
+		case block.HoldsAt(at):
+			left++
+		default:
+			b.Delete(r.Key)
+		}
+	}
+	return left
+}

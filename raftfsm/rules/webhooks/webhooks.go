@@ -1,0 +1,83 @@
+// Package webhooks has the rules that add and remove webhooks, and take events from their queues. [batch.Audit] fills the queues.
+package webhooks
+
+import (
+	"slices"
+
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// maxRemoved is how many pending events one command removes.
+const maxRemoved = 5000
+
+// Put applies [state.PutWebhook].
+func Put(b *batch.Batch, c state.PutWebhook) state.Result {
+	w := c.Webhook
+	if !batch.ValidID(w.Name) || len(w.Events) == 0 || !validFilter(w.Events) || !validFilter(w.Organizations) {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	list, i := find(b, w.Name)
+	switch {
+	case i >= 0:
+		list[i] = w
+	case len(list) >= state.MaxWebhooks:
+		return batch.Refuse(state.CodeConflict)
+	default:
+		list = append(list, w)
+	}
+	b.Store(record.AtWebhooks, list)
+	return state.Result{}
+}
+
+func validFilter(list []string) bool {
+	return len(list) <= state.MaxWebhookFilter && !slices.ContainsFunc(list, func(s string) bool { return !batch.ValidID(s) })
+}
+
+// find returns all webhooks, and the index of the one with this name or -1.
+func find(b *batch.Batch, name string) ([]state.Webhook, int) {
+	list := *batch.LoadOrZero[[]state.Webhook](b, record.AtWebhooks)
+	return list, slices.IndexFunc(list, func(w state.Webhook) bool { return w.Name == name })
+}
+
+// Remove applies [state.RemoveWebhook].
+func Remove(b *batch.Batch, c state.RemoveWebhook) state.Result {
+	list, i := find(b, c.Name)
+	if i < 0 {
+		return state.Result{}
+	}
+	if len(list[i].Events) > 0 {
+		batch.Audit(b, c.Audit)
+		list[i].Events = nil
+	}
+	key := record.Webhook.Key(c.Name)
+	queue := batch.LoadOrZero[state.WebhookQueue](b, key)
+	if advance(b, c.Name, queue, min(queue.Pending(), maxRemoved)); queue.Pending() == 0 {
+		b.Delete(key)
+		list = slices.Delete(list, i, i+1)
+	}
+	b.Store(record.AtWebhooks, list)
+	return state.Result{}
+}
+
+// Ack applies [state.AckWebhook].
+func Ack(b *batch.Batch, c state.AckWebhook) state.Result {
+	if !batch.ValidID(c.Name) {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	queue := batch.LoadOrZero[state.WebhookQueue](b, record.Webhook.Key(c.Name))
+	if first := batch.Load[state.AuditEvent](b, record.WebhookEventKey(c.Name, queue.Done+1)); first != nil && first.ID == c.EventID {
+		advance(b, c.Name, queue, 1)
+	}
+	return state.Result{}
+}
+
+// advance deletes the first n events of a queue.
+func advance(b *batch.Batch, name string, queue *state.WebhookQueue, n uint64) {
+	for range n {
+		queue.Done++
+		b.Delete(record.WebhookEventKey(name, queue.Done))
+	}
+	b.Store(record.Webhook.Key(name), queue)
+}
