@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"sluice/raftfsm/state"
@@ -117,6 +118,12 @@ func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
 		return nil, nil
 	}
 	return records.Owner(organizationID, id)
+}
+
+// Blocks is an optional part of a State. Without it, no address is blocked.
+type Blocks interface {
+	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.
+	Blocked(addr netip.Addr, at int64) bool
 }
 
 // AuditFilter selects audit events; zero fields select all.

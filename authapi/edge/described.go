@@ -137,6 +137,9 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.C
 
 func (e *Edge) verifyDescribed(c *Call) error {
 	c.route = describedRoute
+	if e.blocked(c.Client.Addr, c.Now) {
+		return e.refuseBlocked(c)
+	}
 	if !web.PlainHost([]byte(c.asked.Host)) {
 		return c.reject(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}

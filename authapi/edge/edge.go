@@ -9,7 +9,7 @@
 //
 // # The order of checks
 //
-//  1. Framing and path. A request that another server could read differently gets a 400.
+//  1. Address, framing and path. A blocked address gets a 403. A request that another server could read differently gets a 400.
 //  2. Credential. It decides whose limit counts, so it comes before the limit and has to be cheap: the cache, then the index
 //     of keys in memory, then a signature and one look-up.
 //  3. Limit, before anything expensive. If it came after the permission, refused requests would be free and unlimited.
@@ -84,6 +84,7 @@ type Config struct {
 type Edge struct {
 	cfg         Config
 	state       cluster.State
+	blocks      cluster.Blocks // nil if the state has none
 	cluster     *cluster.Client
 	incidents   *cluster.Incidents
 	limits      policy.Limits
@@ -111,6 +112,7 @@ func New(cfg Config) (*Edge, error) {
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
 		requests: traffic.New(), refused: refusal.NewMemory(),
 	}
+	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,
 	}

@@ -57,7 +57,7 @@ func MayFail(c *Call, q *Check) bool {
 	other := q.described(c)
 	defer other.release()
 	q.gatherFailure(other, c.Credential)
-	return !other.decision.Peek()
+	return !q.blocked(other) && !other.decision.Peek()
 }
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
@@ -96,6 +96,9 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 
 // run decides the check in c. service is the caller's credential, nil for an operator.
 func (q *Check) run(c *Call, service *credential.Entry) error {
+	if q.blocked(c) {
+		return errBlocked()
+	}
 	cred := q.Credential
 	if cred == nil {
 		return q.reject(c, service)

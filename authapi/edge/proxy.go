@@ -35,10 +35,7 @@ func RouteBodyTooLarge() *web.Problem {
 
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
 func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
-	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
-	if r.CORS != nil {
-		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
-	}
+	enterRoute(c, r)
 	c.toUpstream = true
 	need := c.need.Rule
 	cost := int64(1)
@@ -74,6 +71,14 @@ func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
 		return RouteBodyTooLarge()
 	}
 	return nil
+}
+
+// enterRoute makes the call count for a route with upstreams, and gives its answer the route's CORS headers.
+func enterRoute(c *Call, r *route.CompiledRoute) {
+	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
+	if r.CORS != nil {
+		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
+	}
 }
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
@@ -123,6 +128,9 @@ func NewPass(c *Call) *Pass {
 // changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the
 // same place, and whether that is final.
 func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *route.CompiledRoute, path []byte) (same, final bool)) bool {
+	if e.blocked(p.from.Addr, now) {
+		return false
+	}
 	routes := e.routing.Load()
 	set := routes.live
 	if set.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {

@@ -198,6 +198,8 @@ func (e *Edge) dispatch(c *Call) error {
 		}
 	}
 	switch {
+	case e.blocked(c.Client.Addr, c.Now) && (bad != nil || c.route == nil || c.route.Layer != LayerNone):
+		return e.refuseBlocked(c)
 	case bad != nil:
 		return c.reject(bad)
 	case e.preflight(c, end, configured):
