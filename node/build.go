@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/limiter"
 	"sluice/node/admin"
+	"sluice/node/adminblocks"
 	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/consolesession"
@@ -27,6 +29,7 @@ import (
 	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/settings"
+	"sluice/node/webhook"
 	"sluice/raftfsm/state"
 )
 
@@ -73,6 +76,10 @@ func (n *Node) build() {
 		return n.api
 	})
 	n.cluster = &apiCluster{replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go}
+	n.webhooks = webhook.New(webhook.Config{
+		Self: n.data.NodeID, Log: n.log.With("component", "webhook"), Clock: n.opts.clock, FSM: n.fsm, Cluster: n.cluster,
+		Client: n.network.Client(), LeaderID: n.replica.LeaderID, Members: n.membership.Members,
+	}, n.cfg.Webhooks)
 }
 
 // publicAPI is how the components reach the API's server. That server is made after them, because it needs them.
@@ -94,6 +101,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.rates.Register(s)
 	n.crowding.Register(s)
 	n.diagnosis.Register(s)
+	n.webhooks.Register(s)
 	return s
 }
 
@@ -128,12 +136,14 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
+	blocks := &adminblocks.Service{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
 	server := admin.New(admin.Config{
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
 		History: n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		Webhooks: n.webhooks, Blocks: blocks,
 	})
 	sources.Admin = server
 	n.diagnosis.Start(debugSources(n, server))
@@ -209,7 +219,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
 		Rates: n.rates, Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
-		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter,
+		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
 		ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
 	}
 }

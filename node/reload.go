@@ -36,7 +36,7 @@ func (r *reloads) config() Config {
 }
 
 // Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
-// sign-in providers, the operators' tokens and the keys for secrets at rest. It applies all of them or none. An error is logged,
+// sign-in providers, the webhooks, the operators' tokens and the keys for secrets at rest. It applies all of them or none. An error is logged,
 // and health and metrics show it until a reload succeeds.
 func (n *Node) Reload(load func() (Config, error)) error {
 	r := &n.reloads
@@ -55,7 +55,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	}
 	r.taken = n.opts.clock()
 	running := &r.running
-	running.Log.Level, running.OAuth = next.Log.Level, next.OAuth
+	running.Log.Level, running.OAuth, running.Webhooks = next.Log.Level, next.OAuth, next.Webhooks
 	running.Secrets.Key, running.Secrets.KeyFile = next.Secrets.Key, next.Secrets.KeyFile
 	running.Secrets.PreviousKey, running.Secrets.PreviousKeyFile = next.Secrets.PreviousKey, next.Secrets.PreviousKeyFile
 	running.Admin.Token, running.Admin.ReadToken = next.Admin.Token, next.Admin.ReadToken
@@ -88,6 +88,7 @@ func (n *Node) takeOver(next Config) error {
 	if n.admin != nil {
 		n.admin.Access().SetTokens(tokens)
 	}
+	n.webhooks.Configure(next.Webhooks)
 	if n.opts.logLevel != nil {
 		n.opts.logLevel.Set(next.Log.SlogLevel())
 	}

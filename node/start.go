@@ -37,6 +37,7 @@ import (
 	"sluice/node/secret"
 	"sluice/node/settings"
 	"sluice/node/tracing"
+	"sluice/node/webhook"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -97,6 +98,7 @@ type Node struct {
 	inquiry    *admin.Inquiry
 	rates      *rates.Service
 	crowding   *crowding.Service
+	webhooks   *webhook.Service
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -433,6 +435,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })
 			n.wg.Go(func() { n.pruneQuotas(ctx) })
 			n.wg.Go(func() { n.crowding.Watch(ctx) })
+			n.wg.Go(func() { n.webhooks.Run(ctx) })
 			n.wg.Go(func() { quotas.Report(ctx, n.data.NodeID, l, n.replica) })
 			n.wg.Go(func() { n.rates.Watch(ctx) })
 			if l.Leaving() {

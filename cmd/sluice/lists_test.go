@@ -128,7 +128,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 	var lines []string
 	for folder, pattern := range map[string]string{
 		"authapi": `"((?:access|api_key|credential|identity|limit|member|invitation|oauth|organization|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
-		"node":    `peratorEvent\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events
+		"node":    `(?:perator|system)Event\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events
 	} {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(sources(t, folder), -1) {
 			lines = append(lines, "- `"+m[1]+"`"+notes[m[1]])

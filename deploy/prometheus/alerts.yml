@@ -757,3 +757,25 @@ groups:
           description: "Its journal is more than half full."
           action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+
+      # Every node reports the same queues. The minimum ignores a node that is behind.
+      - alert: SluiceWebhookDelayed
+        expr: min by (job) (sluice_webhook_delay_seconds) > 300
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A webhook's events are not delivered"
+          description: "Its receiver is down, refuses an event or is too slow. The events wait."
+          action: "sluice webhook list names the receiver and the error. Repair the receiver; delivery resumes automatically."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+
+      - alert: SluiceWebhookDropsEvents
+        expr: time() - max by (job) (sluice_webhook_last_drop_timestamp_seconds > 0) < 3600
+        labels:
+          severity: page
+        annotations:
+          summary: "A webhook has missed events"
+          description: "Its queue was full."
+          action: "sluice webhook list names the receiver. Repair it, then give it the missed events from the audit log."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"

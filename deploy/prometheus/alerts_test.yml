@@ -973,3 +973,35 @@ tests:
               runbook_url: "https://docs.example.com/sluice/runbook.md#allowances-are-lost"
       - eval_time: 75m
         alertname: SluiceAllowancesLost
+  - name: a receiver is down until its queue is full, and recovers
+    interval: 1m
+    input_series:
+      - series: 'sluice_webhook_delay_seconds{job="sluice",instance="a"}'
+        values: '0+60x30 0x70'
+      - series: 'sluice_webhook_delay_seconds{job="sluice",instance="behind"}'
+        values: '0+60x100'
+      - series: 'sluice_webhook_last_drop_timestamp_seconds{job="sluice",instance="a"}'
+        values: '0x19 1200x80'
+    alert_rule_test:
+      - {eval_time: 8m, alertname: SluiceWebhookDelayed, exp_alerts: []}
+      - eval_time: 25m
+        alertname: SluiceWebhookDelayed
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "A webhook's events are not delivered"
+              description: "Its receiver is down, refuses an event or is too slow. The events wait."
+              action: "sluice webhook list names the receiver and the error. Repair the receiver; delivery resumes automatically."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+      - {eval_time: 90m, alertname: SluiceWebhookDelayed, exp_alerts: []}
+      - {eval_time: 8m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}
+      - eval_time: 25m
+        alertname: SluiceWebhookDropsEvents
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: page}
+            exp_annotations:
+              summary: "A webhook has missed events"
+              description: "Its queue was full."
+              action: "sluice webhook list names the receiver. Repair it, then give it the missed events from the audit log."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+      - {eval_time: 90m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}

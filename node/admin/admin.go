@@ -1,5 +1,5 @@
 // Package admin serves the operators' listener: probes, metrics, profiles, and the calls about the cluster, its settings, its
-// limits and its backups. It takes the other routes from packages adminaccounts and adminconsole.
+// limits and its backups. It takes the other routes from packages adminaccounts, adminblocks and adminconsole.
 //
 // Start with [New] and with the table in routes.go, which gives each call of package adminapi its handler. Package adminhttp checks
 // the caller's role first. A call that changes something is refused at once if no majority of the voters answers.
@@ -26,6 +26,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/node/adminblocks"
 	"sluice/node/adminconsole"
 	"sluice/node/adminhttp"
 	"sluice/node/backup"
@@ -42,6 +43,7 @@ import (
 	"sluice/node/rotation"
 	"sluice/node/settings"
 	"sluice/node/wait"
+	"sluice/node/webhook"
 	"sluice/raftfsm"
 )
 
@@ -87,6 +89,8 @@ type Config struct {
 	History      *history.Recorder
 	Inquiry      *Inquiry
 	Crowding     *crowding.Service
+	Webhooks     *webhook.Service
+	Blocks       *adminblocks.Service
 	Diagnosis    *diagnosis.Collector
 	PublicURL    string // where clients reach the API
 	API          *authapi.Server
@@ -118,6 +122,8 @@ type Server struct {
 	access       *adminhttp.Access
 	inquiry      *Inquiry
 	crowding     *crowding.Service
+	webhooks     *webhook.Service
+	blocks       *adminblocks.Service
 	diagnosis    *diagnosis.Collector
 	console      adminconsole.Config
 	api          *authapi.Server
@@ -137,7 +143,7 @@ func New(c Config) *Server {
 		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
 		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
 		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
-		diagnosis: c.Diagnosis, crowding: c.Crowding,
+		diagnosis: c.Diagnosis, crowding: c.Crowding, webhooks: c.Webhooks, blocks: c.Blocks,
 	}
 	a.console = adminconsole.Config{
 		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,

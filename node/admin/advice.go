@@ -142,6 +142,7 @@ func (v survey) advise() {
 		}
 	}
 	v.adviseCrowding()
+	v.adviseWebhooks()
 	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
 		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
 	}

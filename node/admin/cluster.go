@@ -153,6 +153,9 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	v := survey{&s, seen}
 	a.addShortfalls(ctx, v, members)
 	a.addCrowding(ctx, v, members)
+	if err := a.addWebhooks(ctx, &s); err != nil {
+		return s, fmt.Errorf("read webhooks: %w", err)
+	}
 	v.countSpare()
 	v.advise()
 	return s, nil

@@ -36,6 +36,8 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.RestoreLimits, a.restoreLimits),
 		adminhttp.JSON(adminapi.FreeLimits, a.freeLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
+		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
+		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),
 		adminhttp.Get(adminapi.ListSettingsVersions, a.settingsVersions),
@@ -56,7 +58,7 @@ func (a *Server) routes() []adminhttp.Route {
 		profile(adminapi.ProfileCPU, pprof.Profile),
 		profile(adminapi.ProfileSymbol, pprof.Symbol),
 		profile(adminapi.ProfileTrace, pprof.Trace),
-	}, a.keyringRoutes(), adminaccounts.Routes(a.api, a.log), adminconsole.Routes(a.console))
+	}, a.keyringRoutes(), a.blocks.Routes(), adminaccounts.Routes(a.api, a.log), adminconsole.Routes(a.console))
 	for i, route := range list {
 		if route.Role == adminapi.Operate && route.Method() != http.MethodGet {
 			list[i].Handler = a.withMajority(route.Handler)

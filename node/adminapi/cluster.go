@@ -50,6 +50,8 @@ type ClusterStatus struct {
 	LostAllowances []LostAllowances `json:"lost_allowances"`
 	// Crowding lists the customers who have no more room for buckets or debts, the largest first. Each is among Problems.
 	Crowding []Crowding `json:"crowding"`
+	// Webhooks lists all webhooks. Those that fail are among Problems.
+	Webhooks []Webhook `json:"webhooks"`
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *SecretsStatus `json:"secrets,omitempty"`
 }

@@ -44,6 +44,7 @@ import (
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/node/trust"
+	"sluice/node/webhook"
 )
 
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
@@ -94,6 +95,7 @@ type Config struct {
 	Scopes     ScopesConfig          `toml:"scopes"`
 	Routes     []routes.Entry        `toml:"routes"`
 	Membership MembershipConfig      `toml:"membership"`
+	Webhooks   []webhook.Entry       `toml:"webhooks"`
 	// IdentityHeaders names the headers that identify the caller to applications.
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
 
@@ -134,6 +136,7 @@ func Default() Config {
 		Scopes:          ScopesConfig{Resources: authapi.DefaultScopeResources()},
 		Routes:          []routes.Entry{},
 		Membership:      defaultMembership,
+		Webhooks:        []webhook.Entry{},
 		IdentityHeaders: defaultIdentityHeaders,
 	}
 }

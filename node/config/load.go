@@ -182,6 +182,9 @@ func (c *Config) resolve(path string) error {
 // fillEntries gives the entries of lists their defaults.
 func (c *Config) fillEntries() {
 	c.fillIssuers()
+	for i, e := range c.Webhooks {
+		c.Webhooks[i].Organizations = append([]string{}, e.Organizations...)
+	}
 	for i := range c.Routes {
 		c.Routes[i].Fill(routes.Key(i), c.origins)
 	}

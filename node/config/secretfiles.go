@@ -11,6 +11,7 @@ import (
 
 	"sluice/node/backupfile"
 	"sluice/node/secret"
+	"sluice/node/webhook"
 )
 
 // SecretFileNotes names the files with secrets that every user of the machine can read.
@@ -23,6 +24,9 @@ func (c *Config) SecretFileNotes() []string {
 	}
 	if key, err := backupfile.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile
+	}
+	for i, e := range c.Webhooks {
+		files[webhook.Key(i)+".secret_file"] = e.SecretFile
 	}
 	for i, token := range c.Admin.Tokens {
 		files[fmt.Sprintf("admin.tokens[%d].file", i)] = token.File

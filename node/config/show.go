@@ -25,6 +25,12 @@ func (c Config) Show(w io.Writer) error {
 		p.ClientSecret = secret.Secret(p.ClientSecret.String())
 		p.Put()
 	}
+	c.Webhooks = slices.Clone(c.Webhooks)
+	for i, e := range c.Webhooks {
+		if shown := e.ShownURL(); shown != e.URL {
+			c.Webhooks[i].URL = shown + "?" + secret.Secret(e.URL).String()
+		}
+	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)
 	if err := encoder.Encode(c); err != nil {

@@ -10,6 +10,7 @@ import (
 	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/node/webhook"
 )
 
 // pathProblem returns what is wrong with a path that was meant for a shell, "" for nothing.
@@ -60,6 +61,9 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		fn(issuerKey(i)+".ca_file", &c.Auth.Issuers[i].CAFile)
 		fn(issuerKey(i)+".jwks_token_file", &c.Auth.Issuers[i].JWKSTokenFile)
 		fn(issuerKey(i)+".introspection.client_secret_file", &c.Auth.Issuers[i].Introspection.ClientSecretFile)
+	}
+	for i := range c.Webhooks {
+		fn(webhook.Key(i)+".secret_file", &c.Webhooks[i].SecretFile)
 	}
 	for i := range c.Admin.Tokens {
 		fn(fmt.Sprintf("admin.tokens[%d].file", i), &c.Admin.Tokens[i].File)

@@ -39,6 +39,7 @@ func (c *Config) problems() []tomlfile.Problem {
 	v.storage()
 	v.usage()
 	v.backup()
+	v.webhooks()
 	v.membership()
 	v.limits()
 	v.auth()

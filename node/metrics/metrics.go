@@ -39,6 +39,7 @@ import (
 	"sluice/node/secret"
 	"sluice/node/settings"
 	"sluice/node/tracing"
+	"sluice/node/webhook"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -64,6 +65,7 @@ type Sources struct {
 	Settings          *settings.Live
 	Rates             *rates.Service
 	Backups           *backup.Service
+	Webhooks          *webhook.Service
 	API               *authapi.Server
 	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
@@ -103,6 +105,7 @@ type scrape struct {
 	durations consensus.RaftDurations
 	disks     consensus.DiskStats
 	backups   backup.Stats
+	webhooks  webhook.Stats
 	traces    tracing.Stats // zero if nothing is traced
 }
 
@@ -111,7 +114,7 @@ func (src *Sources) scrape() *scrape {
 		Sources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
-		disks: src.Disks.Stats(), backups: src.Backups.Stats(), account: src.Rates.Account(),
+		disks: src.Disks.Stats(), backups: src.Backups.Stats(), account: src.Rates.Account(), webhooks: src.Webhooks.Stats(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()
@@ -170,7 +173,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

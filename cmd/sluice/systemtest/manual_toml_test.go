@@ -67,6 +67,9 @@ func supplySecrets(t *testing.T, dir string, settings any) {
 			if name, ok := value.(string); ok && strings.HasSuffix(key, "file") {
 				name = filepath.Join(dir, filepath.Base(name))
 				writeExample(t, name, node.NewSecret())
+				if key == "secret_file" {
+					writeExample(t, name, exampleWebhookSecret)
+				}
 				settings[key] = name
 			}
 			supplySecrets(t, dir, value)

@@ -142,6 +142,7 @@ func (r *runbook) looks() {
 	r.t.Helper()
 	r.do(lookReadiness, 0, `(?m)^\[\+\] leader: ok`)
 	r.do("sluice debug --config FILE", 0, `sluice-debug-\w+\.zip: .* nodes`)
+	r.do("sluice webhook list --config FILE", 0, `DROPPED +STATE`)
 	for _, line := range r.page {
 		if strings.HasPrefix(line, lookMetrics) && line != lookErrors && line != lookMetric {
 			r.do(line, 0, "^sluice_")

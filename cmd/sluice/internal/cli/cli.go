@@ -65,6 +65,7 @@ type commandLine struct {
 	Debug      clustercli.DebugCommand   `cmd:"" help:"Collect status, logs, configuration, metrics and profiles of all nodes into one file, without secrets."`
 	Limits     limitcli.LimitsCommand    `cmd:"" help:"Explain or reset the counters of rate limits."`
 	Policy     limitcli.PolicyCommand    `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
+	Block      limitcli.BlockCommand     `cmd:"" help:"Block addresses and networks."`
 	User       accountcli.UserCommand    `cmd:"" help:"Manage users."`
 	Org        accountcli.OrgCommand     `cmd:"" help:"Manage organizations."`
 	Owner      accountcli.OwnerCommand   `cmd:"" help:"Manage an organization's customers: their plans, billing days and overrides."`
@@ -74,6 +75,7 @@ type commandLine struct {
 	Token      accountcli.TokenCommand   `cmd:"" help:"Check and revoke access tokens, including those of other issuers."`
 	Session    accountcli.SessionCommand `cmd:"" help:"List and end sessions."`
 	Audit      accountcli.AuditCommand   `cmd:"" help:"Print the audit log of all organizations, including events without an organization."`
+	Webhook    clustercli.WebhookCommand `cmd:"" help:"List and test the receivers of events."`
 	Backup     backupcli.Command         `cmd:"" help:"Back up the cluster, or check a backup."`
 	Restore    backupcli.RestoreCommand  `cmd:"" help:"Restore a backup into a cluster."`
 	Export     backupcli.ExportCommand   `cmd:"" help:"Export users, organizations, members and keys as JSON lines, without secrets."`

@@ -1,0 +1,53 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/authapi/web"
+	"sluice/node/adminapi"
+)
+
+// dropShown is how long the status warns about events that a webhook has missed.
+const dropShown = 24 * time.Hour
+
+func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webhook], err error) {
+	page.Data, err = a.webhooks.List(r.Context())
+	return page, err
+}
+
+func (a *Server) testWebhooks(r *http.Request, in adminapi.WebhookTest) (page operator.Page[adminapi.WebhookTested], err error) {
+	page.Data, err = a.webhooks.Test(r.Context(), in.Webhook)
+	return page, err
+}
+
+func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (err error) {
+	s.Webhooks, err = a.webhooks.List(ctx)
+	for _, w := range s.Webhooks {
+		name := w.Name
+		if w.URL != "" {
+			name += " (" + w.URL + ")"
+		}
+		if w.Problem != "" {
+			s.Problems = append(s.Problems, fmt.Sprintf("webhook %s: %s; pending events: %d", name, w.Problem, w.Pending))
+		}
+		if w.DroppedAt == nil {
+			continue
+		}
+		if at, _ := web.ParseTime(*w.DroppedAt); a.clock().Sub(time.UnixMilli(at)) < dropShown {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue had no room, last at %s: the audit log has them", name, w.Dropped, *w.DroppedAt))
+		}
+	}
+	return err
+}
+
+func (v survey) adviseWebhooks() {
+	for _, w := range v.Webhooks {
+		if w.Problem != "" && w.Pending > 0 {
+			v.add("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/runbook.md)", w.Name)
+		}
+	}
+}

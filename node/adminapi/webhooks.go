@@ -1,0 +1,35 @@
+package adminapi
+
+import "sluice/authapi/operator"
+
+// The calls about webhooks. Their lists have one page.
+var (
+	ListWebhooks = get[operator.Page[Webhook]]("/v1/webhooks", Read)
+	TestWebhooks = post[WebhookTest, operator.Page[WebhookTested]]("/v1/webhooks/test", Operate)
+)
+
+// Webhook is a receiver of events, and how far its delivery has come.
+type Webhook struct {
+	Name          string   `json:"name"`
+	URL           string   `json:"url"` // without its query; "" if neither the leader nor the answering node has the webhook
+	Events        []string `json:"events"`
+	Organizations []string `json:"organizations"` // empty: the sellers
+	Delivered     uint64   `json:"delivered"`
+	Pending       uint64   `json:"pending"`
+	PendingSince  *string  `json:"pending_since"` // the time of the first pending event
+	Dropped       uint64   `json:"dropped"`       // events that found the queue full
+	DroppedAt     *string  `json:"dropped_at"`    // when the last one did
+	Problem       string   `json:"problem"`       // why events are not delivered now; "" if they are
+}
+
+// WebhookTest makes the answering node send a test message.
+type WebhookTest struct {
+	Webhook string `json:"webhook,omitempty"` // the name or URL of a configured webhook; "": all
+}
+
+// WebhookTested is the result of a test message.
+type WebhookTested struct {
+	Name  string `json:"name"`
+	URL   string `json:"url"`
+	Error string `json:"error"` // "" if the receiver answered with 2xx
+}

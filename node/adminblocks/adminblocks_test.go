@@ -1,0 +1,59 @@
+package adminblocks_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"sluice/node/adminapi"
+	"sluice/node/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }
+
+func TestBlocks(t *testing.T) {
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly))
+	m := c.Members[c.Followers()[0]]
+	everywhere := func(want int) {
+		t.Helper()
+		for _, other := range c.Members {
+			nodetest.WaitCaughtUp(t, other.Node, m.Node)
+			if got := nodetest.Verify(t, other, "192.0.2.7"); got != want {
+				t.Errorf("got %d, want %d", got, want)
+			}
+		}
+	}
+	for in, field := range map[adminapi.BlockRequest]string{
+		{}: "network", {Network: "example.com"}: "network", {Network: "192.0.2.0/33"}: "network", {Network: "::/0"}: "everybody",
+		{Network: "::ffff:0:0/96"}: "everybody", {Network: "192.0.2.7", Seconds: -1}: "seconds", {Network: "192.0.2.7", Seconds: 1 << 62}: "seconds",
+		{Network: "192.0.2.7", Note: strings.Repeat("x", 501)}: "note",
+	} {
+		if err := nodetest.AdminPost(m, "/v1/blocks", in, new(adminapi.Block)); !nodetest.Refused(err, "invalid_input", field) {
+			t.Errorf("%+v: got %v, want a refusal with %q", in, err, field)
+		}
+	}
+	everywhere(200)
+	var added adminapi.Block
+	err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "::ffff:192.0.2.9/120", Seconds: 3600, Note: "scraper"}, &added)
+	if err != nil || added.Network != "192.0.2.0/24" || added.ExpiresAt == nil {
+		t.Fatalf("got %+v, %v", added, err)
+	}
+	everywhere(403)
+	for _, path := range []string{"/v1/blocks", adminapi.ListAuditEvents.Path() + "?event=block.added"} {
+		var list json.RawMessage
+		nodetest.AdminCall(t, m, path, nil, &list)
+		if text := string(list); !strings.Contains(text, "scraper") || !strings.Contains(text, added.Network) {
+			t.Errorf("%s: %s", path, text)
+		}
+	}
+	remove := func(network string) error {
+		return nodetest.AdminPost(m, "/v1/blocks/remove", adminapi.UnblockRequest{Network: network}, new(adminapi.Unblocked))
+	}
+	if err := remove("192.0.2.7"); !nodetest.Refused(err, "not_found", "192.0.2.7/32") {
+		t.Errorf("a part of a block: %v", err)
+	}
+	if err := remove(added.Network); err != nil {
+		t.Fatal(err)
+	}
+	everywhere(200)
+}

@@ -1,0 +1,10 @@
+package config
+
+import "sluice/node/webhook"
+
+func (v *validator) webhooks() {
+	webhook.Check(v.c.Webhooks, v.fail)
+	for i, e := range v.c.Webhooks {
+		v.organizations(webhook.Key(i)+".organizations", e.Organizations)
+	}
+}
