@@ -3,8 +3,10 @@ package operator
 import (
 	"encoding/json"
 	"io"
+	"time"
 
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -22,6 +24,11 @@ type metadataExport interface {
 	Metadata(id string) (state.Metadata, error)
 }
 
+// ownerExport is an Export that has the records of owners.
+type ownerExport interface {
+	Owners(fn func(*state.Owner) error) error
+}
+
 type exportedUser struct {
 	Type        string  `json:"type"`
 	ID          string  `json:"id"`
@@ -36,13 +43,21 @@ type exportedUser struct {
 }
 
 type exportedOrganization struct {
-	Type      string         `json:"type"`
-	ID        string         `json:"id"`
-	Name      string         `json:"name"`
-	Personal  bool           `json:"personal"`
-	Plan      *string        `json:"plan"`
-	CreatedAt string         `json:"created_at"`
-	Metadata  state.Metadata `json:"metadata,omitempty"`
+	Type      string           `json:"type"`
+	ID        string           `json:"id"`
+	Name      string           `json:"name"`
+	Personal  bool             `json:"personal"`
+	Plan      *string          `json:"plan"`
+	CreatedAt string           `json:"created_at"`
+	Metadata  state.Metadata   `json:"metadata,omitempty"`
+	Seller    bool             `json:"seller,omitempty"`
+	Overrides []owner.Override `json:"overrides,omitempty"`
+}
+
+type exportedOwner struct {
+	Type           string `json:"type"`
+	OrganizationID string `json:"organization_id"`
+	owner.Summary
 }
 
 type exportedMember struct {
@@ -70,8 +85,8 @@ type exportedKey struct {
 	organization.KeyFieldsBody
 }
 
-// WriteExport writes users, organizations, members and keys as NDJSON, in this order and each sorted by id. It writes no
-// secrets or hashes. Deleted users and organizations are left out. Revoked keys are included, because the audit log refers to
+// WriteExport writes users, organizations, members, owners and keys as NDJSON, in this order and each sorted by id. It writes no
+// secrets or hashes. Deleted users, organizations and owners are left out. Revoked keys are included, because the audit log refers to
 // them.
 func WriteExport(w io.Writer, from Export) error {
 	out := json.NewEncoder(w)
@@ -93,11 +108,16 @@ func WriteExport(w io.Writer, from Export) error {
 	}); err != nil {
 		return err
 	}
+	withOwners := map[string]*state.Organization{}
 	if err := from.Organizations(func(o *state.Organization) error {
 		if o.DeletedAt != 0 {
 			return nil
 		}
 		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt), Metadata: o.Metadata}
+		e.Seller, e.Overrides = o.Seller, owner.ShowOverrides(o.Overrides, time.Time{})
+		if o.Owners > 0 {
+			withOwners[o.ID] = &state.Organization{Seller: o.Seller}
+		}
 		if o.Plan != "" {
 			e.Plan = &o.Plan
 		}
@@ -110,6 +130,9 @@ func WriteExport(w io.Writer, from Export) error {
 	}); err != nil {
 		return err
 	}
+	if err := writeOwners(out, from, withOwners); err != nil {
+		return err
+	}
 	return from.Keys(func(k *state.APIKey) error {
 		e := exportedKey{
 			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: k.Scopes,
@@ -120,5 +143,20 @@ func WriteExport(w io.Writer, from Export) error {
 			e.RateLimit = organization.RateLimitOf(k.RateLimit, k.RateWindow)
 		}
 		return out.Encode(e)
+	})
+}
+
+// writeOwners writes the owners of these organizations.
+func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organization) error {
+	with, ok := from.(ownerExport)
+	if !ok {
+		return nil
+	}
+	return with.Owners(func(o *state.Owner) error {
+		org := orgs[o.OrganizationID]
+		if org == nil || o.Deleted() {
+			return nil
+		}
+		return out.Encode(exportedOwner{"owner", o.OrganizationID, owner.NewSummary(o, org, time.Time{})})
 	})
 }

@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,9 +34,13 @@ const (
 
 // ImportReport says what became of the lines of an import.
 type ImportReport struct {
-	Lines int `json:"lines"`
-	Users int `json:"users"`    // that were added
-	Keys  int `json:"api_keys"` // that were added
+	Lines  int `json:"lines"`
+	Users  int `json:"users"`    // that were added
+	Keys   int `json:"api_keys"` // that were added
+	Owners int `json:"owners"`   // that were added
+	// Organizations counts those that became sellers or got overrides. Spent counts the quotas whose earlier use was set.
+	Organizations int `json:"organizations"`
+	Spent         int `json:"spent"`
 	// HeaderKeys is always 0: an imported key works in every header.
 	HeaderKeys int `json:"api_keys_without_prefix"`
 	Exist      int `json:"exist"`  // that were there already
@@ -74,6 +76,7 @@ type importLine struct {
 	Owner          string                      `json:"owner"`
 	OrganizationID string                      `json:"organization_id"`
 	SHA256         string                      `json:"sha256"`
+	Key            *string                     `json:"key"` // in place of SHA256
 	Prefix         string                      `json:"prefix"`
 	Scopes         []string                    `json:"scopes"`
 	Environment    string                      `json:"environment"`
@@ -86,6 +89,7 @@ type importLine struct {
 	DisabledBy string `json:"disabled_by"`
 
 	CreatedAt string `json:"created_at"`
+	sellerFields
 
 	// Fields that an export writes.
 	PersonalOrg string          `json:"personal_organization_id"`
@@ -104,6 +108,8 @@ type importedRow struct {
 	line int
 	row  state.ImportRow
 	size int
+	// selling is set in place of row for an owner, or for an organization that is a seller or has overrides.
+	selling *importLine
 	// givesID marks a line that has its own id, or that of a personal organization.
 	givesID bool
 	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
@@ -114,7 +120,7 @@ type importedRow struct {
 	tries int
 }
 
-// Import reads users and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
+// Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
 // firstLine. Users are applied before keys. Existing records are counted and left unchanged. With dryRun nothing is changed.
 //
 // Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
@@ -123,7 +129,7 @@ func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
 	var err error
 	if dryRun {
-		err = s.tryImport(r, firstLine, &report)
+		err = s.tryImport(ctx, r, firstLine, &report)
 	} else {
 		err = s.applyImport(ctx, r, firstLine, &report)
 	}
@@ -214,8 +220,13 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	if detail = decodeLine(text, &l); detail != "" {
 		return row, detail
 	}
-	if l.Type == "organization" || l.Type == "member" {
+	switch {
+	case l.Type == "owner", l.Type == "organization" && (l.Seller || l.Overrides != nil):
+		return importedRow{selling: &l}, l.checkSelling()
+	case l.Type == "organization", l.Type == "member":
 		return importedRow{leftOut: true}, ""
+	case l.sellerFields.given():
+		return row, `has fields that only the types "owner" and "organization" take`
 	}
 	now := s.clock()
 	created := now.UnixMilli()
@@ -236,14 +247,14 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		}
 		return s.importKeyRow(&l, created)
 	case "":
-		return row, `type: is missing: "user" or "api_key"`
+		return row, `type: is missing: "user", "owner" or "api_key"`
 	}
-	return row, fmt.Sprintf("type: %q cannot be imported: only \"user\" and \"api_key\"", l.Type[:min(len(l.Type), 40)])
+	return row, fmt.Sprintf("type: %q cannot be imported: only \"user\", \"owner\" and \"api_key\"", l.Type[:min(len(l.Type), 40)])
 }
 
 func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
 	switch exported := l.CreatedBy != nil; {
-	case exported && l.SHA256 == "":
+	case exported && l.SHA256 == "" && l.Key == nil:
 		return importedRow{leftOut: true, unhashed: true}, ""
 	case l.RevokedAt != nil && string(l.RevokedAt) != "null":
 		return importedRow{leftOut: true}, "" // it must not work again
@@ -253,12 +264,8 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	if key.ID == "" {
 		key.ID = web.NewID(web.IDKey, s.clock())
 	}
-	var err error
-	if key.Hash, err = hex.DecodeString(l.SHA256); err != nil || len(key.Hash) != 32 {
-		return row, "sha256: must be the SHA-256 of the key's text, 64 hexadecimal digits"
-	}
-	if [32]byte(key.Hash) == sha256.Sum256(nil) {
-		return row, "sha256: is the hash of an empty string"
+	if key.Hash, detail = l.keyHash(); detail != "" {
+		return row, detail
 	}
 	if wrong != "" {
 		return row, "name: " + wrong

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"bytes"
+	"context"
 	"io"
 
 	"sluice/authapi/web"
@@ -18,7 +19,9 @@ type dryImport struct {
 	report *ImportReport
 	shared map[string]bool // as importRun has it
 
-	users, keys []importedRow // of the current piece
+	owners *ownerImport
+
+	users, selling, keys []importedRow // of the current piece
 
 	// What would be added.
 	coming   map[string]string   // names and addresses of users, each with the other
@@ -28,21 +31,25 @@ type dryImport struct {
 }
 
 // tryImport is Import with dryRun. It holds the rows of one piece at a time.
-func (s *Service) tryImport(r io.Reader, firstLine int, report *ImportReport) error {
+func (s *Service) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
 	d := dryImport{
 		s: s, report: report, shared: map[string]bool{},
 		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
 	}
+	d.owners = newOwnerImport(s, report)
+	d.owners.dryRun, d.owners.coming = true, d.ids
 	piece := 0
 	err := s.readImport(r, firstLine, func(line importedRow, wrong string) error {
 		if next := (line.line - firstLine) / ImportPiece; next != piece {
 			piece = next
-			if err := d.flush(); err != nil {
+			if err := d.flush(ctx); err != nil {
 				return err
 			}
 		}
 		switch {
 		case !report.read(&line, wrong):
+		case line.selling != nil:
+			d.selling = append(d.selling, line)
 		case line.row.Key != nil:
 			d.keys = append(d.keys, line)
 		default:
@@ -53,11 +60,11 @@ func (s *Service) tryImport(r io.Reader, firstLine int, report *ImportReport) er
 	if err != nil {
 		return err
 	}
-	return d.flush()
+	return d.flush(ctx)
 }
 
-// flush counts the rows of a piece in the order of a real import: users, then those who get another name, then keys.
-func (d *dryImport) flush() error {
+// flush counts the rows of a piece in the order of a real import: users, then those who get another name, then owners, then keys.
+func (d *dryImport) flush(ctx context.Context) error {
 	for len(d.users) > 0 {
 		users, codes := d.users, make([]byte, len(d.users))
 		d.users = nil
@@ -79,6 +86,9 @@ func (d *dryImport) flush() error {
 			}
 		}
 	}
+	if err := d.owners.apply(ctx, d.selling); err != nil {
+		return err
+	}
 	for i := range d.keys {
 		code, err := d.addKey(&d.keys[i])
 		if err != nil {
@@ -86,7 +96,7 @@ func (d *dryImport) flush() error {
 		}
 		d.report.count(&d.keys[i], code)
 	}
-	d.keys = d.keys[:0]
+	d.selling, d.keys = nil, d.keys[:0]
 	return nil
 }
 

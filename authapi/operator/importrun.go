@@ -24,6 +24,8 @@ type importRun struct {
 	size  int           // of next
 	users bool          // there were users
 	held  []importedRow // keys that wait for them
+	// selling are sellers and owners. They wait for all users, and later keys wait for them: no key may work without its owner's terms.
+	selling []importedRow
 
 	mu     sync.Mutex
 	report *ImportReport
@@ -57,6 +59,9 @@ func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		run.send()
 		run.wg.Wait()
 	}
+	if err == nil && run.ctx.Err() == nil {
+		err = newOwnerImport(s, report).apply(ctx, run.selling)
+	}
 	if err != nil {
 		return err
 	}
@@ -79,12 +84,14 @@ func (r *importRun) take(line importedRow, wrong string) error {
 	r.mu.Unlock()
 	switch {
 	case !row:
+	case line.selling != nil:
+		r.selling = append(r.selling, line)
 	case line.row.Key == nil:
 		if !r.users { // what is in next are keys
-			r.held, r.next, r.size, r.users = r.next, nil, 0, true
+			r.held, r.next, r.size, r.users = append(r.next, r.held...), nil, 0, true
 		}
 		r.add(line)
-	case r.users:
+	case r.users, r.selling != nil:
 		r.held = append(r.held, line)
 	default:
 		r.add(line)

@@ -26,7 +26,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	ofKey := l.KeyFields
 	ofKey.Metadata = nil // a user's line has it too
 	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" ||
-		l.DisabledBy != "" || ofKey.Given() {
+		l.DisabledBy != "" || l.Key != nil || ofKey.Given() {
 		return line, "has fields of a key"
 	}
 	metadata, detail := organization.ReadMetadata(l.Metadata)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxFilterLen bounds ?event= and ?actor=, maxSubjectLen ?subject=, which may be an endpoint.
+	// maxFilterLen bounds ?event= and ?actor=, maxSubjectLen ?subject=, which may be an endpoint or an owner.
 	maxFilterLen  = 64
-	maxSubjectLen = 256
+	maxSubjectLen = 4 * maxOwner
 )
 
 // AuditQuery lists the query parameters of an audit log.

@@ -36,7 +36,7 @@ type ExportCommand struct {
 	adminclient.Flags
 }
 
-// Run writes users, organizations, members and keys, a line each. The file gets its final name once it is complete.
+// Run writes users, organizations, members, owners and keys, a line each. The file gets its final name once it is complete.
 func (c *ExportCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	client, ctx, cancel, err := c.Begin(ctx, env, transferTimeout)
 	if err != nil {
@@ -103,10 +103,11 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("%s: %s", c.File, problem)
 	}
 	p := shell.NewProgress(env, "import", size, shell.ByteCount)
+	hashed := &keyHasher{lines: lines, progress: p}
 	var total operator.ImportReport
 	if c.DryRun { // in one call, because the node remembers nothing of an earlier one
-		total, err = adminclient.Upload(ctx, client, adminapi.Import, url.Values{"dry_run": {"true"}}, "application/x-ndjson", io.TeeReader(lines, p))
-	} else if total, err = sendLines(ctx, client, lines, p); err != nil {
+		total, err = adminclient.Upload(ctx, client, adminapi.Import, url.Values{"dry_run": {"true"}}, "application/x-ndjson", hashed)
+	} else if total, err = sendLines(ctx, client, bufio.NewReaderSize(hashed, lines.Size())); err != nil {
 		err = fmt.Errorf("after %d lines: %w: the same file can be imported again, and goes on where this ended", total.Lines, err)
 	}
 	p.End()
@@ -120,6 +121,31 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 		return fmt.Errorf("%d of %d lines were not taken", total.Failed, total.Lines)
 	}
 	return nil
+}
+
+// keyHasher reads the lines of an import, with hashes in place of keys.
+type keyHasher struct {
+	lines    *bufio.Reader
+	progress *shell.Progress
+	rest     []byte // of the current line
+	err      error  // that follows it
+}
+
+// Read implements io.Reader.
+func (h *keyHasher) Read(p []byte) (n int, err error) {
+	for n < len(p) && (n == 0 || h.lines.Buffered() > 0) {
+		if len(h.rest) == 0 {
+			if h.err != nil && !errors.Is(h.err, bufio.ErrBufferFull) {
+				return n, h.err
+			}
+			h.rest, h.err = h.lines.ReadSlice('\n')
+			h.progress.Add(int64(len(h.rest)))
+			h.rest = operator.HashImportKey(h.rest)
+		}
+		copied := copy(p[n:], h.rest)
+		n, h.rest = n+copied, h.rest[copied:]
+	}
+	return n, nil
 }
 
 func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Duration) error {
@@ -138,6 +164,9 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 	}
 	_, err := fmt.Fprintf(w, "%d lines: %d users and %d keys %s, %d exist, %d not taken; %.0f lines a second\n",
 		r.Lines, r.Users, r.Keys, added, r.Exist, r.Failed, float64(r.Lines)/max(took.Seconds(), 1e-3))
+	if r.Owners+r.Organizations+r.Spent > 0 {
+		fmt.Fprintf(w, "%d owners, the terms of %d organizations and the counts of %d quotas %s\n", r.Owners, r.Organizations, r.Spent, added)
+	}
 	if r.LeftOut > 0 {
 		fmt.Fprintf(w, "%d lines of an export were left out: organizations, members and revoked keys are not imported\n", r.LeftOut)
 	}
@@ -148,7 +177,7 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 }
 
 // sendLines adds up what the calls say.
-func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Reader, p *shell.Progress) (total operator.ImportReport, err error) {
+func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Reader) (total operator.ImportReport, err error) {
 	total.Errors, total.Names = []operator.ImportError{}, []operator.GeneratedName{}
 	var chunk bytes.Buffer
 	first, count := 1, 0
@@ -164,13 +193,15 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		total.Lines += report.Lines
 		total.Users += report.Users
 		total.Keys += report.Keys
+		total.Owners += report.Owners
+		total.Organizations += report.Organizations
+		total.Spent += report.Spent
 		total.LeftOut += report.LeftOut
 		total.Unhashed += report.Unhashed
 		total.Names = append(total.Names, report.Names...)
 		total.Exist += report.Exist
 		total.Failed += report.Failed
 		total.Errors = append(total.Errors, report.Errors[:min(len(report.Errors), importShown-len(total.Errors))]...)
-		p.Add(int64(chunk.Len()))
 		first, count = first+count, 0
 		chunk.Reset()
 		return nil

@@ -1,0 +1,289 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/owner"
+	"sluice/authapi/period"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// sellerFields are the fields that only the lines of owners and organizations have.
+type sellerFields struct {
+	Seller    bool             `json:"seller"`
+	Overrides []owner.Override `json:"overrides"`
+	AnchorDay json.RawMessage  `json:"anchor_day"`
+	TimeZone  json.RawMessage  `json:"time_zone"`
+	Spent     map[string]int64 `json:"spent"` // in the running period, by policy
+}
+
+func (f *sellerFields) given() bool {
+	return f.Seller || f.Overrides != nil || f.AnchorDay != nil || f.TimeZone != nil || f.Spent != nil
+}
+
+// checkSelling returns what is wrong with the form of an owner's or an organization's line, or "".
+func (l *importLine) checkSelling() string {
+	switch {
+	case l.Type != "owner":
+	case !web.PlainID(l.OrganizationID):
+		return "organization_id: must be the id of the owner's organization"
+	case l.ID != "" || l.Seller || l.Username != "" || l.Email != "" || l.PasswordHash != "" || l.DisabledAt != "" || l.Key != nil || l.SHA256 != "" ||
+		l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.AllowedNetworks != nil:
+		return "an owner takes only organization_id, owner, name, plan, enabled, anchor_day, time_zone, metadata, overrides and spent"
+	}
+	return ""
+}
+
+// ownerFields returns the fields of an owner's line. It leaves out the empty ones, which an export has also if there is no seller.
+func (l *importLine) ownerFields() *owner.Fields {
+	given := func(value any) json.RawMessage {
+		text, _ := json.Marshal(value) // it was decoded from JSON
+		if string(text) == "null" || string(text) == "[]" {
+			return nil
+		}
+		return text
+	}
+	return &owner.Fields{
+		Name: given(l.Name), Plan: given(l.Plan), Enabled: l.Enabled, AnchorDay: given(l.AnchorDay), TimeZone: given(l.TimeZone),
+		Metadata: l.Metadata, Overrides: given(l.Overrides),
+	}
+}
+
+// ownerImport applies the lines of sellers and owners in their order, or predicts what they would do.
+type ownerImport struct {
+	owners *owner.Service
+	report *ImportReport
+	dryRun bool
+	coming map[string]bool // the ids that a dry run would have added
+
+	orgs map[string]*state.Organization // as the lines so far have left them
+	seen map[[2]string]bool             // the owners that a dry run would have added
+
+	// The next command.
+	rows  []state.UpdateOwner
+	lines []importedRow
+	size  int
+}
+
+func newOwnerImport(s *Service, report *ImportReport) *ownerImport {
+	return &ownerImport{owners: s.cfg.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]bool{}}
+}
+
+// apply takes the lines of one piece.
+func (m *ownerImport) apply(ctx context.Context, lines []importedRow) error {
+	if len(lines) == 0 {
+		return nil
+	}
+	if err := m.owners.Cluster.CatchUpToWrite(); err != nil {
+		return err
+	}
+	for i := range lines {
+		if err := m.refuse(lines[i].line, m.add(ctx, &lines[i])); err != nil {
+			return err
+		}
+	}
+	return m.send(ctx)
+}
+
+// refuse reports err if it is a mistake in the line, and otherwise returns it.
+func (m *ownerImport) refuse(line int, err error) error {
+	if err == nil {
+		return nil
+	}
+	switch p, _ := web.ProblemOf(err); {
+	case p.Status >= http.StatusInternalServerError:
+		return err
+	case len(p.Errors) > 0:
+		m.report.fail(line, "invalid_line", p.Errors[0].Field+": "+p.Errors[0].Detail)
+	default:
+		m.report.fail(line, p.Code, p.Detail)
+	}
+	return nil
+}
+
+// organization returns an organization, or nil if it does not exist.
+func (m *ownerImport) organization(id string) (org *state.Organization, err error) {
+	switch {
+	case m.orgs[id] != nil:
+	case m.coming[id] && ownID(id, web.IDOrganization):
+		m.orgs[id] = &state.Organization{ID: id}
+	default:
+		if org, err = m.owners.State.Organization(id); org != nil && org.DeletedAt == 0 {
+			m.orgs[id] = org
+		}
+	}
+	return m.orgs[id], err
+}
+
+func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
+	if err := m.owners.Writable(); err != nil {
+		return err
+	}
+	l := line.selling
+	l.Overrides = slices.DeleteFunc(l.Overrides, func(o owner.Override) bool { // an export may be older than they last
+		end, ok := web.ParseTime(*cmp.Or(o.ExpiresAt, new(string)))
+		return ok && end <= m.owners.Clock().UnixMilli()
+	})
+	switch org, err := m.organization(cmp.Or(l.ID, l.OrganizationID)); {
+	case err != nil:
+		return err
+	case org != nil && l.Type == "owner":
+		return m.addOwner(ctx, org, line)
+	case org != nil:
+		return m.addTerms(ctx, org, l)
+	case l.Type == "owner":
+		return errNoSuchOrganization()
+	}
+	m.report.LeftOut++
+	return nil
+}
+
+// addTerms makes an organization a seller, and gives it overrides unless it has some.
+func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, l *importLine) error {
+	overrides, wrong := owner.ReadOverrides(m.owners.Settings.Live(), l.Overrides, false, m.owners.Clock())
+	if wrong != "" {
+		return web.Invalid("overrides", wrong)
+	}
+	before := *org
+	if org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides); *org == before {
+		m.report.Exist++
+		return nil
+	}
+	if !m.dryRun {
+		event := Operator{}.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
+			"seller", strconv.FormatBool(org.Seller), "overrides", owner.DescribeOverrides(owner.ShowOverrides(org.Overrides, m.owners.Clock())))
+		cmd := state.SetOrgTerms{OrganizationID: org.ID, Seller: &org.Seller, Overrides: &org.Overrides, Audit: []state.AuditEvent{event}}
+		if _, err := m.owners.Cluster.Propose(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	m.report.Organizations++
+	return nil
+}
+
+// addOwner checks the whole line of an owner, and puts it into the next command.
+func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, line *importedRow) error {
+	l := line.selling
+	change, err := l.ownerFields().Read(m.owners.Settings.Live(), org, l.Owner, m.owners.Clock())
+	if err != nil {
+		return err
+	}
+	row, record, err := m.owners.Command(ctx, change)
+	if err != nil {
+		return err
+	}
+	id := [2]string{org.ID, l.Owner}
+	exists := record.Version != 0 && !record.Deleted() || m.seen[id]
+	if !exists && row.Plan != nil {
+		record.Plan = *row.Plan
+	}
+	if _, err := m.charges(l, record); err != nil {
+		return err
+	}
+	if m.dryRun {
+		m.seen[id] = true
+		m.count(exists)
+		m.report.Spent += len(l.Spent)
+		return nil
+	}
+	row.Actor = asOperator
+	encoded, err := state.Marshal(row)
+	if err == nil && (len(m.rows) == importRows || m.size+len(encoded) > importBatch) {
+		err = m.send(ctx)
+	}
+	m.rows, m.lines, m.size = append(m.rows, row), append(m.lines, *line), m.size+len(encoded)
+	return err
+}
+
+func (m *ownerImport) count(exists bool) {
+	if exists {
+		m.report.Exist++
+	} else {
+		m.report.Owners++
+	}
+}
+
+// charges returns what a line says that the live keys of the owner with this record have spent.
+func (m *ownerImport) charges(l *importLine, record *state.Owner) (charges []limiter.Charge, err error) {
+	if len(l.Spent) == 0 {
+		return nil, nil
+	}
+	account := policy.Account{Organization: m.orgs[l.OrganizationID], Owner: record, Now: m.owners.Clock()}
+	subject, err := m.owners.Settings.Live().ExplainOwner(m.owners.Limits, policy.Subject{Environment: state.EnvLive}, account, l.Owner)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.Spent)) {
+		at := slices.IndexFunc(subject.Buckets, func(b policy.SubjectBucket) bool {
+			return b.Policy == name && !b.Quota.IsZero() && b.Terms.Subject.Owner != "" && b.Route == ""
+		})
+		if at < 0 {
+			return nil, web.Invalid("spent", fmt.Sprintf("%.80q must be a quota that counts this owner, and not by key or route", name))
+		}
+		charge := subject.Buckets[at].Charge()
+		if charge.Cost = l.Spent[name]; charge.Cost < 0 || charge.Cost > policy.MaxLimit {
+			return nil, web.Invalid("spent", fmt.Sprintf("must have numbers from 0 to %d", policy.MaxLimit))
+		}
+		charges = append(charges, charge)
+	}
+	return charges, nil
+}
+
+// send proposes the next command, and then what its owners have spent.
+func (m *ownerImport) send(ctx context.Context) error {
+	rows, lines, codes := m.rows, m.lines, ""
+	m.rows, m.lines, m.size = nil, nil, 0
+	for len(codes) < len(rows) {
+		result, err := m.owners.Cluster.Propose(ctx, state.ImportOwners{Rows: rows[len(codes):]})
+		if err != nil {
+			return err
+		}
+		codes += result.Rows
+	}
+	var spending []importedRow
+	for i := range lines {
+		if codes[i] == state.RowInvalid {
+			m.report.fail(lines[i].line, state.CodeConflict, "the organization has the maximum number of owners, or it was changed during the import")
+			continue
+		}
+		if m.count(codes[i] == state.RowExists); len(lines[i].selling.Spent) > 0 {
+			spending = append(spending, lines[i])
+		}
+	}
+	return m.sendSpent(ctx, spending)
+}
+
+// sendSpent reads the owners' records again, because their billing days decide which period is running.
+func (m *ownerImport) sendSpent(ctx context.Context, lines []importedRow) error {
+	var all []limiter.Charge
+	for i := range lines {
+		l := lines[i].selling
+		record, err := cluster.OwnerOf(m.owners.State, l.OrganizationID, l.Owner)
+		if err != nil {
+			return err
+		}
+		charges, err := m.charges(l, record)
+		if err := m.refuse(lines[i].line, err); err != nil {
+			return err
+		}
+		all = append(all, charges...)
+	}
+	for _, cmd := range period.ImportSpent(m.owners.Clock(), all) {
+		if _, err := m.owners.Cluster.Propose(ctx, cmd); err != nil {
+			return err
+		}
+	}
+	m.report.Spent += len(all)
+	return nil
+}
