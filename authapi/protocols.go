@@ -15,6 +15,9 @@ func (s *Server) CheckDescribed(d *Description) Answer { return s.edge.CheckDesc
 // Disguised calls [edge.Edge.Disguised].
 func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
 
+// ReadsHeader calls [edge.Edge.ReadsHeader].
+func (s *Server) ReadsHeader(name string) bool { return s.edge.ReadsHeader(name) }
+
 // Withheld calls [edge.Edge.Withheld].
 func (s *Server) Withheld(a *Answer, name string) bool { return s.edge.Withheld(a, name) }
 

@@ -36,8 +36,8 @@ func (r *reloads) config() Config {
 }
 
 // Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
-// sign-in providers, the webhooks, the operators' tokens and the keys for secrets at rest. It applies all of them or none. An error is logged,
-// and health and metrics show it until a reload succeeds.
+// sign-in providers, the webhooks, the operators' tokens, upstream_headers and the keys for secrets at rest. It applies all of
+// them or none. An error is logged, and health and metrics show it until a reload succeeds.
 func (n *Node) Reload(load func() (Config, error)) error {
 	r := &n.reloads
 	r.one.Lock()
@@ -92,7 +92,7 @@ func (n *Node) takeOver(next Config) error {
 	if n.opts.logLevel != nil {
 		n.opts.logLevel.Set(next.Log.SlogLevel())
 	}
-	return nil
+	return n.settings.ReloadUpstreamHeaders() // ReloadOAuth has checked these files, with all settings in force
 }
 
 // checkConfiguration reports whether the node would start again with the files that it has.

@@ -34,7 +34,7 @@ func (e *API) EveryWay(method, path string, headers ...string) map[string]Answer
 	headers = slices.Clip(headers)
 	d := &authapi.Description{Method: method, Host: "a.example", Path: path}
 	for pair := range slices.Chunk(headers, 2) {
-		if name := strings.ToLower(pair[0]); authapi.DescribedHeader(name) {
+		if name := strings.ToLower(pair[0]); e.Server.ReadsHeader(name) {
 			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: pair[1]})
 		}
 	}

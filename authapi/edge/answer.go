@@ -138,7 +138,11 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	if p.Status == http.StatusTooManyRequests && p.RetryAfter > 0 {
 		adviseRetry(h, p.RetryAfter)
 	}
-	c.HTTP.Response.SetBody(p.Encode())
+	body := p.Encode()
+	if speaksOpenAI(c) {
+		body = withOpenAIError(body, p)
+	}
+	c.HTTP.Response.SetBody(body)
 }
 
 // longestRetry is the longest wait, in seconds, that a client's library should sleep through.
@@ -188,6 +192,10 @@ func (c *Call) writeRefused() {
 	if speaksOAuth(c) {
 		b = d.AppendRefusal(append(b, `,"error":"`+oauthclient.Unavailable+`","error_description":"`...))
 		b = append(b, '"')
+	}
+	if speaksOpenAI(c) {
+		b = beginOpenAIError(b, http.StatusTooManyRequests, "rate_limit_exceeded")
+		b = append(d.AppendRefusal(append(b, '"')), `"}`...)
 	}
 	b = append(b, '}')
 	c.HTTP.Response.SetBody(b)

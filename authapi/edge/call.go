@@ -41,7 +41,7 @@ type Call struct {
 	decision *policy.Decision  // reused with the call; if it is empty, there are no limit headers
 	// page: the answer is one of the console's files.
 	page bool
-	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
+	// inKeyHeader: the credential came in X-API-Key or in a place that the route names, and is meant as a key.
 	inKeyHeader bool
 	claimedAddr bool // see policy.Decision.Claimed
 	noDraw      bool // see policy.Decision.NoDraw
@@ -83,8 +83,10 @@ type attempt struct {
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey *web.Concern
 	oauth     oauthclient.Client // only if Route.OAuth is set
-	// left are the credential headers that the route leaves to its application.
-	left        route.CredentialHeaders
+	// places says where the route has credentials. describedQuery is the query of the request that a check describes.
+	places         *route.Places
+	describedQuery []byte
+
 	open        bool // target lets requests without a credential pass
 	toUpstream  bool // the gateway passes the request on, if it is admitted
 	usedKey     bool // the credential is a key, and its limits have admitted the request

@@ -26,7 +26,7 @@ type Description struct {
 	// client.
 	Source netip.Addr
 	// Headers are pairs of name and value, in the order of the request. Those that the check does not read may be left out;
-	// see DescribedHeader.
+	// see [Edge.ReadsHeader].
 	Headers   []web.HeaderPair
 	RequestID string // "": a new one
 
@@ -42,14 +42,17 @@ type Answer struct {
 	Headers []web.HeaderPair
 	Body    []byte
 
-	left route.CredentialHeaders // what the request's route leaves to its application
+	places *route.Places // of the request's route
 }
+
+// WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.
+func (a *Answer) WithheldParameters() []string { return slices.Clone(a.places.Parameters()) }
 
 // Withheld reports whether the proxy must remove a header from the request that a admits. Such a header holds a credential, or
 // says what only this node may say. The headers that the proxy itself maintains stay. Safe for concurrent use.
 func (e *Edge) Withheld(a *Answer, name string) bool {
 	key := []byte(name)
-	return e.Claims(key) && (identity.Respelled(name) || !identity.SetByProxies(key) && !a.left.Has(key))
+	return a.places.Names(key) || e.Claims(key) && (identity.Respelled(name) || !identity.SetByProxies(key) && !a.places.Leaves(key))
 }
 
 // describedHeaders are those that the check reads, in lower case, besides those that override the method.
@@ -58,9 +61,14 @@ var describedHeaders = map[string]bool{
 	"sec-websocket-protocol": true, "sec-websocket-key": true, "upgrade": true, "cookie": true, "x-csrf-token": true,
 }
 
-// DescribedHeader reports whether the check reads a header, whose name is in lower case.
+// DescribedHeader reports whether the check reads a header at every route, whose name is in lower case.
 func DescribedHeader(name string) bool {
 	return describedHeaders[name] || route.OverridesMethod([]byte(name))
+}
+
+// ReadsHeader is DescribedHeader together with the headers in which some route has credentials. Safe for concurrent use.
+func (e *Edge) ReadsHeader(name string) bool {
+	return DescribedHeader(name) || e.routing.Load().credentialHeaders[name]
 }
 
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.
@@ -103,8 +111,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	if d.Cost > 1 {
 		args.Set("cost", strconv.FormatInt(d.Cost, 10))
 	}
-	left := e.handleDescribed(&ctx, d)
-	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), left: left}
+	places := e.handleDescribed(&ctx, d)
+	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), places: places}
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
 			a.Headers = append(a.Headers, web.HeaderPair{Name: string(name), Value: string(value)})
@@ -113,8 +121,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	return a
 }
 
-// handleDescribed is handle for a described request. It returns the headers that the route leaves to its application.
-func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.CredentialHeaders {
+// handleDescribed is handle for a described request. It returns where the route has credentials.
+func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) *route.Places {
 	e.AwaitStart()
 	c := e.acquireCall(ctx)
 	defer c.finish()
@@ -132,7 +140,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.C
 	if err != nil {
 		c.fail(err)
 	}
-	return c.left
+	return c.places
 }
 
 func (e *Edge) verifyDescribed(c *Call) error {

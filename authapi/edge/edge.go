@@ -142,6 +142,8 @@ type routing struct {
 	gateways map[*route.CompiledRoute]gatewayRow
 	// servesPages: an upstream might serve a page on this listener.
 	servesPages bool
+	// credentialHeaders are the headers that routes name for credentials, in lower case.
+	credentialHeaders map[string]bool
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -156,6 +158,12 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(set)}
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
+	}
+	next.credentialHeaders = map[string]bool{}
+	for _, r := range set.Routes() {
+		for _, name := range r.Places.Headers() {
+			next.credentialHeaders[name] = true
+		}
 	}
 	names := map[string]bool{}
 	for c, g := range next.gateways {

@@ -75,7 +75,7 @@ func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
 
 // enterRoute makes the call count for a route with upstreams, and gives its answer the route's CORS headers.
 func enterRoute(c *Call, r *route.CompiledRoute) {
-	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
+	c.route, c.target, c.places, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Places, r.CORS
 	if r.CORS != nil {
 		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
 	}
@@ -147,7 +147,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	if !same {
 		return false
 	}
-	c.route, c.target, c.left = routes.gateways[matched].row, matched, matched.Left
+	c.route, c.target, c.places = routes.gateways[matched].row, matched, matched.Places
 	secret, refused := e.auth.sentCredential(c)
 	if refused != nil {
 		return false

@@ -5,7 +5,6 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/route"
 	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 )
@@ -22,20 +21,20 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	h := &c.HTTP.Request.Header
 	c.inKeyHeader = false
 	var found []byte
-	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&route.InAPIKey == 0 {
+	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.places.APIKey() {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("X-API-Key")
 		}
 		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
 	}
-	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&route.InAuthorization == 0 {
+	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.places.Authorization() {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("Authorization")
 		}
 		if len(found) == 0 {
 			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
 		}
-		token, ok := bearer(web.TrimSpace(lines[0]))
+		token, ok := web.Bearer(web.TrimSpace(lines[0]))
 		if !ok && c.route != nil && c.route.OAuth {
 			token, ok = c.oauth.Basic(a.credentials, web.TrimSpace(lines[0]))
 		}
@@ -49,7 +48,11 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	}
 	var other []byte
 	var bad *web.Problem
+	if c.places != nil {
+		found, bad = namedCredential(c, found)
+	}
 	switch {
+	case bad != nil:
 	case c.target != nil || c.route != nil && c.route.verify != 0:
 		other, bad = subprotocol.Credential(h)
 	case c.route != nil && c.route.OAuth:
@@ -75,22 +78,26 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	return found, nil
 }
 
-// bearer takes the token out of "Bearer <token>"; the scheme's case does not matter.
-func bearer(b []byte) (token []byte, ok bool) {
-	const scheme = "bearer"
-	if len(b) <= len(scheme) || b[len(scheme)] != ' ' {
-		return nil, false
+// namedCredential adds the headers and parameters that the route names to what was found in the usual headers. A bare value that
+// is not a JWT is meant as a key, so it is never sent to another issuer.
+func namedCredential(c *Call, found []byte) ([]byte, *web.Problem) {
+	query := c.HTTP.URI().QueryString()
+	if c.route.verify != 0 {
+		query = c.describedQuery
 	}
-	for i := range len(scheme) {
-		if b[i]|0x20 != scheme[i] {
-			return nil, false
-		}
+	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query); {
+	case bad != nil:
+		return nil, bad
+	case len(found) > 0 && sent.Value != nil && !bytes.Equal(found, sent.Value):
+		return nil, web.TwoCredentials()
+	case len(found) > 0 || !sent.Present:
+		return found, nil
+	case sent.Value == nil:
+		return nil, credential.Invalid("the header or parameter for the API key is empty").Because(cluster.WhyMalformed)
+	default:
+		c.inKeyHeader = !sent.Bearer && !looksLikeToken(sent.Value)
+		return sent.Value, nil
 	}
-	token = web.TrimSpace(b[len(scheme):])
-	if len(token) == 0 || bytes.IndexByte(token, ' ') >= 0 {
-		return nil, false
-	}
-	return token, true
 }
 
 // looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a

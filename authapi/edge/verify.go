@@ -40,7 +40,7 @@ func (e *Edge) verify(c *Call) error {
 		n = d.Need(c.Settings, &c.HTTP.Request.Header, e.cfg.HTTP.RoutesDefaultAllow)
 		c.target = n.Counted
 		if n.Route != nil {
-			c.left = n.Route.Left
+			c.places, c.describedQuery = n.Route.Places, d.Query
 		}
 	}
 	c.need = n

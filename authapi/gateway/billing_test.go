@@ -52,8 +52,8 @@ func TestBilling_FindsTheCost(t *testing.T) {
 		want     int64
 		upstream http.HandlerFunc
 	}{
-		"header": {30, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("X-Cost", "30")
+		"header": {45, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Cost", "45")
 			io.WriteString(w, usageOf40)
 		}},
 		"less":    {2, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "2") }},

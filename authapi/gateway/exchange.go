@@ -37,10 +37,11 @@ type exchange struct {
 	route   *proxy
 	conn    net.Conn
 	body    *uploadReader // nil if there is no body or a short one
-	billing *billing      // nil unless the answer states a cost
+	billing *billing      // nil unless the answer states a cost or a tag
 	scheme  string        // that upstreams are told the client uses
 	up      *upstream     // of the present attempt; nil between attempts
 	sent    bool          // the upstream of the present attempt may have received the request
+	reached bool          // the upstream of any attempt may have received it
 	reused  bool          // the present attempt's last connection came from the pool
 
 	traced context.Context // as edge.Call.Traced
@@ -58,7 +59,7 @@ type exchange struct {
 // newExchange begins an exchange. The caller must call end.
 func (g *Gateway) newExchange(c *edge.Call, r *proxy, bills []policy.Bill) *exchange {
 	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
-	if bills != nil {
+	if bills != nil || r.Tagger != nil {
 		x.billing = &billing{x: x, open: bills}
 		g.billings.Store(x.billing, nil)
 	}
@@ -142,6 +143,7 @@ func (x *exchange) send(out *outgoing) error {
 		}
 		x.up = u
 		err := x.try(out, u)
+		x.reached = x.reached || x.sent
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
 		stale := err != nil && x.reused && what == outcomeFailed

@@ -38,6 +38,7 @@ package gateway
 import (
 	"context"
 	"log/slog"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -104,6 +105,7 @@ type proxy struct {
 	*route.CompiledRoute
 	gateway    *Gateway
 	pool       *upstreams
+	headers    fields        // Settings.UpstreamHeaders
 	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
 }
 
@@ -122,6 +124,9 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 			continue
 		}
 		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
+		for name, value := range r.Settings.UpstreamHeaders {
+			p.headers.add([]byte(http.CanonicalHeaderKey(name)), []byte(value))
+		}
 		if i := slices.IndexFunc(last, func(old *proxy) bool { return old.SamePlace(r) }); i >= 0 {
 			p.webSockets = last[i].webSockets
 			if last[i].pool.same(p.pool) {

@@ -21,6 +21,7 @@ type outgoing struct {
 	host   []byte // empty: the upstream's own
 	path   []byte // as sent, without the upstream's own
 	query  []byte
+	kept   []byte // holds query if credentials were removed from it
 	own    fields // the headers that this node sets
 	lines  []byte // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
@@ -42,7 +43,7 @@ var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan
 // release keeps the buffers for another request.
 func (out *outgoing) release() {
 	*out = outgoing{
-		own: out.own.emptied(), lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
+		own: out.own.emptied(), kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
 		answered: out.answered, answer: answer{header: out.answer.header.emptied(), arrived: out.answer.arrived[:0]},
 	}
 	outgoings.Put(out)
@@ -68,13 +69,20 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if !plainName(out.method) || !plainWord(out.path) || !plainWord(out.query) || !httpguts.ValidHostHeader(string(out.host)) {
 		return errMalformed("the method, the target or the host has a character that is not allowed")
 	}
+	if r.Places.Parameters() != nil {
+		out.kept = r.Places.AppendQuery(out.kept, out.query)
+		out.query = out.kept
+	}
 	if out.billed || c.Traced() != nil {
 		out.changing = http.Header{}
 	}
 	g.edge.Introduce(c, &out.own)
+	if err := r.addUpstreamHeaders(out); err != nil {
+		return err
+	}
 	named := connectionList(in.Header.PeekAll("Connection"))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) || out.own.index(key) >= 0 {
+		if hopHeader(key, named) || r.withholds(key) || out.own.index(key) >= 0 {
 			continue
 		}
 		if !plainName(key) || !plainValue(value) {
@@ -112,6 +120,27 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	}
 	out.lines = appendLine(out.lines, "Via", via)
 	return nil
+}
+
+// addUpstreamHeaders sets the route's upstream_headers. It refuses the methods whose answer would show them to the client.
+func (r *proxy) addUpstreamHeaders(out *outgoing) error {
+	if len(r.headers.spans) > 0 && (web.EqualFold(out.method, "trace") || web.EqualFold(out.method, "track")) {
+		return web.MethodNotAllowed(r.Allow())
+	}
+	for name, value := range r.headers.all() {
+		out.own.SetCanonical(name, value)
+	}
+	return nil
+}
+
+// withholds reports whether a client's header, in any spelling, holds a credential for Sluice or may be set only by this node.
+func (r *proxy) withholds(key []byte) bool {
+	for name := range r.headers.all() {
+		if len(key) == len(name) && web.HasNamePrefix(key, string(name)) {
+			return true
+		}
+	}
+	return r.Places.Names(key) || r.gateway.edge.Claims(key) && !r.Places.Leaves(key)
 }
 
 func errMalformed(detail string) *web.Problem {

@@ -43,19 +43,19 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	bills := edge.DecisionOf(c).Bills()
-	out.billed = bills != nil
+	out.billed = bills != nil || r.Tagger != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
 	}
 	x := g.newExchange(c, r, bills)
 	x.scheme = out.scheme()
-	kept := false
+	kept, answered := false, false
 	defer func() {
+		if !answered {
+			x.unanswered(c)
+		}
 		if !kept {
 			x.end()
-			if x.billing != nil && x.billing.returned {
-				edge.DecisionOf(c).Billed()
-			}
 		}
 	}()
 	if err := x.takeBody(c, out); err != nil {
@@ -76,10 +76,13 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	for _, bill := range bills {
 		bill.Finder.Prepare(out.changing)
 	}
+	r.Tagger.Prepare(out.changing)
 	if err := x.send(out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
 	a := &out.answer
+	answered = true
+	edge.DecisionOf(c).Answered(a.status)
 	if x.billing != nil {
 		x.billing.answered(c, a)
 	}

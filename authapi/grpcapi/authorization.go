@@ -33,7 +33,7 @@ const (
 
 // Check implements the service.
 func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*authv3.CheckResponse, error) {
-	d, err := descriptionOf(req.GetAttributes())
+	d, err := a.descriptionOf(req.GetAttributes())
 	if err != nil {
 		return nil, err
 	}
@@ -43,6 +43,7 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 		resp := allowed(answer, a.server.api.IdentityHeaderNames(), a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
+		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters()
 		return resp, nil
 	case answer.Status >= http.StatusInternalServerError:
 		// No decision: an error, for which Envoy has status_on_error and failure_mode_allow, and not a denial.
@@ -52,7 +53,7 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 }
 
 // descriptionOf returns the request that Envoy asks about.
-func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {
+func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {
 	r := from.GetRequest().GetHttp()
 	if r == nil {
 		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only HTTP requests can be checked")
@@ -63,7 +64,7 @@ func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) 
 	}
 	header := func(name, value string) {
 		switch name = strings.ToLower(name); {
-		case authapi.DescribedHeader(name):
+		case a.server.api.ReadsHeader(name):
 			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: value})
 		case name == "x-request-id":
 			d.RequestID = value

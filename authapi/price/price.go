@@ -1,16 +1,14 @@
 // Package price reads what a request has cost from the upstream's answer.
 //
-// [Compile] prepares a [Source]. A [Body] watches an answer go by, with constant memory and without holding it back. [Finder.Cost]
-// returns the result. Nothing here charges a limit.
+// [Compile] prepares a [Source]. A [Body] watches an answer go by, with constant memory and without holding it back. [Finder.Judge]
+// returns the result, and [Tagger.Tag] the answer's tag. Nothing here charges a limit.
 package price
 
 import (
-	"compress/gzip"
-	"compress/zlib"
 	"errors"
 	"fmt"
-	"io"
 	"math"
+	"math/big"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,31 +19,39 @@ import (
 
 const (
 	maxCost   = int64(1e12)
+	maxValue  = 1e18 // of a field: it costs maxCost at the lowest price
 	maxFields = 16
 	maxPath   = 256
 )
 
 // Source says where an answer states its cost. The zero value is none.
 type Source struct {
-	// Header names a header or trailer. If the answer has it, Fields are not needed.
+	// Header names a header or trailer. If the answer has Fields too, the greater cost counts.
 	Header string
 	// Fields are paths of JSON numbers, such as "usage.total_tokens", whose values are added. Arrays have no part in a path. If a
 	// field comes several times, as in a stream, its greatest value counts. "a|b" is one field with two paths.
 	Fields []string
 	// Default is the cost of a successful answer that states none, and the least cost of one that breaks off.
 	Default int64
+	// PerMillion has the price of a million for each of Fields. The sum is rounded up once. nil: the fields are the cost.
+	PerMillion []int64
 }
 
 // Finder is a compiled Source. It is immutable.
 type Finder struct {
 	header   string
 	fields   [][]string
+	prices   []int64
 	fallback int64
 }
 
 // Compile returns the Finder for s, or nil for the zero Source.
 func Compile(s Source) (*Finder, error) {
 	switch {
+	case len(s.PerMillion) > 0 && len(s.PerMillion) != len(s.Fields):
+		return nil, fmt.Errorf("cost_per_million needs one price for each of cost_fields: want %d, not %d", len(s.Fields), len(s.PerMillion))
+	case len(s.PerMillion) > 0 && slices.Min(s.PerMillion) < 0:
+		return nil, fmt.Errorf("cost_per_million needs prices of 0 or more, not %d", slices.Min(s.PerMillion))
 	case s.Header == "" && len(s.Fields) == 0 && s.Default == 0:
 		return nil, nil
 	case s.Header == "" && len(s.Fields) == 0:
@@ -57,25 +63,37 @@ func Compile(s Source) (*Finder, error) {
 	case s.Default < 0 || s.Default > maxCost:
 		return nil, fmt.Errorf("want a default cost of 0 to %d", maxCost)
 	}
-	m := &Finder{header: http.CanonicalHeaderKey(s.Header), fallback: s.Default}
+	m := &Finder{header: http.CanonicalHeaderKey(s.Header), prices: slices.Clone(s.PerMillion), fallback: s.Default}
 	for _, field := range s.Fields {
-		paths := strings.Split(field, "|")
-		for i, path := range paths {
-			if len(path) >= maxPath || slices.Contains(strings.Split(path, "."), "") || strings.ContainsAny(path, "$[]*\"\\ ") {
-				return nil, fmt.Errorf(`want names with dots between them and no indexes, as in "usage.total_tokens", not %.80q`, field)
-			}
-			paths[i] = strings.ReplaceAll("."+path, ".", string(separator))
+		paths, err := compileField(field)
+		if err != nil {
+			return nil, err
 		}
 		m.fields = append(m.fields, paths)
 	}
 	return m, nil
 }
 
+// compileField returns the alternative paths of a field, as the scanner writes them.
+func compileField(field string) ([]string, error) {
+	paths := strings.Split(field, "|")
+	for i, path := range paths {
+		if len(path) >= maxPath || slices.Contains(strings.Split(path, "."), "") || strings.ContainsAny(path, "$[]*\"\\ ") {
+			return nil, fmt.Errorf(`want names with dots between them and no indexes, as in "usage.total_tokens", not %.80q`, field)
+		}
+		paths[i] = strings.ReplaceAll("."+path, ".", string(separator))
+	}
+	return paths, nil
+}
+
 // Prepare changes a request's headers, so that the client cannot ask for an answer whose fields are unreadable or cut off.
 func (m *Finder) Prepare(h http.Header) {
-	if len(m.fields) == 0 {
-		return
+	if len(m.fields) > 0 {
+		askForReadable(h)
 	}
+}
+
+func askForReadable(h http.Header) {
 	h.Del("Range")
 	accepted := "identity"
 	for coding := range strings.SplitSeq(strings.ToLower(strings.Join(h.Values("Accept-Encoding"), ",")), ",") {
@@ -87,103 +105,64 @@ func (m *Finder) Prepare(h http.Header) {
 	h.Set("Accept-Encoding", accepted)
 }
 
-// Stated returns the cost in a header or trailer. ok is false if there is none.
-func (m *Finder) Stated(h http.Header) (cost int64, ok bool) {
+// stated returns the cost in a header or trailer. ok is false if there is none.
+func (m *Finder) stated(h http.Header) (cost int64, ok bool) {
 	for _, value := range h[m.header] {
-		if n, valid := parseCost(value); valid {
-			cost, ok = max(cost, n), true
+		if n, valid := parseValue(value); valid {
+			cost, ok = max(cost, roundUp(n)), true
 		}
 	}
 	return cost, ok
 }
 
-// Cost returns the sum of m's fields in b, which must be closed. ok is false if b had none of them.
-func (m *Finder) Cost(b *Body) (cost int64, ok bool) {
-	for _, paths := range m.fields {
-		most := int64(-1)
+// sum returns the cost of m's fields in b, which must be closed. most is the greatest field, or -1 if b had none of them.
+func (m *Finder) sum(b *Body) (cost int64, most float64) {
+	most = -1
+	var millionths big.Rat
+	for i, paths := range m.fields {
+		value := -1.0
 		for _, path := range paths {
-			most = max(most, b.scanner.found[path])
+			value = max(value, b.scanner.found[path])
 		}
-		if most >= 0 {
-			cost, ok = cost+most, true
+		switch most = max(most, value); {
+		case value <= 0:
+		case len(m.prices) == 0:
+			cost += roundUp(value)
+		default:
+			// The shortest decimal form is what the upstream wrote. The binary value of 0.1 is a little more, and would be rounded up.
+			exact, _ := new(big.Rat).SetString(strconv.FormatFloat(value, 'e', -1, 64))
+			millionths.Add(&millionths, exact.Mul(exact, big.NewRat(m.prices[i], 1)))
 		}
 	}
-	return min(cost, maxCost), ok
+	if millionths.Sign() > 0 {
+		cost = wholeUnits(&millionths)
+	}
+	return min(cost, maxCost), most
+}
+
+// wholeUnits converts millionths of a unit. It rounds up, and returns at most maxCost.
+func wholeUnits(millionths *big.Rat) int64 {
+	units := new(big.Rat).Quo(millionths, big.NewRat(1e6, 1))
+	if units.Cmp(big.NewRat(maxCost, 1)) >= 0 {
+		return maxCost
+	}
+	whole := new(big.Int).Quo(units.Num(), units.Denom()).Int64()
+	if !units.IsInt() {
+		whole++
+	}
+	return whole
 }
 
 // Default returns Source.Default.
 func (m *Finder) Default() int64 { return m.fallback }
 
-// parseCost reads a number that is not negative, and rounds it up.
-func parseCost(text string) (int64, bool) {
+// parseValue reads a number that is not negative.
+func parseValue(text string) (float64, bool) {
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil && !errors.Is(err, strconv.ErrRange) || text[0] < '0' || text[0] > '9' {
 		return 0, false
 	}
-	return int64(min(math.Ceil(f), float64(maxCost))), true
+	return min(f, maxValue), true
 }
 
-// Body finds the fields of some finders in an answer's body. It is not safe for concurrent use.
-type Body struct {
-	scanner scanner
-	json    bool // by its Content-Type
-	to      io.Writer
-	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
-	done    chan struct{}  // closed when it has ended
-}
-
-// NewBody returns the Body for an answer with the header h. The caller must call Close.
-func NewBody(h http.Header, finders []*Finder) *Body {
-	b := &Body{to: io.Discard}
-	b.scanner.found = map[string]int64{}
-	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
-	b.json, b.scanner.events = strings.Contains(mediaType, "json"), strings.HasPrefix(mediaType, "text/event-stream")
-	for _, m := range finders {
-		for _, path := range slices.Concat(m.fields...) {
-			b.scanner.found[path] = -1
-		}
-	}
-	if len(b.scanner.found) == 0 {
-		return b
-	}
-	switch strings.ToLower(h.Get("Content-Encoding")) {
-	case "", "identity":
-		b.to = &b.scanner
-	case "gzip", "x-gzip":
-		b.decompress(func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) })
-	case "deflate":
-		b.decompress(func(r io.Reader) (io.Reader, error) { return zlib.NewReader(r) })
-	}
-	return b
-}
-
-func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
-	r, w := io.Pipe()
-	b.to, b.pipe, b.done = w, w, make(chan struct{})
-	go func() {
-		defer close(b.done)
-		defer r.Close()
-		if plain, err := open(r); err == nil {
-			_, _ = io.Copy(&b.scanner, plain) // what came before any damage counts
-		}
-	}()
-}
-
-// Structured reports whether the answer is declared as JSON or events. In any other, what looks like a field may be text that the
-// client has dictated.
-func (b *Body) Structured() bool { return b.json || b.scanner.events }
-
-// Scan takes the next bytes of the body, as the upstream sent them.
-func (b *Body) Scan(p []byte) {
-	if len(p) > 0 {
-		_, _ = b.to.Write(p) // fails only after damage
-	}
-}
-
-// Close waits until all bytes are scanned.
-func (b *Body) Close() {
-	if b.pipe != nil {
-		b.pipe.Close()
-		<-b.done
-	}
-}
+func roundUp(value float64) int64 { return int64(min(math.Ceil(value), float64(maxCost))) }

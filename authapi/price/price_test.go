@@ -14,12 +14,12 @@ func costOf(t *testing.T, h http.Header, body string, fields ...string) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := NewBody(h, []*Finder{m})
+	b := NewBody(h, []*Finder{m}, &Tagger{paths: m.fields[0]})
 	for i := range len(body) {
 		b.Scan([]byte{body[i]})
 	}
 	b.Close()
-	if cost, ok := m.Cost(b); ok {
+	if cost, most := m.sum(b); most >= 0 {
 		return cost
 	}
 	return -1
@@ -65,8 +65,8 @@ func greatest(v any, path ...string) int64 {
 		}
 	case float64:
 		text, _ := json.Marshal(v)
-		if n, ok := parseCost(string(text)); ok && len(path) == 0 {
-			return n
+		if n, ok := parseValue(string(text)); ok && len(path) == 0 {
+			return roundUp(n)
 		}
 	}
 	return most

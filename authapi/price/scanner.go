@@ -1,5 +1,9 @@
 package price
 
+import (
+	"bytes"
+)
+
 const (
 	// separator stands before each name of a path. A name in valid JSON cannot have it unescaped.
 	separator = '\x00'
@@ -7,20 +11,28 @@ const (
 	maxDepth = 32
 	// maxNumber bounds the characters of a number.
 	maxNumber = 64
+	// maxText bounds the bytes that are kept of a string, and maxLine those of an event's line.
+	maxText = 256
+	maxLine = 32
 
 	dataField = "data:"
+	typePath  = string(separator) + "type"
+	errorPath = string(separator) + "error"
 )
 
-// scanner finds numbers by their paths in a sequence of JSON values, or in the data of server-sent events. It takes the text in
+// scanner finds numbers, a tag and errors in a sequence of JSON values, or in the data of server-sent events. It takes the text in
 // any pieces. encoding/json would hold each string in memory, and answers have images in theirs. The scanner does not validate,
 // and compares names as they are written.
 type scanner struct {
-	found  map[string]int64 // the greatest value by path; -1 for none yet
-	events bool
+	found    map[string]float64 // the greatest value by path; -1 for none yet
+	events   bool
+	tagPaths []string
+	tag      string // with its JSON escapes
+	progress progress
 
 	// The current line of an event stream.
-	column  int
-	ignored bool // it is not data
+	line    []byte // its beginning
+	data    bool   // it is a data field, and the name has been read
 	afterCR bool
 
 	value valueState
@@ -33,9 +45,9 @@ type valueState struct {
 		object bool
 		path   int // the length of the container's own path
 	}
-	path, number     []byte
-	name             bool // the next or current string is a name
-	inString, escape bool
+	path, number, text []byte
+	name               bool // the next or current string is a name
+	inString, escape   bool
 }
 
 // Write implements io.Writer, and never fails.
@@ -58,16 +70,30 @@ func (s *scanner) event(c byte) {
 	case c == '\n' && afterCR:
 	case c == '\n' || c == '\r':
 		s.json('\n')
-		if s.column == 0 { // the event has ended; it need not have been JSON
-			s.value = valueState{path: s.value.path[:0], number: s.value.number[:0]}
+		s.endLine()
+	default:
+		if s.data {
+			s.json(c)
 		}
-		s.column, s.ignored = 0, false
-	case s.column < len(dataField):
-		s.ignored = s.ignored || c != dataField[s.column]
-		s.column++
-	case !s.ignored:
-		s.json(c)
+		if len(s.line) < maxLine {
+			s.line = append(s.line, c)
+			s.data = s.data || string(s.line) == dataField
+		}
 	}
+}
+
+func (s *scanner) endLine() {
+	field, value, _ := bytes.Cut(s.line, []byte(":"))
+	switch value = bytes.TrimSpace(value); {
+	case len(s.line) == 0: // the event has ended; it need not have been JSON
+		s.value = valueState{path: s.value.path[:0], number: s.value.number[:0], text: s.value.text[:0]}
+		s.progress.next()
+	case string(field) == "event":
+		s.progress.current.setType(value)
+	case s.data && string(value) != "[DONE]":
+		s.progress.current.data = true
+	}
+	s.line, s.data = s.line[:0], false
 }
 
 func (s *scanner) json(c byte) {
@@ -75,8 +101,13 @@ func (s *scanner) json(c byte) {
 	if v.inString {
 		v.inString = c != '"' || v.escape
 		v.escape = c == '\\' && !v.escape
-		if v.inString && v.name {
+		switch {
+		case !v.inString:
+			s.endString()
+		case v.name:
 			v.extend(c)
+		case len(v.text) < maxText:
+			v.text = append(v.text, c)
 		}
 		return
 	}
@@ -107,6 +138,10 @@ func (s *scanner) json(c byte) {
 	case '}', ']':
 		v.nextElement()
 		v.depth, v.name = max(v.depth-1, 0), false
+		if c == '}' && len(v.path) == 0 && !s.events {
+			s.progress.current.data = true
+			s.progress.next()
+		}
 	}
 }
 
@@ -127,9 +162,26 @@ func (v *valueState) nextElement() {
 func (s *scanner) endNumber() {
 	v := &s.value
 	if most, wanted := s.found[string(v.path)]; wanted && v.depth <= maxDepth && len(v.number) <= maxNumber {
-		if n, ok := parseCost(string(v.number)); ok && n > most {
+		if n, ok := parseValue(string(v.number)); ok && n > most {
 			s.found[string(v.path)] = n
 		}
 	}
 	v.number = v.number[:0]
+}
+
+// endString takes the name or the text that has just ended.
+func (s *scanner) endString() {
+	v := &s.value
+	if bytes.HasPrefix(v.path, []byte(errorPath+string(separator))) || string(v.path) == errorPath && len(v.text) > 0 {
+		s.progress.current.errorMember = true
+	}
+	if string(v.path) == typePath {
+		s.progress.current.setType(v.text)
+	}
+	for _, path := range s.tagPaths {
+		if s.tag == "" && string(v.path) == path && v.depth <= maxDepth {
+			s.tag = string(v.text)
+		}
+	}
+	v.text = v.text[:0]
 }

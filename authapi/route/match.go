@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/price"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -36,12 +37,13 @@ type CompiledRoute struct {
 	caseSensitive bool
 	rules         []Rule
 	slot          int // from 1, in the order of trying
-	// Left are the credential headers that the route leaves to its application.
-	Left CredentialHeaders
+	// Places says where requests have their credential.
+	Places *Places
 	// Only gateway routes have the fields below.
-	Upstreams []Upstream // nil: the route serves only the forward-auth check
-	Settings  Route      // with all defaults filled in; Retries is 0 for never
-	CORS      *web.CORS  // nil: the upstream answers for itself
+	Upstreams []Upstream    // nil: the route serves only the forward-auth check
+	Settings  Route         // with all defaults filled in; Retries is 0 for never
+	CORS      *web.CORS     // nil: the upstream answers for itself
+	Tagger    *price.Tagger // nil: answers have no tag
 }
 
 // Host returns the only host that the route applies to, in lower case, or "" if it applies to all.
@@ -144,8 +146,8 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	c.prefix = decodedPath(r.PathPrefix)
 	c.folded = string(appendFolded(nil, []byte(c.prefix)))
 	var err error
-	if c.Left, err = applicationsOwn(r.Credentials); err != nil {
-		return nil, err
+	if c.Places, err = NewPlaces(r.Credentials); err != nil {
+		return nil, fmt.Errorf("credentials: %w", err)
 	}
 	for _, n := range []int64{
 		int64(r.ConnectTimeout), int64(r.Timeout), int64(r.IdleTimeout), r.MaxBodyBytes, r.MaxAnswerBytes, int64(r.MaxRequests),
@@ -240,8 +242,15 @@ func (r *CompiledRoute) prepareGateway(from Route) error {
 		}
 		r.Upstreams = append(r.Upstreams, u)
 	}
+	if from.Errors != "" && from.Errors != ErrorsOpenAI {
+		return fmt.Errorf("errors: want %q or nothing, not %q", ErrorsOpenAI, from.Errors)
+	}
+	var err error
+	if r.Tagger, err = price.NewTagger(from.TagHeader, from.TagField); err != nil {
+		return fmt.Errorf("tag: %w", err)
+	}
 	r.Settings = from
-	return nil
+	return CheckUpstreamHeaders(from.UpstreamHeaders)
 }
 
 // Upstream is the checked URL of an upstream.
@@ -331,6 +340,11 @@ func (r *CompiledRoute) covers(text, folded []byte, how int) bool {
 	return slash < 0 || slash == len(rest)-1
 }
 
+// Includes reports whether a request is below the route, if its path is read as it was sent. That is not enough to admit it.
+func (r *CompiledRoute) Includes(host, path []byte) bool {
+	return r.serves(HostOnly(host)) && r.covers(path, nil, 0)
+}
+
 // Below returns path without the route's prefix. It counts segments, so escapes in the prefix do not matter.
 func (r *CompiledRoute) Below(path []byte) []byte {
 	for range strings.Count(r.prefix, "/") {
@@ -395,42 +409,7 @@ func newRouteCORS(cfg RouteCORS, r *CompiledRoute) *web.CORS {
 	if slices.ContainsFunc(r.rules, func(p Rule) bool { return p.all }) {
 		methods = ""
 	}
-	return web.NewApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, cfg.Headers, cfg.Expose)
-}
-
-// CredentialHeaders is a set of headers that may hold a credential.
-type CredentialHeaders uint8
-
-const (
-	// InAPIKey is the header X-API-Key.
-	InAPIKey CredentialHeaders = 1
-	// InAuthorization is the header Authorization.
-	InAuthorization CredentialHeaders = 2
-)
-
-// applicationsOwn returns the headers that a route leaves to its application: those that are not in names, none without names.
-func applicationsOwn(names []string) (CredentialHeaders, error) {
-	if len(names) == 0 {
-		return 0, nil
-	}
-	left := InAPIKey | InAuthorization
-	for _, name := range names {
-		switch strings.ToLower(name) {
-		case "x-api-key":
-			left &^= InAPIKey
-		case "authorization":
-			left &^= InAuthorization
-		default:
-			return 0, fmt.Errorf(`credentials: want "x-api-key" or "authorization", not %q`, name)
-		}
-	}
-	return left, nil
-}
-
-// Has reports whether a request header, in any spelling, is in the set.
-func (set CredentialHeaders) Has(key []byte) bool {
-	return set&InAPIKey != 0 && len(key) == len("x-api-key") && web.HasNamePrefix(key, "x-api-key") ||
-		set&InAuthorization != 0 && web.EqualFold(key, "authorization")
+	return web.NewApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, slices.Concat(cfg.Headers, r.Places.Headers()), cfg.Expose)
 }
 
 // SamePlace reports whether both routes have the same host and path.

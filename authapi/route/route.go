@@ -24,8 +24,8 @@ type Route struct {
 	// case.
 	CaseSensitive bool
 	Rules         []RouteRule
-	// Credentials lists the headers that may hold a credential for Sluice: "x-api-key" and "authorization"; empty for both. A
-	// header that is not listed belongs to the application and is passed on unchanged.
+	// Credentials lists the places that may hold a credential for Sluice: "x-api-key", "authorization", "header:NAME" and
+	// "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed on unchanged.
 	Credentials []string
 	// Cookies accepts the cookie of a session as a credential, with protection against CSRF.
 	Cookies bool
@@ -58,7 +58,16 @@ type Route struct {
 	// CORS lists the web pages that may call the route, and replaces the upstreams' CORS headers. nil: the upstreams handle
 	// CORS.
 	CORS *RouteCORS
+	// UpstreamHeaders are set on every request to an upstream, in place of the client's. The values may be secret.
+	UpstreamHeaders map[string]string
+	// Errors is "" or ErrorsOpenAI.
+	Errors string
+	// TagHeader and TagField say where an answer has the tag for usage reports; see [price.NewTagger].
+	TagHeader, TagField string
 }
+
+// ErrorsOpenAI gives the problems of a gateway route the member "error", which OpenAI's clients read.
+const ErrorsOpenAI = "openai"
 
 // RouteCORS is CORSConfig for one route. Preflights are answered by Sluice; methods are those of the route's rules.
 type RouteCORS struct {

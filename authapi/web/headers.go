@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"net/http"
 )
 
@@ -50,4 +51,22 @@ const (
 // TwoCredentials returns the 400 for a request with two different credentials.
 func TwoCredentials() *Problem {
 	return NewProblem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
+}
+
+// Bearer takes the token out of "Bearer <token>"; the scheme's case does not matter.
+func Bearer(b []byte) (token []byte, ok bool) {
+	const scheme = "bearer"
+	if len(b) <= len(scheme) || b[len(scheme)] != ' ' {
+		return nil, false
+	}
+	for i := range len(scheme) {
+		if b[i]|0x20 != scheme[i] {
+			return nil, false
+		}
+	}
+	token = TrimSpace(b[len(scheme):])
+	if len(token) == 0 || bytes.IndexByte(token, ' ') >= 0 {
+		return nil, false
+	}
+	return token, true
 }

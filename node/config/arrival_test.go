@@ -182,6 +182,9 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"oauth.github.client_secret_file":      {tokenFile, ".OAuth.GitHub.ClientSecret", token},
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
 
+		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},
+		"limits.policies.0.cost_per_million": {"[3, 15]", ".Limits.Policies.0.Cost.PerMillion", "[3 15]"},
+
 		"auth.issuers.0.ca_file":                          {ca, ".Auth.Issuers.0.CA", "certificates"},
 		"auth.issuers.0.jwks_token_file":                  {tokenFile, ".Auth.Issuers.0.JWKSTokenFile", tokenFile},
 		"auth.issuers.0.introspection.client_secret_file": {tokenFile, ".Auth.Issuers.0.Introspection.ClientSecret", token},

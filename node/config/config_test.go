@@ -218,7 +218,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"text for a list", "trusted_proxies = \"::1\"\n", 1, "trusted_proxies: want a list in brackets, not \"::1\""},
 		{"number in a list", "trusted_proxies = [\"::1\",\n 5]\n", 2, "trusted_proxies[1]: want a text in quotes, not 5"},
 		{"text for a table", "raft = \"fast\"\n", 1, "raft: want a table, not \"fast\""},
-		{"a credential in a header that has none", route + "credentials = [\"x-api-key\", \"cookie\"]\n", 3, `routes[0].credentials[1]: want "x-api-key" or "authorization", not "cookie"`},
+		{"a credential in a header that has none", route + "credentials = [\"x-api-key\", \"cookie\"]\n", 3, `routes[0].credentials[1]: want "x-api-key"`},
 		{"a host for no upstream", route + "preserve_host = true\n", 3, "routes[0].preserve_host: means nothing without upstream"},
 		{"text for a truth value", route + "strip_prefix = \"yes\"\n", 3, "want true or false"},
 		{"negative number", "[raft]\nsnapshot_threshold = -1\n", 2, "raft.snapshot_threshold: want a number of at least 0"},

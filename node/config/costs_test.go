@@ -56,18 +56,21 @@ limit = 20
 window = "1s"
 `
 	for more, want := range map[string]string{
-		"routes = ['llm']\ncost_fields = ['a.b|c']":      "",
-		"routes = ['llm']\ncost_fields = ['$.a[0]']":     "no indexes",
-		"routes = ['llm']\ncost_header = 'X Cost'":       "a header's name",
-		"routes = ['asked']\ncost_header = 'X'":          "has no upstream",
-		"routes = ['llm']\ncost_header = 'X'\nhold = 20": "",
-		"routes = ['llm']\ncost_header = 'X'\nhold = 21": "no request could pass",
-		"routes = ['llm']\ncost_header = 'X'\nhold = -1": "want a hold of 0 to",
-		"hold = 5":          "needs cost_header or cost_fields",
-		"cost_header = 'X'": "needs routes",
-		"cost_default = 5":  "needs a header or fields",
-		"charge = 'after'":  "only for descriptors",
-		"charge = 'later'":  `not "later"`,
+		"routes = ['llm']\ncost_fields = ['a.b|c']":                      "",
+		"routes = ['llm']\ncost_fields = ['$.a[0]']":                     "no indexes",
+		"routes = ['llm']\ncost_header = 'X Cost'":                       "a header's name",
+		"routes = ['asked']\ncost_header = 'X'":                          "has no upstream",
+		"routes = ['llm']\ncost_header = 'X'\nhold = 20":                 "",
+		"routes = ['llm']\ncost_header = 'X'\nhold = 21":                 "no request could pass",
+		"routes = ['llm']\ncost_header = 'X'\nhold = -1":                 "want a hold of 0 to",
+		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [3]":  "",
+		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [-3]": "prices of 0 or more",
+		"cost_per_million = [3]":                                         "one price for each of cost_fields",
+		"hold = 5":                                                       "needs cost_header or cost_fields",
+		"cost_header = 'X'":                                              "needs routes",
+		"cost_default = 5":                                               "needs a header or fields",
+		"charge = 'after'":                                               "only for descriptors",
+		"charge = 'later'":                                               `not "later"`,
 	} {
 		if _, err := Default().WithSettings("new.toml", head+more); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", more, err, want)

@@ -19,7 +19,7 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return max(c.LimitsLevel(), c.issuersLevel(), s.Config.scopesLevel(s.Sections))
+	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections))
 }
 
 // scopesLevel returns the level that these sections need because of Sluice's own resources. Older members know only the listed ones.

@@ -186,7 +186,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold,
 			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
-			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault},
+			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault, PerMillion: slices.Clone(p.CostPerMillion)},
 		}
 		for _, by := range p.By {
 			policy.By = append(policy.By, authapi.Dimension(by))

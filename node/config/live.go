@@ -130,7 +130,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	v.trust().Redirects()
 	v.scopes()
 	v.issuers(c.Auth.Issuers)
-	v.routes()
+	v.routes(c.Routes)
 	if len(set.Problems()) == 0 {
 		v.build()
 		v.costs()
@@ -273,6 +273,9 @@ func (c *Config) liveValues() []liveValue {
 		if p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0 {
 			add(key+".cost_header", "%q", p.CostHeader)
 			words(key+".cost_fields", p.CostFields)
+			if len(p.CostPerMillion) > 0 {
+				add(key+".cost_per_million", "%s", strings.ReplaceAll(fmt.Sprint(p.CostPerMillion), " ", ", "))
+			}
 			add(key+".cost_default", "%d", p.CostDefault)
 		}
 		if p.Hold != 0 {

@@ -34,8 +34,10 @@ type PolicyConfig struct {
 	CostHeader  string   `toml:"cost_header"`
 	CostFields  []string `toml:"cost_fields"`
 	CostDefault int64    `toml:"cost_default"`
-	Hold        int64    `toml:"hold"`   // the advance on such a cost; 0: the route's cost
-	Charge      string   `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
+	// CostPerMillion has a price for each of CostFields.
+	CostPerMillion []int64 `toml:"cost_per_million"`
+	Hold           int64   `toml:"hold"`   // the advance on such a cost; 0: the route's cost
+	Charge         string  `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
 }
 
 // namedPolicy is a limit of the configuration, with its key.

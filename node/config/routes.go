@@ -35,10 +35,11 @@ func (c *Config) OfferedResources() []string {
 	return permission.OfferedResources(c.Scopes.Resources, routes.API(c.Routes))
 }
 
-func (v *validator) routes() {
+// routes checks the routes. own are those of the node's own configuration.
+func (v *validator) routes(own []routes.Entry) {
 	c := v.c
 	checker := routes.Checker{
-		Routes: c.Routes, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
+		Routes: c.Routes, Own: own, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
 		HasIssuers: len(c.Auth.Issuers) > 0, Resources: permission.WithBuiltInResources(c.Scopes.Resources), Plans: slices.Sorted(maps.Keys(c.Plans)),
 		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/node/backupfile"
+	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/webhook"
 )
@@ -41,6 +42,9 @@ func (c *Config) SecretFileNotes() []string {
 	for i, e := range c.Auth.Issuers {
 		files[issuerKey(i)+".introspection.client_secret_file"] = e.Introspection.ClientSecretFile
 		files[issuerKey(i)+".jwks_token_file"] = e.JWKSTokenFile
+	}
+	for i := range c.Routes {
+		files[routes.Key(i)+".upstream_headers"] = c.Routes[i].UpstreamHeaders
 	}
 	for key, value := range values {
 		if p, ok := c.origins.At(key); ok && value != "" && !p.Environment {

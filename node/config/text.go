@@ -70,6 +70,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}
 	for i := range c.Routes {
 		fn(fmt.Sprintf("routes[%d].upstream_ca_file", i), &c.Routes[i].UpstreamCAFile)
+		fn(fmt.Sprintf("routes[%d].upstream_headers", i), &c.Routes[i].UpstreamHeaders)
 	}
 	for _, p := range c.OAuth.All() {
 		fn(p.Key+".client_secret_file", &p.ClientSecretFile)

@@ -1,19 +1,11 @@
 package config
 
 import (
-	"bufio"
-	"bytes"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
-	"golang.org/x/net/http/httpguts"
-
-	"sluice/authapi/textfile"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/node/tracing"
@@ -48,31 +40,7 @@ func (c TracingConfig) Load() (tracing.Config, error) {
 
 // ReadHeaders reads HeadersFile. The error names a line and never what is in it.
 func (c TracingConfig) ReadHeaders() (map[string]string, error) {
-	out := map[string]string{}
-	if c.HeadersFile == "" {
-		return out, nil
-	}
-	text, err := textfile.ReadFile(c.HeadersFile)
-	if err != nil {
-		return nil, err
-	}
-	lines := bufio.NewScanner(bytes.NewReader(text))
-	for n := 1; lines.Scan(); n++ {
-		line := strings.TrimSpace(lines.Text())
-		if line == "" || strings.HasPrefix(line, "#") {
-			continue
-		}
-		name, value, ok := strings.Cut(line, ":")
-		value = strings.TrimSpace(value)
-		if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
-			return nil, fmt.Errorf("line %d of %s is not a header, as in \"Authorization: Bearer …\"", n, c.HeadersFile)
-		}
-		out[http.CanonicalHeaderKey(name)] = value
-	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("read %s: %w", c.HeadersFile, err)
-	}
-	return out, nil
+	return secret.ReadHeaders(c.HeadersFile)
 }
 
 // ReadRoots returns the certificates in CA, or nil for the system's.

@@ -46,7 +46,7 @@ func (c *Config) problems() []tomlfile.Problem {
 	v.scopes()
 	v.identityHeaders()
 	v.issuers(c.Auth.Issuers)
-	v.routes()
+	v.routes(c.Routes)
 	v.build()
 	return v.problems
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/node/logging"
 	"sluice/node/netname"
@@ -23,6 +24,9 @@ type Checker struct {
 	Origins *tomlfile.Origins // nil if the configuration was not loaded
 	// Kept is set for settings that are already in force. Checks that earlier releases did not have are then skipped.
 	Kept bool
+	// Own are the routes of the node's own configuration. Only they can pair upstream_headers with upstreams. Otherwise whoever may
+	// change the live settings could make the node send its secrets anywhere.
+	Own []Entry
 
 	// The other settings that routes depend on.
 	APIHosts       []string
@@ -73,6 +77,7 @@ func (v *Checker) gateway(key string, r *Entry) {
 		}
 	}
 	v.upstreams(key, r)
+	v.modelSettings(key, r)
 	v.Between(key+".connect_timeout", r.ConnectTimeout, tomlfile.Duration(time.Millisecond), maxTimeout)
 	v.Between(key+".timeout", r.Timeout, tomlfile.Duration(time.Millisecond), maxTimeout)
 	v.Between(key+".idle_timeout", r.IdleTimeout, tomlfile.Duration(time.Millisecond), 24*maxTimeout)
@@ -179,7 +184,12 @@ func (v *Checker) route(i int) {
 		}
 	}
 	for j, name := range r.Credentials {
-		v.OneOf(fmt.Sprintf("%s.credentials[%d]", key, j), name, "x-api-key", "authorization")
+		at := fmt.Sprintf("%s.credentials[%d]", key, j)
+		if !strings.Contains(name, ":") {
+			v.OneOf(at, name, "x-api-key", "authorization", "header:NAME", "query:NAME")
+		} else if _, err := route.NewPlaces([]string{name}); err != nil {
+			v.Fail(at, "%v", err)
+		}
 	}
 	if r.Cookies && !v.CookieSessions && !v.Kept {
 		v.Fail(key+".cookies", "needs auth.cookie_sessions = true on every node")

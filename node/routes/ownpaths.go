@@ -37,6 +37,10 @@ func Notes(list []Entry, apiHosts []string) []string {
 			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
 				"with $host and not with $http_host: docs/proxies.md", i))
 		}
+		if slices.ContainsFunc(r.Credentials, func(place string) bool { return strings.HasPrefix(place, "query:") }) {
+			notes = append(notes, fmt.Sprintf("routes[%d].credentials takes keys from the query, and proxies log queries: "+
+				"keep the query out of their logs, and move clients to a header", i))
+		}
 		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
 			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself answers below %s: if the upstream has such paths, "+
 				"name the hosts of Sluice's API in api_hosts", i, r.Path, strings.Join(hidden, ", ")))

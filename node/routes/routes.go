@@ -27,7 +27,7 @@ type Entry struct {
 	CaseSensitive bool `toml:"case_sensitive"`
 
 	Rules []Rule `toml:"rules"`
-	// Credentials are the headers in which Sluice looks for a credential, "x-api-key" and "authorization"; empty: both.
+	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials"`
 	Cookies     bool     `toml:"cookies"` // a session's cookie is a credential too
 	Upstream    string   `toml:"upstream"`
@@ -49,6 +49,11 @@ type Entry struct {
 	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout"`
 	MaxWebSockets  int               `toml:"max_websockets"`
 	CORS           CORS              `toml:"cors"`
+
+	UpstreamHeaders string `toml:"upstream_headers"` // the path of a file; an Entry never holds the secret
+	Errors          string `toml:"errors"`
+	TagHeader       string `toml:"tag_header"`
+	TagField        string `toml:"tag_field"`
 }
 
 // CORS lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
@@ -157,6 +162,7 @@ func API(list []Entry) []authapi.Route {
 			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
 			WebSocket: r.WebSocket, WebSocketIdleTimeout: time.Duration(r.WebSocketIdle), MaxWebSockets: r.MaxWebSockets,
+			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField,
 		}
 		if r.Retries == 0 {
 			route.Retries = -1
@@ -178,10 +184,14 @@ func API(list []Entry) []authapi.Route {
 	return routes
 }
 
-// Load is API with the authorities that their files name.
+// Load is API with the headers and the authorities that are in files.
 func Load(list []Entry) ([]authapi.Route, error) {
 	routes := API(list)
 	for i, r := range list {
+		var err error
+		if routes[i].UpstreamHeaders, err = r.readUpstreamHeaders(); err != nil {
+			return nil, fmt.Errorf("routes[%d].upstream_headers: %w", i, err)
+		}
 		if r.UpstreamCAFile == "" {
 			continue
 		}
@@ -207,7 +217,7 @@ func Values(list []Entry, add func(key, format string, args ...any), words func(
 		if r.CaseSensitive {
 			add(key+".case_sensitive", "true")
 		}
-		for _, part := range []struct{ name, value string }{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}} {
+		for _, part := range append([]setting{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}}, r.modelSettings()...) {
 			if part.value != "" {
 				add(key+"."+part.name, "%q", part.value)
 			}

@@ -40,6 +40,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/config"
+	"sluice/node/routes"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -220,6 +221,21 @@ func (lv *Live) ReloadOAuth(next config.Config) error {
 	lv.base = base
 	lv.now.Store(&running)
 	return nil
+}
+
+// ReloadUpstreamHeaders reads the files in upstream_headers of the routes in force again. On an error nothing changes.
+func (lv *Live) ReloadUpstreamHeaders() error {
+	lv.mu.Lock()
+	defer lv.mu.Unlock()
+	cfg := lv.InForce()
+	if !slices.ContainsFunc(cfg.Routes, func(r routes.Entry) bool { return r.UpstreamHeaders != "" }) {
+		return nil
+	}
+	live, err := cfg.APILive()
+	if err != nil {
+		return fmt.Errorf("reload upstream_headers: %w", err)
+	}
+	return lv.api().SetLive(live)
 }
 
 // InForce returns the configuration with the settings that are in force.

@@ -1,0 +1,57 @@
+package edge
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"net/http"
+
+	"sluice/authapi/route"
+	"sluice/authapi/web"
+)
+
+// speaksOpenAI reports whether the request is for a gateway route whose problems have OpenAI's member "error".
+func speaksOpenAI(c *Call) bool {
+	if c.route != nil {
+		r := c.need.Route
+		return r != nil && r.Settings.Errors == route.ErrorsOpenAI && c.route == c.routing.gateways[r].row
+	}
+	// The request was refused before its route was chosen.
+	host, path := c.HTTP.URI().Host(), c.HTTP.URI().PathOriginal()
+	for _, r := range c.Settings.Routes() {
+		if r.Includes(host, path) {
+			return r.Settings.Errors == route.ErrorsOpenAI && !c.edge.Owns(host, path) && !speaksOAuth(c)
+		}
+	}
+	return false
+}
+
+// withOpenAIError adds the member "error" to the encoded problem p.
+func withOpenAIError(body []byte, p *web.Problem) []byte {
+	message, _ := json.Marshal(cmp.Or(p.Detail, p.Title)) // a string always encodes
+	body = beginOpenAIError(body[:bytes.LastIndexByte(body, '}')], p.Status, p.Code)
+	return append(append(body, message...), "}}"...)
+}
+
+// beginOpenAIError appends the member "error" to an open object. The caller appends the message and a closing brace.
+func beginOpenAIError(b []byte, status int, code string) []byte {
+	b = append(append(b, `,"error":{"type":"`...), openAIType(status)...)
+	b = append(append(b, `","code":"`...), code...)
+	return append(b, `","param":null,"message":`...)
+}
+
+func openAIType(status int) string {
+	switch {
+	case status == http.StatusUnauthorized:
+		return "authentication_error"
+	case status == http.StatusPaymentRequired:
+		return "insufficient_quota"
+	case status == http.StatusForbidden:
+		return "permission_error"
+	case status == http.StatusTooManyRequests:
+		return "rate_limit_error"
+	case status >= http.StatusInternalServerError:
+		return "server_error"
+	}
+	return "invalid_request_error"
+}

@@ -1,0 +1,108 @@
+package gateway_test
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/raftfsm/state"
+)
+
+// echoHeader answers with the request's target and headers.
+func echoHeader(w http.ResponseWriter, r *http.Request) {
+	fmt.Fprintln(w, r.RequestURI)
+	r.Header.Write(w)
+}
+
+func TestNamedCredentials(t *testing.T) {
+	t.Parallel()
+	const path, key, escaped = "/api/v1/events", "an+old/key0123456789==", "an%2Bold%2Fkey0123456789%3D%3D"
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		r.Credentials = []string{"authorization", "header:X-Goog-Api-Key", "query:apikey"}
+		r.Rules[0].Anonymous = false
+	})
+	hash := sha256.Sum256([]byte(key))
+	e.PutKey(func(k *state.APIKey) { k.Hash = hash[:] }, "events:read")
+	for name, tt := range map[string]struct {
+		query   string
+		headers []string
+		status  int
+		kept    string
+	}{
+		"header":         {"?a=1", []string{"x-goog-api-key", key, "X_Goog_Api_Key", key}, 200, "?a=1"},
+		"bearer":         {"", []string{"Authorization", "Bearer " + key}, 200, ""},
+		"query":          {"?apikey=" + key, nil, 200, ""},
+		"escaped":        {"?b=%2f+&%61pikey=" + escaped + "&apikeys=1", nil, 200, "?b=%2f+&apikeys=1"},
+		"equal copies":   {"?apikey=" + key + "&apikey=" + escaped, []string{"x-goog-api-key", key, "Authorization", "Bearer " + key}, 200, ""},
+		"two in a query": {"?apikey=" + key + "&apikey=other", nil, 400, ""},
+		"two places":     {"?apikey=other", []string{"Authorization", "Bearer " + key}, 400, ""},
+		"wrong":          {"?apikey=x" + key, nil, 401, ""},
+		"empty":          {"?apikey=", nil, 401, ""},
+		"not listed":     {"", []string{"X-API-Key", key}, 401, ""},
+	} {
+		answers := e.EveryWay("GET", path+tt.query, tt.headers...)
+		e.WantEveryWay(name, answers, tt.status, "")
+		if strings.Contains(fmt.Sprint(answers), "key0123456789") {
+			t.Errorf("%s: the upstream or an answer has the key: %v", name, answers)
+		}
+		if target, _, _ := strings.Cut(answers["gateway"].Body, "\n"); tt.status == 200 && target != "/base"+path+tt.kept {
+			t.Errorf("%s: the upstream got %s, want the query %q", name, target, tt.kept)
+		}
+	}
+	e.Want(e.Do("GET", "/api/v1/auth/me?apikey="+escaped, "", "x-goog-api-key", key), 401, "")
+	a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path + "?apikey=" + key})
+	if !e.Server.Withheld(&a, "x-goog-api-key") || e.Server.Withheld(&a, "x-api-key") || !slices.Equal(a.WithheldParameters(), []string{"apikey"}) {
+		t.Errorf("Envoy would not remove exactly the route's places: %+v", a)
+	}
+}
+
+func TestUpstreamHeaders(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, echoHeader, func(_ *authapi.Config, r *authapi.Route) {
+		r.Rules, r.Credentials = nil, []string{"header:authorization"}
+		r.UpstreamHeaders = map[string]string{"authorization": "Bearer ours", "x-api-key": "ours"}
+	})
+	key := e.PutKey(nil, "events:read")
+	got := e.Do("GET", "/api/v1/events", "", "Authorization", key, "X-API-Key", "theirs", "X_Api_Key", "theirs", "Connection", "x-api-key").Body
+	if !strings.Contains(got, "Authorization: Bearer ours\r") || !strings.Contains(got, "X-Api-Key: ours\r") || strings.Contains(got, "theirs") || strings.Contains(got, key) {
+		t.Errorf("the upstream got %s", got)
+	}
+	e.Want(e.Do("TRACE", "/api/v1/events", "", "Authorization", "Bearer "+key), 405, "method_not_allowed")
+}
+
+func TestOpenAIErrors(t *testing.T) {
+	t.Parallel()
+	const path = "/api/v1/events"
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(_ *authapi.Config, r *authapi.Route) {
+		r.Errors, r.MaxBodyBytes = "openai", 4
+		r.Rules = append(r.Rules, authapi.RouteRule{Methods: []string{"PATCH"}, Cost: 1000})
+	})
+	key := e.PutKey(nil, "events:write")
+	for status, a := range map[int]apitest.Answer{
+		400: e.Do("GET", path+"/../../../../x", ""),
+		401: e.Do("GET", path, "", "Authorization", "Basic a"),
+		403: e.Send("POST", path, e.PutKey(nil, "events:read"), nil),
+		405: e.Send("DELETE", path, key, nil),
+		413: e.Do("POST", path, "too long", "X-API-Key", key),
+		429: e.Send("PATCH", path, key, nil),
+		502: e.Do("GET", path, ""),
+	} {
+		var p struct {
+			Code, Detail string
+			Error        struct{ Code, Message, Type string }
+		}
+		if err := json.Unmarshal([]byte(a.Body), &p); err != nil || a.Status != status || p.Error.Code != p.Code || p.Error.Message != p.Detail || p.Error.Type == "" {
+			t.Errorf("want %d with the member error, got %d %s (%v)", status, a.Status, a.Body, err)
+		}
+	}
+	if a := e.Do("GET", "/api/v1/auth/me", ""); strings.Contains(a.Body, `"error"`) {
+		t.Errorf("the API itself answers %s", a.Body)
+	}
+}

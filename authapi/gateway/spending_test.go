@@ -1,0 +1,107 @@
+package gateway_test
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/limiter"
+)
+
+// TestSpending checks what a request spends from a quota of requests and from a quota of tokens, and that usage reports the same.
+func TestSpending(t *testing.T) {
+	t.Parallel()
+	const start, text, failure = "data: {\"model\":\"small\",\"n\":10}\n\n", "data: {}\n\n", "event: error\ndata: {}\n\n"
+	events := func(body string) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.Header().Set("X-Cost", "0")
+			w.(http.Flusher).Flush()
+			io.WriteString(w, body)
+		}
+	}
+	status := func(code int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+	}
+	slow := func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		<-r.Context().Done()
+	}
+	for name, tt := range map[string]struct {
+		method           string
+		bytes            int
+		upstream         http.HandlerFunc // nil: no connection comes about
+		status           int
+		requests, tokens int64
+		tag              string
+	}{
+		"header of 0":    {"POST", 2, events(start + text), 200, 5, 30, "small"},
+		"error first":    {"POST", 2, answerAs("text/event-stream", failure), 200, 5, 5, ""},
+		"error late":     {"POST", 2, events(start + text + failure), 200, 5, 400, "small"},
+		"HEAD":           {"HEAD", 0, status(200), 200, 5, 5, ""},
+		"no content":     {"DELETE", 0, status(204), 204, 5, 5, ""},
+		"client's error": {"POST", 2, status(400), 400, 5, 5, ""},
+		"refunded":       {"POST", 2, status(500), 500, 0, 0, ""},
+		"not reached":    {"POST", 2, nil, 502, 0, 0, ""},
+		"time-out":       {"POST", 2, slow, 504, 5, 400, ""},
+		"long time-out":  {"POST", 100_000, slow, 504, 5, 400, ""},
+		"broken":         {"POST", 2, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 5, 400, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			up := httptest.NewServer(tt.upstream)
+			defer up.Close()
+			r := authapi.Route{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, TagField: "model", IdleTimeout: apitest.Timeout}
+			r.Rules = []authapi.RouteRule{{Methods: []string{"*"}, Cost: 5}}
+			if tt.upstream == nil {
+				r.Upstream = strings.Replace(up.URL, "http:", "https:", 1) // the handshake fails
+			} else if tt.status == 504 {
+				r.Timeout = 300 * time.Millisecond
+			}
+			var limits authapi.Limits
+			day := apitest.Window(1000, 86400)
+			e := apitest.StartMetered(t, func(c *authapi.Config) {
+				limits = apitest.UseQuotas(c)
+				requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
+				requests.Routes, requests.Refund = []string{"llm"}, []string{"5xx"}
+				tokens := requests
+				tokens.Name, tokens.Hold = "tokens", 200
+				tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, PerMillion: []int64{3e6}, Default: 400}
+				c.Routes, c.Limit.Policies = []authapi.Route{r}, []authapi.Policy{requests, tokens}
+			})
+			key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))
+			if a := e.Do(tt.method, "/llm", strings.Repeat(" ", tt.bytes), "X-API-Key", key); a.Status != tt.status {
+				t.Fatalf("got %d %s, want %d", a.Status, a.Body, tt.status)
+			}
+			for name, want := range map[string]int64{"requests": tt.requests, "tokens": tt.tokens} {
+				bucket := limits.Bucket("policy/"+name+"/organization", day, []byte(e.Ada.Org))
+				if spent := day.Limit - limits.Peek(limiter.Charge{Bucket: bucket, Rule: day, Cost: 1}).Remaining; spent != want {
+					t.Errorf("%s: %d spent, want %d", name, spent, want)
+				}
+				var report struct {
+					Data []struct {
+						Tag   string
+						Units int64
+					}
+				}
+				a := e.Get("?by=tag&route=llm&policy=" + name)
+				if err := json.Unmarshal([]byte(a.Body), &report); err != nil || a.Status != 200 {
+					t.Fatalf("usage: %d %s", a.Status, a.Body)
+				}
+				units := map[string]int64{}
+				for _, row := range report.Data {
+					units[row.Tag] += row.Units
+				}
+				if units[tt.tag] != want {
+					t.Errorf("%s: usage has %v, want %d for the tag %q", name, units, want, tt.tag)
+				}
+			}
+		})
+	}
+}

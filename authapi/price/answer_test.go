@@ -1,0 +1,100 @@
+package price
+
+import (
+	"math"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+const sse, plainJSON, lines = "text/event-stream", "application/json", "application/x-ndjson"
+
+// read returns a complete 200, which it has scanned byte by byte.
+func read(kind, body string, tagger *Tagger, finders ...*Finder) *Answer {
+	a := &Answer{Status: 200, Header: http.Header{"Content-Type": {kind}}, Trailer: http.Header{}, Complete: true}
+	a.Body = NewBody(a.Header, finders, tagger)
+	for i := range len(body) {
+		a.Body.Scan([]byte{body[i]})
+	}
+	a.Body.Close()
+	return a
+}
+
+func stream(data ...string) string { return "data: " + strings.Join(data, "\n\ndata: ") + "\n\n" }
+
+func TestJudge(t *testing.T) {
+	const start, text, usage, failure = `{"type":"message_start","n":101}`, `{"text":"error"}`, `{"n":150}`, `{"error":{"code":529}}`
+	m, _ := Compile(Source{Header: "X-Cost", Fields: []string{"n"}})
+	for name, tt := range map[string]struct {
+		kind, header, body, trailer string
+		cost                        int64
+		outcome                     Outcome
+	}{
+		"header of 0 and fields":    {sse, "0", stream(start, usage), "", 150, Stated},
+		"greater header":            {sse, "200", stream(usage), "", 200, Stated},
+		"header of 0 in a stream":   {sse, "0", stream(text), "", 0, Unpriced},
+		"header of 0 before text":   {"text/plain", "0", "words", "", 0, Unpriced},
+		"header of 0 in a document": {plainJSON, "0", text, "", 0, Stated},
+		"events of 0":               {sse, "", stream(`{"n":0}`, `{"n":0}`), "", 0, Unpriced},
+		"lines of 0":                {lines, "", `{"n":0}`, "", 0, Unpriced},
+		"higher trailer":            {sse, "1", stream(text), "90", 90, Stated},
+		"trailer of 0":              {sse, "90", stream(text), "0", 0, Stated},
+		"error first":               {sse, "", ": hello\n\n" + stream(`{"type":"ping"}`, failure, "[DONE]"), "", 0, Unserved},
+		"named error":               {sse, "", "event: error\r\ndata: busy\r\n\r\n", "", 0, Unserved},
+		"error in a document":       {plainJSON, "", failure, "", 0, Unserved},
+		"error after the opening":   {sse, "", stream(start, failure), "", 101, Stated},
+		"error late":                {sse, "", stream(start, text, failure, "[DONE]"), "", 101, Unpriced},
+		"error without a line end":  {sse, "", stream("words") + "data: " + failure, "", 0, Unpriced},
+		"error event in the middle": {sse, "", stream(start, `{"type":"error"}`, text), "", 101, Unpriced},
+		"failed response":           {sse, "", stream(start, text, `{"type":"response.failed"}`), "", 101, Unpriced},
+		"error in the last line":    {lines, "", usage + "\n" + `{"error":"busy"}`, "", 150, Unpriced},
+		"error in the last element": {plainJSON, "", "[" + usage + "," + failure + "]", "", 150, Unpriced},
+		"error in an earlier line":  {lines, "", failure + "\n" + usage, "", 150, Stated},
+		"no error":                  {sse, "", stream(usage, `{"error":null,"errors":"a","x":{"error":"a","type":"error"}}`), "", 150, Stated},
+		"dictated error":            {"text/plain", "", failure, "", 0, Unpriced},
+	} {
+		a := read(tt.kind, tt.body, nil, m)
+		a.Header.Set("X-Cost", tt.header)
+		a.Trailer.Set("X-Cost", tt.trailer)
+		if cost, outcome := m.Judge(a); cost != tt.cost || outcome != tt.outcome {
+			t.Errorf("%s: cost %d and outcome %d, want %d and %d", name, cost, outcome, tt.cost, tt.outcome)
+		}
+	}
+}
+
+func TestJudge_PerMillion(t *testing.T) {
+	for _, tt := range []struct {
+		body       string
+		a, b, want int64
+	}{
+		{`{"a":100,"b":50}`, 3e6, 15e6, 1050},
+		{`{"a":1,"b":1}`, 150_000, 600_000, 1},
+		{`{"a":0.1,"b":0.2}`, 1e12, 1e12, 300_000},
+		{`{"a":999999999998,"b":1}`, 1e6, 1, 999_999_999_999},
+		{`{"a":1e13}`, 1, 1, 1e7},
+		{`{"a":1e999,"b":1e12}`, math.MaxInt64, math.MaxInt64, maxCost},
+		{`{"a":7}`, 0, 5, 0},
+	} {
+		m, _ := Compile(Source{Fields: []string{"a", "b"}, PerMillion: []int64{tt.a, tt.b}})
+		if cost, outcome := m.Judge(read(sse, stream(tt.body), nil, m)); cost != tt.want || outcome != Stated {
+			t.Errorf("%+v: cost %d and outcome %d", tt, cost, outcome)
+		}
+	}
+}
+
+func TestTag(t *testing.T) {
+	tagger, _ := NewTagger("x-model", "model|message.model")
+	long := strings.Repeat("m", maxText)
+	for _, tt := range []struct{ kind, header, body, want string }{
+		{plainJSON, "", `{"x":{"model":"no"},"model":"a\/b"}`, "a/b"},
+		{plainJSON, "large", `{"model":"small"}`, "large"},
+		{plainJSON, "", `{"model":"` + long + long + `"}`, long},
+		{sse, "", stream(`{"model":""}`, `{"message":{"model":"first"}}`, `{"model":"second"}`), "first"},
+		{"text/plain", "", `{"model":"dictated"}`, ""},
+	} {
+		a := read(tt.kind, tt.body, tagger)
+		if a.Header.Set("X-Model", tt.header); tagger.Tag(a) != tt.want {
+			t.Errorf("%+v: got %q", tt, tagger.Tag(a))
+		}
+	}
+}

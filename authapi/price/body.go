@@ -1,0 +1,82 @@
+package price
+
+import (
+	"compress/gzip"
+	"compress/zlib"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// Body finds the fields of some finders in an answer's body. It is not safe for concurrent use.
+type Body struct {
+	scanner scanner
+	json    bool // by its Content-Type
+	stream  bool // its header was written before its content was known
+	to      io.Writer
+	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
+	done    chan struct{}  // closed when it has ended
+}
+
+// NewBody returns the Body for an answer with the header h. tagger may be nil. The caller must call Close.
+func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
+	b := &Body{to: io.Discard}
+	b.scanner.found = map[string]float64{}
+	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+	b.json, b.scanner.events = strings.Contains(mediaType, "json"), strings.HasPrefix(mediaType, "text/event-stream")
+	lines := strings.Contains(mediaType, "ndjson") || strings.Contains(mediaType, "jsonl") || strings.Contains(mediaType, "json-seq")
+	b.stream = b.scanner.events || lines || !b.json && h.Get("Content-Length") == ""
+	if tagger != nil {
+		b.scanner.tagPaths = tagger.paths
+	}
+	for _, m := range finders {
+		for _, path := range slices.Concat(m.fields...) {
+			b.scanner.found[path] = -1
+		}
+	}
+	if len(b.scanner.found) == 0 && !b.structured() {
+		return b
+	}
+	switch strings.ToLower(h.Get("Content-Encoding")) {
+	case "", "identity":
+		b.to = &b.scanner
+	case "gzip", "x-gzip":
+		b.decompress(func(r io.Reader) (io.Reader, error) { return gzip.NewReader(r) })
+	case "deflate":
+		b.decompress(func(r io.Reader) (io.Reader, error) { return zlib.NewReader(r) })
+	}
+	return b
+}
+
+func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
+	r, w := io.Pipe()
+	b.to, b.pipe, b.done = w, w, make(chan struct{})
+	go func() {
+		defer close(b.done)
+		defer r.Close()
+		if plain, err := open(r); err == nil {
+			_, _ = io.Copy(&b.scanner, plain) // what came before any damage counts
+		}
+	}()
+}
+
+// structured reports whether the answer is declared as JSON or events. In any other, what looks like a field may be text that the
+// client has dictated.
+func (b *Body) structured() bool { return b.json || b.scanner.events }
+
+// Scan takes the next bytes of the body, as the upstream sent them.
+func (b *Body) Scan(p []byte) {
+	if len(p) > 0 {
+		_, _ = b.to.Write(p) // fails only after damage
+	}
+}
+
+// Close waits until all bytes are scanned.
+func (b *Body) Close() {
+	if b.pipe != nil {
+		b.pipe.Close()
+		<-b.done
+	}
+	b.scanner.progress.next() // the last event may lack its empty line
+}

@@ -1,0 +1,159 @@
+package route
+
+import (
+	"bytes"
+	"crypto/subtle"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
+)
+
+// Places says where a route's requests have their credential. It is immutable. nil means X-API-Key and Authorization.
+type Places struct {
+	apiKey, authorization bool
+	headers, parameters   []string // from "header:NAME", in lower case, and from "query:NAME"
+}
+
+var parameterName = regexp.MustCompile(`^[A-Za-z0-9_.~$-]{1,128}$`)
+
+// NewPlaces checks and prepares [Route.Credentials].
+func NewPlaces(list []string) (*Places, error) {
+	if len(list) == 0 {
+		return nil, nil
+	}
+	p := new(Places)
+	for _, entry := range list {
+		switch kind, name, named := strings.Cut(entry, ":"); {
+		case strings.EqualFold(entry, "x-api-key"):
+			p.apiKey = true
+		case strings.EqualFold(entry, "authorization"):
+			p.authorization = true
+		case named && kind == "header":
+			if err := checkSecretHeader(name); err != nil {
+				return nil, err
+			}
+			p.headers = append(p.headers, strings.ToLower(name))
+		case named && kind == "query":
+			if !parameterName.MatchString(name) || name == "_method" {
+				return nil, fmt.Errorf(`want a parameter's name, as in "query:apikey", not %.80q`, entry)
+			}
+			p.parameters = append(p.parameters, name)
+		default:
+			return nil, fmt.Errorf(`want "x-api-key", "authorization", "header:NAME" or "query:NAME", not %.80q`, entry)
+		}
+	}
+	p.authorization = p.authorization && !slices.Contains(p.headers, "authorization") // Find reads it, also without a scheme
+	return p, nil
+}
+
+// APIKey reports whether X-API-Key holds a key.
+func (p *Places) APIKey() bool { return p == nil || p.apiKey }
+
+// Authorization reports whether Authorization holds a credential after a scheme.
+func (p *Places) Authorization() bool { return p == nil || p.authorization }
+
+// Headers returns the names from "header:NAME", in lower case. The caller must not change them.
+func (p *Places) Headers() []string {
+	if p == nil {
+		return nil
+	}
+	return p.headers
+}
+
+// Parameters returns the names from "query:NAME". The caller must not change them.
+func (p *Places) Parameters() []string {
+	if p == nil {
+		return nil
+	}
+	return p.parameters
+}
+
+// Names reports whether a request header, in any spelling, is one of Headers.
+func (p *Places) Names(key []byte) bool {
+	return slices.ContainsFunc(p.Headers(), func(name string) bool { return sameHeader(key, name) })
+}
+
+// Leaves reports whether a request header is X-API-Key or Authorization, and belongs to the application.
+func (p *Places) Leaves(key []byte) bool {
+	return (!p.APIKey() && sameHeader(key, "x-api-key") || !p.Authorization() && sameHeader(key, "authorization")) && !p.Names(key)
+}
+
+// Sent is the result of [Places.Find].
+type Sent struct {
+	Present bool   // the request has one of the places, which may be empty
+	Value   []byte // valid as long as the request
+	Bearer  bool   // the value came after that scheme
+	differ  bool
+}
+
+func (s *Sent) add(value []byte) {
+	if s.Present = true; len(value) > 0 {
+		s.differ = s.differ || s.Value != nil && subtle.ConstantTimeCompare(s.Value, value) == 0
+		s.Value = value
+	}
+}
+
+// Find returns the credential in Headers and Parameters. Equal copies count as one. It allocates only for escapes in the query.
+func (p *Places) Find(h *fasthttp.RequestHeader, query []byte) (sent Sent, bad *web.Problem) {
+	for _, name := range p.Headers() {
+		switch lines := h.PeekAll(name); len(lines) {
+		case 0:
+		case 1:
+			value := web.TrimSpace(lines[0])
+			if token, ok := web.Bearer(value); ok {
+				value, sent.Bearer = token, true
+			}
+			sent.add(value)
+		default:
+			return Sent{}, web.DuplicateHeader(name)
+		}
+	}
+	for len(p.Parameters()) > 0 && len(query) > 0 {
+		var pair []byte
+		pair, query, _ = bytes.Cut(query, []byte("&"))
+		if value, ok := p.parameter(pair); ok {
+			sent.add(percentDecoded(value))
+		}
+	}
+	if sent.differ {
+		return Sent{}, web.TwoCredentials()
+	}
+	return sent, nil
+}
+
+// AppendQuery appends query to b without Parameters. The other parameters keep their order and spelling.
+func (p *Places) AppendQuery(b, query []byte) []byte {
+	separator := ""
+	for pair := range bytes.SplitSeq(query, []byte("&")) {
+		if _, secret := p.parameter(pair); !secret {
+			b, separator = append(append(b, separator...), pair...), "&"
+		}
+	}
+	return b
+}
+
+// parameter returns the value of "name=value" if the name is one of Parameters.
+func (p *Places) parameter(pair []byte) (value []byte, ok bool) {
+	for _, name := range p.Parameters() {
+		if rest, found := web.CutPath(pair, name); found && (len(rest) == 0 || rest[0] == '=') {
+			return bytes.TrimPrefix(rest, []byte("=")), true
+		}
+	}
+	return nil, false
+}
+
+// percentDecoded decodes a parameter's value. Keys have no spaces, so a plus sign stays.
+func percentDecoded(value []byte) []byte {
+	if bytes.IndexByte(value, '%') >= 0 {
+		if plain, err := url.PathUnescape(string(value)); err == nil {
+			return []byte(plain)
+		}
+	}
+	return value
+}
