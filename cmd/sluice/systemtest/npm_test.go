@@ -2,18 +2,19 @@ package systemtest
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"os/exec"
 	"testing"
 	"time"
 )
 
-// installOAuthPrograms copies testdata/oauth to a temporary directory and installs the packages of its lock file there. It returns a
+// installPrograms copies a directory to a temporary one and installs the packages of its lock file there. It returns a
 // function that makes the command for a script of that directory. The process is killed when the test ends.
-func installOAuthPrograms(t *testing.T) func(script string, args ...string) *exec.Cmd {
+func installPrograms(t *testing.T, from string) func(script string, args ...string) *exec.Cmd {
 	t.Helper()
 	node, npm, dir := needProgram(t, "node"), needProgram(t, "npm"), t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("testdata/oauth")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -27,5 +28,24 @@ func installOAuthPrograms(t *testing.T) func(script string, args ...string) *exe
 		cmd := exec.CommandContext(t.Context(), node, append([]string{script}, args...)...)
 		cmd.Dir = dir
 		return cmd
+	}
+}
+
+// runNodeTests runs a script of tests, with facts as JSON in the variable SLUICE.
+func runNodeTests(t *testing.T, cmd *exec.Cmd, facts object) {
+	t.Helper()
+	given, err := json.Marshal(facts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Env, cmd.WaitDelay = append(cmd.Environ(), "SLUICE="+string(given)), time.Second
+	var out lockedBuffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() }).Stop()
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("%v\n%s", err, out.String())
 	}
 }

@@ -35,7 +35,7 @@ type oidcProvider struct {
 func startOIDCProvider(t *testing.T, publicURL string) *oidcProvider {
 	t.Helper()
 	var said lockedBuffer
-	cmd := installOAuthPrograms(t)("provider.js", publicURL)
+	cmd := installPrograms(t, "testdata/oauth")("provider.js", publicURL)
 	cmd.Stdout, cmd.Stderr = &said, &said
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -1,11 +1,8 @@
 package systemtest
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
 	"testing"
-	"time"
 
 	"sluice/authapi/authtest/issuertest"
 )
@@ -13,7 +10,7 @@ import (
 // TestOpenIDClient_Long lets the library openid-client use the OAuth endpoints of `sluice dev`.
 func TestOpenIDClient_Long(t *testing.T) {
 	t.Parallel()
-	script := installOAuthPrograms(t)
+	script := installPrograms(t, "testdata/oauth")
 	issuer := issuertest.Start(t, issuertest.Okta)
 	c := startCluster(t, options{nodes: 2, variables: []string{
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000", fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = %q }]`, issuer.Name, issuertest.Audience),
@@ -23,22 +20,8 @@ func TestOpenIDClient_Long(t *testing.T) {
 		k := a.newKey(t, c.urls[0], limit, scope)
 		return object{"id": k.id, "secret": k.secret}
 	}
-	given, err := json.Marshal(object{
+	runNodeTests(t, script("client.test.js"), object{
 		"nodes": c.urls, "issuer": issuer.Name, "user": object{"token": a.token, "refresh": a.refresh},
 		"backend": key(0, "*"), "reader": key(0, "events:read"), "leaked": key(0, "events:read"), "spent": key(1, "events:read"),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := script("client.test.js")
-	cmd.Env, cmd.WaitDelay = append(os.Environ(), "SLUICE="+string(given)), time.Second
-	var out lockedBuffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() }).Stop()
-	if err := cmd.Wait(); err != nil {
-		t.Errorf("%v\n%s", err, out.String())
-	}
 }

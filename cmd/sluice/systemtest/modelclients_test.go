@@ -1,0 +1,117 @@
+package systemtest
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// modelAnswers has, by path, an answer of 100 input and 50 output tokens: first as a document, then as the events of a stream.
+var modelAnswers = map[string][]string{
+	"/v1/chat/completions": {
+		`{"model":"small","choices":[{"message":{"content":"Hello"}}],"usage":{"prompt_tokens":100,"completion_tokens":50}}`,
+		`{"id":"1","model":"small","choices":[{"index":0,"delta":{"role":"assistant","content":"Hel"}}],"usage":null}`,
+		`{"id":"1","choices":[{"index":0,"delta":{"content":"lo"},"finish_reason":"stop"}]}`,
+		`{"id":"1","choices":[],"usage":{"prompt_tokens":100,"completion_tokens":50}}`,
+		`[DONE]`,
+	},
+	"/v1/messages": {
+		`{"model":"small","content":[{"type":"text","text":"Hello"}],"usage":{"input_tokens":100,"output_tokens":50}}`,
+		`{"type":"message_start","message":{"model":"small","role":"assistant","content":[],"usage":{"input_tokens":100,"output_tokens":1}}}`,
+		`{"type":"content_block_start","index":0,"content_block":{"type":"text","text":""}}`,
+		`{"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"Hello"}}`,
+		`{"type":"content_block_stop","index":0}`,
+		`{"type":"message_delta","delta":{"stop_reason":"end_turn"},"usage":{"output_tokens":50}}`,
+		`{"type":"message_stop"}`,
+	},
+}
+
+// hostedModel answers requests that have the seller's second secret and no other credential.
+func hostedModel(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	switch answers := modelAnswers[r.URL.Path]; {
+	case strings.Join(r.Header.Values("Authorization"), ",") != "Bearer provider-secret-2" || r.Header.Get("X-Api-Key") != "":
+		w.WriteHeader(http.StatusUnauthorized)
+	case answers == nil:
+		w.WriteHeader(http.StatusNoContent)
+	case bytes.Contains(body, []byte("crash")):
+		panic(http.ErrAbortHandler)
+	case bytes.Contains(body, []byte(`"stream":true`)):
+		w.Header().Set("Content-Type", "text/event-stream")
+		for _, data := range answers[1:] {
+			w.(http.Flusher).Flush()
+			var event struct{ Type string }
+			if json.Unmarshal([]byte(data), &event) == nil && event.Type != "" {
+				fmt.Fprintf(w, "event: %s\n", event.Type)
+			}
+			fmt.Fprintf(w, "data: %s\n\n", data)
+		}
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		io.WriteString(w, answers[0])
+	}
+}
+
+// TestModelClients_Long lets the libraries openai and @anthropic-ai/sdk call a model through the gateway.
+func TestModelClients_Long(t *testing.T) {
+	t.Parallel()
+	script, model := installPrograms(t, "testdata/models"), httptest.NewServer(http.HandlerFunc(hostedModel))
+	defer model.Close()
+	headers := filepath.Join(t.TempDir(), "model.headers")
+	useSecret := func(secret string) {
+		if err := os.WriteFile(headers, []byte("Authorization: Bearer "+secret), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	useSecret("provider-secret-1")
+	c := startCluster(t, options{nodes: 1, variables: []string{
+		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000", "SLUICE_LIMITS__API_KEY__LIMIT=10000",
+		fmt.Sprintf(`SLUICE_ROUTES=[{ name = "chat", path = "/v1", upstream = %q, upstream_headers = %q, errors = "openai",
+			tag_field = "model|message.model", credentials = ["authorization", "x-api-key", "query:key"],
+			rules = [{ methods = ["POST"], scopes = ["events:write"] }, { methods = ["GET"] }] }]`, model.URL, headers),
+		`SLUICE_LIMITS__POLICIES=[{ name = "tokens", by = ["key"], routes = ["chat"], methods = ["POST"], limit = 2000, window = "168h",
+			cost_fields = ["usage.prompt_tokens|usage.input_tokens|message.usage.input_tokens", "usage.completion_tokens|usage.output_tokens"],
+			cost_per_million = [3000000, 15000000], cost_default = 100 }]`,
+	}})
+	node := c.urls[0]
+	a := register(t, node)
+	reader := a.newKey(t, node, 0, "events:read").secret
+
+	must(t, node, request{path: "/v1/models?key=" + reader}, http.StatusUnauthorized)
+	useSecret("provider-secret-2")
+	if err := syscall.Kill(c.pid(t, 1), syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, readyWithin, "the upstream gets the new secret", func() error {
+		res, err := send(node, request{path: "/v1/models?key=" + reader})
+		if err == nil && res.status != http.StatusNoContent {
+			err = fmt.Errorf("got %v", res)
+		}
+		return err
+	})
+	must(t, node, request{method: "POST", path: "/v1/messages?key=" + reader}, http.StatusForbidden)
+
+	keys := object{"reader": reader}
+	for _, name := range []string{"openai", "anthropic", "unlucky"} {
+		keys[name] = a.newKey(t, node, 0, "events:write").secret
+	}
+	cmd := script("clients.test.js")
+	cmd.Env = []string{"HOME=" + t.TempDir()} // the libraries must not find a developer's own keys and addresses
+	runNodeTests(t, cmd, object{"node": node, "keys": keys})
+
+	usage := must(t, node, request{path: "/api/v1/organizations/" + a.organization + "/usage?by=tag&policy=tokens&format=csv", token: a.token}, 200)
+	if !strings.Contains(usage.String(), "small,4,0,0,4200") {
+		t.Errorf("want four answers of 1,050 units, got %v", usage)
+	}
+	if logs := c.logs(); strings.Contains(logs, "provider-secret") || strings.Contains(logs, reader) {
+		t.Error("a secret was logged")
+	}
+}
