@@ -70,7 +70,7 @@ func (c *Config) setsSelling() bool {
 	for i, p := range c.Limits.Policies {
 		for name, set := range map[string]bool{
 			"hold": p.Hold != 0, "methods": len(p.Methods) > 0, "plan_limits": len(p.PlanLimits) > 0, "refund": len(p.Refund) > 0,
-			"notify_at": len(p.NotifyAt) > 0,
+			"notify_at": len(p.NotifyAt) > 0, "cost_per_million": len(p.CostPerMillion) > 0,
 		} {
 			if set || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].%s", i, name)) {
 				return true
