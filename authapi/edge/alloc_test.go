@@ -272,6 +272,23 @@ func TestRefused_AllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestNamedCredentials_AllocateNothing(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) {
+		c.Limit.APIKey = apitest.Rule(0) // so no request goes to the upstream
+		c.Routes = []authapi.Route{{
+			PathPrefix: "/v1", Upstream: apitest.RawUpstream(t, ""), Errors: "openai", Credentials: []string{"header:apikey", "query:key"},
+		}}
+	})
+	key := e.PutKey(nil, "events:read")
+	h := apitest.NewHot(t, e.Server.Handler(), "GET /v1/a?b=1&key="+key+" HTTP/1.1\r\nHost: a\r\nApikey: "+key+"\r\n\r\n")
+	if status := h.Run(); status != 429 {
+		t.Fatalf("status %d, want 429", status)
+	}
+	if n := testing.AllocsPerRun(1000, func() { h.Run() }); n != 0 {
+		t.Errorf("%v allocations a request, want none", n)
+	}
+}
+
 func BenchmarkVerify(b *testing.B) {
 	for suffix, change := range map[string]func(*authapi.Config){"": nil, "/several policies": severalPolicies} {
 		for name, h := range hotRequests(b, change) {

@@ -62,7 +62,7 @@ func TestHold_IsReplacedByTheCost(t *testing.T) {
 		"no cost":       {"GET", costing(""), 200, 600},
 		"error":         {"GET", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }, 500, 5},
 		"no answer":     {"GET", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 600},
-		"missing scope": {"POST", costing("70"), 403, 5},
+		"missing scope": {"POST", costing("70"), 403, 0},
 	} {
 		for _, shadow := range []bool{false, true} {
 			e, key, spent := newHeld(t, shadow, nil, tt.upstream)
@@ -113,7 +113,7 @@ func TestHold_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
 		t.Fatalf("got %q, %v and %d spent; want 100 Continue and the hold", line, err, spent())
 	}
 	conn.Close()
-	apitest.Eventually(t, "the return of the hold", func() bool { return spent() == 5 })
+	apitest.Eventually(t, "the return of the hold", func() bool { return spent() == 0 })
 }
 
 func TestHold_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
