@@ -89,7 +89,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 			}
 		}
 	}
-	if names := e.Server.IdentityHeaderNames(); len(names) != 11 {
+	if names := e.Server.IdentityHeaderNames(); len(names) != 12 {
 		t.Errorf("the names are %q", names)
 	}
 	want("usr_1", "ann", "", "Authorization", "Bearer "+token)

@@ -377,7 +377,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"after all", route + "[[routes.rules]]\nmethods = [\"*\"]\n[[routes.rules]]\nmethods = [\"POST\"]\n", 6, "routes[0].rules[1].methods: is never reached"},
 		{"scope", route + "rules = [{ methods = [\"*\"], scopes = [\"trigger:read\"] }]\n", 3, "\"trigger\" is not in scopes.resources: did you mean triggers?"},
 		{"scope's form", route + "rules = [{ methods = [\"*\"], scopes = [\"triggers\"] }]\n", 3, "want a scope as in"},
-		{"cost", route + "rules = [{ methods = [\"*\"], cost = 0 }]\n", 3, "routes[0].rules[0].cost: want 1 to"},
+		{"cost", route + "rules = [{ methods = [\"*\"], cost = -1 }]\n", 3, "routes[0].rules[0].cost: want 0 to"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
