@@ -41,6 +41,15 @@ func (n *Node) openMeter() error {
 // connectUsage connects the API's usage to the node's disk, state and peers.
 func (n *Node) connectUsage(s *usage.Settings) {
 	s.Node, s.Meter, s.Table, s.AskOthers = n.data.NodeID, n.meter, n.fsm.View(), n.askOthersForUsage
+	s.Departed = n.departedNodes
+}
+
+func (n *Node) departedNodes() ([]state.NodeInfo, error) {
+	nodes, err := n.fsm.Nodes()
+	members := n.membership.Members()
+	return slices.DeleteFunc(slices.Clone(nodes), func(node state.NodeInfo) bool {
+		return node.RemovedAt != 0 || slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == node.ID })
+	}), err
 }
 
 func (n *Node) registerUsage(s *peer.Server) {

@@ -28,6 +28,10 @@ func (s *Service) gaps(organization string, since, until time.Time, more ...stat
 	if s.cfg.Table == nil {
 		return nil, state.ErrUnavailable
 	}
+	departed, err := s.departed() // first, so that a gap that is stored meanwhile is not missed
+	if err != nil {
+		return nil, err
+	}
 	coverage, err := s.cfg.Table.UsageCoverage()
 	if err != nil {
 		return nil, err
@@ -39,13 +43,32 @@ func (s *Service) gaps(organization string, since, until time.Time, more ...stat
 		return nil, err
 	}
 	gaps := []Gap{}
-	for _, g := range slices.Concat(coverage.Gaps, more) {
+	for _, g := range slices.Concat(coverage.Gaps, departed, more) {
 		if from, to := max(g.From/1000, since.Unix()), min((g.Until+999)/1000, until.Unix()); from < to {
 			gaps = append(gaps, Gap{formatTime(from), formatTime(to), g.Reason})
 		}
 	}
 	slices.SortStableFunc(gaps, func(a, b Gap) int { return cmp.Compare(a.From, b.From) })
 	return gaps, nil
+}
+
+// departed returns the gaps of nodes that were just removed. Reports no longer ask such a node, and the leader stores its gap a
+// moment later.
+func (s *Service) departed() (gaps []state.UsageGap, err error) {
+	if s.cfg.Departed == nil {
+		return nil, nil
+	}
+	coverage, err := s.cfg.Table.UsageCoverage()
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := s.cfg.Departed()
+	for _, node := range nodes {
+		if progress := coverage.ProgressOf(node); !progress.Final {
+			gaps = append(gaps, state.UsageGap{From: progress.Until, Until: s.cfg.Clock().UnixMilli(), Reason: state.GapNodeLost})
+		}
+	}
+	return gaps, err
 }
 
 // addSummedDays adds the days on which some of an organization's rows have lost their keys.

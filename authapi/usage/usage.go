@@ -70,6 +70,8 @@ type Settings struct {
 	Node  string // this node's id; "": its progress is not recorded
 	// AskOthers calls [Service.Answer] on all other members. It returns nil for a member that does not answer. nil: there are none.
 	AskOthers func(context.Context, Question) []*Answer
+	// Departed returns the nodes that are no longer members, but whose removal the state does not show yet. nil: there are none.
+	Departed func() ([]state.NodeInfo, error)
 
 	Retention time.Duration // how long a day is kept after its end; 0: the default
 	MaxBytes  int64         // above this size the oldest days are dropped early; 0: the default

@@ -73,6 +73,16 @@ func (g UsageGap) Join(other UsageGap) UsageGap {
 	return UsageGap{min(g.From, other.From), max(g.Until, other.Until), g.Reason}
 }
 
+// ProgressOf returns a node's progress. If the node has reported none, all is open since it joined.
+func (c *UsageCoverage) ProgressOf(node NodeInfo) UsageProgress {
+	for _, progress := range c.Nodes {
+		if progress.Node == node.ID {
+			return progress
+		}
+	}
+	return UsageProgress{Node: node.ID, Until: node.JoinedAt}
+}
+
 // CompleteUntil returns the least progress of the nodes, or 0 if no node has reported any.
 func (c *UsageCoverage) CompleteUntil() (until int64) {
 	for i, n := range c.Nodes {

@@ -69,15 +69,11 @@ func changeCoverage(b *batch.Batch, change func(*state.UsageCoverage)) {
 	}
 }
 
-// takeProgress removes a node's progress and returns it. If the node has reported none, all is open since it joined.
+// takeProgress removes a node's progress and returns it.
 func takeProgress(b *batch.Batch, coverage *state.UsageCoverage, id string) state.UsageProgress {
-	for i, progress := range coverage.Nodes {
-		if progress.Node == id {
-			coverage.Nodes = slices.Delete(coverage.Nodes, i, i+1)
-			return progress
-		}
-	}
-	return state.UsageProgress{Node: id, Until: nodeInfo(b, id).JoinedAt}
+	progress := coverage.ProgressOf(state.NodeInfo{ID: id, JoinedAt: nodeInfo(b, id).JoinedAt})
+	coverage.Nodes = slices.DeleteFunc(coverage.Nodes, func(p state.UsageProgress) bool { return p.Node == id })
+	return progress
 }
 
 func nodeInfo(b *batch.Batch, id string) *state.NodeInfo {

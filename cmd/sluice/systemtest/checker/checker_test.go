@@ -191,7 +191,7 @@ func TestUnproven(t *testing.T) {
 		{"revoke", func(h *History) { h.KeyCalls[5].Status = 503 }},
 		{"no write", func(h *History) { h.Writes = nil }},
 		{"not read back", func(h *History) { h.Listings[0].Span = span(1, 1) }},
-		{"has a gap", func(h *History) { h.Reports[0].CompleteUntil = at(2) }},
+		{"is not complete", func(h *History) { h.Reports[0].CompleteUntil = at(2) }},
 		{"no usage", func(h *History) { h.Reports = nil }},
 	} {
 		h := full.Clone()
