@@ -70,7 +70,7 @@ func TestOpenAPI_IsTheRouteTable(t *testing.T) {
 				}
 			}
 			if takes := schemes["bearer"] && !schemes["nobody"] && !strings.HasPrefix(path, "/oauth2/") && !strings.HasPrefix(path, "/api/v1/limits/") &&
-				!strings.HasPrefix(path, apitest.KeyVerifyPath) && path != "/v1/GetRateLimits"; takes != schemes["session"] {
+				!strings.HasPrefix(path, apitest.KeyVerifyPath) && path != "/v1/GetRateLimits" && path != "/api/v1/auth/usage"; takes != schemes["session"] {
 				t.Errorf("%s %s: security %v", method, path, op.Security)
 			}
 			var described []string

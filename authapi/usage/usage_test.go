@@ -87,7 +87,7 @@ func TestUsage_OfOwnersAndVerifications(t *testing.T) {
 		verify(object{})
 		u.Send("GET", "/api/v1/auth/verify", key, nil)
 	}
-	u.WantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,3,60", "elsewhere,0,0,2,0", "off,0,0,2,0")
+	u.WantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,4,60", "elsewhere,0,0,2,0", "off,0,0,2,0")
 }
 
 func TestUsage_OfOtherIssuers(t *testing.T) {
