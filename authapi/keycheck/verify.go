@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
@@ -89,7 +90,7 @@ func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) 
 	if q.badIP {
 		add("ip", "must be an IP address without a port")
 	}
-	if len(q.tag) > meter.MaxTag || web.Printable(q.tag) != q.tag {
+	if len(q.tag) > meter.MaxTag || strings.ContainsFunc(q.tag, unicode.IsControl) {
 		add("tag", fmt.Sprintf("must have at most %d bytes, and no control characters", meter.MaxTag))
 	}
 	if field, detail := q.findRule(); field != "" {
