@@ -68,16 +68,6 @@ func TestCall_ForEscapesTheValue(t *testing.T) {
 	}
 }
 
-// For fills one wildcard, so no call may have two.
-func TestEndpoints_HaveAtMostOneWildcard(t *testing.T) {
-	t.Parallel()
-	for _, e := range Endpoints() {
-		if strings.Count(e.Pattern, "{") > 1 {
-			t.Errorf("%s has several wildcards", e.Pattern)
-		}
-	}
-}
-
 func TestUnits_AsJSON(t *testing.T) {
 	t.Parallel()
 	for units, want := range map[Units]string{0: "0", 1: "0.001", 1500: "1.5", 10_000: "10", -250: "-0.25"} {
@@ -89,5 +79,13 @@ func TestUnits_AsJSON(t *testing.T) {
 		if err := json.Unmarshal(text, &back); err != nil || back != units {
 			t.Errorf("%s: got %d thousandths, %v", text, int64(back), err)
 		}
+	}
+}
+
+// A value must not become a wildcard for the next call of For, or lead to another path.
+func TestFor_FillsWildcardsInOrder(t *testing.T) {
+	t.Parallel()
+	if got, want := DeleteOwner.For("{a/b}").For("..").Path(), "/v1/organizations/%7Ba%2Fb%7D/owners/%2E%2E/delete"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
