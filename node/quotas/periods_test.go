@@ -136,7 +136,11 @@ func TestPeriods_OnThreeNodes_Long(t *testing.T) {
 		month.Window.UnmarshalText([]byte("month"))
 		cfg.Limits.Allowance, cfg.Limits.APIKey.Limit = 0.1, 1_000_000
 		cfg.Limits.Policies = []node.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month, Refund: []string{"5xx"}, NotifyAt: []int64{80, 100}}}
-		cfg.Routes = []routes.Entry{{Name: "sold", Path: "/sold", Upstream: upstream.URL, Rules: []routes.Rule{{Cost: 100}}}}
+		const long = node.Duration(time.Minute)
+		cfg.Routes = []routes.Entry{{
+			Name: "sold", Path: "/sold", Upstream: upstream.URL, ConnectTimeout: long, Timeout: long, IdleTimeout: long, EjectTime: long, WebSocketIdle: long,
+			MaxBodyBytes: 1 << 10, MaxRequests: 10, MaxFails: 1, MaxWebSockets: 1, Rules: []routes.Rule{{Methods: []string{"GET"}, Cost: 100}},
+		}}
 	}))}
 	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
 	if err := nodetest.AdminPost(s.Members[0], "/v1/organizations/"+s.ada.Org+"/seller", map[string]bool{"seller": true}, new(any)); err != nil {
