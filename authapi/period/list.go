@@ -112,6 +112,9 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() {
 			continue
 		}
+		if p.From = min(cmp.Or(p.From, from), from); h.Silent(s.Part, mark) {
+			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
+		}
 		unreported, final := h.Pending(s.Part, mark)
 		if s.Served+s.InDoubt+unreported == 0 {
 			continue
@@ -119,9 +122,6 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 		if len(p.Rows) == q.Limit {
 			p.Next = at
 			return
-		}
-		if p.From = min(cmp.Or(p.From, from), from); unreported > 0 {
-			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
 		}
 		of := x.Subject
 		p.Rows = append(p.Rows, Row{

@@ -182,6 +182,9 @@ func TestPeriods_ASilentNodeKeepsThePeriodOpen(t *testing.T) {
 	delete(x.nodes, "a")
 	x.goTo("04-01")
 	x.wantInvoice("03-01 04-01 0/1000 open+11")
+	if h := x.history(); !h.Silent(h.Record.Part, h.Book.Recount-1) {
+		t.Error("the node does not count as silent")
+	}
 	x.start("a", &file)
 	x.wantInvoice("03-01 04-01 1/1000, 04-01 05-01 0/1000")
 }
@@ -259,4 +262,47 @@ func TestImport_CountsOnce(t *testing.T) {
 	}
 	x.goTo("04-01")
 	x.wantLeft(1000, "05-01")
+}
+
+func TestRestore_KeepsPeriodsAndNotices(t *testing.T) {
+	old := newSold(t)
+	old.take("a", 300)
+	old.goTo("04-10")
+	old.take("b", 800)
+	old.moveAnchor(15)
+	const invoice = "03-01 04-01 300/1000, 04-01 05-15 800/1000"
+	old.wantInvoice(invoice)
+
+	x := newSold(t)
+	x.newest, x.now = version{}, old.now
+	m := quota.Merge{Put: func(key, value []byte) error { x.newest.Put(key, value); return nil }}
+	for _, key := range slices.Sorted(maps.Keys(old.newest)) {
+		x.must(m.Add([]byte(key), nil, old.newest[key]))
+	}
+	x.must(m.End())
+	for name := range old.nodes {
+		x.start(name, nil)
+	}
+	x.wantInvoice(invoice)
+	x.take("a", 200)
+	x.wantNotices("100% 1000/1000 04-01 05-15")
+	if x.newest.Get(append(quota.IndexOf("org", "acme", "month"), x.charge.Quota[:]...)) == nil {
+		t.Error("the quota is not in the index")
+	}
+}
+
+func TestTerms_AllocateNothing(t *testing.T) {
+	x := newSold(t)
+	x.charge.Rule.Limit, x.charge.Provisional = 1e9, true
+	x.take("a", 1000)
+	x.moveAnchor(15)
+	n, r := x.nodes["a"], &Request{Charge: *x.take("a", 1)}
+	if allocations := testing.AllocsPerRun(100, func() {
+		if n.Hold(x.now, r, false) || !n.Commit(x.now, r) {
+			t.Fatalf("got %+v", r.Verdict)
+		}
+		n.Settle(x.now, &r.Charge, 0)
+	}); allocations != 0 {
+		t.Errorf("a request allocates %v times", allocations)
+	}
 }

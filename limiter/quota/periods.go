@@ -87,3 +87,11 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 	}
 	return inDoubt, final
 }
+
+// Silent reports whether a silent node has an allowance for a period. Even an empty one may have unreported charges.
+func (h *History) Silent(part int64, mark uint64) bool {
+	return slices.ContainsFunc(h.Book.Holders, func(holder Holder) bool {
+		a := h.Record.AllowanceOf(holder.ID)
+		return holder.Counted <= mark && a != nil && a.Part == part
+	})
+}

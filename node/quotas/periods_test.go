@@ -74,7 +74,7 @@ func (s *seller) buy(owner, path string, n, status int) {
 	s.t.Helper()
 	if s.keys[owner] == "" {
 		var made struct{ Key string }
-		nodetest.Exchange(s.t, "POST", s.url(0, "/api/v1/api-keys"), s.ada.Token, map[string]any{"organization_id": s.ada.Org, "name": owner, "owner": owner}, &made, 201)
+		nodetest.Exchange(s.t, "POST", s.url(0, "/api/v1/api-keys"), s.ada.Token, map[string]any{"organization_id": s.ada.Org, "name": owner, "scopes": []string{"organizations:read"}, "owner": owner}, &made, 201)
 		s.keys[owner] = made.Key
 	}
 	for i := range n {
@@ -132,8 +132,7 @@ func TestPeriods_OnThreeNodes_Long(t *testing.T) {
 	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, withClocks, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
 		nodetest.Admin(i, cfg)
-		month := node.RuleConfig{Limit: 1000, Algorithm: "fixed_window"}
-		month.Window.UnmarshalText([]byte("month"))
+		month := node.RuleConfig{Limit: 1000, Window: node.WindowMonth, Algorithm: "fixed_window"}
 		cfg.Limits.Allowance, cfg.Limits.APIKey.Limit = 0.1, 1_000_000
 		cfg.Limits.Policies = []node.PolicyConfig{{Name: "month", By: []string{"owner"}, RuleConfig: month, Refund: []string{"5xx"}, NotifyAt: []int64{80, 100}}}
 		const long = node.Duration(time.Minute)
