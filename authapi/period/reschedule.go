@@ -11,8 +11,9 @@ import (
 	"sluice/limiter/quota"
 )
 
-// maxRescheduled bounds the quotas that one command moves. An owner has many only under a policy by owner and key.
-const maxRescheduled = 2000
+// maxRescheduled bounds the quotas that one command moves, so that they fit into one transaction.
+// An owner has many only under a policy by owner and key.
+const maxRescheduled = 500
 
 // schedule is what Reschedule knows of an owner under one policy.
 type schedule struct {
@@ -51,7 +52,7 @@ func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now 
 		return "", err
 	}
 	if len(indexed) > maxRescheduled {
-		return "", web.InvalidFields([]web.FieldError{{Field: "anchor_day", Detail: "and time_zone cannot change while the owner has more than 2,000 quotas"}})
+		return "", web.InvalidFields([]web.FieldError{{Field: "anchor_day", Detail: "and time_zone cannot change while the owner has more than 500 quotas"}})
 	}
 	for _, q := range indexed { // these include policies that were removed, and may come back
 		h, err := r.history(ctx, q.Quota)

@@ -54,9 +54,9 @@ func (sh *shard) noteTerms(t rule.Instant, e *entry, c *rule.Charge) {
 	}
 }
 
-// termsChanged reports whether the record lacks a label, or has an old count of the running charges.
+// termsChanged reports whether the record lacks a label or a notice, or has an old count of the running charges.
 func (e *entry) termsChanged() bool {
-	return e.label != nil && e.record.Since != 0 || e.unsettled() != e.mine.Running
+	return e.label != nil && e.record.Since != 0 || e.record.NoticesDue || e.unsettled() != e.mine.Running
 }
 
 // isRunning reports whether a charge counts in entry.running.

@@ -306,3 +306,21 @@ func TestTerms_AllocateNothing(t *testing.T) {
 		t.Errorf("a request allocates %v times", allocations)
 	}
 }
+
+func TestNotices_ManyTakeSeveralCommands(t *testing.T) {
+	const owners = 40
+	x := newSold(t)
+	x.start("a", &File{ID: 99, Pages: [][]uint64{make([]uint64, owners*SlotWords)}})
+	x.sync("a")
+	x.charge.Terms.Policy.NotifyAt = []int64{1, 2, 3, 4, 5, 6, 7, 8}
+	for i := range byte(owners) {
+		x.charge.Quota = rule.NewQuotaID("org", "month", x.charge.Rule, []byte{i})
+		x.take("a", 100)
+	}
+	x.now.Mono += scanEvery
+	x.sync("a")
+	first := len(x.notices)
+	if x.reportAll(); first != 256 || len(x.notices) != 8*owners {
+		t.Errorf("%d notices in the first command, and %d in all", first, len(x.notices))
+	}
+}

@@ -21,12 +21,15 @@ type Notified struct {
 	Part    int64 `cbor:"2,keyasint"`
 }
 
+// maxNotices bounds the notices of one command, so that their events fit into one transaction. The rest wait: see Record.NoticesDue.
+const maxNotices = 256
+
 // Notices returns the notices that the command has caused, in their order.
 func (s *Rules) Notices() []Notice { return s.notices }
 
 // notify adds the notices that are due. t is the record's window, and dates are those of the item.
 func (s *Rules) notify(id ID, r *Record, t *Tally, dates Dates) {
-	if r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
+	if r.NoticesDue = false; r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
 		return
 	}
 	if g := GridOf(id); !HasPeriods(id) {
@@ -41,7 +44,11 @@ func (s *Rules) notify(id ID, r *Record, t *Tally, dates Dates) {
 	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inView(n.Part) })
 	for _, percent := range slices.Sorted(slices.Values(r.Label.Policy.NotifyAt)) {
 		known := slices.ContainsFunc(r.Notified, func(n Notified) bool { return n.Percent == percent })
-		if !known && spent >= max(rule.CeilDiv(r.Label.Limit*percent, 100), 1) {
+		switch {
+		case known || spent < max(rule.CeilDiv(r.Label.Limit*percent, 100), 1):
+		case len(s.notices) >= maxNotices:
+			r.NoticesDue = true
+		default:
 			r.Notified = append(r.Notified, Notified{percent, t.Part})
 			s.notices = append(s.notices, Notice{*r.Label, id, percent, spent, dates.Begin, dates.End})
 		}

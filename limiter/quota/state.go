@@ -124,6 +124,8 @@ type Record struct {
 	Period Period `cbor:"11,keyasint,omitempty"`
 	// Adoption is zero unless there is an Upgrade.
 	Adoption Adoption `cbor:"15,keyasint,omitempty"`
+	// NoticesDue asks the nodes for another item, because the last command had no room for the record's notices.
+	NoticesDue bool `cbor:"59,keyasint,omitempty"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`
