@@ -16,9 +16,9 @@ import (
 type Row struct {
 	OrganizationID string  `json:"organization_id"`
 	Owner          *string `json:"owner"`
-	KeyID          string  `json:"key_id,omitempty"`
-	UserID         string  `json:"user_id,omitempty"`
-	Route          string  `json:"route,omitempty"`
+	KeyID          *string `json:"key_id"`
+	UserID         *string `json:"user_id"`
+	Route          *string `json:"route"`
 	Policy         string  `json:"policy"`
 	From           string  `json:"from"`
 	Until          string  `json:"until"`
@@ -125,8 +125,9 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 		}
 		of := x.Subject
 		p.Rows = append(p.Rows, Row{
-			OrganizationID: of.Organization, Owner: web.TextOrNull(of.Owner), KeyID: of.Key, UserID: of.User, Route: of.Route,
-			Policy: x.Policy.Name, From: web.FormatTime(from), Until: web.FormatTime(until), Limit: s.Limit, Spent: s.Served,
+			OrganizationID: of.Organization, Owner: web.TextOrNull(of.Owner), KeyID: web.TextOrNull(of.Key), UserID: web.TextOrNull(of.User),
+			Route: web.TextOrNull(of.Route), Policy: x.Policy.Name,
+			From: web.FormatTime(from), Until: web.FormatTime(until), Limit: s.Limit, Spent: s.Served,
 			InDoubt: s.InDoubt + unreported, Closed: final && until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time), Quota: x.Quota,
 		})
 	}

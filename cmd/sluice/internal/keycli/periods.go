@@ -48,7 +48,7 @@ func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 			columns = []string{"organization_id", "owner"}
 		}
 		for _, name := range []string{"key_id", "user_id", "route"} {
-			if slices.ContainsFunc(all.Data, func(row map[string]json.RawMessage) bool { return row[name] != nil }) {
+			if slices.ContainsFunc(all.Data, func(row map[string]json.RawMessage) bool { return row[name] != nil && string(row[name]) != "null" }) {
 				columns = append(columns, name)
 			}
 		}
