@@ -114,6 +114,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	acme.ClientSecretFile = write(t, "the secret of a client\n") // there is none where the example says
 	cfg.OAuth.Providers["acme"] = acme
 	cfg.Admin.Tokens[0].File = write(t, secret.New()+"\n")
+	cfg.Webhooks[0].SecretFile = write(t, "whsec_"+strings.Repeat("a", 32))
 	if err := cfg.resolve(path); err != nil {
 		t.Fatal(err)
 	}

@@ -125,7 +125,7 @@ func TestDelivery(t *testing.T) {
 	if text := fmt.Sprint(status.Problems, status.Advice); !strings.Contains(text, "307") || !strings.Contains(text, "webhook test b") || strings.Contains(text, "hush") {
 		t.Errorf("the status says %s", text)
 	}
-	if pending, attempts := nodetest.Metric(t, m.Node, "sluice_webhook_pending_events"), got.redirects.Load(); pending != 6 || attempts > 10 {
+	if pending, attempts := nodetest.Metric(t, m.Node, "sluice_webhook_pending_events{}"), got.redirects.Load(); pending != 6 || attempts > 10 {
 		t.Errorf("%v events are pending after %d attempts, want 6 after a few", pending, attempts)
 	}
 	var tested operator.Page[adminapi.WebhookTested]

@@ -1,0 +1,24 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestConfig_Webhooks(t *testing.T) {
+	t.Parallel()
+	text := minimal + fmt.Sprintf("\n[[webhooks]]\nurl = 'https://a.example/?code=hush'\nevents = ['*']\nsecret_file = %q\n", write(t, "whsec_"+strings.Repeat("a", 32)))
+	cfg, err := Load(write(t, text), secretVariables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var shown strings.Builder
+	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), "hush") || !strings.HasSuffix(cfg.Webhooks[0].URL, "hush") {
+		t.Errorf("Show must mask the query, and leave %s unchanged: %v", cfg.Webhooks[0].URL, err)
+	}
+	_, err = Load(write(t, text+"organizations = ['acme']\n"), secretVariables())
+	if err == nil || !strings.Contains(err.Error(), "webhooks[0].organizations[0]") {
+		t.Errorf("a name in place of an id: got %v", err)
+	}
+}
