@@ -82,7 +82,7 @@ var layers = []area{
 			"internal/table",
 			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
 			"internal/rule",
-			"calendar",
+			"balance calendar",
 		},
 	},
 	{
