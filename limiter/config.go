@@ -64,6 +64,8 @@ type Config struct {
 	DrawWait                 time.Duration
 	Allowance                float64
 	MaxAllowances, MaxQuotas int
+	// SlotLease is how long the node uses its slots after it has last reached the log. 0 means allowance.DefaultLease.
+	SlotLease time.Duration
 	// Logger receives messages about changes of the limiter's state. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
@@ -76,7 +78,7 @@ func (c *Config) fill() error {
 	case c.Dir == "" && c.Incarnation == 0:
 		return fmt.Errorf("%w: neither a directory nor an incarnation", ErrConfig)
 	case c.MaxClockSkew < 0 || c.MaxBuckets < 0 || c.GossipInterval < 0 || c.GossipBytes < 0,
-		c.DrawWait < 0 || c.Allowance < 0 || c.MaxAllowances < 0 || c.MaxQuotas < 0:
+		c.DrawWait < 0 || c.Allowance < 0 || c.MaxAllowances < 0 || c.MaxQuotas < 0 || c.SlotLease < 0:
 		return fmt.Errorf("%w: negative setting", ErrConfig)
 	case c.Isolation > Available:
 		return fmt.Errorf("%w: isolation %d", ErrConfig, c.Isolation)
@@ -101,6 +103,7 @@ func (c *Config) fill() error {
 	}
 	c.DrawWait, c.Allowance = cmp.Or(c.DrawWait, allowance.DefaultDrawWait), cmp.Or(c.Allowance, allowance.DefaultAllowance)
 	c.MaxAllowances, c.MaxQuotas = cmp.Or(c.MaxAllowances, allowance.DefaultMaxAllowances), cmp.Or(c.MaxQuotas, allowance.DefaultMaxQuotas)
+	c.SlotLease = cmp.Or(c.SlotLease, allowance.DefaultLease)
 	if c.BootID == "" && c.Dir != "" {
 		c.BootID = bootID()
 	}

@@ -22,7 +22,7 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		return Verdict{Outcome: Undecided, Limit: c.Rule.Limit, RetryAfter: 1}
 	default:
 	}
-	if !rule.ValidCharge(&c) || c.Rule.Limit == 0 {
+	if isBalance := c.Rule.Algorithm == Balance && l.quotas.keeps(&c); !isBalance && (!rule.ValidCharge(&c) || c.Rule.Limit == 0) {
 		v := l.Peek(c)
 		v.Outcome = Refused
 		return v

@@ -37,6 +37,7 @@ type QuotaLog struct {
 	active  atomic.Bool   // true once the log keeps the quotas
 	wake    chan struct{} // wakes Sync
 	upgrade upgrade
+	lease   lease
 }
 
 // QuotaLog returns the limiter's connection to the log that keeps the quotas.
@@ -56,6 +57,7 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 	q.node = allowance.NewNode(q.limiter.instant(), allowance.Config{
 		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
+		Lease: c.SlotLease,
 	})
 	return nil
 }
@@ -77,7 +79,13 @@ func (l *Limiter) Quotas() *allowance.Node {
 
 // keeps reports whether the log keeps the charge's limit.
 func (q *QuotaLog) keeps(c *Charge) bool {
-	return !c.Quota.IsZero() && q.active.Load() && rule.ValidCharge(c)
+	if c.Quota.IsZero() || !q.active.Load() {
+		return false
+	}
+	if quota.Windowless(c.Quota) {
+		return c.Cost >= 1 && c.Cost <= rule.MaxCost && quota.ValidLimit(c.Quota, c.Rule.Limit)
+	}
+	return rule.ValidCharge(c)
 }
 
 // Applied tells the limiter what log entries have changed among the keys of Config.ReadQuotas. Call it before the next entry
@@ -99,10 +107,10 @@ func (q *QuotaLog) Applied(changes []quota.Change) error {
 // if the node knows no limit, and while the ledger decides the quotas.
 func (q *QuotaLog) Explain(id QuotaID, bucket BucketID, rl Rule) *quota.View {
 	limit := rl.Limit
-	if rl.Window == 0 {
+	if rl.Window == 0 && !quota.Windowless(id) {
 		limit = -1
 	}
-	if valid := id.Rule(max(limit, 0)); q.limiter.Quotas() == nil || !rule.ValidRule(&valid) || valid.Algorithm == TokenBucket {
+	if q.limiter.Quotas() == nil || !quota.ValidLimit(id, max(limit, 0)) {
 		return nil
 	}
 	if v, ok := q.node.Explain(q.limiter.instant(), id, bucket, limit); ok {

@@ -62,8 +62,11 @@ func (l *Limiter) takeWithQuotas(charges []Charge, verdicts []Verdict, mayWait b
 	default:
 		outcome, wouldWait = l.tryRates(s.rates, s.verdicts)
 	}
-	outcome = s.finish(l, t, outcome, outcome == Admitted && !wouldWait)
-	s.join(charges, verdicts, waited)
+	spend := outcome == Admitted && !wouldWait
+	outcome = s.finish(l, t, outcome, spend)
+	if s.join(charges, verdicts, waited); spend && outcome != Admitted {
+		l.Refund(charges)
+	}
 	return outcome, wouldWait
 }
 
@@ -141,7 +144,7 @@ func (s *split) finish(l *Limiter, t rule.Instant, outcome Outcome, spend bool) 
 		r := &s.quotas[i]
 		if spend {
 			if !l.quotas.node.Commit(t, r) {
-				outcome = Undecided // the limiter was closed
+				outcome = Undecided // the limiter was closed, or its lease has ended
 			}
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 // The defaults for the fields of Config.
 const (
 	DefaultDrawWait      = 250 * time.Millisecond
+	DefaultLease         = 10 * time.Second
 	DefaultAllowance     = 0.01
 	DefaultMaxAllowances = 2_000_000
 	DefaultMaxQuotas     = 5_000_000
@@ -37,12 +38,14 @@ type Config struct {
 	// DrawWait is how long a request waits for other nodes to return units before it is refused. Slow commits extend this time,
 	// up to MaxWait.
 	DrawWait time.Duration
+	// Lease is how long the node uses its slots after it has sent a Sync.
+	Lease time.Duration
 	// Allowance is the fraction of a limit that a node may draw ahead.
 	Allowance float64
 	// MaxAllowances bounds the quotas in this node's memory, and MaxQuotas the records of one tenant.
 	MaxAllowances, MaxQuotas int
 	// Available lets requests pass while the log does not answer. The node then divides the last known free units by the number
-	// of holders, and spends at most that much.
+	// of holders, and spends at most that much. It also keeps its slots beyond the lease. Balances are never overspent.
 	Available bool
 	// Off are the safeguards that a test has switched off.
 	Off quota.Safeguards
@@ -61,6 +64,8 @@ type Node struct {
 	epoch  atomic.Uint64              // rises if the copies of all records are out of date
 	sentAt atomic.Int64               // when the Sync under way was built; rule.Forever if there is none
 	commit atomic.Int64               // the usual time from building a Sync to applying it, in nanoseconds
+
+	leaseEnd atomic.Int64 // monotonic
 
 	draining, recount atomic.Bool
 
@@ -200,6 +205,9 @@ func (n *Node) Book() *quota.Book { return n.book.Load() }
 // Len returns the number of quotas in memory.
 func (n *Node) Len() int { return int(n.tenants.entries.Load()) }
 
+// Patience returns how long a request waits for other nodes to return their units.
+func (n *Node) Patience() time.Duration { return time.Duration(n.patience()) }
+
 // CommitTime returns the usual time that a Sync takes.
 func (n *Node) CommitTime() time.Duration { return time.Duration(n.commit.Load()) }
 
@@ -222,6 +230,7 @@ func (n *Node) Stats() Stats {
 	}
 	for _, reason := range []rule.Reason{
 		rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost, rule.ReasonSilent, rule.ReasonQueue, rule.ReasonRoom, rule.ReasonDraw,
+		rule.ReasonBalance, rule.ReasonHeld, rule.ReasonInFlight,
 	} {
 		s.Refusals[reason.String()] = n.refusals[reason].Load()
 	}

@@ -21,13 +21,13 @@ type entry struct {
 	record      *quota.Record   // never nil, and never changed
 	caughtUp    bool            // the record was read after the process had applied its first Sync
 	mine        quota.Allowance // this node's allowance in the record; zero if there is none
-	used, load  int64           // of the record's window
+	used, load  int64           // of the record's window; used includes its holds
 	untilMillis int64           // the end of mine.Part
 
 	// The allowance. A request passes if spent + carry + held + its cost ≤ ceiling.
 	ceiling         int64
 	spent, refunded int64 // totals, which only rise; the slot has them too
-	held            int64 // by requests that other limits may still refuse
+	held            int64 // by requests that other limits may still refuse, and by running requests for a balance or slots
 	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
 	carry int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
@@ -50,6 +50,7 @@ type entry struct {
 	waiters      []*Request
 	tightUntil   int64 // until then the node keeps no spare units
 	refusedUntil int64 // until then it does not ask again for units that other nodes hold
+	emptyUntil   int64 // until then it does not ask again whether a balance has grown
 
 	queued   [priorities]bool
 	queuedAt int64 // for a routine item
@@ -72,7 +73,7 @@ func (e *entry) dirty() bool {
 func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	book, old := n.book.Load(), e.record
 	window := r.Tally(e.id, book, n.Off)
-	e.epoch, e.record, e.used, e.load = epoch, r, window.Used(), window.Load()
+	e.epoch, e.record, e.used, e.load = epoch, r, window.Used()+window.Held, window.Load()
 	e.setCycle(r.Cycle)
 	if e.limit < 0 {
 		e.limit = r.Limit
@@ -90,6 +91,9 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 		carry := e.carry
 		e.setCarry(0)
 		e.addLate(e.parts().At(book.Time), carry)
+	}
+	if quota.IsBalance(e.id) && r.Balance == nil {
+		e.setCarry(0) // no allowance will ever take it
 	}
 	e.caughtUp = true
 	if mine.ID != e.mine.ID {
@@ -167,6 +171,9 @@ func addUnits(list []quota.Units, part, units int64) []quota.Units {
 // allowance, only the held units are in the load. The window is that of the log's time or of nowMillis, whichever is later.
 func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	book := n.book.Load()
+	if quota.Windowless(e.id) {
+		return e.windowlessView(book)
+	}
 	t := e.record.Tally(e.id, book, n.Off)
 	if !book.IsLost(e.mine.Holder) {
 		rest := e.mine.Out - t.Spend(&e.mine, e.spent-e.mine.Spent)

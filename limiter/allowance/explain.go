@@ -16,7 +16,7 @@ func (n *Node) Explain(t rule.Instant, id quota.ID, bucket rule.BucketID, limit 
 	closed := sh.closed
 	if e := sh.byID[id]; e != nil && !closed { // the slot has the totals even before a new process has applied its first Sync
 		v.Allowance, v.Spent, v.Refunded = e.slot[wordAllowance], e.slot.get(wordSpent), e.slot.get(wordRefunded)
-		v.RefundPart, v.Carry = e.slot.get(wordRefundPart), e.carry
+		v.RefundPart, v.Carry, v.Held = e.slot.get(wordRefundPart), e.carry, e.held
 		for _, r := range e.refunds {
 			v.Refunds = append(v.Refunds, r.units())
 		}
@@ -36,7 +36,7 @@ func (n *Node) Explain(t rule.Instant, id quota.ID, bucket rule.BucketID, limit 
 	if v.Limit < 0 && r.Since != 0 {
 		v.Limit = r.Limit
 	}
-	if v.Limit >= 0 && (book.Upgrading() || r.Outdated(book)) {
+	if v.Limit >= 0 && !quota.Windowless(id) && (book.Upgrading() || r.Outdated(book)) {
 		r.Preview(n.Read, *book, &quota.Item{Quota: id, Bucket: bucket, Limit: v.Limit})
 	}
 	v.Book, v.Record = *book, *r

@@ -38,8 +38,14 @@ func (n *Node) idle(t rule.Instant, e *entry) bool {
 
 // size returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
 func (n *Node) size(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
+	if t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
+		return 0
+	}
+	if quota.IsSlots(e.id) {
+		return e.room() // the node keeps the slots that it has, and draws none ahead
+	}
 	most := min(int64(float64(limit)*n.Allowance), (limit-w.Used())/int64(2*max(len(n.book.Load().Holders), 1)))
-	if most < e.cost || most < 0 || t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
+	if most < e.cost || most < 0 {
 		return 0
 	}
 	return min(most, max(e.recent, leastRequests*e.cost))
@@ -49,30 +55,34 @@ func (n *Node) size(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64
 // that the item draws for the waiting requests.
 func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size int64, ask bool) {
 	// An item has one limit. If the waiting requests have several, those that were never answered come first.
-	limit := e.limit
+	given := e.limit
 	if len(e.waiters) > 0 {
-		limit = e.waiters[max(slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered }), 0)].Charge.Rule.Limit
+		given = e.waiters[max(slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered }), 0)].Charge.Rule.Limit
 	}
+	limit := e.record.LimitFor(e.id, given)
 	w := n.view(e, limit, 0)
 	free := limit - w.Load() // includes this node's room
 	size = n.size(t, e, &w, limit)
-	usable := n.current(e, t.Millis) && e.load <= limit
+	usable := n.usable(t, e, limit, t.Millis)
 	var kept int64
 	if usable {
 		kept = min(e.room(), size)
 	}
-	it = quota.Item{Limit: limit, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds)+len(e.running) == 0}
+	it = quota.Item{Limit: given, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds)+len(e.running) == 0}
 	if n.Off.Lacks(quota.KeepHolds) {
 		it.Keep = kept
 	}
 
 	var wanted int64
 	recalling := slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
+	outdated := n.canAdopt(e) || e.record.Balance.RefillDue(n.book.Load().Time)
 	for _, r := range e.waiters {
-		if r.Charge.Rule.Limit == limit {
-			wanted = min(wanted+r.Charge.Cost, quota.MaxUnits)
+		if r.Charge.Rule.Limit == given {
+			if !quota.IsBalance(e.id) || w.Used()+r.Charge.Cost <= limit { // otherwise the item only confirms the refusal
+				wanted = min(wanted+r.Charge.Cost, quota.MaxUnits)
+			}
 			// While a recall is under way, further requests need no items of their own.
-			ask = ask || r.lastTry && !n.awaitsReports(e) || r.Charge.Cost <= free || !r.answered && !recalling || n.canAdopt(e)
+			ask = ask || r.lastTry && !n.awaitsReports(e) || r.Charge.Cost <= free || !r.answered && !recalling || outdated
 		}
 	}
 	// An allowance of an ended part cannot grow until its holds have ended.
@@ -81,7 +91,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		wanted = 0 // otherwise an item that returns units would take them again, and two nodes could block each other
 	}
 	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.Lacks(quota.RefillNeedsFree))
-	if it.Need = max(wanted-kept, 0); wanted > 0 || refill {
+	if it.Need = max(wanted-kept, 0); (wanted > 0 || refill) && !quota.IsSlots(e.id) {
 		it.Spare = size - max(kept-wanted, 0)
 	}
 	if t.Mono < e.tightUntil && n.Off.Lacks(quota.NoSpareWhenShort) {
@@ -151,8 +161,8 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		e.recent, e.low = recent, false
 		return
 	}
-	it.Quota, it.Bucket, it.Dates = e.id, e.bucket, e.parts().Dates(s.At)
-	it.Cycle, it.Running, it.Label, e.label = e.cycle, e.unsettled(), e.label, nil
+	e.describe(&it, s.At)
+	it.Running, it.Label, e.label = e.unsettled(), e.label, nil
 	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
 	if e.refunded > e.mine.Refunded {
 		it.RefundPart = e.slot.get(wordRefundPart)
@@ -173,4 +183,14 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	}
 	s.Items, n.entries = append(s.Items, it), append(n.entries, e)
 	n.bytes += len(quota.Encode(&it))
+}
+
+// describe sets the fields that name an item's record, and its dates at a time.
+func (e *entry) describe(it *quota.Item, at int64) {
+	it.Quota = e.id
+	if b := e.record.Balance; b != nil {
+		it.Refill = b.Refill.Dates(at)
+	} else if !quota.Windowless(e.id) {
+		it.Bucket, it.Dates, it.Cycle = e.bucket, e.parts().Dates(at), e.cycle
+	}
 }

@@ -32,6 +32,7 @@ type Request struct {
 	Verdict rule.Verdict
 
 	entry             *entry // set while the request waits or holds
+	allowance         uint64 // the ID of the allowance that admitted it
 	waiting           bool
 	arrived, askedAt  int64
 	asked             bool // the item under way covers the request
@@ -51,7 +52,7 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 		n.refuse(t, r, outcome, reason, 0)
 		return false
 	}
-	e.cost = min(r.Charge.Cost, e.limit)
+	e.cost = min(r.Charge.Cost, e.record.LimitFor(e.id, e.limit))
 	if n.decide(t, e, r, false) || n.overdue(t, int64(MaxWait)) && n.passIsolated(t, e, r) {
 		return false
 	}
@@ -69,11 +70,13 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 
 // decide admits or refuses a request if the node can do so now. drawn means that an item for the request has just been applied.
 func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided bool) {
-	limit, cost, clock := r.Charge.Rule.Limit, r.Charge.Cost, t.Millis
+	limit, cost, clock := e.record.LimitFor(e.id, r.Charge.Rule.Limit), r.Charge.Cost, t.Millis
 	if drawn && !n.Off.Lacks(quota.LogDecides) || n.Off.Lacks(quota.EndsByOwnClock) {
 		clock = 0
 	}
-	if cost <= e.room() && n.current(e, clock) && (e.load <= limit || n.Off.Lacks(quota.LoadChecked)) {
+	// During a recall, a released slot goes back to the log. Otherwise busy nodes could pass it among themselves while another waits.
+	recalled := !drawn && t.Mono < e.tightUntil && quota.IsSlots(e.id)
+	if cost <= e.room() && !recalled && n.usable(t, e, limit, clock) {
 		first, end := e.mine.Part, e.untilMillis
 		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
 			g := e.parts()
@@ -85,6 +88,9 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		}
 		e.hold(r, e.mine.Part, remaining, end)
 		return true
+	}
+	if quota.Windowless(e.id) {
+		return n.refuseWindowless(t, e, r, limit)
 	}
 	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old. If it is ahead of the
 	// log's time, an item must move it back first.
@@ -99,7 +105,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
 	case w.Load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.Lacks(quota.RepeatRefusal)):
-		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.Used())
+		n.refuseBusy(t, r, &w, limit)
 	default:
 		return false
 	}
@@ -110,7 +116,9 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	e.held += r.Charge.Cost
 	r.entry, r.Verdict = e, rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
-	rule.SetReset(&r.Verdict, endMillis)
+	if r.allowance = e.mine.ID; endMillis != rule.Forever {
+		rule.SetReset(&r.Verdict, endMillis)
+	}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: e.record.Since}
 }
 
@@ -121,12 +129,32 @@ func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason r
 	rule.SetReset(&r.Verdict, t.Millis+1000)
 }
 
+// refuseBusy ends a request whose units exist, but are with holds or other nodes.
+func (n *Node) refuseBusy(t rule.Instant, r *Request, w *quota.Tally, limit int64) {
+	r.Verdict = busyVerdict(t, &r.Charge, w, limit)
+	n.refusals[r.Verdict.Reason].Add(1)
+}
+
+func busyVerdict(t rule.Instant, c *rule.Charge, w *quota.Tally, limit int64) rule.Verdict {
+	v := rule.Verdict{Outcome: rule.Refused, Limit: c.Rule.Limit, RetryAfter: 1}
+	switch {
+	case quota.IsSlots(c.Quota):
+		v.Reason = rule.ReasonInFlight
+	case quota.IsBalance(c.Quota):
+		v.Reason, v.Remaining = rule.ReasonHeld, max(limit-w.Load(), 0)
+	default:
+		v.Reason, v.Remaining = rule.ReasonSilent, max(limit-w.Used()-w.Held, 0)
+	}
+	rule.SetReset(&v, t.Millis+1000)
+	return v
+}
+
 // overdue reports whether the Sync under way has taken longer than the given nanoseconds.
 func (n *Node) overdue(t rule.Instant, after int64) bool { return t.Mono-after >= n.sentAt.Load() }
 
 // passIsolated admits a request without asking the log, if the settings allow that.
 func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
-	if !n.Available {
+	if !n.Available || quota.IsBalance(e.id) {
 		return false
 	}
 	limit, g := r.Charge.Rule.Limit, e.parts()
@@ -195,11 +223,11 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
 		return false, 0
 	}
-	limit := r.Charge.Rule.Limit
+	limit := e.record.LimitFor(e.id, r.Charge.Rule.Limit)
 	switch w := n.view(e, limit, 0); {
 	case r.answered && w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e) && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
 		e.refusedUntil = t.Mono + tightFor
-		n.refuse(t, r, rule.Refused, rule.ReasonSilent, limit-w.Used())
+		n.refuseBusy(t, r, &w, limit)
 	case !n.passIsolated(t, e, r):
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, limit-w.Used())
 	}
@@ -211,7 +239,8 @@ func (e *entry) stopWaiting(r *Request) {
 	r.waiting = false
 }
 
-// Commit spends the units that an admitted request holds. It reports false if the node was closed meanwhile.
+// Commit spends the units that an admitted request holds. Those of a balance or slots stay held until Settle. Commit reports
+// false, and releases the units, if the node was closed or the slots have ended meanwhile.
 func (n *Node) Commit(t rule.Instant, r *Request) bool { return n.finish(t, r, r.Charge.Cost) }
 
 // Release ends a request that waits or holds units, without spending. It does nothing for other requests.
@@ -230,6 +259,13 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 		return false
 	}
 	n.refresh(t, e) // after Reload, the record may have been reset
+	if cost > 0 && quota.Windowless(e.id) {
+		if n.keepHold(t, sh, e, r) {
+			return true
+		}
+		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
+		cost = 0
+	}
 	e.held -= r.Charge.Cost
 	e.countRunning(&r.Charge, cost)
 	switch {
@@ -249,7 +285,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	}
 	n.serve(t, e, false)
 	n.review(t, sh, e)
-	return true
+	return cost > 0
 }
 
 // Settle sets a request's final cost, even beyond the limit. If c was committed, c.Cost was the advance, and Settle charges or refunds
@@ -260,7 +296,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	if ticket.Charged != 0 {
 		more -= c.Cost
 	}
-	if more == 0 && !isRunning(c) {
+	if more == 0 && !isRunning(c) && !quota.Windowless(c.Quota) {
 		return rule.Admitted, 0
 	}
 	sh := n.shardOf(c.Quota)
@@ -269,6 +305,10 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	e, outcome, reason := n.obtain(t, sh, c)
 	if e == nil {
 		return outcome, reason
+	}
+	if quota.Windowless(e.id) {
+		n.settleWindowless(t, sh, e, c, cost)
+		return rule.Admitted, 0
 	}
 	if e.countRunning(c, -c.Cost); more == 0 {
 		sh.note(t, e)
@@ -315,6 +355,9 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
+	if quota.Windowless(e.id) {
+		return e.peekWindowless(t, n.book.Load(), c)
+	}
 	e.noteBilling(c)
 	if book := n.book.Load(); e.record.Since == 0 && book.Upgrading() || e.record.Outdated(book) {
 		copied, r := *e, *e.record
@@ -326,7 +369,7 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if w.Used()+c.Cost > limit {
 		return quota.UsedUp(t, &w, e.parts(), limit, c.Cost)
 	}
-	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: limit - w.Used()}
+	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: max(limit-w.Used()-w.Held, 0)}
 	rule.SetReset(&v, e.parts().End(max(w.NextPass(limit, limit)-1, w.Part)))
 	return v
 }

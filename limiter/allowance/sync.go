@@ -23,6 +23,8 @@ type syncer struct {
 	pending bool     // that Sync is under way
 	entries []*entry // the entries with an item in that Sync
 	bytes   int      // the encoded size of its items
+	builtAt int64
+	lease   time.Duration // that it has announced
 
 	tidiedAt int64
 	budget   int64 // how many routine items may be sent now
@@ -47,11 +49,12 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 	if n.number > 0 {
 		n.tidy(t)
 		n.fill(t, s)
-		if s.Recount = n.recount.Swap(false); len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
-			return nil
-		}
+		s.Recount = n.recount.Swap(false)
 	}
-	n.number, n.pending = s.Number, true
+	if due := n.announceLease(t, s); !due && n.number > 0 && len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
+		return nil
+	}
+	n.number, n.pending, n.builtAt, n.lease = s.Number, true, t.Mono, s.Lease
 	n.sentAt.Store(t.Mono)
 	n.syncs.Add(1)
 	n.items.Add(uint64(len(s.Items)))
@@ -205,6 +208,10 @@ func (n *Node) confirm(t rule.Instant) {
 	if !n.pending || self.Incarnation != n.Incarnation || self.Number != n.number {
 		return
 	}
+	if n.Off.Lacks(quota.LeaseFromSending) {
+		n.builtAt = t.Mono
+	}
+	n.leaseEnd.Store(n.builtAt + int64(n.lease))
 	if took := min(t.Mono-n.sentAt.Swap(rule.Forever), int64(MaxWait)); n.number == 1 {
 		n.holder.Store(self.ID)
 		n.epoch.Add(1)

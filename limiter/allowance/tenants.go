@@ -32,7 +32,8 @@ const (
 
 // tenants divides a node's memory and its Syncs among the tenants.
 type tenants struct {
-	entries atomic.Int64
+	entries    atomic.Int64
+	windowless atomic.Int64 // the entries for balances and slots
 
 	mu    sync.Mutex
 	byID  map[uint64]*tenant
@@ -57,6 +58,9 @@ func (ts *tenants) join(t rule.Instant, id quota.ID) *tenant {
 	}
 	owner.entries.Add(1)
 	ts.entries.Add(1)
+	if quota.Windowless(id) {
+		ts.windowless.Add(1)
+	}
 	return owner
 }
 
@@ -112,6 +116,9 @@ func (ts *tenants) leave(e *entry) {
 	defer ts.mu.Unlock()
 	ts.free = append(ts.free, e.slot)
 	ts.entries.Add(-1)
+	if quota.Windowless(e.id) {
+		ts.windowless.Add(-1)
+	}
 	if e.tenant.entries.Add(-1) == 0 {
 		delete(ts.byID, e.id.Tenant())
 	}

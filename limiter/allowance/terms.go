@@ -44,7 +44,7 @@ func (e *entry) noteBilling(c *rule.Charge) {
 // noteTerms takes the cycle and the label from a charge. It allocates only if they have changed.
 func (sh *shard) noteTerms(t rule.Instant, e *entry, c *rule.Charge) {
 	switch e.noteBilling(c); {
-	case c.Terms.Policy == nil:
+	case c.Terms.Policy == nil, quota.Windowless(e.id):
 	case rule.TicketOf(c).Charged != 0 && e.record.Label != nil: // a settlement has the terms of its admission
 	case e.label != nil:
 		e.label.Update(c, t.Millis)

@@ -6,7 +6,7 @@ import (
 )
 
 // Parts divides time into a quota's parts. Times are Unix milliseconds. For a calendar window, the methods read the table of time
-// zones, so the state machine must not call them.
+// zones, so the state machine must not call them. A balance or slots have only the part 0.
 type Parts struct {
 	rule.Grid
 	cycle calendar.Cycle
@@ -17,6 +17,9 @@ func PartsOf(id ID, cycle calendar.Cycle) Parts { return Parts{GridOf(id), cycle
 
 // At returns the part that contains a time.
 func (p Parts) At(ms int64) int64 {
+	if p.Span == 0 {
+		return 0
+	}
 	if p.cycle.Window.Valid() {
 		return p.cycle.At(ms / 1000)
 	}
@@ -28,6 +31,9 @@ func (p Parts) Begin(part int64) int64 { return p.End(part - 1) }
 
 // End returns when a part ends.
 func (p Parts) End(part int64) int64 {
+	if p.Span == 0 {
+		return rule.Forever
+	}
 	if p.cycle.Window.Valid() {
 		return p.cycle.Begin(part+1) * 1000
 	}

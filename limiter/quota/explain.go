@@ -27,6 +27,8 @@ type View struct {
 	// Carry and Refunds are the charges and refunds that are in no allowance's totals yet.
 	Carry   int64   `cbor:"12,keyasint,omitempty"`
 	Refunds []Units `cbor:"13,keyasint,omitempty"`
+	// Held is what running requests hold of a balance or slots.
+	Held int64 `cbor:"75,keyasint,omitempty"`
 }
 
 // Total is a quota in the whole cluster. Used, Remaining and the Doubts add up to the limit, unless the limit is exceeded.
@@ -64,7 +66,7 @@ const (
 // that record. So no unit counts twice, and none is missed.
 func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
-	newest := slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
+	newest := Newest(views)
 	book, r, g := &newest.Book, &newest.Record, PartsOf(id, newest.Record.Cycle)
 	w := r.Tally(id, book, 0)
 	total := Total{Holdings: map[string]Holding{}}

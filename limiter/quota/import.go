@@ -29,7 +29,7 @@ func NewImports(at int64, charges []rule.Charge) (list []Import) {
 
 // Import applies an Import. Units beyond the limit are not owed. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Import(c *Import) error {
-	if len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, func(it Item) bool { return !it.valid() }) {
+	if len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, func(it Item) bool { return !it.valid() || Windowless(it.Quota) }) {
 		return ErrInvalid
 	}
 	for i := range c.Items {

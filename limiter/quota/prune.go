@@ -53,7 +53,10 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 // holdsNothing reports whether the quota would be the same without its record, from the given part on. Debts are paid at the limit
 // of the last item. Even an empty or old allowance keeps the record, because its node may still report a charge.
 func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) bool {
-	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.IsLost(a.Holder) }) && !off.Lacks(PruneSparesAllowances) {
+	if r.Balance != nil || len(r.Holds) > 0 {
+		return false
+	}
+	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.Ended(id, &a) }) && !off.Lacks(PruneSparesAllowances) {
 		return false
 	}
 	if r.keptForUpgrade(book) {

@@ -1,4 +1,4 @@
-// Package quota keeps limits with long windows in the cluster's log, so that they survive the loss of a node.
+// Package quota keeps limits with long windows, balances and slots in the cluster's log, so that they survive the loss of a node.
 //
 // A quota is one replicated [Record]. A node draws a small allowance from the record, spends the allowance locally, and counts in
 // a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. If a node is
@@ -28,12 +28,18 @@ const MaxUnits = int64(1) << 57
 // The first byte of a key says what the value is. These bytes are on disk: never change or reuse one. [Merge] relies on their order.
 const (
 	BookPrefix    = 'b' // b -> Book
+	HoldPrefix    = 'h' // h<hold> -> Hold
+	DuePrefix     = 'i' // i<time><hold> -> true
 	PagePrefix    = 'l' // l<source><page> -> a page of a node's report of its ledger
 	IndexPrefix   = 'n' // n<organization>0<owner>0<policy>0<quota> -> Label
 	RecordPrefix  = 'r' // r<quota> -> Record
 	PeriodPrefix  = 's' // s<quota><part> -> Period
 	TenantPrefix  = 't' // t<tenant> -> Tenant
 	UpgradePrefix = 'u' // u -> Upgrade
+	EntryPrefix   = 'v' // v<balance><number> -> Entry
+	GrantPrefix   = 'w' // w<balance><grant> -> Entry
+	ListPrefix    = 'x' // x<balance> -> BalanceName
+	StoredPrefix  = 'y' // y<tenant> -> Tenant, which counts the keys that begin with h, v, w and x
 )
 
 // BookKey returns the key of the Book.
@@ -102,7 +108,15 @@ func Check(key, value []byte) (err error) {
 		_, err = Decode[Period](value)
 	case isIndexKey(key):
 		_, err = Decode[Label](value)
-	case is(TenantKey(0)):
+	case is(HoldKey(HoldID{})):
+		_, err = Decode[Hold](value)
+	case is(dueKey(0, HoldID{})):
+		_, err = Decode[bool](value)
+	case is(EntryKey(ID{}, 0)), is(GrantKey(ID{}, [16]byte{})):
+		_, err = Decode[Entry](value)
+	case is(ListKey(ID{})):
+		_, err = Decode[BalanceName](value)
+	case is(TenantKey(0)), is(storedKey(make([]byte, tenantBytes))):
 		_, err = Decode[Tenant](value)
 	case is(UpgradeKey()):
 		_, err = Decode[Upgrade](value)
@@ -120,6 +134,11 @@ func Check(key, value []byte) (err error) {
 func Valid(id ID) bool {
 	rl := id.Rule(1)
 	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket
+}
+
+// ValidLimit reports whether id names a quota, a balance or slots, and limit is in the range of a rule.
+func ValidLimit(id ID, limit int64) bool {
+	return (Windowless(id) || Valid(id)) && limit >= 0 && limit <= rule.MaxLimit
 }
 
 // GridOf returns the parts of a quota's windows.

@@ -41,6 +41,9 @@ type Merge struct {
 	// Values that were computed from the records, and wait for their turn in the order of the keys.
 	periods []mergedPeriod
 	tenants []mergedTenant
+	stored  map[string]int64
+
+	replaced map[ID]bool // the balances that were taken from the backup
 }
 
 type mergedPeriod struct {
@@ -69,7 +72,9 @@ func (m *Merge) Add(key, ownValue, backupValue []byte) error {
 		return m.record(ID(key[1:]), values)
 	case key[0] == PeriodPrefix:
 		return m.period(parsePeriodKey(key), values)
-	case key[0] == TenantPrefix:
+	case slices.Contains([]byte{HoldPrefix, DuePrefix, EntryPrefix, GrantPrefix, ListPrefix}, key[0]):
+		return m.belongings(key, values)
+	case key[0] == TenantPrefix, key[0] == StoredPrefix:
 		return nil // the records are counted again
 	}
 	if ownValue == nil {
@@ -92,6 +97,9 @@ func (m *Merge) flush(next []byte) error {
 		if err := m.Put(TenantKey(m.tenants[0].tenant), Encode(Tenant{m.tenants[0].records})); err != nil {
 			return err
 		}
+	}
+	if next[0] >= StoredPrefix {
+		return m.flushStored()
 	}
 	return nil
 }
@@ -130,6 +138,7 @@ func (m *Merge) book(values [2][]byte) error {
 	}
 	b.Counter, b.Time = max(b.Counter, from.Counter), max(b.Time, from.Time)
 	m.books, m.since, m.holders = books[:], b.next(), map[uint64]uint64{}
+	m.stored, m.replaced = map[string]int64{}, map[ID]bool{}
 	for _, h := range from.Lost {
 		id := b.next()
 		m.holders[h.ID], h.ID = id, id
@@ -144,6 +153,13 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		return err
 	}
 	r, from := records[own], records[backup]
+	for i := 0; i < len(from.Holds) && !m.related; i++ {
+		r.addHold(from.Holds[i])
+	}
+	if Windowless(id) {
+		m.windowless(id, r, from)
+		return m.putRecord(id, r)
+	}
 	part, first := max(r.Part, from.Part), len(m.periods)
 	// The missing reports will not come here, so what is reserved for them is like a lost holder's allowance.
 	if a := from.Adoption; a.Reserved > 0 && !from.Outdated(m.books[backup]) {
@@ -188,7 +204,11 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		}
 	}
 	r.store(t)
+	return m.putRecord(id, r)
+}
 
+// putRecord writes a merged record, and counts it for its tenant.
+func (m *Merge) putRecord(id ID, r *Record) error {
 	if n := len(m.tenants); n == 0 || m.tenants[n-1].tenant != id.Tenant() {
 		m.tenants = append(m.tenants, mergedTenant{tenant: id.Tenant()})
 	}

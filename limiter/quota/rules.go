@@ -3,6 +3,7 @@ package quota
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
@@ -28,6 +29,8 @@ type Sync struct {
 	// Recount sets a new Book.Recount. Counted answers one.
 	Recount bool   `cbor:"6,keyasint,omitempty"`
 	Counted uint64 `cbor:"7,keyasint,omitempty"`
+	// Lease is how long after sending this Sync the node may use slots. It is 0 if the node has neither slots nor balances.
+	Lease time.Duration `cbor:"75,keyasint,omitempty"`
 }
 
 // Item reports on the node's allowance of one quota, and resizes it.
@@ -64,6 +67,8 @@ type Item struct {
 	Cycle   calendar.Cycle `cbor:"55,keyasint,omitzero"`
 	Label   *Label         `cbor:"56,keyasint,omitempty"`
 	Running Units          `cbor:"57,keyasint,omitzero"`
+	// Refill takes the place of Dates for a balance that has a refill.
+	Refill *RefillDates `cbor:"75,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -84,9 +89,8 @@ type Units struct {
 }
 
 func (it *Item) valid() bool {
-	rl := it.Quota.Rule(it.Limit)
 	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units}
-	return rule.ValidRule(&rl) && rl.Algorithm != rule.TokenBucket && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
+	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
 // Store is the replicated state as the rules see it. Get returns nil for a missing key. Values are never changed in place.
@@ -108,6 +112,7 @@ type Rules struct {
 
 	upgrading *Upgrade // read when it is first needed
 	notices   []Notice
+	lows      []Low
 }
 
 // Open begins a command. Only tests switch safeguards off.
@@ -164,9 +169,14 @@ func (s *Rules) Sync(node string, c *Sync) error {
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
 	}
 	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
+	h.Lease, h.Lapsed = c.Lease, false
 	s.tidyUpgrade()
 	for i := range c.Items {
-		s.item(h.ID, c.At, &c.Items[i])
+		if it := &c.Items[i]; Windowless(it.Quota) {
+			s.windowlessItem(h.ID, it)
+		} else {
+			s.item(h.ID, c.At, it)
+		}
 	}
 	if c.Recount {
 		b.Recount, b.RecountAt = b.next(), b.Time
@@ -344,8 +354,10 @@ func (s *Rules) addToPeriod(id ID, r *Record, part int64, p Period) {
 }
 
 // countRecords changes the number of records of the quota's tenant.
-func (s *Rules) countRecords(id ID, change int64) {
-	key := TenantKey(id.Tenant())
+func (s *Rules) countRecords(id ID, change int64) { s.count(TenantKey(id.Tenant()), change) }
+
+// count changes the number in a Tenant.
+func (s *Rules) count(key []byte, change int64) {
 	if records := read[Tenant](s, key).Records + change; records > 0 {
 		s.store.Put(key, Encode(Tenant{records}))
 	} else {
@@ -354,7 +366,11 @@ func (s *Rules) countRecords(id ID, change int64) {
 }
 
 // Reset empties a quota, allowances and debts included. What nodes still spend of those allowances counts before the reset.
+// It leaves holds, balances and slots alone.
 func (s *Rules) Reset(id ID) {
+	if Windowless(id) {
+		return
+	}
 	r := read[Record](s, RecordKey(id))
 	if r.Since == 0 {
 		if !s.book.Upgrading() {
@@ -368,12 +384,15 @@ func (s *Rules) Reset(id ID) {
 	}
 	s.store.Put(RecordKey(id), Encode(Record{
 		Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period,
-		Cycle: r.Cycle, Label: r.Label, Notified: r.Notified, Imported: r.Imported,
+		Cycle: r.Cycle, Label: r.Label, Notified: r.Notified, Imported: r.Imported, Holds: r.Holds,
 	}))
 }
 
 // Remove gives up the allowances of a node that was removed. The caller must refuse the node's later Syncs.
 func (s *Rules) Remove(node string) {
+	if h := s.book.Holder(node); h != nil && h.leased() && !s.off.Lacks(RemovalKeepsSlots) {
+		s.book.Removed = append(s.book.Removed, *h)
+	}
 	s.book.lose(node, CauseRemoved)
 	s.giveUpReport(node)
 }

@@ -97,6 +97,37 @@ const (
 	// ResetEndsOldCounts: a record adopts no report after a reset.
 	ResetEndsOldCounts
 
+	// ReferenceOnce: a balance takes each reference once. It is the first safeguard of balances, holds and slots.
+	ReferenceOnce
+	// RefillOnce: a period brings one refill.
+	RefillOnce
+	// CostInItsEra: a cost is booked on the grants that were open when its units were set aside.
+	CostInItsEra
+	// RenewOnlyIfCovered: an allowance moves to the present era only if the open grants cover it.
+	RenewOnlyIfCovered
+	// StopAtGrantEnd: a node stops using an allowance when a grant ends, in the log or by its own clock.
+	StopAtGrantEnd
+	// AskBeforeEmpty: a node asks the log before it says that a balance is too low.
+	AskBeforeEmpty
+	// RepeatEmpty: for a second after such a refusal, the node does not ask again.
+	RepeatEmpty
+	// SettleOnce: only an open hold can be settled.
+	SettleOnce
+	// HoldsExpire: the leader ends expired holds.
+	HoldsExpire
+	// ExpiryMargin: it does so only after a margin for the clocks.
+	ExpiryMargin
+	// NodesLapse: the leader ends the lease of a silent node.
+	NodesLapse
+	// LapseNamesSync: a Lapse is ignored if the node has sent a later Sync.
+	LapseNamesSync
+	// LeaseFromSending: a lease begins when its Sync is first sent, and not when it is applied.
+	LeaseFromSending
+	// CancelAtLeaseEnd: the requests that have slots are cancelled when the lease ends.
+	CancelAtLeaseEnd
+	// RemovalKeepsSlots: a removed node keeps its slots until it lapses.
+	RemovalKeepsSlots
+
 	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
 	endOfSafeguards
 )

@@ -24,8 +24,8 @@ func (w *world) runCalmly() {
 	oneOf(w, w.useUp, w.useUp, w.payDebts, w.idle)(w.subjects[0])
 }
 
-// heal lets all late proposals arrive, starts most nodes, and makes them report. Some nodes stay down for good.
-func (w *world) heal() {
+// repair lets all late proposals arrive, and starts most nodes. Some nodes stay down for good.
+func (w *world) repair() {
 	w.trace("the faults end")
 	w.calm, w.leaderSkew = true, 0
 	w.deliver()
@@ -40,6 +40,11 @@ func (w *world) heal() {
 			w.start(n)
 		}
 	}
+}
+
+// heal ends the faults, and makes the nodes report.
+func (w *world) heal() {
+	w.repair()
 	w.runUntilQuiet(0)
 	book := w.log.book(w.log.last())
 	for _, n := range w.nodes {

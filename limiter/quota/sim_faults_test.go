@@ -26,6 +26,7 @@ const faultyTicks = 70
 type world struct {
 	*rand.Rand
 	hooks
+	isShop bool // see shop
 	off    quota.Safeguards
 	logf   func(string, ...any) // nil unless the schedule is printed
 	config allowance.Config
@@ -81,8 +82,8 @@ func (w *world) skew(wild bool) int64 {
 
 func (w *world) newLimit() int64 { return 4 + w.Int64N(60) }
 
-func newWorld(random *rand.Rand, off quota.Safeguards, logf func(string, ...any)) *world {
-	w := &world{Rand: random, off: off, logf: logf, now: epoch, log: newHistory()}
+func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(string, ...any)) *world {
+	w := &world{Rand: random, isShop: isShop, off: off, logf: logf, now: epoch, log: newHistory()}
 	w.log.horizon = epoch + horizonLead
 	w.loss, w.delay, w.lossy, w.wild, w.overages, w.twoLimits = w.IntN(30), 2+w.IntN(30), w.one(2), w.one(4), w.one(2), w.one(6)
 	w.wildLeader = w.wild && w.one(2)
@@ -90,6 +91,7 @@ func newWorld(random *rand.Rand, off quota.Safeguards, logf func(string, ...any)
 	// Most allowances are far above the real 1 %, so that faults show.
 	w.config = allowance.Config{
 		DrawWait: allowance.DefaultDrawWait, Allowance: oneOf(w, 0.01, 0.1, 0.25, 0.25), MaxAllowances: 16, MaxQuotas: 4, Available: w.one(6), Off: off,
+		Lease: simLease,
 	}
 	for range pick(w.one(4), 2, 1) {
 		w.addSubject("customer")
@@ -98,7 +100,9 @@ func newWorld(random *rand.Rand, off quota.Safeguards, logf func(string, ...any)
 		w.nodes = append(w.nodes, &node{name: fmt.Sprint("n", i), file: w.newFile(), skew: w.skew(w.wild)})
 	}
 	for _, f := range features {
-		f(w)
+		if !isShop {
+			f(w)
+		}
 	}
 	for _, n := range w.nodes {
 		w.start(n)
@@ -112,7 +116,7 @@ func (w *world) addSubject(tenant string) *subject {
 		rule.Rule{Algorithm: rule.FixedWindow, Window: int64(day)})
 	q := &subject{name: fmt.Sprint("q", len(w.subjects)), grid: rule.GridOf(&rl), limit: w.newLimit()}
 	q.id, w.subjects = rule.NewQuotaID(tenant, "policy", rl, []byte(q.name)), append(w.subjects, q)
-	w.trace("%s has the limit %d in %d parts of %d ms", q.name, q.limit, q.grid.Subwindows, q.grid.Length()/q.grid.Subwindows)
+	w.trace("%s (%x) has the limit %d in %d parts of %d ms", q.name, q.id[18:21], q.limit, q.grid.Subwindows, q.grid.Length()/q.grid.Subwindows)
 	return q
 }
 

@@ -140,6 +140,9 @@ func (w *world) commit(apply func(*quota.Rules)) {
 	succeed(rules.Close())
 	w.noteLosses()
 	w.traceEntry()
+	for _, f := range w.onCommit {
+		f()
+	}
 }
 
 func (w *world) traceEntry() {

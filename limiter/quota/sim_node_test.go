@@ -1,6 +1,7 @@
 package quota_test
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -89,7 +90,7 @@ func (w *world) learn(n *node, upTo int) {
 		return
 	}
 	// Other goroutines run between the commit of a batch and the call of Applied.
-	if n.visible = upTo; !w.calm && w.one(8) && !n.leaving {
+	if n.visible = upTo; !w.calm && w.one(8) && !n.leaving && !w.isShop {
 		w.randomRequest(n)
 		w.sync(n)
 	}
@@ -139,7 +140,7 @@ func (w *world) traceSync(n *node, s *quota.Sync) {
 	w.trace("%s sends Sync %d.%d at %d, counted %d", n.name, s.Incarnation, s.Number, s.At, s.Counted)
 	for _, it := range s.Items {
 		w.trace("    %s: limit %d, part %d, allowance %d, spent %d, refunded %d to %d, keep %d, need %d, spare %d, close %t, rise %v, late %v",
-			w.subject(it.Quota).name, it.Limit, it.Dates.Part, it.Allowance, it.Spent, it.Refunded, it.RefundPart, it.Keep, it.Need, it.Spare,
+			fmt.Sprintf("%x", it.Quota[18:21]), it.Limit, it.Dates.Part, it.Allowance, it.Spent, it.Refunded, it.RefundPart, it.Keep, it.Need, it.Spare,
 			it.Close, it.Rise, it.Late)
 	}
 }

@@ -72,6 +72,9 @@ func (w *world) send(n *node, r *request) *request {
 
 // poll moves a node's requests on as far as possible. One request's end can decide another.
 func (w *world) poll(n *node) {
+	for _, f := range w.onPoll {
+		f(n)
+	}
 	for slices.ContainsFunc(n.requests, func(r *request) bool { return w.hear(n, r) }) ||
 		slices.ContainsFunc(n.requests, func(r *request) bool { return w.step(n, r) }) {
 	}

@@ -4,7 +4,7 @@ package quota_test
 // then one on a calm cluster (sim_calm_test.go). The checks compare the product with what the clients have really been served
 // (sim_truth_test.go). To print one schedule:
 //
-//	go test ./limiter/quota -run Schedules -v -seed 17
+//	go test ./limiter/quota -run Schedules/quotas -v -seed 17
 
 import (
 	"flag"
@@ -31,6 +31,8 @@ var features []func(*world)
 // hooks let a file of its own extend a schedule.
 type hooks struct {
 	onStart  []func(*node) // a process has started, and has read no state yet
+	onPoll   []func(*node) // a node may have decided requests
+	onCommit []func()      // the log has a new entry
 	onTick   []func()      // in the phase with faults
 	onHealed []func()      // the faults have ended, and the counts have not been checked yet
 	onCalm   []func()      // the faults have ended, and the cluster has come to rest
@@ -45,8 +47,8 @@ func (w *world) check(ok bool, format string, args ...any) {
 	}
 }
 
-// play runs one schedule, and returns the first promise that it breaks, or "".
-func play(seed uint64, off quota.Safeguards, logf func(string, ...any)) (broken violation) {
+// play runs one schedule, and returns the first promise that it breaks, or "". If shop is true, the schedule has balances and slots.
+func play(seed uint64, shop bool, off quota.Safeguards, logf func(string, ...any)) (broken violation) {
 	defer func() {
 		if p := recover(); p != nil {
 			var ok bool
@@ -55,14 +57,17 @@ func play(seed uint64, off quota.Safeguards, logf func(string, ...any)) (broken 
 			}
 		}
 	}()
-	w := newWorld(rand.New(rand.NewPCG(seed, 1)), off, logf)
-	w.runWithFaults()
-	w.runCalmly()
+	if w := newWorld(rand.New(rand.NewPCG(seed, 1)), shop, off, logf); shop {
+		runShop(w)
+	} else {
+		w.runWithFaults()
+		w.runCalmly()
+	}
 	return ""
 }
 
 // search plays the seeds from 1 to last on all processors. It returns the lowest seed that breaks a promise, or 0.
-func search(last uint64, off quota.Safeguards) (seed uint64, broken violation) {
+func search(last uint64, shop bool, off quota.Safeguards) (seed uint64, broken violation) {
 	var (
 		next    atomic.Uint64
 		mu      sync.Mutex
@@ -71,7 +76,7 @@ func search(last uint64, off quota.Safeguards) (seed uint64, broken violation) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for s := next.Add(1); s <= last; s = next.Add(1) {
-				if v := play(s, off, nil); v != "" {
+				if v := play(s, shop, off, nil); v != "" {
 					next.Add(last)
 					mu.Lock()
 					if seed == 0 || s < seed {
@@ -87,6 +92,11 @@ func search(last uint64, off quota.Safeguards) (seed uint64, broken violation) {
 }
 
 func TestSimulator_Schedules(t *testing.T) {
+	t.Run("quotas", func(t *testing.T) { playSchedules(t, false, *schedules) })
+	t.Run("balances", func(t *testing.T) { playSchedules(t, true, *schedules/4) }) // these are longer
+}
+
+func playSchedules(t *testing.T, shop bool, count uint64) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // a schedule leaves nothing but garbage
 	var off quota.Safeguards
 	if *without >= 0 {
@@ -96,11 +106,11 @@ func TestSimulator_Schedules(t *testing.T) {
 	seed := *onlySeed
 	switch {
 	case seed != 0:
-		broken = play(seed, off, t.Logf)
+		broken = play(seed, shop, off, t.Logf)
 	case testing.Short():
-		seed, broken = search(*schedules/10, off)
+		seed, broken = search(count/10, shop, off)
 	default:
-		seed, broken = search(*schedules, off)
+		seed, broken = search(count, shop, off)
 	}
 	if broken != "" {
 		t.Fatalf("-seed %d: %s", seed, broken)
@@ -114,10 +124,11 @@ func TestSimulator_NeedsEverySafeguard(t *testing.T) {
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {
-		seed, broken := search(20_000, 1<<bit)
+		shop := quota.Safeguards(1)<<bit >= quota.ReferenceOnce
+		seed, broken := search(20_000, shop, 1<<bit)
 		if t.Logf("-without %d -seed %d: %s", bit, seed, broken); broken == "" {
 			t.Errorf("no schedule needs the safeguard with the bit number %d", bit)
-		} else if broken = play(seed, 0, nil); broken != "" {
+		} else if broken = play(seed, shop, 0, nil); broken != "" {
 			t.Errorf("-seed %d fails with all safeguards too: %s", seed, broken)
 		}
 	}

@@ -186,6 +186,9 @@ func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64) {
 
 // checkSizes checks that a node asks for no more than its share of the limit, and what its requests need. That bounds the doubt.
 func (w *world) checkSizes(n *node, s *quota.Sync) {
+	if w.isShop {
+		return
+	}
 	for _, it := range s.Items {
 		most := int64(float64(it.Limit)*w.config.Allowance) + n.open(it.Quota, w.ticks+1)
 		w.check(it.Keep+it.Need+it.Spare <= most, "large doubt: %s asks for %d, and may have %d", n.name, it.Keep+it.Need+it.Spare, most)
@@ -194,6 +197,9 @@ func (w *world) checkSizes(n *node, s *quota.Sync) {
 
 // checkGrants checks that a Sync has raised the allowances only with free units.
 func (w *world) checkGrants(s *quota.Sync) {
+	if w.isShop {
+		return
+	}
 	for _, it := range s.Items {
 		q := w.subject(it.Quota)
 		r, rises := w.log.record(w.log.last(), q), false

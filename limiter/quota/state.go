@@ -2,7 +2,9 @@ package quota
 
 import (
 	"slices"
+	"time"
 
+	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 )
@@ -33,6 +35,8 @@ type Book struct {
 	ReportsDue int64 `cbor:"16,keyasint,omitempty"`
 	// Reported is the value of Counter when the last such report was completed or given up.
 	Reported uint64 `cbor:"17,keyasint,omitempty"`
+	// Removed lists the holders that were removed during a lease. They may still run, so they keep their slots until they lapse.
+	Removed []Holder `cbor:"75,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.
@@ -47,6 +51,11 @@ type Holder struct {
 	Counted uint64 `cbor:"6,keyasint,omitempty"`
 	// Allowances counts the holder's allowances that are not empty. No decision depends on it.
 	Allowances int64 `cbor:"20,keyasint,omitempty"`
+	// Lease is that of the last Sync. Lapsed is true if the leader has ended it. LastLapse is the Book's counter when that last
+	// happened: the holder's older allowances of slots have ended.
+	Lease     time.Duration `cbor:"75,keyasint,omitempty"`
+	Lapsed    bool          `cbor:"76,keyasint,omitempty"`
+	LastLapse uint64        `cbor:"77,keyasint,omitempty"`
 }
 
 // LostHolder is a holder that can no longer report what it has spent.
@@ -133,6 +142,11 @@ type Record struct {
 	Notified []Notified     `cbor:"57,keyasint,omitempty"`
 	// Imported is the figure of the last Import.
 	Imported Units `cbor:"58,keyasint,omitzero"`
+	// Holds has the sum of the open Holds, by era. They belong to no part.
+	Holds []balance.Claim `cbor:"75,keyasint,omitempty"`
+
+	// Balance is set if the record is a balance. Limit is then what its open grants have left.
+	Balance *Balance `cbor:"76,keyasint,omitempty"`
 }
 
 // Allowance is what one node may spend of a quota in one part.
@@ -147,6 +161,8 @@ type Allowance struct {
 	Out int64 `cbor:"6,keyasint,omitempty"`
 	// Running has the reported units that the node may still refund, and the oldest part that has any of them.
 	Running Units `cbor:"55,keyasint,omitzero"`
+	// Era is the last era of a balance in which the open grants covered the allowance.
+	Era uint64 `cbor:"75,keyasint,omitempty"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If

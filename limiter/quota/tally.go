@@ -10,11 +10,15 @@ type Tally struct {
 	spent, out [rule.SlidingSubwindows]int64
 	Owed       int64
 	off        Safeguards
+	Held       int64 // by Holds
 }
 
 // Tally returns the record's window as of its last item. The allowances of lost holders count as spent.
 func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
-	t := Tally{Part: r.Part, parts: GridOf(id).Subwindows, Owed: r.Owed, off: off}
+	if Windowless(id) {
+		return r.TallyWithout(0, id, book)
+	}
+	t := Tally{Part: r.Part, Held: r.held(), parts: GridOf(id).Subwindows, Owed: r.Owed, off: off}
 	copy(t.spent[:t.parts], r.Spent)
 	t.Allow(r.Adoption.Part, r.Adoption.Reserved)
 	for _, a := range r.Allowances {
@@ -70,17 +74,17 @@ func (t *Tally) Used() int64 {
 	return sum(t.spent[:t.parts]) + t.Owed
 }
 
-// Load returns the units that are not free: those that are used, and those that nodes may still spend.
+// Load returns the units that are not free: those that are used or held, and those that nodes may still spend.
 func (t *Tally) Load() int64 {
 	if t.off.Lacks(OutStaysInPart) {
 		return t.Used() + t.out[0]
 	}
-	return t.Used() + sum(t.out[:t.parts])
+	return t.Used() + t.Held + sum(t.out[:t.parts])
 }
 
 // pay moves as much of the debt into the present part as the limit allows.
 func (t *Tally) pay(limit int64) {
-	units := max(min(t.Owed, limit-t.Load()+t.Owed), 0)
+	units := max(min(t.Owed, limit-t.Load()+t.Owed+t.Held), 0)
 	t.spent[0] += units
 	t.Owed -= units
 }

@@ -24,6 +24,12 @@ const (
 	// ReasonDebt means that the bucket must first pay off a debt. A debt arises if a request is charged after its answer
 	// (Limiter.Spend), and the bucket cannot pay in full.
 	ReasonDebt Reason = 12
+	// ReasonBalance means that a balance is missing or too low.
+	ReasonBalance Reason = 13
+	// ReasonHeld means that a balance is high enough, but holds or a silent node have the units.
+	ReasonHeld Reason = 14
+	// ReasonInFlight means that all slots are in use.
+	ReasonInFlight Reason = 15
 
 	// ReasonMark means that the clock has passed the high-water mark. The mark is a time on disk, normally a few seconds ahead
 	// of the clock, and the node never acts at a later time.
@@ -56,7 +62,7 @@ const (
 
 // Passing reports whether the reason may end at any moment, because the units that the request needs are only out of reach.
 func (r Reason) Passing() bool {
-	return r == ReasonWait || r == ReasonQueue || r == ReasonSilent || r == ReasonUnreachable
+	return r == ReasonWait || r == ReasonQueue || r == ReasonSilent || r == ReasonUnreachable || r == ReasonHeld || r == ReasonInFlight
 }
 
 // Milli is an amount in milliunits (thousandths of a unit). Token buckets need fractions, because they refill gradually.
@@ -165,6 +171,9 @@ var ReasonTexts = map[Reason]string{
 	ReasonQueue:    "too_many_waiting",
 	ReasonSilent:   "nodes_silent",
 	ReasonDebt:     "in_debt",
+	ReasonBalance:  "insufficient_balance",
+	ReasonHeld:     "balance_held",
+	ReasonInFlight: "too_many_in_flight",
 	ReasonMark:     "clock_beyond_mark",
 	ReasonRoster:   "no_roster",
 	ReasonHorizon:  "beyond_horizon",

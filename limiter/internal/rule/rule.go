@@ -134,6 +134,8 @@ type Verdict struct {
 	ResetAtMillis int64
 	// Reason is why the request was not admitted, or 0.
 	Reason Reason
+	// InDoubt is what lost or silent nodes may have spent of a balance. It is set only for ReasonBalance.
+	InDoubt int64
 }
 
 // SetReset sets v.ResetAtMillis to ms, a time in Unix milliseconds, and v.ResetAt to that time rounded up to seconds.

@@ -1,0 +1,192 @@
+package limiter
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"sluice/limiter/balance"
+	"sluice/limiter/internal/sim"
+	"sluice/limiter/quota"
+)
+
+var (
+	creditsName = quota.BalanceName{Organization: "org", Policy: "credits", By: quota.ByOwner, Subject: "a"}
+	credits     = creditsName.ID()
+	parallel    = QuotaOf("org", "parallel", Rule{Algorithm: Slots}, nil)
+)
+
+func (q *quotaLog) grant(reference string, amount int64) {
+	q.commit(func(rules *quota.Rules) error {
+		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Create: true}, 100)
+		rules.ChangeBalance(&quota.BalanceChange{Name: creditsName, Grant: &quota.NewGrant{Reference: reference, Amount: amount}}, 100)
+		return nil
+	})
+}
+
+func (q *quotaLog) statement() balance.Statement {
+	var views []quota.View
+	for _, l := range q.followers {
+		views = append(views, *l.quotas.Explain(credits, BucketID{}, Rule{}))
+	}
+	newest := quota.Newest(views)
+	s, _ := newest.Record.BalanceStatement(&newest.Book, 0, views)
+	return s
+}
+
+func (q *quotaLog) changeHold(c quota.HoldChange) (outcome quota.Outcome) {
+	c.Organization = "org"
+	q.commit(func(rules *quota.Rules) error {
+		outcome, _ = rules.ChangeHold(&c, 100)
+		return nil
+	})
+	return outcome
+}
+
+// wantReason takes the charges, and checks the reason in the last verdict.
+func wantReason(t *testing.T, l *Limiter, want Reason, charges ...Charge) []Charge {
+	t.Helper()
+	verdicts := make([]Verdict, len(charges))
+	if outcome := l.Take(charges, verdicts); verdicts[len(charges)-1].Reason != want || (outcome == Admitted) != (want == 0) {
+		t.Fatalf("got %+v, want the reason %d", verdicts, want)
+	}
+	return charges
+}
+
+func TestBalance_ParallelRequestsSpendExactlyTheGrant(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 3, func(c *Config) { c.DrawWait = time.Second })
+	q.grant("first", 5000)
+	var total atomic.Int64
+	var clients sync.WaitGroup
+	for i := range 30 {
+		clients.Go(func() {
+			l, charges, verdicts := q.followers[i%3], []Charge{BalanceCharge(credits, 1)}, make([]Verdict, 1)
+			for l.Take(charges, verdicts) == Admitted && total.Add(1) <= 5000 {
+				l.Settle(&charges[0], 1)
+			}
+			if verdicts[0].Reason != ReasonBalance {
+				t.Errorf("last verdict %+v", verdicts[0])
+			}
+		})
+	}
+	clients.Wait()
+	if s := q.statement(); total.Load() != 5000 || s.Spent != 5000 || s.Remaining != 0 {
+		t.Errorf("%d of 5000 passed: %+v", total.Load(), s)
+	}
+	q.grant("second", 7)
+	wantReason(t, q.followers[1], 0, BalanceCharge(credits, 7))
+}
+
+func TestBalance_Reasons(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 2, func(c *Config) { c.DrawWait, c.Isolation = 300*time.Millisecond, Available })
+	a, b := q.followers[0], q.followers[1]
+	wantReason(t, a, ReasonBalance, SlotsCharge(parallel, 1), monthly(a, "a", 1, 1), BalanceCharge(credits, 1))
+	q.grant("first", 100)
+	running := wantReason(t, a, 0, SlotsCharge(parallel, 1), monthly(a, "a", 1, 1), BalanceCharge(credits, 60))
+	wantReason(t, b, ReasonBalance, BalanceCharge(credits, 101))
+	wantReason(t, b, ReasonHeld, BalanceCharge(credits, 41))
+	wantReason(t, b, ReasonInFlight, SlotsCharge(parallel, 1))
+	if s := q.statement(); s.Held != 60 || s.Remaining != 40 {
+		t.Errorf("during the request: %+v", s)
+	}
+	a.Settle(&running[2], 130)
+	if s := q.statement(); s.Held != 0 || s.Spent != 130 || s.Owed != 30 {
+		t.Errorf("after a cost above the hold: %+v", s)
+	}
+	q.down.Store(true)
+	q.grant("second", 1000)
+	wantReason(t, b, ReasonDraw, BalanceCharge(credits, 50))
+}
+
+func TestBalance_BusyOneAllocatesNothing(t *testing.T) {
+	q := openQuotaLog(t, 1, nil)
+	q.grant("first", 1e9)
+	l := q.followers[0]
+	charges, verdicts := wantReason(t, l, 0, SlotsCharge(parallel, 5), BalanceCharge(credits, 1e4)), make([]Verdict, 2)
+	q.stops[0]()
+	allocations := testing.AllocsPerRun(1000, func() {
+		l.Settle(&charges[0], 1)
+		l.Settle(&charges[1], 1)
+		if charges[1] = BalanceCharge(creditsName.ID(), 10); l.Take(charges, verdicts) != Admitted || l.quotas.Lease().Err() != nil {
+			t.Fatalf("%+v", verdicts)
+		}
+	})
+	if allocations > 0 && !sim.RaceEnabled {
+		t.Errorf("%v allocations for each request", allocations)
+	}
+}
+
+func TestLease_EndsWithoutTheLog(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, func(c *Config) { c.SlotLease = time.Second })
+	l := q.followers[0]
+	running := wantReason(t, l, 0, SlotsCharge(parallel, 1))
+	lease := l.quotas.Lease()
+	q.down.Store(true)
+	select {
+	case <-lease.Done():
+	case <-time.After(20 * time.Second):
+	}
+	if err := context.Cause(lease); !errors.Is(err, ErrLeaseEnded) {
+		t.Fatalf("the lease has ended with %v", err)
+	}
+	l.Refund(running)
+	wantReason(t, l, ReasonDraw, SlotsCharge(parallel, 1))
+}
+
+func TestTakeHold_TakesAllOrNothingAndIsSettledOnce(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 2, func(c *Config) { c.DrawWait = 500 * time.Millisecond })
+	a, b := q.followers[0], q.followers[1]
+	q.grant("first", 10_000)
+	b.Refund(wantReason(t, b, 0, SlotsCharge(parallel, 1), BalanceCharge(credits, 1))) // b keeps allowances
+	hold := func(id byte, units int64, want [3]Reason) {
+		t.Helper()
+		charges, v := []Charge{monthly(a, "a", 50_000, units), SlotsCharge(parallel, 1), BalanceCharge(credits, units)}, make([]Verdict, 3)
+		outcome, err := a.quotas.TakeHold(charges, v, func(h *quota.Hold) (bool, error) {
+			return q.changeHold(quota.HoldChange{ID: quota.HoldID{id}, Open: h, TTL: 1000}) == quota.Done, nil
+		})
+		if err != nil || [3]Reason{v[0].Reason, v[1].Reason, v[2].Reason} != want || (outcome == Admitted) != (want == [3]Reason{}) {
+			t.Fatalf("hold %d: %v, %+v, %v", id, outcome, v, err)
+		}
+	}
+	hold(1, 10_000, [3]Reason{})
+	hold(2, 1, [3]Reason{0, ReasonInFlight, ReasonHeld})
+	hold(3, 10_001, [3]Reason{0, 0, ReasonBalance})
+	for i, want := range []quota.Outcome{quota.Done, quota.Repeated, quota.HoldSettled} {
+		if got := q.changeHold(quota.HoldChange{ID: quota.HoldID{1}, Cost: 300 + int64(i/2)}); got != want {
+			t.Errorf("settlement %d: %q, want %q", i, got, want)
+		}
+	}
+	if s, v := q.statement(), b.Peek(monthly(b, "a", 50_000, 1)); s.Spent != 300 || s.Held != 0 || v.Remaining != 49_700 {
+		t.Errorf("the balance is %+v, and the quota %+v", s, v)
+	}
+	hold(4, 9700, [3]Reason{})
+}
+
+func BenchmarkTake_WithABalance(b *testing.B) {
+	for extra, name := range []string{"rate", "rate+balance"} {
+		b.Run(name, func(b *testing.B) {
+			q := openQuotaLog(b, 1, nil)
+			q.grant("first", 1e12)
+			l, rl := q.followers[0], Rule{Limit: 1e12, Window: 60, Algorithm: FixedWindow}
+			charges := []Charge{{Bucket: l.Bucket("rate", rl, nil), Rule: rl, Cost: 1}, BalanceCharge(credits, 1)}[:1+extra]
+			verdicts := make([]Verdict, len(charges))
+			b.ReportAllocs()
+			for b.Loop() {
+				if l.Take(charges, verdicts) != Admitted {
+					b.Fatalf("%+v", verdicts)
+				}
+				if extra > 0 {
+					l.Settle(&charges[1], 1)
+				}
+			}
+			b.ReportMetric(float64(l.Quotas().Stats().Waits)/float64(b.N), "waits/op")
+		})
+	}
+}

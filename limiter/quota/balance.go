@@ -1,0 +1,245 @@
+package quota
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"sluice/limiter/balance"
+	"sluice/limiter/internal/rule"
+)
+
+// The values of BalanceName.By.
+const (
+	ByOrganization = "organization"
+	ByOwner        = "owner"
+	ByKey          = "key"
+	ByCheck        = "check"
+)
+
+// MaxReference is the longest reference of a grant, in bytes.
+const MaxReference = 255
+
+// BalanceName says whose balance it is, and which policy spends it.
+type BalanceName struct {
+	Organization string `cbor:"1,keyasint"`
+	Policy       string `cbor:"2,keyasint"`
+	By           string `cbor:"3,keyasint"`
+	// Subject is the owner, the key's ID or the check key. It is "" for ByOrganization.
+	Subject string `cbor:"4,keyasint,omitempty"`
+}
+
+// ID returns the balance's ID. It allocates only for subjects of several hundred bytes.
+func (n BalanceName) ID() ID {
+	subject := append(append(append(make([]byte, 0, 288), n.By...), 0), n.Subject...)
+	return rule.NewQuotaID(n.Organization, n.Policy, rule.Rule{Algorithm: BalanceAlgorithm}, subject)
+}
+
+// SubjectField returns the API's name for Subject, or "" if there is none.
+func (n BalanceName) SubjectField() string {
+	return map[string]string{ByOwner: "owner", ByKey: "key_id", ByCheck: "key"}[n.By]
+}
+
+// Balance is the part of a Record that only balances have.
+type Balance struct {
+	Name      BalanceName `cbor:"1,keyasint"`
+	CreatedAt int64       `cbor:"2,keyasint,omitempty"`
+	// First is the Book's counter at the creation. Entries with lower numbers belong to a deleted balance with the same name.
+	First   uint64          `cbor:"3,keyasint,omitempty"`
+	Account balance.Account `cbor:"4,keyasint"`
+	Refill  Refill          `cbor:"5,keyasint,omitzero"`
+	// RefilledUntil is when the last refill expires. A changed Refill applies from then on, so that no period gets two.
+	RefilledUntil int64 `cbor:"6,keyasint,omitempty"`
+	// LowAt is the amount at or below which the balance is low, or NeverLow. Above is true if it had more at its last change.
+	LowAt int64 `cbor:"7,keyasint,omitempty"`
+	Above bool  `cbor:"8,keyasint,omitempty"`
+}
+
+// NeverLow is the Balance.LowAt of a balance that causes no notices.
+const NeverLow = -1
+
+// Refill grants an amount for each period of a window, which expires with the period. The zero value grants nothing.
+type Refill struct {
+	Amount int64 `cbor:"1,keyasint,omitempty"`
+	Window int64 `cbor:"2,keyasint,omitempty"` // as in a rule: seconds, or a calendar.Window
+}
+
+// RefillDates are one period of a Refill's window. The proposer computes them, like Dates.
+type RefillDates struct {
+	Window int64 `cbor:"1,keyasint"`
+	From   int64 `cbor:"2,keyasint"`
+	Until  int64 `cbor:"3,keyasint"`
+}
+
+// Dates returns the period that contains a time, or nil if f is zero. The state machine must not call it.
+func (f Refill) Dates(at int64) *RefillDates {
+	if !rule.ValidWindow(f.Window) {
+		return nil
+	}
+	span := rule.SpanOf(f.Window)
+	return &RefillDates{f.Window, span.End(span.At(at) - 1), span.End(span.At(at))}
+}
+
+// RefillDue reports whether the period that contains a time still lacks its refill. b may be nil.
+func (b *Balance) RefillDue(at int64) bool {
+	return b != nil && b.Refill.Amount > 0 && at >= b.RefilledUntil
+}
+
+// takeRefill adds the refill if it is due, and d is its period.
+func (b *Balance) takeRefill(now int64, d *RefillDates) (g balance.Grant, added bool) {
+	if !b.RefillDue(now) || d == nil || d.Window != b.Refill.Window || now < d.From || now >= d.Until {
+		return g, false
+	}
+	b.RefilledUntil = d.Until
+	g = balance.Grant{Amount: b.Refill.Amount, CreatedAt: now, ExpiresAt: d.Until}
+	g.Reference = "refill until " + time.UnixMilli(d.Until).UTC().Format(time.RFC3339)
+	g.ID = GrantIDOf(b.Name.ID(), "\xff"+g.Reference) // users' references are valid UTF-8, so none has this ID
+	return g, b.Account.Add(g)
+}
+
+func (s *Rules) refill(id ID, b *Balance, d *RefillDates) {
+	if g, added := b.takeRefill(s.book.Time, d); added {
+		s.addEntry(id, Entry{Kind: EntryRefilled, Amount: g.Amount, Grant: g})
+	}
+	if s.off.Lacks(RefillOnce) {
+		b.RefilledUntil = min(b.RefilledUntil, s.book.Time+1)
+	}
+}
+
+// GrantIDOf returns the ID of a balance's grant with this reference.
+func GrantIDOf(id ID, reference string) balance.GrantID {
+	sum := sha256.Sum256(append(id[:], reference...))
+	return balance.GrantID(sum[:])
+}
+
+// Entry is a line in a balance's history. Single costs have no entries.
+type Entry struct {
+	Number uint64        `cbor:"1,keyasint"` // the Book's counter
+	At     int64         `cbor:"2,keyasint"`
+	Kind   string        `cbor:"3,keyasint"`
+	Amount int64         `cbor:"4,keyasint"`
+	Grant  balance.Grant `cbor:"5,keyasint,omitzero"` // zero for EntryInDoubt
+}
+
+// The kinds of entries. A grant has one entry when it is added, and one when it can take no further cost.
+const (
+	EntryGranted   = "granted"
+	EntryRefilled  = "refilled"
+	EntryUsedUp    = "used_up"   // Amount is the whole grant
+	EntryExpired   = "expired"   // Amount is what was left
+	EntryWithdrawn = "withdrawn" // Amount is what was left
+	EntryInDoubt   = "in_doubt"  // Amount is the rest of a lost allowance
+)
+
+// EntriesOf returns the key prefix of a balance's entries.
+func EntriesOf(id ID) []byte { return append([]byte{EntryPrefix}, id[:]...) }
+
+// EntryKey returns the key of an entry. The newest entry sorts first.
+func EntryKey(id ID, number uint64) []byte {
+	return binary.BigEndian.AppendUint64(EntriesOf(id), ^number)
+}
+
+// GrantKey returns the key of a copy of the entry that has added a grant.
+func GrantKey(id ID, grant balance.GrantID) []byte {
+	return slices.Concat([]byte{GrantPrefix}, id[:], grant[:])
+}
+
+// ListKey returns a balance's key in the list of balances.
+func ListKey(id ID) []byte { return append([]byte{ListPrefix}, id[:]...) }
+
+// ListOf returns the prefix of the ListKeys of an organization's balances.
+func ListOf(organization string) []byte {
+	return ListKey(BalanceName{Organization: organization}.ID())[:1+tenantBytes]
+}
+
+// Has reports whether an entry belongs to b, which may be nil.
+func (b *Balance) Has(e *Entry) bool { return b != nil && e.Number > b.First }
+
+func (s *Rules) addEntry(id ID, e Entry) {
+	e.Number, e.At = s.book.next(), s.book.Time
+	if s.putCounted(EntryKey(id, e.Number), Encode(e)); e.Kind == EntryGranted {
+		s.putCounted(GrantKey(id, e.Grant.ID), Encode(e))
+	}
+}
+
+// finishGrants moves the grants into the history that no allowance or hold can use any more.
+func (s *Rules) finishGrants(id ID, r *Record) {
+	oldest := r.Era()
+	for _, h := range r.Holds {
+		oldest = min(oldest, h.Era)
+	}
+	for _, a := range r.Allowances {
+		if a.Out > 0 {
+			oldest = min(oldest, a.Era)
+		}
+	}
+	for _, g := range r.Balance.Account.Finish(oldest) {
+		kind := EntryExpired
+		if g.Left == 0 {
+			kind = EntryUsedUp
+		} else if g.Revoked {
+			kind = EntryWithdrawn
+		}
+		s.addEntry(id, Entry{Kind: kind, Amount: cmp.Or(g.Left, g.Amount), Grant: g})
+	}
+}
+
+// Low says that a balance has fallen to its LowAt or below.
+type Low struct {
+	Name             BalanceName
+	LowAt, Remaining int64
+}
+
+// Lows returns the balances that the command has made low.
+func (s *Rules) Lows() []Low { return s.lows }
+
+func (s *Rules) noteLow(b *Balance) {
+	left := b.Account.Left()
+	if b.RefillDue(s.book.Time) { // the last refill has expired, and the next is about to come
+		return
+	}
+	if b.Above && left <= b.LowAt {
+		s.lows = append(s.lows, Low{b.Name, b.LowAt, left})
+	}
+	b.Above = left > max(b.LowAt, 0)
+}
+
+// AccountAt returns a copy of the account, with the expiries and the refill that a command at this time would bring. The state
+// machine must not call it.
+func (b *Balance) AccountAt(now int64) *balance.Account {
+	later := *b
+	later.Account = b.Account.Clone()
+	later.Account.Expire(now)
+	later.takeRefill(now, b.Refill.Dates(now))
+	return &later.Account
+}
+
+// BalanceStatement returns the figures of a balance at a time. views has the counts that nodes have not reported yet, and may be
+// empty. complete is false if a node that has units of the balance has no view. r.Balance must be set.
+func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balance.Statement, complete bool) {
+	account, complete := r.Balance.AccountAt(max(now, book.Time)), true
+	held := slices.Clone(r.Holds)
+	var inDoubt []balance.Claim
+	for _, a := range r.Allowances {
+		h := book.find(a.Holder)
+		switch i := slices.IndexFunc(views, func(v View) bool { return h != nil && v.Node == h.Node && v.File == h.File }); {
+		case book.IsLost(a.Holder):
+			account.Lose(a.Out, a.Era)
+		case i < 0:
+			if complete = complete && a.Out == 0; book.lapsed(a.Holder) {
+				inDoubt = append(inDoubt, balance.Claim{Units: a.Out, Era: a.Era})
+			}
+		case views[i].Allowance == a.ID:
+			account.Spend(max(views[i].Spent+views[i].Carry-a.Spent, 0), a.Era)
+			held = append(held, balance.Claim{Units: views[i].Held, Era: a.Era})
+		}
+	}
+	return account.Statement(held, inDoubt), complete
+}
+
+// Newest returns the view whose node has applied the most of the log. It needs at least one view.
+func Newest(views []View) View {
+	return slices.MaxFunc(views, func(a, b View) int { return a.Book.compare(&b.Book) })
+}

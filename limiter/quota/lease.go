@@ -1,0 +1,75 @@
+package quota
+
+import (
+	"slices"
+	"time"
+)
+
+// A node that has balances or slots sends Syncs regularly. Each renews its lease, and the node uses slots only while the lease
+// lasts. If the Syncs stop, the leader ends the lease in the log, well after the node has seen it end.
+
+// Lapse ends the lease of a holder whose last Sync has these numbers.
+type Lapse struct {
+	Holder      uint64 `cbor:"1,keyasint"`
+	Incarnation uint64 `cbor:"2,keyasint"`
+	Number      uint64 `cbor:"3,keyasint"`
+}
+
+func (h *Holder) lapse() Lapse { return Lapse{h.ID, h.Incarnation, h.Number} }
+
+// leased reports whether the holder may be using slots.
+func (h *Holder) leased() bool { return h.Lease > 0 && !h.Lapsed }
+
+// find returns the holder with this ID, even if it was removed during its lease. It returns nil if there is none.
+func (b *Book) find(holder uint64) *Holder {
+	for _, list := range [...][]Holder{b.Holders, b.Removed} {
+		for i := range list {
+			if list[i].ID == holder {
+				return &list[i]
+			}
+		}
+	}
+	return nil
+}
+
+func (b *Book) lapsed(holder uint64) bool {
+	h := b.find(holder)
+	return h != nil && h.Lapsed
+}
+
+// Ended reports whether an allowance of the record id will never be reported. Its slots are then free, and other units are in doubt.
+func (b *Book) Ended(id ID, a *Allowance) bool {
+	if h := b.find(a.Holder); h != nil && IsSlots(id) {
+		return a.ID < h.LastLapse
+	}
+	return b.IsLost(a.Holder)
+}
+
+func (s *Rules) lapse(c Lapse) {
+	if h := s.book.find(c.Holder); h != nil && (h.lapse() == c || s.off.Lacks(LapseNamesSync)) && !s.off.Lacks(NodesLapse) {
+		h.Lapsed, h.LastLapse = true, s.book.next()
+		s.book.Removed = slices.DeleteFunc(s.book.Removed, func(h Holder) bool { return h.Lapsed })
+	}
+}
+
+// LeaseWatch finds the holders that have stopped sending Syncs. It is not replicated. The zero value is ready to use.
+type LeaseWatch struct {
+	since map[Lapse]time.Duration // when each holder's last Sync was first seen
+}
+
+// Overdue returns the leases that have not been renewed for deadAfter. Call it regularly, with the time of a monotonic clock.
+// The nodes' settings may differ, so it also waits for one and a half times the lease that the holder has announced.
+func (w *LeaseWatch) Overdue(book *Book, now, deadAfter time.Duration) (overdue []Lapse) {
+	since := map[Lapse]time.Duration{}
+	for _, h := range slices.Concat(book.Holders, book.Removed) {
+		at, seen := w.since[h.lapse()]
+		if !seen {
+			at = now
+		}
+		if since[h.lapse()] = at; h.leased() && now-at >= max(deadAfter, h.Lease*3/2) {
+			overdue = append(overdue, h.lapse())
+		}
+	}
+	w.since = since
+	return overdue
+}

@@ -1,0 +1,41 @@
+package quota
+
+// Sweep is the leader's command to end what is overdue. It names at most MaxItems in total.
+type Sweep struct {
+	Lapses []Lapse `cbor:"1,keyasint,omitempty"`
+	// Holds are ended or forgotten if they have been due for Margin milliseconds. The margin covers the difference between the clocks
+	// of two leaders, so that no hold ends before its client expects that.
+	Holds  []HoldID `cbor:"2,keyasint,omitempty"`
+	Margin int64    `cbor:"3,keyasint,omitempty"`
+	// Balances are deleted whatever they hold, because their key or organization is gone.
+	Balances []ID `cbor:"4,keyasint,omitempty"`
+	// Entries are keys that begin with EntryPrefix or GrantPrefix. They are deleted if their balance is gone.
+	Entries [][]byte `cbor:"5,keyasint,omitempty"`
+}
+
+// Len returns the number of things that the command names.
+func (c *Sweep) Len() int { return len(c.Lapses) + len(c.Holds) + len(c.Balances) + len(c.Entries) }
+
+// Sweep applies the command. If it returns ErrInvalid, it has changed nothing.
+func (s *Rules) Sweep(c *Sweep) error {
+	if c.Len() > MaxItems || c.Margin < 0 {
+		return ErrInvalid
+	}
+	s.book.next()
+	for _, l := range c.Lapses {
+		s.lapse(l)
+	}
+	for _, id := range c.Holds {
+		s.sweepHold(id, c.Margin)
+	}
+	for _, id := range c.Balances {
+		s.deleteBalance(id)
+	}
+	for _, key := range c.Entries {
+		isEntry := len(key) > len(ID{}) && (key[0] == EntryPrefix || key[0] == GrantPrefix)
+		if isEntry && !read[Record](s, RecordKey(ID(key[1:]))).Balance.Has(read[Entry](s, key)) {
+			s.deleteCounted(key)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package quota
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+)
+
+// Balances and slots are records without a window: they have one part, which never ends. A balance's limit is what its grants
+// have left. Slots are only held, and never spent.
+
+// The algorithms that only the log keeps. Their numbers follow those of package rule, and are part of IDs.
+const (
+	BalanceAlgorithm rule.Algorithm = 4
+	SlotsAlgorithm   rule.Algorithm = 5
+)
+
+// IsBalance reports whether id names a balance.
+func IsBalance(id ID) bool { return id.Rule(0) == rule.Rule{Algorithm: BalanceAlgorithm} }
+
+// IsSlots reports whether id names a limit on requests in flight.
+func IsSlots(id ID) bool { return id.Rule(0) == rule.Rule{Algorithm: SlotsAlgorithm} }
+
+// Windowless reports whether id names a balance or slots.
+func Windowless(id ID) bool { return IsBalance(id) || IsSlots(id) }
+
+// LimitFor returns the limit that applies to a request or item with the given limit. A balance has its own.
+func (r *Record) LimitFor(id ID, given int64) int64 {
+	if IsBalance(id) {
+		return r.Limit
+	}
+	return given
+}
+
+// Era returns the present era of a balance, and 0 for other records.
+func (r *Record) Era() uint64 {
+	if r.Balance == nil {
+		return 0
+	}
+	return r.Balance.Account.Era
+}
+
+// TallyWithout returns the load of a balance or of slots, without the allowance of one holder. What a lost or lapsed holder has of
+// a balance counts as used, because no recall brings it back.
+func (r *Record) TallyWithout(holder uint64, id ID, book *Book) Tally {
+	t := Tally{parts: 1, Held: r.held()}
+	for i := range r.Allowances {
+		switch a := &r.Allowances[i]; {
+		case a.Holder == holder, IsSlots(id) && book.Ended(id, a):
+		case IsBalance(id) && (book.Ended(id, a) || book.lapsed(a.Holder)):
+			t.Book(0, a.Out)
+		default:
+			t.Allow(0, a.Out)
+		}
+	}
+	return t
+}
+
+// free returns what a balance or slots can still give out. It is negative if a grant has ended, a cost was above its hold or the limit
+// was lowered, until the nodes have returned enough.
+func (s *Rules) free(id ID, r *Record) int64 {
+	if r.Balance != nil {
+		r.Limit = r.Balance.Account.Left()
+	}
+	t := r.TallyWithout(0, id, s.book)
+	return r.Limit - t.Load()
+}
+
+// openWindowless reads a record, and brings it to the log's time. It makes a record for slots, and returns nil for a missing balance.
+func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
+	r := read[Record](s, RecordKey(id))
+	if r.Since == 0 {
+		if IsBalance(id) {
+			return nil
+		}
+		r.Since = s.book.next()
+		s.countRecords(id, 1)
+	}
+	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
+		ended := s.book.Ended(id, &a)
+		if ended && r.Balance != nil && a.Out > 0 && !s.off.Lacks(LostIsSpent) {
+			r.Balance.Account.Lose(a.Out, a.Era)
+			s.addEntry(id, Entry{Kind: EntryInDoubt, Amount: a.Out})
+		}
+		return ended
+	})
+	if r.Balance != nil {
+		r.Balance.Account.Expire(s.book.Time)
+		s.refill(id, r.Balance, refill)
+	}
+	return r
+}
+
+// saveWindowless stores a record that openWindowless has returned.
+func (s *Rules) saveWindowless(id ID, r *Record) {
+	if s.free(id, r) < 0 {
+		r.Short = s.book.next()
+	}
+	if r.Balance != nil {
+		s.finishGrants(id, r)
+		s.noteLow(r.Balance)
+	}
+	s.store.Put(RecordKey(id), Encode(r))
+}
+
+// spend books a cost if the record is a balance. era is when the units were set aside.
+func (s *Rules) spend(r *Record, units int64, era uint64) {
+	if s.off.Lacks(CostInItsEra) {
+		era = r.Era()
+	}
+	if r.Balance != nil {
+		r.Balance.Account.Spend(units, era)
+	}
+}
+
+// windowlessItem is like item, for a balance or slots.
+func (s *Rules) windowlessItem(holder uint64, it *Item) {
+	id, r := it.Quota, s.openWindowless(it.Quota, it.Refill)
+	if r == nil {
+		return
+	}
+	r.Limit = r.LimitFor(id, it.Limit)
+	if r.AllowanceOf(holder) == nil {
+		r.Allowances = append(r.Allowances, Allowance{ID: s.book.next(), Holder: holder, Era: r.Era()})
+	}
+	a := r.AllowanceOf(holder)
+	before := a.Out
+	if a.ID == it.Allowance {
+		rise := max(it.Spent-a.Spent, 0)
+		s.spend(r, rise, a.Era)
+		a.Spent, a.Out = a.Spent+rise, max(a.Out-rise, 0)
+	}
+	a.Out = min(a.Out, it.Keep)
+	free := s.free(id, r)
+	if free >= 0 || it.Keep == 0 || s.off.Lacks(RenewOnlyIfCovered) {
+		a.Era = r.Era()
+	}
+	need := it.Need + it.Keep - a.Out // after a high cost or a lapse, running requests hold more than the allowance has
+	if a.Out += max(min(need+it.Spare, free), 0); need > free {
+		r.Short = s.book.next()
+	}
+	if r.Balance != nil {
+		s.book.countAllowance(holder, before, a.Out)
+	}
+	if it.Close && it.Keep == 0 && a.Out == 0 {
+		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	}
+	s.saveWindowless(id, r)
+}
