@@ -39,3 +39,19 @@ func (f *Fixture) Served(id quota.ID) (units []int64) {
 	}
 	return units
 }
+
+// ChangeBalance raises the horizon, and changes a balance as an operator.
+func (f *Fixture) ChangeBalance(c quota.BalanceChange) {
+	f.T.Helper()
+	f.Must(state.Horizon{Until: f.Now + 5000})
+	f.Must(state.ChangeBalance{Actor: state.Actor{Operator: true}, Change: quota.Encode(c)})
+}
+
+// OpenHold holds units of a balance for a minute. They are charged if the hold expires.
+func (f *Fixture) OpenHold(name quota.BalanceName, units int64) quota.HoldID {
+	f.T.Helper()
+	id := quota.NewHoldID(name.Organization, f.RequestID())
+	hold := &quota.Hold{ExpiryCost: units, Parts: []quota.HoldPart{{Item: quota.Item{Quota: name.ID(), Need: units}}}}
+	f.Must(state.ChangeHold{Change: quota.Encode(quota.HoldChange{ID: id, Organization: name.Organization, Open: hold, TTL: 60_000})})
+	return id
+}

@@ -20,7 +20,7 @@ func (v *View) Quota(key []byte) (value []byte, err error) {
 }
 
 // EachQuota visits the keys of package quota that begin with prefix and are at or after from, in ascending order.
-func (v *View) EachQuota(prefix, from []byte, visit Visit) error {
+func (v *View) EachQuota(prefix, from []byte, visit func(key, value []byte) (more bool, err error)) error {
 	return v.read(func(r Reading) error { return eachQuota(r, prefix, from, visit) })
 }
 

@@ -71,6 +71,12 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return syncQuotas(b, c)
 	case state.ImportSpent:
 		return quotas.ImportSpent(b, c)
+	case state.ChangeBalance:
+		return quotas.ChangeBalance(b, c)
+	case state.ChangeHold:
+		return quotas.ChangeHold(b, c)
+	case state.SweepBalances:
+		return quotas.SweepBalances(b, c)
 	case state.PruneQuotas:
 		return pruneQuotas(b, c)
 	case state.ReportLedger:

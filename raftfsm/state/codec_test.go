@@ -44,6 +44,7 @@ var samples = []state.Command{
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{},
 	&state.PutGossipKeyring{},
+	&state.ChangeBalance{}, &state.ChangeHold{}, &state.SweepBalances{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},

@@ -95,6 +95,10 @@ const (
 	TypePruneQuotas  uint16 = 151
 	TypeReportLedger uint16 = 152
 
+	TypeChangeBalance uint16 = 210
+	TypeChangeHold    uint16 = 211
+	TypeSweepBalances uint16 = 212
+
 	TypeReportLosses  uint16 = 160
 	TypeRestoreShares uint16 = 161
 	TypeSetStandIn    uint16 = 165
@@ -206,6 +210,9 @@ var commands = table(
 	define[RaisePledges](4, essential),
 	define[SyncQuotas](5, essential),
 	define[ImportSpent](5, 0),
+	define[ChangeBalance](5, narrows|essential), // a grant waits for the other nodes too, so that they do not repeat a refusal
+	define[ChangeHold](5, 0),
+	define[SweepBalances](5, essential),
 	define[PruneQuotas](5, essential),
 	define[ReportLedger](5, essential),
 	define[ReportLosses](5, essential),

@@ -29,6 +29,7 @@ func With(b *batch.Batch, change func(*quota.Rules)) {
 	rules.Advance(b.At.Time, horizon)
 	change(rules)
 	batch.Audit(b, noticeEvents(b, rules.Notices()))
+	batch.Audit(b, lowEvents(b, rules.Lows()))
 	if err := rules.Close(); err != nil {
 		b.Fail(fmt.Errorf("decode state: quotas: %w", err))
 	}

@@ -1,0 +1,118 @@
+package quotas
+
+import (
+	"strconv"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/access"
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// How many balances, entries and holds an organization may have together. Whoever registers owns an organization, so only sellers
+// and operators get much room.
+const (
+	smallRoom = 200_000
+	largeRoom = 200_000_000
+)
+
+func roomOf(trusted bool) int64 {
+	if trusted {
+		return largeRoom
+	}
+	return smallRoom
+}
+
+// ChangeBalance applies the command of that name.
+func ChangeBalance(b *batch.Batch, c state.ChangeBalance) (result state.Result) {
+	change, err := quota.Decode[quota.BalanceChange](c.Change)
+	if err != nil || !batch.ValidID(change.Name.Organization) {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	org := access.LiveOrg(b, change.Name.Organization)
+	switch {
+	case org == nil:
+		return batch.Refuse(state.CodeNotFound)
+	case !mayChange(b, c.Actor, org, change.Name):
+		return batch.Refuse(state.CodeForbidden)
+	case change.Create && change.Name.By == quota.ByKey && !hasKey(b, org.ID, change.Name.Subject):
+		return batch.Refuse(state.CodeNotFound)
+	}
+	With(b, func(rules *quota.Rules) {
+		outcome := rules.ChangeBalance(change, roomOf(org.Seller || c.Actor.Operator))
+		if result = resultOf(outcome); outcome == quota.Done {
+			batch.Audit(b, c.Audit)
+		}
+	})
+	return result
+}
+
+// mayChange reports whether the actor may change a balance. An operator may change any, a seller those of its keys and owners, and
+// any organization those of its check keys. No key may change its own.
+func mayChange(b *batch.Batch, actor state.Actor, org *state.Organization, name quota.BalanceName) bool {
+	sells := org.Seller && (name.By == quota.ByOwner || name.By == quota.ByKey && name.Subject != actor.KeyID)
+	return actor.Operator || (sells || name.By == quota.ByCheck) && access.ManagesOwners(b, actor, org.ID)
+}
+
+func hasKey(b *batch.Batch, org, id string) bool {
+	key := batch.Load[state.APIKey](b, record.APIKey.Key(id))
+	return key != nil && key.OrganizationID == org && key.RevokedAt == 0
+}
+
+func resultOf(outcome quota.Outcome) state.Result {
+	if outcome.Refused() {
+		return batch.Refuse(string(outcome))
+	}
+	return state.Result{Outcome: string(outcome)}
+}
+
+// ChangeHold applies the command of that name.
+func ChangeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
+	change, err := quota.Decode[quota.HoldChange](c.Change)
+	if err != nil || !batch.ValidID(change.Organization) {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	org := access.LiveOrg(b, change.Organization)
+	if org == nil {
+		return batch.Refuse(state.CodeNotFound)
+	}
+	With(b, func(rules *quota.Rules) {
+		outcome, expiresAt := rules.ChangeHold(change, roomOf(org.Seller))
+		result = resultOf(outcome)
+		result.ExpiresAt = expiresAt
+	})
+	return result
+}
+
+// SweepBalances applies the command of that name.
+func SweepBalances(b *batch.Batch, c state.SweepBalances) state.Result {
+	sweep, err := quota.Decode[quota.Sweep](c.Sweep)
+	if err == nil {
+		With(b, func(rules *quota.Rules) { err = rules.Sweep(sweep) })
+	}
+	if err != nil {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	return state.Result{}
+}
+
+// lowEvents returns an audit event for each balance that has become low.
+func lowEvents(b *batch.Batch, lows []quota.Low) (events []state.AuditEvent) {
+	for i, low := range lows {
+		id := low.Name.ID()
+		detail := []state.Pair{
+			{Name: "policy", Value: low.Name.Policy},
+			{Name: "low_at", Value: strconv.FormatInt(low.LowAt, 10)},
+			{Name: "remaining", Value: strconv.FormatInt(low.Remaining, 10)},
+		}
+		if field := low.Name.SubjectField(); field != "" {
+			detail = append(detail, state.Pair{Name: field, Value: low.Name.Subject})
+		}
+		events = append(events, state.AuditEvent{
+			ID: EventID(b, i, id[:]), OrganizationID: low.Name.Organization, Event: "balance.low", ActorType: "system",
+			SubjectType: "balance", SubjectID: quota.FormatBalanceID(id), Result: "success", At: b.At.Time, Detail: detail,
+		})
+	}
+	return events
+}

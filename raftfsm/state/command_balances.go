@@ -1,0 +1,30 @@
+package state
+
+// ChangeBalance creates, changes or deletes a balance. Result.Outcome or Result.Refused is a quota.Outcome. It is also refused with
+// CodeForbidden. Audit is written only if the outcome is quota.Done.
+type ChangeBalance struct {
+	Actor  Actor        `cbor:"1,keyasint"`
+	Change []byte       `cbor:"2,keyasint"` // an encoded quota.BalanceChange
+	Audit  []AuditEvent `cbor:"3,keyasint"`
+}
+
+// CommandType implements Command.
+func (ChangeBalance) CommandType() uint16 { return TypeChangeBalance }
+
+// ChangeHold opens, renews or settles a hold. Result.Outcome or Result.Refused is a quota.Outcome, and Result.ExpiresAt is the hold's
+// expiry. The proposer checks the caller's rights, as for any other spending.
+type ChangeHold struct {
+	Change []byte `cbor:"1,keyasint"` // an encoded quota.HoldChange
+}
+
+// CommandType implements Command.
+func (ChangeHold) CommandType() uint16 { return TypeChangeHold }
+
+// SweepBalances ends overdue leases and holds, and deletes the balances of deleted keys and organizations. It needs no request id.
+// Refused with CodeInvalid.
+type SweepBalances struct {
+	Sweep []byte `cbor:"1,keyasint"` // an encoded quota.Sweep
+}
+
+// CommandType implements Command.
+func (SweepBalances) CommandType() uint16 { return TypeSweepBalances }
