@@ -118,6 +118,7 @@ func (n *Node) pruneQuotas(ctx context.Context) {
 		View: n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
 		Active:    func() bool { return n.replica.LeaderID() == n.data.NodeID && n.time.Confirmed() },
 		Retention: cmp.Or(n.cfg.Usage.Retention.D(), usage.DefaultRetention),
+		DeadAfter: n.cfg.Limits.DeadAfter.D(), MaxClockSkew: n.cfg.Limits.MaxClockSkew.D(),
 	}
 	p.Run(ctx)
 }

@@ -149,6 +149,7 @@ func (c LimitsConfig) Limiter() limiter.Config {
 	out := limiter.Config{
 		Isolation: limiter.Strict, MaxClockSkew: c.MaxClockSkew.D(), MaxBuckets: c.MaxBuckets,
 		DrawWait: c.DrawWait.D(), Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas,
+		SlotLease: min(c.Lease.D(), c.DeadAfter.D()*2/3), // a node must give up its slots well before the leader frees them
 	}
 	if c.OnIsolation == "available" {
 		out.Isolation = limiter.Available

@@ -22,8 +22,8 @@ const (
 	passPause = 10 * time.Minute
 )
 
-// Pruner deletes the records of quotas that hold nothing, and the periods that are older than the retention. Its position is not
-// replicated: each leader has its own. All exported fields are required.
+// Pruner deletes the records of quotas that hold nothing, and the periods that are older than the retention. It also ends overdue
+// holds and leases. Its position is not replicated: each leader has its own. All exported fields are required.
 type Pruner struct {
 	View    *raftfsm.View
 	Propose func(context.Context, [16]byte, state.Command) (state.Result, error)
@@ -32,25 +32,33 @@ type Pruner struct {
 	Clock     func() time.Time
 	Retention time.Duration
 	Log       *slog.Logger
+	// DeadAfter and MaxClockSkew are the settings with these names in [limits].
+	DeadAfter, MaxClockSkew time.Duration
+
+	sweptUntil int64 // no hold was due before this time at the last Sweep
 }
 
 // Run prunes slowly while the node is active, until ctx ends. It scans periods and records separately, because there can be many
 // more periods than records.
 func (p *Pruner) Run(ctx context.Context) {
-	var periods sync.WaitGroup
-	periods.Go(func() { p.passes(ctx, quota.PeriodPrefix) })
-	periods.Go(func() { p.passes(ctx, quota.IndexPrefix) })
-	p.passes(ctx, quota.RecordPrefix)
-	periods.Wait()
+	var scans sync.WaitGroup
+	for _, prefix := range []byte{quota.RecordPrefix, quota.PeriodPrefix, quota.IndexPrefix} {
+		scans.Go(func() { p.passes(ctx, prefix, p.Page) })
+	}
+	for _, prefix := range []byte{quota.ListPrefix, quota.EntryPrefix, quota.GrantPrefix} {
+		scans.Go(func() { p.passes(ctx, prefix, p.BalancePage) })
+	}
+	p.sweep(ctx)
+	scans.Wait()
 }
 
-func (p *Pruner) passes(ctx context.Context, prefix byte) {
+func (p *Pruner) passes(ctx context.Context, prefix byte, page func(context.Context, byte, []byte) ([]byte, error)) {
 	var from []byte
 	for pause := passPause; wait.Pause(ctx, pause); {
 		if pause = passPause; !p.Active() {
 			continue
 		}
-		next, err := p.Page(ctx, prefix, from)
+		next, err := page(ctx, prefix, from)
 		if err == nil {
 			if from = next; next != nil {
 				pause = pagePause
@@ -64,11 +72,7 @@ func (p *Pruner) passes(ctx context.Context, prefix byte) {
 // Page reads some keys with a prefix, starting at the key from, and proposes to delete the obsolete ones. It returns the first key of
 // the next page, or nil after the last page.
 func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byte, err error) {
-	value, err := p.View.Quota(quota.BookKey())
-	if err != nil {
-		return nil, err
-	}
-	book, err := quota.Decode[quota.Book](value)
+	book, err := quota.Read[quota.Book](p.View, quota.BookKey())
 	if err != nil {
 		return nil, err
 	}
@@ -91,14 +95,20 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		}
 	}
 	if err == nil && c.Len() > 0 {
-		ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
-		defer cancel()
-		var result state.Result
-		if result, err = p.Propose(ctx, [16]byte{}, state.PruneQuotas{Prune: quota.Encode(c)}); err == nil && result.Refused != "" {
-			err = &state.Refusal{Code: result.Refused}
-		}
+		err = p.commit(ctx, state.PruneQuotas{Prune: quota.Encode(c)})
 	}
 	return next, err
+}
+
+// commit proposes a command, and returns a refusal as an error.
+func (p *Pruner) commit(ctx context.Context, c state.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
+	defer cancel()
+	result, err := p.Propose(ctx, [16]byte{}, c)
+	if err == nil && result.Refused != "" {
+		return &state.Refusal{Code: result.Refused}
+	}
+	return err
 }
 
 // considerIndexed adds those keys of the index to c whose quotas have nothing left. If c gets full, it returns the remaining keys.

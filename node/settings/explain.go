@@ -87,7 +87,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 			b.Quota = q.Find(limiter.BucketID(b.Bucket))
 		}
 		if !b.Quota.IsZero() && l.Quotas() != nil {
-			if reply.Quotas[i] = l.QuotaLog().Explain(b.Quota, limiter.BucketID(b.Bucket), rule); reply.Quotas[i] == nil {
+			if reply.Quotas[i] = l.QuotaLog().Explain(b.Quota, limiter.BucketID(b.Bucket), rule); reply.Quotas[i] == nil || quota.Windowless(b.Quota) {
 				continue
 			}
 			rule = b.Quota.Rule(reply.Quotas[i].Limit)

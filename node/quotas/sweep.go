@@ -1,0 +1,140 @@
+package quotas
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"sluice/limiter/quota"
+	"sluice/node/wait"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// sweepEvery is how often the leader looks for overdue leases and holds.
+	sweepEvery = 250 * time.Millisecond
+	// rescanEvery is how often it looks at all times, because a restore can bring holds that were due long ago.
+	rescanEvery = 30 * time.Second
+	// leaderGrace is how long a new leader waits before it ends a lease. No node could renew its lease without a leader.
+	leaderGrace = time.Second
+)
+
+// sweep ends overdue leases and holds while the node is active, until ctx ends. Other nodes watch the leases too, so that a change
+// of leader does not start the wait again.
+func (p *Pruner) sweep(ctx context.Context) {
+	var watch quota.LeaseWatch
+	start := time.Now()
+	inactiveAt, rescanAt := start, start
+	for pause := sweepEvery; wait.Pause(ctx, pause); {
+		pause = sweepEvery - time.Duration(time.Now().UnixNano())%sweepEvery // wake together with the node's other timers
+		book, err := quota.Read[quota.Book](p.View, quota.BookKey())
+		if err != nil {
+			continue // the state machine reports a damaged store
+		}
+		lapses := watch.Overdue(book, time.Since(start), p.DeadAfter)
+		if !p.Active() {
+			inactiveAt = time.Now()
+			continue
+		}
+		if time.Since(inactiveAt) < leaderGrace {
+			lapses = nil
+		}
+		if time.Now().After(rescanAt) {
+			p.sweptUntil, rescanAt = 0, time.Now().Add(rescanEvery)
+		}
+		if more, err := p.Sweep(ctx, lapses); err != nil && ctx.Err() == nil {
+			p.Log.Warn("overdue holds and leases not ended", "error", err)
+		} else if more {
+			pause = sweepEvery / 25
+		}
+	}
+}
+
+// Sweep proposes the lapses, and to end or forget the holds that are due. It reports whether more holds may be due.
+func (p *Pruner) Sweep(ctx context.Context, lapses []quota.Lapse) (more bool, err error) {
+	c := quota.Sweep{Lapses: lapses, Margin: 2 * p.MaxClockSkew.Milliseconds()}
+	until := p.Clock().UnixMilli() - c.Margin
+	prefixes := quota.DuePrefixes(p.sweptUntil, until)
+	p.sweptUntil = until
+	visit := func(key, _ []byte) (bool, error) {
+		due, id := quota.ParseDueKey(key)
+		if more = c.Len() >= quota.MaxItems; more || due > until {
+			return false, nil
+		}
+		c.Holds, p.sweptUntil = append(c.Holds, id), min(p.sweptUntil, due)
+		return true, nil
+	}
+	for i := 0; i < len(prefixes) && err == nil && !more; i++ {
+		err = p.View.EachQuota(prefixes[i], nil, visit)
+	}
+	if err == nil && c.Len() > 0 {
+		err = p.commit(ctx, state.SweepBalances{Sweep: quota.Encode(c)})
+	}
+	return more, err
+}
+
+// BalancePage is like Page, for the list of balances and for their entries. It deletes a balance if its key or organization has been
+// gone for the retention, and an entry if its balance is gone.
+func (p *Pruner) BalancePage(ctx context.Context, prefix byte, from []byte) (next []byte, err error) {
+	var page []quota.Change
+	err = p.View.EachQuota([]byte{prefix}, from, func(key, value []byte) (bool, error) {
+		if len(page) == quota.MaxItems {
+			next = bytes.Clone(key)
+			return false, nil
+		}
+		page = append(page, quota.Change{Key: bytes.Clone(key), Value: bytes.Clone(value)})
+		return true, nil
+	})
+	var c quota.Sweep
+	for i := 0; err == nil && i < len(page); i++ {
+		if prefix == quota.ListPrefix {
+			err = p.considerBalance(&c, page[i].Value)
+		} else {
+			err = p.considerEntry(&c, page[i].Key, page[i].Value)
+		}
+	}
+	if err == nil && c.Len() > 0 {
+		err = p.commit(ctx, state.SweepBalances{Sweep: quota.Encode(c)})
+	}
+	return next, err
+}
+
+func (p *Pruner) considerBalance(c *quota.Sweep, value []byte) error {
+	name, err := quota.Decode[quota.BalanceName](value)
+	if err != nil {
+		return err
+	}
+	goneAt, err := p.goneAt(name)
+	if err == nil && goneAt != 0 && goneAt < p.Clock().Add(-p.Retention).UnixMilli() {
+		c.Balances = append(c.Balances, name.ID())
+	}
+	return err
+}
+
+// goneAt returns when a balance's organization was deleted or its key revoked, or 0. If a restore has dropped them, it returns 1.
+func (p *Pruner) goneAt(name *quota.BalanceName) (int64, error) {
+	org, err := p.View.Organization(name.Organization)
+	if org == nil {
+		return 1, err
+	}
+	if org.DeletedAt != 0 || name.By != quota.ByKey {
+		return org.DeletedAt, err
+	}
+	key, err := p.View.Key(name.Subject)
+	if key == nil {
+		return 1, err
+	}
+	return key.RevokedAt, err
+}
+
+func (p *Pruner) considerEntry(c *quota.Sweep, key, value []byte) error {
+	entry, err := quota.Decode[quota.Entry](value)
+	if err != nil {
+		return err
+	}
+	r, err := quota.Read[quota.Record](p.View, quota.RecordKey(quota.ID(key[1:])))
+	if err == nil && !r.Balance.Has(entry) {
+		c.Entries = append(c.Entries, key)
+	}
+	return err
+}
