@@ -162,7 +162,7 @@ func (s *Rules) putCounted(key, value []byte) {
 	if s.store.Get(key) == nil {
 		s.count(storedKey(key[1:]), 1)
 	}
-	s.store.Put(key, value)
+	s.put(key, value)
 }
 
 func (s *Rules) deleteCounted(key []byte) {

@@ -120,6 +120,27 @@ func TestChangeBalance_Outcomes(t *testing.T) {
 	x.grant(quota.NoRoom, "more", 1, 0)
 }
 
+func TestSync_OfLargeBalancesWritesABoundedAmount(t *testing.T) {
+	x := newTill(t, 1, 10)
+	var items []quota.Item
+	large := quota.Record{Since: 1, Balance: new(quota.Balance)}
+	for i := range balance.MaxGrants {
+		large.Balance.Account.Add(balance.Grant{Reference: fmt.Sprintf("%255d", i), Amount: 1, ExpiresAt: epoch})
+	}
+	for i := range quota.MaxItems - 1 {
+		items = append(items, quota.Item{Quota: quota.BalanceName{Subject: fmt.Sprint(i)}.ID(), Need: 1})
+		x.Put(quota.RecordKey(items[i].Quota), quota.Encode(large))
+	}
+	x.sync(append(items, quota.Item{Quota: credits, Need: 1})...)
+	size := 0
+	for _, c := range x.changes(x.last()-1, x.last()) {
+		size += len(c.Key) + len(c.Value)
+	}
+	if size > 1<<20 || len(x.credits().Allowances) != 1 {
+		t.Errorf("wrote %d bytes, and the small balance has the allowances %v", size, x.credits().Allowances)
+	}
+}
+
 func TestMerge_Balances(t *testing.T) {
 	from := newTill(t, 1, 100)
 	early, hold := from.last(), quota.HoldChange{ID: quota.NewHoldID("seller", [16]byte{}), Organization: "seller"}

@@ -210,6 +210,7 @@ func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 	t.pay(it.Limit)
 	s.serve(it.Quota, r, t.Part, Period{Served: cost})
 	s.end(r, &t, &it)
+	s.written += maxWritten / MaxItems // no more quotas, with their notices, than a Sync has
 }
 
 // sweepHold ends or forgets a hold that has been due for margin milliseconds.

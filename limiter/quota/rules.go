@@ -113,6 +113,7 @@ type Rules struct {
 	upgrading *Upgrade // read when it is first needed
 	notices   []Notice
 	lows      []Low
+	written   int // bytes of balances, slots, entries and holds; see maxWritten
 }
 
 // Open begins a command. Only tests switch safeguards off.

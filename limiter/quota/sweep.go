@@ -26,7 +26,9 @@ func (s *Rules) Sweep(c *Sweep) error {
 		s.lapse(l)
 	}
 	for _, id := range c.Holds {
-		s.sweepHold(id, c.Margin)
+		if s.written <= maxWritten {
+			s.sweepHold(id, c.Margin)
+		}
 	}
 	for _, id := range c.Balances {
 		s.deleteBalance(id)

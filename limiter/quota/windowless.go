@@ -15,6 +15,13 @@ const (
 	SlotsAlgorithm   rule.Algorithm = 5
 )
 
+// The changes of one entry of the log must fit into one transaction of the store. So a command that has written maxWritten bytes
+// leaves further holds, and records above largeRecord bytes, to the next command.
+const (
+	maxWritten  = 512 << 10
+	largeRecord = 1 << 10
+)
+
 // IsBalance reports whether id names a balance.
 func IsBalance(id ID) bool { return id.Rule(0) == rule.Rule{Algorithm: BalanceAlgorithm} }
 
@@ -100,7 +107,12 @@ func (s *Rules) saveWindowless(id ID, r *Record) {
 		s.finishGrants(id, r)
 		s.noteLow(r.Balance)
 	}
-	s.store.Put(RecordKey(id), Encode(r))
+	s.put(RecordKey(id), Encode(r))
+}
+
+func (s *Rules) put(key, value []byte) {
+	s.written += len(key) + len(value)
+	s.store.Put(key, value)
 }
 
 // spend books a cost if the record is a balance. era is when the units were set aside.
@@ -115,6 +127,9 @@ func (s *Rules) spend(r *Record, units int64, era uint64) {
 
 // windowlessItem is like item, for a balance or slots.
 func (s *Rules) windowlessItem(holder uint64, it *Item) {
+	if s.written > maxWritten && len(s.store.Get(RecordKey(it.Quota))) > largeRecord {
+		return // the node finds its allowance unchanged, and sends another item
+	}
 	id, r := it.Quota, s.openWindowless(it.Quota, it.Refill)
 	if r == nil {
 		return
