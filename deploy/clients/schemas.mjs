@@ -10,17 +10,28 @@ const operation = (id) => operations.find((o) => o.operationId === id);
 const body = (id) => operation(id).requestBody.content["application/json"].schema;
 const mapValues = (object, f) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, f(value, name)]));
 
+// The clients read only JSON, so they have no use for `format`.
+function filter(id) {
+  const query = operation(id).parameters.filter((p) => p.in === "query" && p.name !== "format");
+  return { type: "object", properties: Object.fromEntries(query.map((p) => [p.name, { ...p.schema, description: p.description }])) };
+}
+
 // The document has no names for these.
-const filters = operation("listKeys").parameters.map((p) => [p.name, { ...p.schema, description: p.description }]);
 const unnamed = {
   KeyCreation: body("createKey"),
   KeyUpdate: body("updateKey"),
   KeyRotation: body("rotateKey"),
-  KeyFilter: { type: "object", properties: Object.fromEntries(filters) },
+  KeyFilter: filter("listKeys"),
+  OwnerFilter: filter("listOwners"),
+  UsageFilter: filter("getUsage"),
+  PeriodFilter: filter("getUsagePeriods"),
 };
 const all = Object.assign({}, ...parts.map((part) => part.components?.schemas), unnamed);
 
-const roots = ["KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem"];
+const roots = [
+  "KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem",
+  "Owner", "OwnerPage", "OwnerUpdate", "Usage", "Periods", "AuditEvent",
+];
 const used = new Set([...roots, ...Object.keys(unnamed)]);
 for (const name of used) {
   for (const [, other] of JSON.stringify(all[name]).matchAll(/#\/components\/schemas\/(\w+)/g)) used.add(other);
@@ -29,7 +40,27 @@ const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[nam
 
 // In Go a zero value stands for null and for a field that is left out. For these fields, zero means something else.
 const pointers = /\.(enabled|expired)$|^LimitCheck\.cost$/;
-const goTypes = { string: "string", "date-time": "time.Time", array: "[]string", object: "map[string]string" };
+const goTypes = { string: "string", "date-time": "time.Time", int64: "int64", object: "map[string]string" };
+const goType = (s) => s.$ref?.split("/").at(-1) ?? (s.items ? `[]${goType(s.items)}` : goTypes[s.format ?? s.type]);
+
+// In Go, the values of headers are fields too. They are not part of the JSON.
+const header = (name, description) => ({
+  [name]: { type: "string", description, "x-go-name": name, "x-go-json-ignore": true, "x-go-type-skip-optional-pointer": true },
+});
+const once = (call) =>
+  header("IdempotencyKey", `makes ${call} safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.`);
+const ifMatch = header("IfMatch", "is empty, or the ETag of an earlier answer. If the record has changed since, the problem is precondition_failed.");
+const etag = header("ETag", "is the value for IfMatch in an update. It is empty in lists.");
+const goHeaders = {
+  KeyCreation: once("the call"),
+  KeyRotation: once("the call"),
+  LimitCheck: once("a charge after the answer"),
+  LimitChecks: once("a batch with a charge after the answer"),
+  KeyUpdate: ifMatch,
+  OwnerUpdate: ifMatch,
+  APIKey: etag,
+  Owner: etag,
+};
 
 function goField(parent, name, { oneOf, enum: values, ...field }) {
   const optional = !schemas[parent].required?.includes(name);
@@ -39,8 +70,10 @@ function goField(parent, name, { oneOf, enum: values, ...field }) {
   if (name === "error") field["x-go-name"] = "OAuthError"; // Error is a method of Problem
   if (field.type === "integer") field.format = "int64";
   if (values) field.description = `One of ${values.filter(Boolean).join(", ")}. ${field.description ?? ""}`.trim();
-  if (parent === "KeyUpdate" && types.includes("null")) {
-    field["x-go-type"] = `Change[${named ?? goTypes[field.format ?? field.type]}]`;
+  if (name === "metadata_patch") {
+    field["x-go-type"] = "map[string]*string";
+  } else if (parent.endsWith("Update") && types.includes("null")) {
+    field["x-go-type"] = `Change[${named ?? goType(field)}]`;
   } else if (named) {
     field["x-go-type"] = `*${named}`;
   }
@@ -55,5 +88,5 @@ function write(file, schemas) {
 write("typescript.json", schemas);
 write("go.json", mapValues(schemas, (schema, parent) => ({
   ...schema,
-  properties: mapValues(schema.properties, (field, name) => goField(parent, name, field)),
+  properties: { ...mapValues(schema.properties, (field, name) => goField(parent, name, field)), ...goHeaders[parent] },
 })));

@@ -24,6 +24,7 @@ var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
 	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
 	{"docs/clients.md", "go", "deploy/clients/go/manual_test.go", 0},
+	{"docs/clients.md", "sh", "deploy/clients/go/manual_test.go", 1},
 	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
 	{"docs/envoy.md", "yaml", "authapi/grpcapi/docs_test.go", 4},
 	{"docs/first-cluster.md", "sh", "deploy/check/installed", 0},

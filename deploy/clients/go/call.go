@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -23,7 +24,9 @@ type request struct {
 	method, path   string
 	body           any
 	idempotencyKey string
-	atMostOnce     bool // repeat it only after a failure that certainly had no effect
+	ifMatch        string
+	etag           *string // receives the ETag of a successful answer, unless it is nil
+	atMostOnce     bool    // repeat it only after a failure that certainly had no effect
 }
 
 // call sends a request and decodes its answer. With an error the answer is zero, so that it reads as a refusal.
@@ -39,10 +42,14 @@ func call[Answer any](ctx context.Context, c *Client, r request) (Answer, error)
 	return answer, nil
 }
 
-// send tries the nodes in turn, and returns the body of a successful answer.
+// send tries the nodes in turn, and returns the body of a successful answer. A conditional change counts as atMostOnce, because its
+// repetition would take its own effect for another writer's.
 func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if strings.ContainsFunc(r.idempotencyKey+r.ifMatch, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return nil, errors.New("sluice: IdempotencyKey and IfMatch must be printable ASCII")
 	}
 	var body []byte
 	if r.body != nil {
@@ -65,7 +72,7 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never leave a silent node.
 		c.current.CompareAndSwap(at, (at+1)%n)
 		failures = fmt.Errorf("%w; %s: %w", failures, c.nodes[at], err)
-		if ctx.Err() != nil || r.atMostOnce && !hadNoEffect(err) {
+		if ctx.Err() != nil || (r.atMostOnce || r.ifMatch != "") && !hadNoEffect(err) {
 			break
 		}
 	}
@@ -101,6 +108,9 @@ func (c *Client) attempt(ctx context.Context, node string, r request, body []byt
 	if r.idempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", r.idempotencyKey)
 	}
+	if r.ifMatch != "" {
+		req.Header.Set("If-Match", r.ifMatch)
+	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, err
@@ -108,6 +118,9 @@ func (c *Client) attempt(ctx context.Context, node string, r request, body []byt
 	defer resp.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
 	if resp.StatusCode < http.StatusMultipleChoices {
+		if r.etag != nil {
+			*r.etag = strings.TrimPrefix(resp.Header.Get("ETag"), "W/") // a proxy that compresses makes it weak
+		}
 		return data, err
 	}
 	var p Problem

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -24,13 +25,20 @@ func (c *Client) VerifyMany(ctx context.Context, checks KeyChecks) (KeyVerdicts,
 
 // Check spends from a limit on a key of your choice. It needs the scope limits:check.
 func (c *Client) Check(ctx context.Context, check LimitCheck) (LimitAnswer, error) {
-	return call[LimitAnswer](ctx, c, request{method: http.MethodPost, path: "/limits/check", body: check, atMostOnce: check.chargesAfter()})
+	return call[LimitAnswer](ctx, c, request{
+		method: http.MethodPost, path: "/limits/check", body: check, idempotencyKey: check.IdempotencyKey, atMostOnce: check.chargesAfter(),
+	})
 }
 
 // CheckMany is [Client.Check] for up to 100 limits. The answers have the same order.
 func (c *Client) CheckMany(ctx context.Context, checks LimitChecks) (LimitAnswers, error) {
+	if slices.ContainsFunc(checks.Checks, func(l LimitCheck) bool { return l.IdempotencyKey != "" }) {
+		return LimitAnswers{}, errors.New("sluice: set IdempotencyKey for the whole batch, not for one of its checks")
+	}
 	after := slices.ContainsFunc(checks.Checks, LimitCheck.chargesAfter)
-	return call[LimitAnswers](ctx, c, request{method: http.MethodPost, path: "/limits/check-many", body: checks, atMostOnce: after})
+	return call[LimitAnswers](ctx, c, request{
+		method: http.MethodPost, path: "/limits/check-many", body: checks, idempotencyKey: checks.IdempotencyKey, atMostOnce: after,
+	})
 }
 
 func (l LimitCheck) chargesAfter() bool { return l.Charge == "after" }

@@ -1,14 +1,13 @@
 package sluice
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"iter"
 	"net/http"
-	"net/url"
 	"regexp"
 )
 
@@ -38,7 +37,7 @@ var (
 
 // CreateKey makes an API key. Only this answer has its secret. Managing keys needs the scope api-keys:manage.
 func (c *Client) CreateKey(ctx context.Context, key KeyCreation) (NewAPIKey, error) {
-	return call[NewAPIKey](ctx, c, request{method: http.MethodPost, path: "/api-keys", body: key, idempotencyKey: rand.Text()})
+	return call[NewAPIKey](ctx, c, request{method: http.MethodPost, path: "/api-keys", body: key, idempotencyKey: cmp.Or(key.IdempotencyKey, rand.Text())})
 }
 
 // GetKey returns a key without its secret.
@@ -46,7 +45,7 @@ func (c *Client) GetKey(ctx context.Context, id string) (APIKey, error) {
 	if !keyID.MatchString(id) {
 		return APIKey{}, errKeyID
 	}
-	return call[APIKey](ctx, c, request{method: http.MethodGet, path: "/api-keys/" + id})
+	return c.taggedKey(ctx, request{method: http.MethodGet, path: "/api-keys/" + id})
 }
 
 // UpdateKey changes the fields that are set in update.
@@ -54,7 +53,7 @@ func (c *Client) UpdateKey(ctx context.Context, id string, update KeyUpdate) (AP
 	if !keyID.MatchString(id) {
 		return APIKey{}, errKeyID
 	}
-	return call[APIKey](ctx, c, request{method: http.MethodPatch, path: "/api-keys/" + id, body: update})
+	return c.taggedKey(ctx, request{method: http.MethodPatch, path: "/api-keys/" + id, body: update, ifMatch: update.IfMatch})
 }
 
 // RotateKey gives a key a new secret. Without a grace period the previous secret ends at once.
@@ -62,7 +61,8 @@ func (c *Client) RotateKey(ctx context.Context, id string, rotation KeyRotation)
 	if !keyID.MatchString(id) {
 		return RotatedKey{}, errKeyID
 	}
-	return call[RotatedKey](ctx, c, request{method: http.MethodPost, path: "/api-keys/" + id + "/rotate", body: rotation, idempotencyKey: rand.Text()})
+	once := cmp.Or(rotation.IdempotencyKey, rand.Text())
+	return call[RotatedKey](ctx, c, request{method: http.MethodPost, path: "/api-keys/" + id + "/rotate", body: rotation, idempotencyKey: once})
 }
 
 // RevokeKey ends a key and stops the keys that it made. If the key is gone already, the problem is not_found. That can also be the
@@ -77,38 +77,13 @@ func (c *Client) RevokeKey(ctx context.Context, id string) error {
 
 // ListKeys yields all keys that match, and fetches them in pages of filter.Limit. An error ends the sequence.
 func (c *Client) ListKeys(ctx context.Context, filter KeyFilter) iter.Seq2[APIKey, error] {
-	return func(yield func(APIKey, error) bool) {
-		for next := filter; ; {
-			page, err := c.keyPage(ctx, next)
-			if err != nil {
-				yield(APIKey{}, err)
-				return
-			}
-			for _, key := range page.Data {
-				if !yield(key, nil) {
-					return
-				}
-			}
-			if next.Cursor = page.NextCursor; next.Cursor == "" {
-				return
-			}
-		}
-	}
+	return entries[APIKey](ctx, c, "/api-keys", filter)
 }
 
-// keyPage makes its query from the filter's JSON, so that a newly generated field needs no code here.
-func (c *Client) keyPage(ctx context.Context, filter KeyFilter) (APIKeyList, error) {
-	var fields map[string]any
-	data, err := json.Marshal(filter)
-	if err == nil {
-		err = json.Unmarshal(data, &fields)
-	}
-	if err != nil {
-		return APIKeyList{}, fmt.Errorf("sluice: encode the filter: %w", err)
-	}
-	query := url.Values{}
-	for name, value := range fields {
-		query.Set(name, fmt.Sprint(value))
-	}
-	return call[APIKeyList](ctx, c, request{method: http.MethodGet, path: "/api-keys?" + query.Encode()})
+// taggedKey is call for a key with its ETag.
+func (c *Client) taggedKey(ctx context.Context, r request) (APIKey, error) {
+	r.etag = new(string)
+	key, err := call[APIKey](ctx, c, r)
+	key.ETag = *r.etag
+	return key, err
 }

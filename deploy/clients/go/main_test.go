@@ -34,7 +34,16 @@ var dev cluster
 func TestMain(m *testing.M) {
 	dev = startCluster("1")
 	defer dev.stop()
+	dev.operate("policy", "apply", "../selling.toml", "--yes")
+	dev.operate("org", "set-seller", dev.organization)
 	m.Run()
+}
+
+// operate runs an operator's command.
+func (c cluster) operate(args ...string) {
+	if out, err := exec.Command(c.dir+"/../sluice", append(args, "--config", c.dir+"/node1.toml")...).CombinedOutput(); err != nil {
+		panic(errors.Join(err, errors.New(string(out))))
+	}
 }
 
 func must[T any](value T, err error) T {

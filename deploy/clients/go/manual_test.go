@@ -6,40 +6,48 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 )
 
 const exampleProgram = `package main
 
-import ("fmt"; "log"; "net/http"; "net/http/httptest"; "os"; sluice "example.com/sluice")
+import ("context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; "strings"; sluice "sluice/deploy/clients/go")
 
 func main() {
-	nodes, key := os.Args[1:], os.Getenv("SERVICE_KEY")
+	nodes, key, ctx, paymentID, secret := os.Args[1:], os.Getenv("SERVICE_KEY"), context.Background(), "pay_1", "whsec_c2VjcmV0"
 	%s
-	for _, credential := range []string{os.Getenv("KEY"), "wrong"} {
-		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/events", nil)
-		r.Header.Set("X-API-Key", credential)
-		http.DefaultServeMux.ServeHTTP(w, r)
-		fmt.Println(w.Code, w.Body)
+	for _, request := range []string{"GET /events " + made.Key, "GET /events wrong", "GET /export -", "GET /export -", "GET /export -", "POST /webhook -"} {
+		words := strings.Fields(request)
+		w, r := httptest.NewRecorder(), httptest.NewRequest(words[0], words[1], nil)
+		r.Header.Set("X-API-Key", words[2])
+		if http.DefaultServeMux.ServeHTTP(w, r); w.Code == 200 {
+			fmt.Println(w.Body)
+		} else {
+			fmt.Println(w.Code)
+		}
 	}
 }
 `
 
-// TestManual_ExampleRuns builds the example of docs/clients.md in another module, which knows this one by another path.
+// blocks returns the code of docs/clients.md in one language.
+func blocks(language string) (code string) {
+	for _, fence := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../../docs/clients.md")), -1) {
+		code += string(fence[1])
+	}
+	return code
+}
+
+// TestManual_ExampleRuns installs the client in another module as docs/clients.md says, and runs the page's examples there.
 func TestManual_ExampleRuns(t *testing.T) {
-	var example []byte
-	for _, fence := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../../docs/clients.md")), -1) {
-		example = append(example, fence[1]...)
-	}
-	dir := t.TempDir()
-	const module = "module shop\ngo 1.24\nrequire example.com/sluice v0.0.0\nreplace example.com/sluice => %q\n"
-	must(0, os.WriteFile(filepath.Join(dir, "go.mod"), fmt.Appendf(nil, module, must(os.Getwd())), 0o600))
-	must(0, os.WriteFile(filepath.Join(dir, "main.go"), fmt.Appendf(nil, exampleProgram, example), 0o600))
-	cmd := exec.Command("go", "-C", dir, "run", ".", dev.nodes[0])
-	cmd.Env = append(os.Environ(), "GOPROXY=off", "SERVICE_KEY="+dev.key, "KEY="+newKey(t, KeyCreation{Owner: "cus_1"}).Key)
-	cmd.Stderr = os.Stderr
-	if out, err := cmd.Output(); err != nil || !strings.HasPrefix(string(out), "200 cus_1\n401 ") {
-		t.Errorf("got %v, want the owner and then a 401:\n%s", err, out)
-	}
+	dir := filepath.Join(t.TempDir(), "shop")
+	must(0, os.Mkdir(dir, 0o700))
+	must(0, os.Symlink(must(filepath.Abs("../../..")), filepath.Join(dir, "../sluice")))
+	must(0, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module shop\ngo 1.24\n"), 0o600))
+	must(0, os.WriteFile(filepath.Join(dir, "main.go"), fmt.Appendf(nil, exampleProgram, blocks("go")), 0o600))
+	must(clientOf(dev.nodes...).Verify(t.Context(), KeyCheck{Credential: newKey(t, KeyCreation{Owner: "cus_1"}).Key, Route: "events", Method: "GET"}))
+	service := newKey(t, KeyCreation{Scopes: []string{"tokens:introspect", "limits:check", "api-keys:manage", "organizations:read"}})
+	cmd := exec.Command("sh", "-ec", blocks("sh")+"go run . "+dev.nodes[0])
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "GOPROXY=off", "SERVICE_KEY="+service.Key), os.Stderr
+	out, err := cmd.Output()
+	equal(t, "output", list{string(out), err}, list{"pro\n2 of 5\ncus_2\n401\nstarted\nstarted\n429\n400\n", nil})
 }

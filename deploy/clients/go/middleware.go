@@ -16,6 +16,9 @@ const (
 	codeLimited  = "rate_limit_exceeded"
 	codeInternal = "internal_error"
 
+	// longestRetry is the longest Retry-After, in seconds, that the clients of model APIs should sleep through.
+	longestRetry = 60
+
 	// maxCredentialBytes keeps a call below Sluice's 64 KiB even if every byte is escaped. A node may reset the connection of a
 	// larger call, and a request must not be able to make the cluster look unavailable.
 	maxCredentialBytes = 10_000
@@ -23,9 +26,12 @@ const (
 
 // AuthOptions configure [Client.Authenticate].
 type AuthOptions struct {
+	// Route names one of the cluster's routes. Its rule for the request's method applies, with its cost and its policies.
+	// Without it, policies that select routes count nothing.
+	Route string
 	// Scope has the required scopes, separated by spaces.
 	Scope string
-	// Cost is what a request spends from the credential's limit. The default is 1.
+	// Cost is what a request spends from the credential's limit. The default is the route's cost, or 1.
 	Cost int64
 	// ClientIP returns the address for a key's allowed networks, and for counting invalid credentials. The default is
 	// [RemoteIP]: set it behind a proxy.
@@ -74,10 +80,17 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 				return
 			}
 			check := KeyCheck{Credential: credential, Scope: o.Scope, Cost: o.Cost}
+			if o.Route != "" { // older nodes refuse both fields
+				check.Route, check.Method = o.Route, r.Method
+			}
 			if ip := o.ClientIP(r); ip.IsValid() {
 				check.IP = ip.WithZone("").String()
 			}
 			verdict, err := c.Verify(r.Context(), check)
+			if onlyMistake(err) == "method" { // the client has chosen it
+				refuse(w, "no_route", "no rule of the route has this method")
+				return
+			}
 			if err != nil {
 				if passUndecided(w, r, err, o.FailOpen, o.OnError) {
 					next.ServeHTTP(w, r)
@@ -88,7 +101,9 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 				showLimit(w.Header(), *verdict.RateLimit, verdict.Code == codeLimited)
 			}
 			if !verdict.Valid {
-				refuse(w, verdict.Code, verdict.Detail)
+				writeRefusal(w, refusal{
+					Code: verdict.Code, Detail: verdict.Detail, Reason: verdict.Reason, Exceeded: verdict.Exceeded, Violated: verdict.ViolatedPolicies,
+				})
 				return
 			}
 			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, verdict)))
@@ -125,8 +140,16 @@ func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) fun
 
 // costsTooMuch reports whether Sluice has rejected a check only because its cost can never pass.
 func costsTooMuch(check LimitCheck, err error) bool {
+	return check.Cost != nil && *check.Cost > 0 && onlyMistake(err) == "cost"
+}
+
+// onlyMistake returns the field that Sluice has rejected, or "" unless there is exactly one.
+func onlyMistake(err error) string {
 	var p *Problem
-	return check.Cost != nil && *check.Cost > 0 && errors.As(err, &p) && len(p.Errors) == 1 && p.Errors[0].Field == "cost"
+	if errors.As(err, &p) && len(p.Errors) == 1 {
+		return p.Errors[0].Field
+	}
+	return ""
 }
 
 // readCredential returns the request's credential, or refuses the request.
@@ -183,9 +206,25 @@ func showLimit(h http.Header, s KeyStanding, refused bool) {
 	}
 }
 
+// refusal is the problem that the middleware answers with.
+type refusal struct {
+	Title    string   `json:"title"`
+	Status   int      `json:"status"`
+	Code     string   `json:"code"`
+	Detail   string   `json:"detail"`
+	Reason   string   `json:"reason,omitempty"`
+	Exceeded string   `json:"exceeded,omitempty"`
+	Violated []string `json:"violated-policies,omitempty"`
+}
+
 func refuse(w http.ResponseWriter, code, detail string) {
+	writeRefusal(w, refusal{Code: code, Detail: detail})
+}
+
+// writeRefusal answers with p, and with the status that belongs to its code.
+func writeRefusal(w http.ResponseWriter, p refusal) {
 	h, status := w.Header(), http.StatusUnauthorized
-	switch code {
+	switch p.Code {
 	case "invalid_request":
 		status = http.StatusBadRequest
 	case "authentication_required":
@@ -193,10 +232,13 @@ func refuse(w http.ResponseWriter, code, detail string) {
 	case "insufficient_scope":
 		status = http.StatusForbidden
 		h.Set("WWW-Authenticate", `Bearer error="insufficient_scope"`)
-	case "forbidden", "network_not_allowed":
+	case "forbidden", "network_not_allowed", "owner_disabled", "address_blocked", "no_route":
 		status = http.StatusForbidden
 	case codeLimited:
 		status = http.StatusTooManyRequests
+		if wait, err := strconv.Atoi(h.Get("Retry-After")); err != nil || wait > longestRetry {
+			h.Set("X-Should-Retry", "false")
+		}
 	case codeInternal:
 		status = http.StatusInternalServerError
 	case "cluster_unavailable", "overloaded", "issuer_unavailable":
@@ -207,6 +249,7 @@ func refuse(w http.ResponseWriter, code, detail string) {
 	}
 	h.Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
+	p.Title, p.Status = http.StatusText(status), status
 	// An error says only that the client has gone.
-	_ = json.NewEncoder(w).Encode(map[string]any{"title": http.StatusText(status), "status": status, "code": code, "detail": detail})
+	_ = json.NewEncoder(w).Encode(p)
 }

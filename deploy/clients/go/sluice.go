@@ -1,6 +1,8 @@
-// Package sluice is the client of a Sluice cluster: it verifies credentials, checks limits and manages API keys.
+// Package sluice is the client of a Sluice cluster: it verifies credentials, checks limits, manages API keys and their owners,
+// and reads usage.
 //
-// Start with [New]. [Client.Authenticate] and [Client.Limit] are middleware for net/http.
+// Start with [New]. [Client.Authenticate] and [Client.Limit] are middleware for net/http. [VerifyWebhook] checks the events that
+// the cluster sends.
 //
 // A refused credential or check is an answer, not an error: read Valid or Allowed. If Sluice refuses the call itself, the error
 // is a [*Problem]. If no node can decide, the error is [ErrUnavailable].
@@ -51,6 +53,8 @@ type Client struct {
 	timeout time.Duration
 	http    *http.Client
 	current atomic.Int64 // index of the node that is asked first
+
+	organization atomic.Pointer[string] // of the key; nil until it is needed
 }
 
 // New returns a client, or says what is wrong with cfg. It does not connect.

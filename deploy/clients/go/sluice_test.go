@@ -121,7 +121,7 @@ func TestCall_LostAnswerDoesNothingTwice(t *testing.T) {
 	lossy, ctx, owner := serve(t, loseAnswer), t.Context(), rand.Text()
 	c := clientOf(lossy, dev.nodes[0])
 	key := must(c.CreateKey(ctx, KeyCreation{Name: "k", OrganizationID: dev.organization, Scopes: []string{"events:read"}, Owner: owner}))
-	equal(t, "keys", len(must(c.keyPage(ctx, KeyFilter{Owner: owner})).Data), 1)
+	equal(t, "keys", len(must(call[APIKeyList](ctx, c, request{method: "GET", path: "/api-keys?owner=" + owner})).Data), 1)
 
 	must(clientOf(lossy, dev.nodes[0]).RotateKey(ctx, key.ID, KeyRotation{GracePeriodSeconds: 3600}))
 	equal(t, "previous secret", must(c.Verify(ctx, KeyCheck{Credential: key.Key})).Code, "valid")

@@ -8,12 +8,19 @@ import (
 
 // APIKey defines model for APIKey.
 type APIKey struct {
-	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
-	AllowedNetworks []string  `json:"allowed_networks"`
-	CreatedAt       time.Time `json:"created_at"`
-	CreatedBy       string    `json:"created_by"`
+	// ETag is the value for IfMatch in an update. It is empty in lists.
+	ETag string `json:"-"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from.
+	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
+	AllowedNetworks []string `json:"allowed_networks"`
+
+	// CreatedAt When the key was created.
+	CreatedAt time.Time `json:"created_at"`
+
+	// CreatedBy The id of the user or key that made the key, or `operator`.
+	CreatedBy string `json:"created_by"`
+
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -22,10 +29,14 @@ type APIKey struct {
 	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
 	Enabled bool `json:"enabled"`
 
-	// Environment One of live, test.
-	Environment string    `json:"environment"`
-	ExpiresAt   time.Time `json:"expires_at"`
-	ID          string    `json:"id"`
+	// Environment One of live, test. Whether it is a live key or a test key.
+	Environment string `json:"environment"`
+
+	// ExpiresAt When the key stops working; null for never.
+	ExpiresAt time.Time `json:"expires_at"`
+
+	// ID The id of the API key.
+	ID string `json:"id"`
 
 	// LastUsedAt Right within a minute, while all nodes answer.
 	LastUsedAt time.Time `json:"last_used_at"`
@@ -34,17 +45,31 @@ type APIKey struct {
 	LastUsedIP string `json:"last_used_ip"`
 
 	// Metadata Your own pairs of texts, with names of up to 40 characters.
-	Metadata       map[string]string `json:"metadata"`
-	Name           string            `json:"name"`
-	OrganizationID string            `json:"organization_id"`
+	Metadata map[string]string `json:"metadata"`
+
+	// Name The key's name for people, of up to 100 characters.
+	Name string `json:"name"`
+
+	// OrganizationID The id of the organization.
+	OrganizationID string `json:"organization_id"`
 
 	// Owner Your id of the customer who holds the key.
-	Owner                 string     `json:"owner"`
-	Prefix                string     `json:"prefix"`
-	PreviousKeyValidUntil time.Time  `json:"previous_key_valid_until"`
-	RateLimit             *RateLimit `json:"rate_limit"`
-	RotatedAt             time.Time  `json:"rotated_at"`
-	Scopes                []string   `json:"scopes"`
+	Owner string `json:"owner"`
+
+	// Prefix The first characters of the secret, by which people recognize it.
+	Prefix string `json:"prefix"`
+
+	// PreviousKeyValidUntil Until when the previous secret works; null if it does not.
+	PreviousKeyValidUntil time.Time `json:"previous_key_valid_until"`
+
+	// RateLimit The key's own limit; null if it has none.
+	RateLimit *RateLimit `json:"rate_limit"`
+
+	// RotatedAt When the secret was last replaced.
+	RotatedAt time.Time `json:"rotated_at"`
+
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
+	Scopes []string `json:"scopes"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
@@ -52,15 +77,56 @@ type APIKey struct {
 
 // APIKeyList defines model for APIKeyList.
 type APIKeyList struct {
-	Data       []APIKey `json:"data"`
-	NextCursor string   `json:"next_cursor"`
+	// Data The entries of this page.
+	Data []APIKey `json:"data"`
+
+	// NextCursor Send it as `cursor` to get the next page. It is null on the last page.
+	NextCursor string `json:"next_cursor"`
+}
+
+// AuditEvent defines model for AuditEvent.
+type AuditEvent struct {
+	// Actor Who acted.
+	Actor Party `json:"actor"`
+
+	// At When it happened.
+	At time.Time `json:"at"`
+
+	// Detail Further facts, which depend on the event.
+	Detail map[string]string `json:"detail"`
+
+	// Event What happened, such as `api_key.created`.
+	Event string `json:"event"`
+
+	// ID The id of the event.
+	ID string `json:"id"`
+
+	// IP The client's address, if it is known.
+	IP string `json:"ip"`
+
+	// OrganizationID The id of the organization.
+	OrganizationID string `json:"organization_id"`
+
+	// RequestID The request's `X-Request-Id`.
+	RequestID string `json:"request_id"`
+
+	// Result One of success, failure, denied. How the action ended.
+	Result string `json:"result"`
+
+	// Subject What the action concerned.
+	Subject Party `json:"subject"`
+
+	// UserAgent The client's `User-Agent`, if it is known.
+	UserAgent string `json:"user_agent"`
 }
 
 // EffectiveLimit A limit that the key's requests have to pass, with either window_seconds or window.
 type EffectiveLimit struct {
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
-	Limit     int64 `json:"limit"`
+
+	// Limit How many units the limit admits in a window.
+	Limit int64 `json:"limit"`
 
 	// Plan The plan's name, if source is `plan`.
 	Plan string `json:"plan"`
@@ -75,13 +141,15 @@ type EffectiveLimit struct {
 	TimeZone string `json:"time_zone,omitzero"`
 
 	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
-	Window        string `json:"window,omitzero"`
-	WindowSeconds int64  `json:"window_seconds,omitzero"`
+	Window string `json:"window,omitzero"`
+
+	// WindowSeconds The length of the window in seconds.
+	WindowSeconds int64 `json:"window_seconds,omitzero"`
 }
 
 // KeyCheck defines model for KeyCheck.
 type KeyCheck struct {
-	// Cost 1 unless given.
+	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost.
 	Cost int64 `json:"cost,omitzero"`
 
 	// Credential An API key or an access token.
@@ -93,17 +161,30 @@ type KeyCheck struct {
 	// IP The client's address. Required for keys with `allowed_networks`.
 	IP string `json:"ip,omitzero"`
 
+	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.
+	Method string `json:"method,omitzero"`
+
+	// Route The name of a configured route. Its rules, cost and policies then apply. Without it, policies with `routes` count nothing.
+	Route string `json:"route,omitzero"`
+
 	// Scope Required scopes, separated by spaces.
 	Scope string `json:"scope,omitzero"`
+
+	// Tag A label for usage reports, such as a model's name, of up to 64 bytes.
+	Tag string `json:"tag,omitzero"`
 }
 
 // KeyChecks defines model for KeyChecks.
 type KeyChecks struct {
+	// Checks Up to 100 checks.
 	Checks []KeyCheck `json:"checks"`
 }
 
 // KeyCreation defines model for KeyCreation.
 type KeyCreation struct {
+	// IdempotencyKey makes the call safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks []string `json:"allowed_networks,omitzero"`
 
@@ -111,18 +192,28 @@ type KeyCreation struct {
 	Enabled *bool `json:"enabled,omitzero"`
 
 	// Environment One of live, test. Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
-	Environment string    `json:"environment,omitzero"`
-	ExpiresAt   time.Time `json:"expires_at,omitzero"`
+	Environment string `json:"environment,omitzero"`
+
+	// ExpiresAt When the key stops working; null for never.
+	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
 	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
-	Metadata       map[string]string `json:"metadata,omitzero"`
-	Name           string            `json:"name"`
-	OrganizationID string            `json:"organization_id"`
+	Metadata map[string]string `json:"metadata,omitzero"`
+
+	// Name The key's name for people, of up to 100 characters.
+	Name string `json:"name"`
+
+	// OrganizationID The id of the organization. A user must send it. For a key, the default is the key's organization.
+	OrganizationID string `json:"organization_id,omitzero"`
 
 	// Owner Your id of the customer who holds the key.
-	Owner     string     `json:"owner,omitzero"`
+	Owner string `json:"owner,omitzero"`
+
+	// RateLimit The key's own limit; null if it has none.
 	RateLimit *RateLimit `json:"rate_limit,omitzero"`
-	Scopes    []string   `json:"scopes"`
+
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
+	Scopes []string `json:"scopes"`
 }
 
 // KeyFilter defines model for KeyFilter.
@@ -139,18 +230,22 @@ type KeyFilter struct {
 	// Enabled Only enabled keys, or only disabled ones.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// Environment One of live, test.
+	// Environment One of live, test. Only the keys of this environment.
 	Environment string `json:"environment,omitzero"`
 
 	// Expired Only those whose `expires_at` has passed, or only the others.
 	Expired *bool `json:"expired,omitzero"`
-	Limit   int64 `json:"limit,omitzero"`
+
+	// Limit The most entries on one page.
+	Limit int64 `json:"limit,omitzero"`
 
 	// Metadata One pair, as `name:value`.
 	Metadata string `json:"metadata,omitzero"`
 
 	// Name Part of the name, in either case.
-	Name           string `json:"name,omitzero"`
+	Name string `json:"name,omitzero"`
+
+	// OrganizationID The id of the organization. The default is the credential's organization.
 	OrganizationID string `json:"organization_id,omitzero"`
 
 	// Owner Exactly this owner.
@@ -165,6 +260,9 @@ type KeyFilter struct {
 
 // KeyRotation defines model for KeyRotation.
 type KeyRotation struct {
+	// IdempotencyKey makes the call safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// GracePeriodSeconds 0 unless given.
 	GracePeriodSeconds int64 `json:"grace_period_seconds,omitzero"`
 }
@@ -172,9 +270,13 @@ type KeyRotation struct {
 // KeyStanding defines model for KeyStanding.
 type KeyStanding struct {
 	// Limit Of the tightest policy.
-	Limit     int64     `json:"limit"`
-	Remaining int64     `json:"remaining"`
-	ResetAt   time.Time `json:"reset_at"`
+	Limit int64 `json:"limit"`
+
+	// Remaining The units that are left.
+	Remaining int64 `json:"remaining"`
+
+	// ResetAt When the whole limit is available again. In a refusal, when the next request passes.
+	ResetAt time.Time `json:"reset_at"`
 
 	// RetryAfter Seconds; 0 unless the limit refuses and a wait helps.
 	RetryAfter int64 `json:"retry_after"`
@@ -182,6 +284,9 @@ type KeyStanding struct {
 
 // KeyUpdate defines model for KeyUpdate.
 type KeyUpdate struct {
+	// IfMatch is empty, or the ETag of an earlier answer. If the record has changed since, the problem is precondition_failed.
+	IfMatch string `json:"-"`
+
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks Change[[]string] `json:"allowed_networks,omitzero"`
 
@@ -193,14 +298,21 @@ type KeyUpdate struct {
 
 	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
 	Metadata Change[map[string]string] `json:"metadata,omitzero"`
-	Name     string                    `json:"name,omitzero"`
+
+	// MetadataPatch Sets these pairs of the metadata and keeps the others. null removes a pair. It cannot be sent together with `metadata`.
+	MetadataPatch map[string]*string `json:"metadata_patch,omitzero"`
+
+	// Name The key's name for people, of up to 100 characters.
+	Name string `json:"name,omitzero"`
 
 	// Owner Your id of the customer who holds the key.
 	Owner Change[string] `json:"owner,omitzero"`
 
 	// RateLimit Left out, it stays. null removes it.
 	RateLimit Change[RateLimit] `json:"rate_limit,omitzero"`
-	Scopes    []string          `json:"scopes,omitzero"`
+
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
+	Scopes []string `json:"scopes,omitzero"`
 }
 
 // KeyVerdict defines model for KeyVerdict.
@@ -212,26 +324,57 @@ type KeyVerdict struct {
 	Detail string `json:"detail"`
 
 	// Environment One of live, test. Set for an API key and for a token made from one.
-	Environment string    `json:"environment"`
-	ExpiresAt   time.Time `json:"expires_at"`
+	Environment string `json:"environment"`
+
+	// Exceeded `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. Null if no limit refuses it.
+	Exceeded string `json:"exceeded"`
+
+	// ExpiresAt When the credential expires; null for never.
+	ExpiresAt time.Time `json:"expires_at"`
 
 	// Issuer Set for a token of another issuer. `user_id` is then its subject.
-	Issuer   string            `json:"issuer"`
-	KeyID    string            `json:"key_id"`
+	Issuer string `json:"issuer"`
+
+	// KeyID The id of the API key; null for other credentials.
+	KeyID string `json:"key_id"`
+
+	// Metadata The key's metadata.
 	Metadata map[string]string `json:"metadata"`
 
 	// Method `api_key` or `jwt`; null if the credential itself is invalid.
-	Method         string       `json:"method"`
-	OrganizationID string       `json:"organization_id"`
-	Owner          string       `json:"owner"`
-	RateLimit      *KeyStanding `json:"rate_limit"`
-	Scopes         []string     `json:"scopes"`
-	UserID         string       `json:"user_id"`
-	Valid          bool         `json:"valid"`
+	Method string `json:"method"`
+
+	// OrganizationID The id of the organization.
+	OrganizationID string `json:"organization_id"`
+
+	// Owner Your id of the customer who holds the key; null if there is none.
+	Owner string `json:"owner"`
+
+	// Plan The plan of the credential's owner, or else of its organization.
+	Plan string `json:"plan"`
+
+	// RateLimit The tightest limit; null if no limit was checked.
+	RateLimit *KeyStanding `json:"rate_limit"`
+
+	// Reason Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Otherwise null.
+	Reason string `json:"reason"`
+
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
+	Scopes []string `json:"scopes"`
+
+	// UserID The user of an access token; null for an API key.
+	UserID string `json:"user_id"`
+
+	// Valid True if the request may pass.
+	Valid bool `json:"valid"`
+
+	// ViolatedPolicies The names of the policies that refuse the request.
+	ViolatedPolicies []string `json:"violated_policies"`
 }
 
 // KeyVerdicts defines model for KeyVerdicts.
 type KeyVerdicts struct {
+	// Checks The answers, in the order of the request.
 	Checks []KeyVerdict `json:"checks"`
 }
 
@@ -242,7 +385,9 @@ type LimitAnswer struct {
 
 	// Detail For people: why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
 	Detail string `json:"detail"`
-	Limit  int64  `json:"limit"`
+
+	// Limit How many units the limit admits in a window.
+	Limit int64 `json:"limit"`
 
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
@@ -257,12 +402,17 @@ type LimitAnswer struct {
 // LimitAnswers defines model for LimitAnswers.
 type LimitAnswers struct {
 	// Allowed Whether all checks are allowed; in an atomic batch, whether it was spent.
-	Allowed bool          `json:"allowed"`
-	Checks  []LimitAnswer `json:"checks"`
+	Allowed bool `json:"allowed"`
+
+	// Checks The answers, in the order of the request.
+	Checks []LimitAnswer `json:"checks"`
 }
 
 // LimitCheck defines model for LimitCheck.
 type LimitCheck struct {
+	// IdempotencyKey makes a charge after the answer safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// Algorithm One of sliding_window, fixed_window, token_bucket. `sliding_window` unless given.
 	Algorithm string `json:"algorithm,omitzero"`
 
@@ -291,25 +441,36 @@ type LimitCheck struct {
 	TimeZone string `json:"time_zone,omitzero"`
 
 	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
-	Window        string `json:"window,omitzero"`
-	WindowSeconds int64  `json:"window_seconds,omitzero"`
+	Window string `json:"window,omitzero"`
+
+	// WindowSeconds The length of the window in seconds.
+	WindowSeconds int64 `json:"window_seconds,omitzero"`
 }
 
 // LimitChecks defines model for LimitChecks.
 type LimitChecks struct {
+	// IdempotencyKey makes a batch with a charge after the answer safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// Atomic true: all of them may pass, or nothing is spent. false, or not given: each is decided by itself.
-	Atomic bool         `json:"atomic,omitzero"`
+	Atomic bool `json:"atomic,omitzero"`
+
+	// Checks Up to 100 checks.
 	Checks []LimitCheck `json:"checks"`
 }
 
 // NewAPIKey An API key with its secret, which only the answer that makes the key shows.
 type NewAPIKey struct {
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
-	AllowedNetworks []string  `json:"allowed_networks"`
-	CreatedAt       time.Time `json:"created_at"`
-	CreatedBy       string    `json:"created_by"`
+	AllowedNetworks []string `json:"allowed_networks"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from.
+	// CreatedAt When the key was created.
+	CreatedAt time.Time `json:"created_at"`
+
+	// CreatedBy The id of the user or key that made the key, or `operator`.
+	CreatedBy string `json:"created_by"`
+
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -318,10 +479,14 @@ type NewAPIKey struct {
 	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
 	Enabled bool `json:"enabled"`
 
-	// Environment One of live, test.
-	Environment string    `json:"environment"`
-	ExpiresAt   time.Time `json:"expires_at"`
-	ID          string    `json:"id"`
+	// Environment One of live, test. Whether it is a live key or a test key.
+	Environment string `json:"environment"`
+
+	// ExpiresAt When the key stops working; null for never.
+	ExpiresAt time.Time `json:"expires_at"`
+
+	// ID The id of the API key.
+	ID string `json:"id"`
 
 	// Key The secret.
 	Key string `json:"key"`
@@ -333,26 +498,248 @@ type NewAPIKey struct {
 	LastUsedIP string `json:"last_used_ip"`
 
 	// Metadata Your own pairs of texts, with names of up to 40 characters.
-	Metadata       map[string]string `json:"metadata"`
-	Name           string            `json:"name"`
-	OrganizationID string            `json:"organization_id"`
+	Metadata map[string]string `json:"metadata"`
+
+	// Name The key's name for people, of up to 100 characters.
+	Name string `json:"name"`
+
+	// OrganizationID The id of the organization.
+	OrganizationID string `json:"organization_id"`
 
 	// Owner Your id of the customer who holds the key.
-	Owner                 string     `json:"owner"`
-	Prefix                string     `json:"prefix"`
-	PreviousKeyValidUntil time.Time  `json:"previous_key_valid_until"`
-	RateLimit             *RateLimit `json:"rate_limit"`
-	RotatedAt             time.Time  `json:"rotated_at"`
-	Scopes                []string   `json:"scopes"`
+	Owner string `json:"owner"`
+
+	// Prefix The first characters of the secret, by which people recognize it.
+	Prefix string `json:"prefix"`
+
+	// PreviousKeyValidUntil Until when the previous secret works; null if it does not.
+	PreviousKeyValidUntil time.Time `json:"previous_key_valid_until"`
+
+	// RateLimit The key's own limit; null if it has none.
+	RateLimit *RateLimit `json:"rate_limit"`
+
+	// RotatedAt When the secret was last replaced.
+	RotatedAt time.Time `json:"rotated_at"`
+
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
+	Scopes []string `json:"scopes"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
 }
 
+// Override defines model for Override.
+type Override struct {
+	// ExpiresAt When the override ends; null for never.
+	ExpiresAt time.Time `json:"expires_at,omitzero"`
+
+	// Limit The limit in place of the policy's.
+	Limit int64 `json:"limit"`
+
+	// Policy The name of a policy by owner or key, or `api_key` for the basic limit.
+	Policy string `json:"policy"`
+}
+
+// Owner defines model for Owner.
+type Owner struct {
+	// ETag is the value for IfMatch in an update. It is empty in lists.
+	ETag string `json:"-"`
+
+	// AnchorDay The day on which the owner's month begins; null for that of each policy.
+	AnchorDay int64 `json:"anchor_day"`
+
+	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
+	Enabled bool `json:"enabled"`
+
+	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	Metadata map[string]string `json:"metadata"`
+
+	// Name The customer's name for people.
+	Name string `json:"name"`
+
+	// Overrides The overrides that have not expired.
+	Overrides []Override `json:"overrides"`
+
+	// Owner Your id for the customer, as its keys have it.
+	Owner string `json:"owner"`
+
+	// Plan The plan that applies in place of the organization's.
+	Plan string `json:"plan"`
+
+	// Quotas What is left of the limits that the owner's keys share.
+	Quotas []Quota `json:"quotas"`
+
+	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
+	TimeZone string `json:"time_zone"`
+}
+
+// OwnerFilter defines model for OwnerFilter.
+type OwnerFilter struct {
+	// Cursor `next_cursor` of the page before.
+	Cursor string `json:"cursor,omitzero"`
+
+	// Enabled Only enabled or only disabled owners.
+	Enabled *bool `json:"enabled,omitzero"`
+
+	// Limit The most entries on one page.
+	Limit int64 `json:"limit,omitzero"`
+
+	// Plan Only owners with this plan; `none` for those without one.
+	Plan string `json:"plan,omitzero"`
+
+	// Search Only owners with this text in their id or name, in any case.
+	Search string `json:"search,omitzero"`
+}
+
+// OwnerPage defines model for OwnerPage.
+type OwnerPage struct {
+	// Data The owners of this page.
+	Data []OwnerSummary `json:"data"`
+
+	// NextCursor The `cursor` of the next page; null at the end. A filtered page may be empty and still have one.
+	NextCursor string `json:"next_cursor"`
+}
+
+// OwnerSummary defines model for OwnerSummary.
+type OwnerSummary struct {
+	// AnchorDay The day on which the owner's month begins; null for that of each policy.
+	AnchorDay int64 `json:"anchor_day"`
+
+	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
+	Enabled bool `json:"enabled"`
+
+	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	Metadata map[string]string `json:"metadata"`
+
+	// Name The customer's name for people.
+	Name string `json:"name"`
+
+	// Overrides The overrides that have not expired.
+	Overrides []Override `json:"overrides"`
+
+	// Owner Your id for the customer, as its keys have it.
+	Owner string `json:"owner"`
+
+	// Plan The plan that applies in place of the organization's.
+	Plan string `json:"plan"`
+
+	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
+	TimeZone string `json:"time_zone"`
+}
+
+// OwnerUpdate defines model for OwnerUpdate.
+type OwnerUpdate struct {
+	// IfMatch is empty, or the ETag of an earlier answer. If the record has changed since, the problem is precondition_failed.
+	IfMatch string `json:"-"`
+
+	// AnchorDay The day on which the owner's month begins; null for that of each policy.
+	AnchorDay Change[int64] `json:"anchor_day,omitzero"`
+
+	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
+	Enabled *bool `json:"enabled,omitzero"`
+
+	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
+	Metadata Change[map[string]string] `json:"metadata,omitzero"`
+
+	// MetadataPatch Sets single pairs of the metadata, and removes those whose value is null. Not together with `metadata`.
+	MetadataPatch map[string]*string `json:"metadata_patch,omitzero"`
+
+	// Name The customer's name for people.
+	Name Change[string] `json:"name,omitzero"`
+
+	// Overrides Replaces all overrides.
+	Overrides Change[[]Override] `json:"overrides,omitzero"`
+
+	// Plan The plan that applies in place of the organization's.
+	Plan Change[string] `json:"plan,omitzero"`
+
+	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
+	TimeZone Change[string] `json:"time_zone,omitzero"`
+}
+
+// Party defines model for Party.
+type Party struct {
+	// ID The party's id, if it has one.
+	ID string `json:"id"`
+
+	// Type The kind of party, such as `user`, `api_key`, `operator` or `anonymous`.
+	Type string `json:"type"`
+}
+
+// Period What one quota has served in one period.
+type Period struct {
+	// Closed True if the period has ended and its figures are final.
+	Closed bool `json:"closed"`
+
+	// From When the period begins.
+	From time.Time `json:"from"`
+
+	// InDoubt The units that a lost or unreachable node may have served. They are not part of `spent`.
+	InDoubt int64 `json:"in_doubt"`
+
+	// KeyID Present if the policy counts by key.
+	KeyID string `json:"key_id,omitzero"`
+
+	// Limit The limit of the period's last request. For an owner's running period, it is the limit in force.
+	Limit int64 `json:"limit"`
+
+	// OrganizationID The id of the organization.
+	OrganizationID string `json:"organization_id"`
+
+	// Owner The owner, or null if the policy does not count by owner.
+	Owner string `json:"owner"`
+
+	// Policy The name of the policy.
+	Policy string `json:"policy"`
+
+	// Route Present if the policy counts by route.
+	Route string `json:"route,omitzero"`
+
+	// Spent The units that were served or imported, including those beyond the limit. A reset does not lower it.
+	Spent int64 `json:"spent"`
+
+	// Until When the period ends. This time is not included.
+	Until time.Time `json:"until"`
+
+	// UserID Present if the policy counts by user.
+	UserID string `json:"user_id,omitzero"`
+}
+
+// PeriodFilter defines model for PeriodFilter.
+type PeriodFilter struct {
+	// Cursor The `next_cursor` of the previous page.
+	Cursor string `json:"cursor,omitzero"`
+
+	// Limit The maximum number of rows in a page.
+	Limit int64 `json:"limit,omitzero"`
+
+	// Owner Only the quotas that count by this owner.
+	Owner string `json:"owner,omitzero"`
+
+	// Policy Only the quotas of this policy.
+	Policy string `json:"policy,omitzero"`
+}
+
+// Periods A page of periods.
+type Periods struct {
+	// Data The periods. A page can be short even if more pages follow.
+	Data []Period `json:"data"`
+
+	// Gaps The times since the page's earliest period began of which units may be missing.
+	Gaps []UsageGap `json:"gaps"`
+
+	// NextCursor The cursor of the next page, or null after the last page.
+	NextCursor string `json:"next_cursor"`
+}
+
 // Problem RFC 9457.
+//
+// Examples: {"code":"invalid_credential","detail":"the API key has expired","reason":"expired","request_id":"k3v8e0c7m2x9t4b6r5hwnd1q","status":401,"title":"Unauthorized","type":"about:blank"}
 type Problem struct {
-	// Code Stable, in snake case: decide by this one.
-	Code   string `json:"code"`
+	// Code What went wrong, for programs. The schema `ErrorCode` lists the values. A code never changes, but later versions may add codes.
+	Code string `json:"code"`
+
+	// Detail An explanation for people. Its wording may change.
 	Detail string `json:"detail"`
 
 	// OAuthError OAuth's own code (RFC 6749, section 5.2), at the /oauth2 endpoints only.
@@ -360,40 +747,226 @@ type Problem struct {
 
 	// ErrorDescription `detail` in ASCII, at the /oauth2 endpoints only.
 	ErrorDescription string `json:"error_description,omitzero"`
-	Errors           []struct {
+
+	// Errors The mistakes in the request, if `code` is `invalid_input`.
+	Errors []struct {
+		// Detail An explanation for people. Its wording may change.
 		Detail string `json:"detail"`
-		Field  string `json:"field"`
+
+		// Field The name of the field or parameter.
+		Field string `json:"field"`
 	} `json:"errors,omitzero"`
+
+	// Exceeded `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request.
+	Exceeded string `json:"exceeded,omitzero"`
+
+	// Reason Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Left out for an unknown credential.
+	Reason string `json:"reason,omitzero"`
+
+	// RequestID The request's `X-Request-Id`.
 	RequestID string `json:"request_id"`
 
 	// RetryAfter Seconds.
-	RetryAfter       int64    `json:"retry_after,omitzero"`
-	Status           int64    `json:"status"`
-	Title            string   `json:"title"`
-	Type             string   `json:"type"`
+	RetryAfter int64 `json:"retry_after,omitzero"`
+
+	// Status The HTTP status.
+	Status int64 `json:"status"`
+
+	// Title The name of the HTTP status.
+	Title string `json:"title"`
+
+	// Type A URI for the kind of problem (RFC 9457), usually `about:blank`.
+	Type string `json:"type"`
+
+	// ViolatedPolicies The names of the policies that refused the request.
 	ViolatedPolicies []string `json:"violated-policies,omitzero"`
+}
+
+// Quota defines model for Quota.
+type Quota struct {
+	// InDoubt Units of a quota that cannot be spent, because a node that is down or lost may have spent them. They are not part of `remaining`.
+	InDoubt int64 `json:"in_doubt"`
+
+	// Limit How many units the limit admits in a window.
+	Limit int64 `json:"limit"`
+
+	// Policy The name of the policy.
+	Policy string `json:"policy"`
+
+	// Remaining What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the answering node's estimate.
+	Remaining int64 `json:"remaining"`
+
+	// ResetAt When the whole limit is available again.
+	ResetAt time.Time `json:"reset_at"`
+
+	// Route Null unless the policy counts each route separately.
+	Route string `json:"route"`
 }
 
 // RateLimit The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key.
 type RateLimit struct {
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
-	Limit     int64 `json:"limit"`
+
+	// Limit How many units the limit admits in a window.
+	Limit int64 `json:"limit"`
 
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
 	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
-	Window        string `json:"window,omitzero"`
-	WindowSeconds int64  `json:"window_seconds,omitzero"`
+	Window string `json:"window,omitzero"`
+
+	// WindowSeconds The length of the window in seconds.
+	WindowSeconds int64 `json:"window_seconds,omitzero"`
 }
 
 // RotatedKey defines model for RotatedKey.
 type RotatedKey struct {
-	ID                    string    `json:"id"`
-	Key                   string    `json:"key"`
-	Name                  string    `json:"name"`
-	Prefix                string    `json:"prefix"`
+	// ID The id of the API key.
+	ID string `json:"id"`
+
+	// Key The new secret. Only this answer shows it.
+	Key string `json:"key"`
+
+	// Name The key's name for people, of up to 100 characters.
+	Name string `json:"name"`
+
+	// Prefix The first characters of the secret, by which people recognize it.
+	Prefix string `json:"prefix"`
+
+	// PreviousKeyValidUntil Until when the previous secret works; null if it does not.
 	PreviousKeyValidUntil time.Time `json:"previous_key_valid_until"`
-	RotatedAt             time.Time `json:"rotated_at"`
+
+	// RotatedAt When the secret was last replaced.
+	RotatedAt time.Time `json:"rotated_at"`
+}
+
+// Usage defines model for Usage.
+type Usage struct {
+	// CompleteUntil All requests that were answered before this time are counted, except in `gaps`. Null if a node did not answer.
+	CompleteUntil time.Time `json:"complete_until"`
+
+	// Data The entries of this page.
+	Data []UsageRow `json:"data"`
+
+	// Gaps The list is empty only if nothing was lost.
+	Gaps []UsageGap `json:"gaps"`
+
+	// NextCursor Send it as `cursor` to get the next page. It is null on the last page.
+	NextCursor string `json:"next_cursor"`
+
+	// Quotas What is left of each quota now.
+	Quotas []Quota `json:"quotas"`
+
+	// Since Where the rows begin. Later than asked if older counts are no longer kept.
+	Since time.Time `json:"since"`
+
+	// TimeZone The IANA time zone in which days begin.
+	TimeZone string `json:"time_zone"`
+
+	// Until The end of the time that the report covers, exclusive.
+	Until time.Time `json:"until"`
+}
+
+// UsageFilter defines model for UsageFilter.
+type UsageFilter struct {
+	// By One or more of `day`, `hour`, `organization_id`, `owner`, `key_id`, `user_id`, `environment`, `route` and `tag`, separated by commas. `_id` may be left out. Default: `day,key`.
+	By string `json:"by,omitzero"`
+
+	// Cursor `next_cursor` of the page before.
+	Cursor string `json:"cursor,omitzero"`
+
+	// Environment One of live, test. Only requests of keys in this environment. A test key sees only those of test keys.
+	Environment string `json:"environment,omitzero"`
+
+	// Key Only the key with this id. `quotas` are then those of the key.
+	Key string `json:"key,omitzero"`
+
+	// KeyID Another name of `key`.
+	KeyID string `json:"key_id,omitzero"`
+
+	// Limit Rows of a page.
+	Limit int64 `json:"limit,omitzero"`
+
+	// Owner Only requests that keys made while they had this owner. `quotas` are then those of the owner.
+	Owner string `json:"owner,omitzero"`
+
+	// Policy Makes `units` what the policy with this name has charged. The other counts stay the same.
+	Policy string `json:"policy,omitzero"`
+
+	// Route Only requests to the route with this name.
+	Route string `json:"route,omitzero"`
+
+	// Since A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept. Default: 30 days before `until`, or 24 hours with `by=hour`.
+	Since string `json:"since,omitzero"`
+
+	// Tag Only requests with this tag.
+	Tag string `json:"tag,omitzero"`
+
+	// Until A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the present hour.
+	Until string `json:"until,omitzero"`
+}
+
+// UsageGap A time of which some usage may be missing.
+type UsageGap struct {
+	// From When the gap begins.
+	From time.Time `json:"from"`
+
+	// Reason One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped` and `too_many_rows`. Later versions may add reasons.
+	Reason string `json:"reason"`
+
+	// Until When the gap ends, exclusive.
+	Until time.Time `json:"until"`
+}
+
+// UsageRow The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the bound on rows.
+type UsageRow struct {
+	// Admitted Passed, whatever an upstream answered.
+	Admitted int64 `json:"admitted"`
+
+	// Day As in 2030-01-02.
+	Day string `json:"day,omitzero"`
+
+	// Environment One of live, test. The keys' environment; null for users' tokens.
+	Environment string `json:"environment,omitzero"`
+
+	// Failed Answered with any other error by Sluice.
+	Failed int64 `json:"failed"`
+
+	// Hour When the row's hour begins.
+	Hour time.Time `json:"hour,omitzero"`
+
+	// Key A key's id; null for users' tokens.
+	Key string `json:"key,omitzero"`
+
+	// KeyID The same as `key`.
+	KeyID string `json:"key_id,omitzero"`
+
+	// Organization The id of the organization.
+	Organization string `json:"organization,omitzero"`
+
+	// OrganizationID The same as `organization`.
+	OrganizationID string `json:"organization_id,omitzero"`
+
+	// Owner Your id of the customer who holds the key; null if there is none.
+	Owner string `json:"owner,omitzero"`
+
+	// Refused Answered with 429 by Sluice.
+	Refused int64 `json:"refused"`
+
+	// Route The name of the route; null for requests without one.
+	Route string `json:"route,omitzero"`
+
+	// Tag The tag, such as a model's name; null for requests without one.
+	Tag string `json:"tag,omitzero"`
+
+	// Units The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
+	Units int64 `json:"units,omitzero"`
+
+	// User A user's id; null for keys.
+	User string `json:"user,omitzero"`
+
+	// UserID The same as `user`.
+	UserID string `json:"user_id,omitzero"`
 }

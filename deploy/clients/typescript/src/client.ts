@@ -1,5 +1,5 @@
 import { createHash, randomUUID } from "node:crypto";
-import { type CallOptions, type SluiceOptions, Transport } from "./transport.js";
+import { type CallOptions, type IdempotentOptions, type SluiceOptions, type Tagged, Transport, type UpdateOptions } from "./transport.js";
 import type * as api from "./types.gen.js";
 
 const maxCheckKeyBytes = 256;
@@ -15,6 +15,7 @@ const maxCheckKeyBytes = 256;
  */
 export class Sluice {
   readonly #transport: Transport;
+  #organization?: string;
 
   constructor(options: SluiceOptions) {
     this.#transport = new Transport(options);
@@ -31,34 +32,34 @@ export class Sluice {
   }
 
   /** Spends from a limit on a key of your choice. A key that is too long is replaced by its hash. Needs the scope `limits:check`. */
-  async check(check: api.LimitCheck, options?: CallOptions): Promise<api.LimitAnswer> {
+  async check(check: api.LimitCheck, options?: IdempotentOptions): Promise<api.LimitAnswer> {
     return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce: chargesAfter(check) });
   }
 
   /** `check` for up to 100 limits. The answers have the same order. */
-  async checkMany(batch: api.LimitChecks, options?: CallOptions): Promise<api.LimitAnswers> {
+  async checkMany(batch: api.LimitChecks, options?: IdempotentOptions): Promise<api.LimitAnswers> {
     const body = { ...batch, checks: batch.checks.map(fitKey) };
     return this.#transport.send("POST", "/limits/check-many", { ...options, body, atMostOnce: batch.checks.some(chargesAfter) });
   }
 
   /** Makes an API key. Only this answer has its secret. Managing keys needs the scope `api-keys:manage`. */
-  async createKey(key: api.KeyCreation, options?: CallOptions): Promise<api.NewAPIKey> {
-    return this.#transport.send("POST", "/api-keys", { ...options, body: key, idempotencyKey: randomUUID() });
+  async createKey(key: api.KeyCreation, options?: IdempotentOptions): Promise<api.NewAPIKey> {
+    return this.#transport.send("POST", "/api-keys", { ...once(options), body: key });
   }
 
   /** Returns a key without its secret. */
-  async getKey(id: string, options?: CallOptions): Promise<api.APIKey> {
+  async getKey(id: string, options?: CallOptions): Promise<Tagged<api.APIKey>> {
     return this.#transport.send("GET", keyPath(id), { ...options });
   }
 
   /** Changes the fields that are given. `null` removes a value. */
-  async updateKey(id: string, update: api.KeyUpdate, options?: CallOptions): Promise<api.APIKey> {
+  async updateKey(id: string, update: api.KeyUpdate, options?: UpdateOptions): Promise<Tagged<api.APIKey>> {
     return this.#transport.send("PATCH", keyPath(id), { ...options, body: update });
   }
 
   /** Gives a key a new secret. Without a grace period the previous secret ends at once. */
-  async rotateKey(id: string, rotation: api.KeyRotation = {}, options?: CallOptions): Promise<api.RotatedKey> {
-    return this.#transport.send("POST", `${keyPath(id)}/rotate`, { ...options, body: rotation, idempotencyKey: randomUUID() });
+  async rotateKey(id: string, rotation: api.KeyRotation = {}, options?: IdempotentOptions): Promise<api.RotatedKey> {
+    return this.#transport.send("POST", `${keyPath(id)}/rotate`, { ...once(options), body: rotation });
   }
 
   /**
@@ -71,18 +72,84 @@ export class Sluice {
 
   /** Yields all keys that match, and fetches them in pages of `filter.limit`. */
   async *listKeys(filter: api.KeyFilter = {}, options?: CallOptions): AsyncGenerator<api.APIKey, void> {
+    for await (const page of this.#pages<api.APIKeyList>("/api-keys", filter, options)) yield* page.data;
+  }
+
+  /** Returns a customer with its quotas. Managing owners needs a live key that has the scope `api-keys:manage` and no owner. */
+  async getOwner(owner: string, options?: CallOptions): Promise<Tagged<api.Owner>> {
+    return this.#transport.send("GET", await this.#organizationPath(ownerPath(owner), options), { ...options });
+  }
+
+  /** Changes the fields that are given, and creates the owner if there is none. `null` removes a value. */
+  async updateOwner(owner: string, update: api.OwnerUpdate, options?: UpdateOptions): Promise<Tagged<api.Owner>> {
+    return this.#transport.send("PATCH", await this.#organizationPath(ownerPath(owner), options), { ...options, body: update });
+  }
+
+  /** Revokes a customer's keys, and erases its name and metadata. Its usage stays. */
+  async deleteOwner(owner: string, options?: CallOptions): Promise<void> {
+    return this.#transport.send("DELETE", await this.#organizationPath(ownerPath(owner), options), { ...options });
+  }
+
+  /** Yields all owners that match, and fetches them in pages of `filter.limit`. */
+  async *listOwners(filter: api.OwnerFilter = {}, options?: CallOptions): AsyncGenerator<api.OwnerSummary, void> {
+    const path = await this.#organizationPath("/owners", options);
+    for await (const page of this.#pages<api.OwnerPage>(path, filter, options)) yield* page.data;
+  }
+
+  /** Returns a report of requests and units, with the rows and gaps of all its pages. Needs the scope `organizations:read`. */
+  async getUsage(filter: api.UsageFilter = {}, options?: CallOptions): Promise<api.Usage> {
+    const pages = await this.#report<api.Usage>("/usage", filter, options);
+    const [earliest] = pages.map((page) => page.complete_until ?? "").sort();
+    return { ...joinPages(pages), complete_until: earliest || null };
+  }
+
+  /**
+   * Returns what each quota has counted in each period, with the rows and gaps of all pages. Needs the scope `organizations:read`.
+   * Invoice a period once it is `closed`.
+   */
+  async getPeriods(filter: api.PeriodFilter = {}, options?: CallOptions): Promise<api.Periods> {
+    return joinPages(await this.#report<api.Periods>("/usage/periods", filter, options));
+  }
+
+  async #report<T extends Page>(rest: string, filter: object, options?: CallOptions): Promise<T[]> {
+    const pages: T[] = [];
+    for await (const page of this.#pages<T>(await this.#organizationPath(rest, options), filter, options)) pages.push(page);
+    return pages;
+  }
+
+  async *#pages<T extends Page>(path: string, filter: object, options?: CallOptions): AsyncGenerator<T, void> {
     const query = new URLSearchParams();
     for (const [name, value] of Object.entries(filter)) {
       if (value !== undefined) query.set(name, String(value));
     }
     for (;;) {
-      const page = await this.#transport.send<api.APIKeyList>("GET", `/api-keys?${query}`, { ...options });
-      yield* page.data;
+      const page = await this.#transport.send<T>("GET", `${path}?${query}`, { ...options });
+      yield page;
       if (!page.next_cursor) return;
       query.set("cursor", page.next_cursor);
     }
   }
+
+  /** Returns a path below the organization of the client's key. The first call asks the cluster which one that is. */
+  async #organizationPath(rest: string, { signal }: CallOptions = {}): Promise<string> {
+    type Me = { auth: { organization_id: string } };
+    this.#organization ??= (await this.#transport.send<Me>("GET", "/auth/me", { signal })).auth.organization_id;
+    return `/organizations/${this.#organization}${rest}`;
+  }
 }
+
+interface Page {
+  data: unknown[];
+  next_cursor: string | null;
+}
+
+function joinPages<T extends Page & { gaps: unknown[] }>(pages: T[]): T {
+  const gaps = new Map(pages.flatMap((page) => page.gaps).map((gap) => [JSON.stringify(gap), gap]));
+  return { ...pages[0], data: pages.flatMap((page) => page.data), gaps: [...gaps.values()], next_cursor: null };
+}
+
+/** Every attempt of a call sends the same key. */
+const once = (options?: IdempotentOptions) => ({ ...options, idempotencyKey: options?.idempotencyKey ?? randomUUID() });
 
 const chargesAfter = (check: api.LimitCheck) => check.charge === "after";
 
@@ -98,4 +165,11 @@ function fitKey(check: api.LimitCheck): api.LimitCheck {
 function keyPath(id: string): string {
   if (!/^key_[0-9a-z]+$/.test(id)) throw new TypeError("sluice: id must be the id of a key, which begins with key_");
   return `/api-keys/${id}`;
+}
+
+function ownerPath(owner: string): string {
+  if (typeof owner !== "string" || /^\.{0,2}$/.test(owner)) {
+    throw new TypeError('sluice: owner must be a string, and not empty, "." or "..", because the URL would name another path');
+  }
+  return `/owners/${encodeURIComponent(owner)}`;
 }

@@ -17,9 +17,14 @@ export interface FailureOptions {
 }
 
 export interface AuthOptions extends FailureOptions {
+  /**
+   * The name of one of the cluster's routes. Its rule for the request's method applies, with its cost and its policies.
+   * Without it, policies that select routes count nothing.
+   */
+  route?: string;
   /** The required scopes, separated by spaces. */
   scope?: string;
-  /** What a request spends from the credential's limit; 1 by default. */
+  /** What a request spends from the credential's limit. The default is the route's cost, or 1. */
   cost?: number;
 }
 
@@ -37,11 +42,17 @@ const maxCredentialLength = 10_000;
 /** The highest limit and the highest cost that Sluice takes. */
 export const maxUnits = 1e12;
 
+// The longest Retry-After, in seconds, that the clients of model APIs should sleep through.
+const longestRetry = 60;
+
 const statuses: Record<string, number> = {
   invalid_request: 400,
+  address_blocked: 403,
   forbidden: 403,
   insufficient_scope: 403,
   network_not_allowed: 403,
+  no_route: 403,
+  owner_disabled: 403,
   rate_limit_exceeded: 429,
   internal_error: 500,
   cluster_unavailable: 503,
@@ -51,9 +62,14 @@ const statuses: Record<string, number> = {
 
 const invalidCheck = ["invalid_input", "invalid_json"];
 
-function refuse(code: string, detail: string | null, standing?: KeyStanding | null): Decision {
+function refuse(code: string, detail: string | null, standing?: KeyStanding | null, more = {}): Decision {
   const status = statuses[code] ?? 401;
-  return { standing, refusal: { title: STATUS_CODES[status], status, code, detail } };
+  return { standing, refusal: { title: STATUS_CODES[status], status, code, detail, ...more } };
+}
+
+function refuseAs({ code, detail, rate_limit, reason, exceeded, violated_policies }: KeyVerdict): Decision {
+  const members = Object.entries({ reason, exceeded, "violated-policies": violated_policies });
+  return refuse(code, detail, rate_limit, Object.fromEntries(members.filter(([, value]) => value?.length)));
 }
 
 /** A refusal of the service's own key never opens the door, because clients can use up that key's limit. */
@@ -78,7 +94,7 @@ function addressOf(ip: string): string | undefined {
 
 export async function byCredential(
   sluice: Sluice,
-  { headers, ip = "" }: { headers: IncomingHttpHeaders; ip?: string },
+  { headers, method, ip = "" }: { headers: IncomingHttpHeaders; method: string; ip?: string },
   options: AuthOptions,
 ): Promise<Decision> {
   const token = /^Bearer (.*)/i.exec(headers.authorization ?? "")?.[1].trim();
@@ -87,10 +103,12 @@ export async function byCredential(
   if (token && token !== credential) return refuse("invalid_request", "X-API-Key and Authorization hold different credentials");
   if (credential.length > maxCredentialLength) return refuse("invalid_credential", "the credential is too long");
   try {
-    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: addressOf(ip) });
-    return verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuse(verdict.code, verdict.detail, verdict.rate_limit);
+    const routed = options.route ? { route: options.route, method } : {}; // older nodes refuse both fields
+    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: addressOf(ip), ...routed });
+    return verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuseAs(verdict);
   } catch (error) {
-    return withoutVerdict(error, options);
+    // The client has chosen the method, so that is not the application's mistake.
+    return onlyMistake(error) === "method" ? refuse("no_route", "no rule of the route has this method") : withoutVerdict(error, options);
   }
 }
 
@@ -105,10 +123,14 @@ export async function byLimit(sluice: Sluice, check: LimitCheck, options: Failur
     const standing = await sluice.check({ ...check, limit, cost });
     return standing.allowed ? { standing } : refuse("rate_limit_exceeded", "the limit has no room for this request", standing);
   } catch (error) {
-    const wrong = error instanceof SluiceError ? error.problem.errors : undefined;
-    const onlyCost = wrong?.length === 1 && wrong[0].field === "cost";
-    return onlyCost && Number.isInteger(cost) && cost > 0 ? tooCostly() : withoutVerdict(error, options);
+    return onlyMistake(error) === "cost" && Number.isInteger(cost) && cost > 0 ? tooCostly() : withoutVerdict(error, options);
   }
+}
+
+/** Returns the field that Sluice has rejected, if there is exactly one. */
+function onlyMistake(error: unknown): string | undefined {
+  const wrong = error instanceof SluiceError ? error.problem.errors : undefined;
+  return wrong?.length === 1 ? wrong[0].field : undefined;
 }
 
 /** Returns the headers to add. Of several limits on one request, they show the one that refused, or the tightest. */
@@ -127,5 +149,6 @@ export function headersOf({ standing, refusal }: Decision, response: { getHeader
   else if (refusal.code === "insufficient_scope") headers["WWW-Authenticate"] = 'Bearer error="insufficient_scope"';
   else if (refusal.status === 401) headers["WWW-Authenticate"] = 'Bearer error="invalid_token"';
   else if (refusal.status === 503) headers["Retry-After"] = "1";
+  else if (refusal.status === 429 && (standing?.retry_after || Infinity) > longestRetry) headers["X-Should-Retry"] = "false";
   return headers;
 }

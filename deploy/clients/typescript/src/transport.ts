@@ -19,9 +19,21 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-interface Call extends CallOptions {
-  body?: unknown;
+export interface IdempotentOptions extends CallOptions {
+  /** For 24 hours, a call with the same key and body gets the first answer again, and has no effect. It should be hard to guess. */
   idempotencyKey?: string;
+}
+
+export interface UpdateOptions extends CallOptions {
+  /** The `etag` of an earlier answer. If the record has changed since, the error's code is `precondition_failed`. */
+  ifMatch?: string;
+}
+
+/** A record with the value of its `ETag`. Older nodes send none. */
+export type Tagged<T> = T & { etag?: string };
+
+interface Call extends IdempotentOptions, UpdateOptions {
+  body?: unknown;
   /** Repeat the call only after a failure that certainly had no effect. */
   atMostOnce?: boolean;
 }
@@ -50,11 +62,15 @@ export class Transport {
     this.#fetch = fetch;
   }
 
-  async send<Answer>(method: string, path: string, { body, idempotencyKey, atMostOnce, signal }: Call): Promise<Answer> {
+  async send<Answer>(method: string, path: string, { body, idempotencyKey, ifMatch, atMostOnce, signal }: Call): Promise<Answer> {
     signal?.throwIfAborted();
+    if ([idempotencyKey, ifMatch].some((text) => text !== undefined && (typeof text !== "string" || !/^[ -~]+$/.test(text)))) {
+      throw new TypeError("sluice: idempotencyKey and ifMatch must be printable ASCII, and not empty");
+    }
     const headers: Record<string, string> = { "X-API-Key": this.#key };
     if (body !== undefined) headers["Content-Type"] = "application/json";
     if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
+    if (ifMatch) headers["If-Match"] = ifMatch;
     // A redirect would take the key and the customers' credentials elsewhere.
     const request: RequestInit = { method, headers, body: JSON.stringify(body), redirect: "manual" };
     const timeoutMs = Math.max(this.#timeoutMs, idempotencyKey ? secretTimeoutMs : 0);
@@ -75,7 +91,8 @@ export class Transport {
         signal?.throwIfAborted();
         const cause = (error instanceof Error && error.cause) || error; // fetch itself says only "fetch failed"
         failures.push(new Error(`${this.#nodes[at]}: ${cause instanceof AggregateError ? cause.errors : cause}`, { cause }));
-        if (atMostOnce && !hadNoEffect(cause)) break;
+        // The repetition of a conditional change would take its own effect for another writer's.
+        if ((atMostOnce || ifMatch) && !hadNoEffect(cause)) break;
       }
     }
     throw new UnavailableError(failures);
@@ -91,7 +108,8 @@ export class Transport {
       const { ok, status, statusText: title } = response;
       if (status === 204 && request.method === "DELETE") return undefined;
       const answer = parseJSON(await response.text());
-      if (ok && answer) return answer;
+      const etag = response.headers.get("ETag")?.replace(/^W\//, ""); // a proxy that compresses makes it weak
+      if (ok && answer) return etag ? { ...answer, etag } : answer;
       const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
       throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
     } finally {

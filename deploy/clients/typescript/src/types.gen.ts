@@ -8,18 +8,34 @@ export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
         APIKey: {
+            /** @description The id of the API key. */
             id: string;
+            /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
+            /** @description The key's name for people, of up to 100 characters. */
             name: string;
+            /** @description The id of the organization. */
             organization_id: string;
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes: string[];
-            /** @enum {string} */
+            /**
+             * @description Whether it is a live key or a test key.
+             * @enum {string}
+             */
             environment: "live" | "test";
+            /** @description The key's own limit; null if it has none. */
             rate_limit: components["schemas"]["RateLimit"] | null;
+            /** @description The id of the user or key that made the key, or `operator`. */
             created_by: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the key was created.
+             */
             created_at: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the key stops working; null for never.
+             */
             expires_at: string | null;
             /**
              * Format: date-time
@@ -30,9 +46,15 @@ export interface components {
             last_used_ip: string | null;
             /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the secret was last replaced.
+             */
             rotated_at: string | null;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description Until when the previous secret works; null if it does not.
+             */
             previous_key_valid_until: string | null;
             /** @description Your id of the customer who holds the key. */
             owner: string | null;
@@ -44,17 +66,52 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
             disabled_by: string | null;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
         APIKeyList: {
+            /** @description The entries of this page. */
             data: components["schemas"]["APIKey"][];
+            /** @description Send it as `cursor` to get the next page. It is null on the last page. */
             next_cursor: string | null;
+        };
+        AuditEvent: {
+            /** @description The id of the event. */
+            id: string;
+            /** @description What happened, such as `api_key.created`. */
+            event: string;
+            /** @description The id of the organization. */
+            organization_id: string | null;
+            /** @description Who acted. */
+            actor: components["schemas"]["Party"];
+            /** @description What the action concerned. */
+            subject: components["schemas"]["Party"];
+            /**
+             * @description How the action ended.
+             * @enum {string}
+             */
+            result: "success" | "failure" | "denied";
+            /** @description The client's address, if it is known. */
+            ip: string | null;
+            /** @description The client's `User-Agent`, if it is known. */
+            user_agent: string | null;
+            /** @description The request's `X-Request-Id`. */
+            request_id: string | null;
+            /**
+             * Format: date-time
+             * @description When it happened.
+             */
+            at: string;
+            /** @description Further facts, which depend on the event. */
+            detail: {
+                [key: string]: string;
+            };
         };
         /** @description A limit that the key's requests have to pass, with either window_seconds or window. */
         EffectiveLimit: {
+            /** @description How many units the limit admits in a window. */
             limit: number;
             /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
             window?: string;
@@ -62,6 +119,7 @@ export interface components {
             time_zone?: string;
             /** @description The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first. */
             anchor_day?: number;
+            /** @description The length of the window in seconds. */
             window_seconds?: number;
             /** @description Whose limit it is: `key` (its own), `maker` (that of a key that it descends from), `plan`, or `default` in an organization without a plan. */
             source: string;
@@ -75,27 +133,41 @@ export interface components {
             credential: string;
             /** @description Required scopes, separated by spaces. */
             scope?: string;
-            /** @description 1 unless given. */
+            /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. */
             cost?: number;
             /** @description Spend nothing. */
             dry_run?: boolean;
             /** @description The client's address. Required for keys with `allowed_networks`. */
             ip?: string;
+            /** @description The name of a configured route. Its rules, cost and policies then apply. Without it, policies with `routes` count nothing. */
+            route?: string;
+            /** @description The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count. */
+            method?: string;
+            /** @description A label for usage reports, such as a model's name, of up to 64 bytes. */
+            tag?: string;
         };
         KeyChecks: {
+            /** @description Up to 100 checks. */
             checks: components["schemas"]["KeyCheck"][];
         };
         KeyCreation: {
+            /** @description The key's name for people, of up to 100 characters. */
             name: string;
-            organization_id: string;
+            /** @description The id of the organization. A user must send it. For a key, the default is the key's organization. */
+            organization_id?: string;
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes: string[];
             /**
              * @description Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
              * @enum {string}
              */
             environment?: "live" | "test";
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the key stops working; null for never.
+             */
             expires_at?: string | null;
+            /** @description The key's own limit; null if it has none. */
             rate_limit?: components["schemas"]["RateLimit"] | null;
             /** @description Your id of the customer who holds the key. */
             owner?: string | null;
@@ -109,8 +181,12 @@ export interface components {
             allowed_networks?: string[] | null;
         };
         KeyFilter: {
+            /** @description The id of the organization. The default is the credential's organization. */
             organization_id?: string;
-            /** @enum {string} */
+            /**
+             * @description Only the keys of this environment.
+             * @enum {string}
+             */
             environment?: "live" | "test";
             /** @description Part of the name, in either case. */
             name?: string;
@@ -130,7 +206,10 @@ export interface components {
             disabled_by?: string;
             /** @description One pair, as `name:value`. */
             metadata?: string;
-            /** @default 50 */
+            /**
+             * @description The most entries on one page.
+             * @default 50
+             */
             limit?: number;
             /** @description `next_cursor` of the page before. */
             cursor?: string;
@@ -142,14 +221,20 @@ export interface components {
         KeyStanding: {
             /** @description Of the tightest policy. */
             limit: number;
+            /** @description The units that are left. */
             remaining: number;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the whole limit is available again. In a refusal, when the next request passes.
+             */
             reset_at: string;
             /** @description Seconds; 0 unless the limit refuses and a wait helps. */
             retry_after: number;
         };
         KeyUpdate: {
+            /** @description The key's name for people, of up to 100 characters. */
             name?: string;
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes?: string[];
             /**
              * Format: date-time
@@ -164,44 +249,69 @@ export interface components {
             metadata?: {
                 [key: string]: string;
             } | null;
+            /** @description Sets these pairs of the metadata and keeps the others. null removes a pair. It cannot be sent together with `metadata`. */
+            metadata_patch?: {
+                [key: string]: string | null;
+            };
             /** @description While it is false, the key, its tokens and the keys that it made get a 401. */
             enabled?: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks?: string[] | null;
         };
         KeyVerdict: {
+            /** @description True if the request may pass. */
             valid: boolean;
             /** @description `valid`, or the code that the refusal would have. */
             code: string;
             /** @description The reason, for people. */
             detail: string | null;
+            /** @description Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Otherwise null. */
+            reason: string | null;
             /** @description `api_key` or `jwt`; null if the credential itself is invalid. */
             method: string | null;
             /** @description Set for a token of another issuer. `user_id` is then its subject. */
             issuer: string | null;
+            /** @description The id of the API key; null for other credentials. */
             key_id: string | null;
+            /** @description The user of an access token; null for an API key. */
             user_id: string | null;
+            /** @description The id of the organization. */
             organization_id: string | null;
+            /** @description Your id of the customer who holds the key; null if there is none. */
             owner: string | null;
             /**
              * @description Set for an API key and for a token made from one.
              * @enum {string|null}
              */
             environment: "live" | "test" | null;
+            /** @description The key's metadata. */
             metadata: {
                 [key: string]: string;
             };
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes: string[];
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the credential expires; null for never.
+             */
             expires_at: string | null;
+            /** @description The tightest limit; null if no limit was checked. */
             rate_limit: components["schemas"]["KeyStanding"] | null;
+            /** @description The plan of the credential's owner, or else of its organization. */
+            plan: string | null;
+            /** @description The names of the policies that refuse the request. */
+            violated_policies: string[];
+            /** @description `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. Null if no limit refuses it. */
+            exceeded: string | null;
         };
         KeyVerdicts: {
+            /** @description The answers, in the order of the request. */
             checks: components["schemas"]["KeyVerdict"][];
         };
         LimitAnswer: {
             /** @description In an atomic batch: whether it would pass by itself. */
             allowed: boolean;
+            /** @description How many units the limit admits in a window. */
             limit: number;
             /** @description Units left in the cluster as far as the node knows. */
             remaining: number;
@@ -218,6 +328,7 @@ export interface components {
         LimitAnswers: {
             /** @description Whether all checks are allowed; in an atomic batch, whether it was spent. */
             allowed: boolean;
+            /** @description The answers, in the order of the request. */
             checks: components["schemas"]["LimitAnswer"][];
         };
         LimitCheck: {
@@ -231,6 +342,7 @@ export interface components {
             time_zone?: string | null;
             /** @description The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first. */
             anchor_day?: number | null;
+            /** @description The length of the window in seconds. */
             window_seconds?: number | null;
             /**
              * @description `sliding_window` unless given.
@@ -247,26 +359,43 @@ export interface components {
             charge?: string | null;
         };
         LimitChecks: {
+            /** @description Up to 100 checks. */
             checks: components["schemas"]["LimitCheck"][];
             /** @description true: all of them may pass, or nothing is spent. false, or not given: each is decided by itself. */
             atomic?: boolean | null;
         };
         /** @description An API key with its secret, which only the answer that makes the key shows. */
         NewAPIKey: {
+            /** @description The id of the API key. */
             id: string;
             /** @description The secret. */
             key: string;
+            /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
+            /** @description The key's name for people, of up to 100 characters. */
             name: string;
+            /** @description The id of the organization. */
             organization_id: string;
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes: string[];
-            /** @enum {string} */
+            /**
+             * @description Whether it is a live key or a test key.
+             * @enum {string}
+             */
             environment: "live" | "test";
+            /** @description The key's own limit; null if it has none. */
             rate_limit: components["schemas"]["RateLimit"] | null;
+            /** @description The id of the user or key that made the key, or `operator`. */
             created_by: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the key was created.
+             */
             created_at: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the key stops working; null for never.
+             */
             expires_at: string | null;
             /**
              * Format: date-time
@@ -277,9 +406,15 @@ export interface components {
             last_used_ip: string | null;
             /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the secret was last replaced.
+             */
             rotated_at: string | null;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description Until when the previous secret works; null if it does not.
+             */
             previous_key_valid_until: string | null;
             /** @description Your id of the customer who holds the key. */
             owner: string | null;
@@ -291,34 +426,254 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
             disabled_by: string | null;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
-        /** @description RFC 9457. */
-        Problem: {
+        Override: {
+            /** @description The name of a policy by owner or key, or `api_key` for the basic limit. */
+            policy: string;
+            /**
+             * Format: int64
+             * @description The limit in place of the policy's.
+             */
+            limit: number;
+            /**
+             * Format: date-time
+             * @description When the override ends; null for never.
+             */
+            expires_at?: string | null;
+        };
+        Owner: {
+            /** @description Your id for the customer, as its keys have it. */
+            owner: string;
+            /** @description The customer's name for people. */
+            name: string | null;
+            /** @description The plan that applies in place of the organization's. */
+            plan: string | null;
+            /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
+            enabled: boolean;
+            /** @description The day on which the owner's month begins; null for that of each policy. */
+            anchor_day: number | null;
+            /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
+            time_zone: string | null;
+            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            metadata: {
+                [key: string]: string;
+            };
+            /** @description The overrides that have not expired. */
+            overrides: components["schemas"]["Override"][];
+            /** @description What is left of the limits that the owner's keys share. */
+            quotas: components["schemas"]["Quota"][];
+        };
+        OwnerFilter: {
+            /**
+             * @description The most entries on one page.
+             * @default 50
+             */
+            limit?: number;
+            /** @description `next_cursor` of the page before. */
+            cursor?: string;
+            /** @description Only owners with this plan; `none` for those without one. */
+            plan?: string;
+            /** @description Only enabled or only disabled owners. */
+            enabled?: boolean;
+            /** @description Only owners with this text in their id or name, in any case. */
+            search?: string;
+        };
+        OwnerPage: {
+            /** @description The owners of this page. */
+            data: components["schemas"]["OwnerSummary"][];
+            /** @description The `cursor` of the next page; null at the end. A filtered page may be empty and still have one. */
+            next_cursor: string | null;
+        };
+        OwnerSummary: {
+            /** @description Your id for the customer, as its keys have it. */
+            owner: string;
+            /** @description The customer's name for people. */
+            name: string | null;
+            /** @description The plan that applies in place of the organization's. */
+            plan: string | null;
+            /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
+            enabled: boolean;
+            /** @description The day on which the owner's month begins; null for that of each policy. */
+            anchor_day: number | null;
+            /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
+            time_zone: string | null;
+            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            metadata: {
+                [key: string]: string;
+            };
+            /** @description The overrides that have not expired. */
+            overrides: components["schemas"]["Override"][];
+        };
+        OwnerUpdate: {
+            /** @description The customer's name for people. */
+            name?: string | null;
+            /** @description The plan that applies in place of the organization's. */
+            plan?: string | null;
+            /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
+            enabled?: boolean;
+            /** @description The day on which the owner's month begins; null for that of each policy. */
+            anchor_day?: number | null;
+            /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
+            time_zone?: string | null;
+            /** @description Your own pairs of texts, with names of up to 40 characters. Replaced as a whole. */
+            metadata?: {
+                [key: string]: string;
+            } | null;
+            /** @description Replaces all overrides. */
+            overrides?: components["schemas"]["Override"][] | null;
+            /** @description Sets single pairs of the metadata, and removes those whose value is null. Not together with `metadata`. */
+            metadata_patch?: {
+                [key: string]: string | null;
+            };
+        };
+        Party: {
+            /** @description The kind of party, such as `user`, `api_key`, `operator` or `anonymous`. */
             type: string;
+            /** @description The party's id, if it has one. */
+            id: string | null;
+        };
+        /** @description What one quota has served in one period. */
+        Period: {
+            /** @description The id of the organization. */
+            organization_id: string;
+            /** @description The owner, or null if the policy does not count by owner. */
+            owner: string | null;
+            /** @description Present if the policy counts by key. */
+            key_id?: string;
+            /** @description Present if the policy counts by user. */
+            user_id?: string;
+            /** @description Present if the policy counts by route. */
+            route?: string;
+            /** @description The name of the policy. */
+            policy: string;
+            /**
+             * Format: date-time
+             * @description When the period begins.
+             */
+            from: string;
+            /**
+             * Format: date-time
+             * @description When the period ends. This time is not included.
+             */
+            until: string;
+            /**
+             * Format: int64
+             * @description The limit of the period's last request. For an owner's running period, it is the limit in force.
+             */
+            limit: number;
+            /**
+             * Format: int64
+             * @description The units that were served or imported, including those beyond the limit. A reset does not lower it.
+             */
+            spent: number;
+            /**
+             * Format: int64
+             * @description The units that a lost or unreachable node may have served. They are not part of `spent`.
+             */
+            in_doubt: number;
+            /** @description True if the period has ended and its figures are final. */
+            closed: boolean;
+        };
+        PeriodFilter: {
+            /** @description Only the quotas of this policy. */
+            policy?: string;
+            /** @description Only the quotas that count by this owner. */
+            owner?: string;
+            /**
+             * @description The maximum number of rows in a page.
+             * @default 1000
+             */
+            limit?: number;
+            /** @description The `next_cursor` of the previous page. */
+            cursor?: string;
+        };
+        /** @description A page of periods. */
+        Periods: {
+            /** @description The periods. A page can be short even if more pages follow. */
+            data: components["schemas"]["Period"][];
+            /** @description The cursor of the next page, or null after the last page. */
+            next_cursor: string | null;
+            /** @description The times since the page's earliest period began of which units may be missing. */
+            gaps: components["schemas"]["UsageGap"][];
+        };
+        /**
+         * @description RFC 9457.
+         * @example {
+         *       "type": "about:blank",
+         *       "title": "Unauthorized",
+         *       "status": 401,
+         *       "detail": "the API key has expired",
+         *       "code": "invalid_credential",
+         *       "reason": "expired",
+         *       "request_id": "k3v8e0c7m2x9t4b6r5hwnd1q"
+         *     }
+         */
+        Problem: {
+            /** @description A URI for the kind of problem (RFC 9457), usually `about:blank`. */
+            type: string;
+            /** @description The name of the HTTP status. */
             title: string;
+            /** @description The HTTP status. */
             status: number;
+            /** @description An explanation for people. Its wording may change. */
             detail: string;
-            /** @description Stable, in snake case: decide by this one. */
+            /** @description What went wrong, for programs. The schema `ErrorCode` lists the values. A code never changes, but later versions may add codes. */
             code: string;
+            /** @description Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Left out for an unknown credential. */
+            reason?: string;
+            /** @description The request's `X-Request-Id`. */
             request_id: string;
+            /** @description The mistakes in the request, if `code` is `invalid_input`. */
             errors?: {
+                /** @description The name of the field or parameter. */
                 field: string;
+                /** @description An explanation for people. Its wording may change. */
                 detail: string;
             }[];
             /** @description Seconds. */
             retry_after?: number;
+            /** @description The names of the policies that refused the request. */
             "violated-policies"?: string[];
             /** @description OAuth's own code (RFC 6749, section 5.2), at the /oauth2 endpoints only. */
             error?: string;
             /** @description `detail` in ASCII, at the /oauth2 endpoints only. */
             error_description?: string;
+            /** @description `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. */
+            exceeded?: string;
+        };
+        Quota: {
+            /** @description The name of the policy. */
+            policy: string;
+            /** @description Null unless the policy counts each route separately. */
+            route: string | null;
+            /**
+             * Format: int64
+             * @description How many units the limit admits in a window.
+             */
+            limit: number;
+            /**
+             * Format: int64
+             * @description What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the answering node's estimate.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description Units of a quota that cannot be spent, because a node that is down or lost may have spent them. They are not part of `remaining`.
+             */
+            in_doubt: number;
+            /**
+             * Format: date-time
+             * @description When the whole limit is available again.
+             */
+            reset_at: string;
         };
         /** @description The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key. */
         RateLimit: {
+            /** @description How many units the limit admits in a window. */
             limit: number;
             /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
             window?: string;
@@ -326,17 +681,155 @@ export interface components {
             time_zone?: string;
             /** @description The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first. */
             anchor_day?: number;
+            /** @description The length of the window in seconds. */
             window_seconds?: number;
         };
         RotatedKey: {
+            /** @description The id of the API key. */
             id: string;
+            /** @description The new secret. Only this answer shows it. */
             key: string;
+            /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
+            /** @description The key's name for people, of up to 100 characters. */
             name: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description When the secret was last replaced.
+             */
             rotated_at: string;
-            /** Format: date-time */
+            /**
+             * Format: date-time
+             * @description Until when the previous secret works; null if it does not.
+             */
             previous_key_valid_until: string | null;
+        };
+        Usage: {
+            /** @description The entries of this page. */
+            data: components["schemas"]["UsageRow"][];
+            /** @description Send it as `cursor` to get the next page. It is null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: date-time
+             * @description Where the rows begin. Later than asked if older counts are no longer kept.
+             */
+            since: string;
+            /**
+             * Format: date-time
+             * @description The end of the time that the report covers, exclusive.
+             */
+            until: string;
+            /**
+             * Format: date-time
+             * @description All requests that were answered before this time are counted, except in `gaps`. Null if a node did not answer.
+             */
+            complete_until: string | null;
+            /** @description What is left of each quota now. */
+            quotas: components["schemas"]["Quota"][];
+            /** @description The IANA time zone in which days begin. */
+            time_zone: string;
+            /** @description The list is empty only if nothing was lost. */
+            gaps: components["schemas"]["UsageGap"][];
+        };
+        UsageFilter: {
+            /** @description A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept. Default: 30 days before `until`, or 24 hours with `by=hour`. */
+            since?: string;
+            /** @description A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the present hour. */
+            until?: string;
+            /** @description One or more of `day`, `hour`, `organization_id`, `owner`, `key_id`, `user_id`, `environment`, `route` and `tag`, separated by commas. `_id` may be left out. Default: `day,key`. */
+            by?: string;
+            /** @description Only the key with this id. `quotas` are then those of the key. */
+            key?: string;
+            /** @description Only requests that keys made while they had this owner. `quotas` are then those of the owner. */
+            owner?: string;
+            /**
+             * @description Only requests of keys in this environment. A test key sees only those of test keys.
+             * @enum {string}
+             */
+            environment?: "live" | "test";
+            /**
+             * @description Rows of a page.
+             * @default 10000
+             */
+            limit?: number;
+            /** @description `next_cursor` of the page before. */
+            cursor?: string;
+            /** @description Another name of `key`. */
+            key_id?: string;
+            /** @description Only requests to the route with this name. */
+            route?: string;
+            /** @description Only requests with this tag. */
+            tag?: string;
+            /** @description Makes `units` what the policy with this name has charged. The other counts stay the same. */
+            policy?: string;
+        };
+        /** @description A time of which some usage may be missing. */
+        UsageGap: {
+            /**
+             * Format: date-time
+             * @description When the gap begins.
+             */
+            from: string;
+            /**
+             * Format: date-time
+             * @description When the gap ends, exclusive.
+             */
+            until: string;
+            /** @description One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped` and `too_many_rows`. Later versions may add reasons. */
+            reason: string;
+        };
+        /** @description The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the bound on rows. */
+        UsageRow: {
+            /** @description As in 2030-01-02. */
+            day?: string;
+            /**
+             * Format: date-time
+             * @description When the row's hour begins.
+             */
+            hour?: string;
+            /** @description The id of the organization. */
+            organization?: string;
+            /** @description Your id of the customer who holds the key; null if there is none. */
+            owner?: string | null;
+            /** @description A key's id; null for users' tokens. */
+            key?: string | null;
+            /** @description A user's id; null for keys. */
+            user?: string | null;
+            /**
+             * @description The keys' environment; null for users' tokens.
+             * @enum {string|null}
+             */
+            environment?: "live" | "test" | null;
+            /**
+             * Format: int64
+             * @description Passed, whatever an upstream answered.
+             */
+            admitted: number;
+            /**
+             * Format: int64
+             * @description Answered with 429 by Sluice.
+             */
+            refused: number;
+            /**
+             * Format: int64
+             * @description Answered with any other error by Sluice.
+             */
+            failed: number;
+            /** @description The same as `organization`. */
+            organization_id?: string;
+            /** @description The same as `key`. */
+            key_id?: string | null;
+            /** @description The same as `user`. */
+            user_id?: string | null;
+            /** @description The name of the route; null for requests without one. */
+            route?: string | null;
+            /** @description The tag, such as a model's name; null for requests without one. */
+            tag?: string | null;
+            /**
+             * Format: int64
+             * @description The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
+             */
+            units?: number;
         };
     };
     responses: never;
@@ -347,6 +840,7 @@ export interface components {
 }
 export type APIKey = components['schemas']['APIKey'];
 export type APIKeyList = components['schemas']['APIKeyList'];
+export type AuditEvent = components['schemas']['AuditEvent'];
 export type EffectiveLimit = components['schemas']['EffectiveLimit'];
 export type KeyCheck = components['schemas']['KeyCheck'];
 export type KeyChecks = components['schemas']['KeyChecks'];
@@ -362,8 +856,23 @@ export type LimitAnswers = components['schemas']['LimitAnswers'];
 export type LimitCheck = components['schemas']['LimitCheck'];
 export type LimitChecks = components['schemas']['LimitChecks'];
 export type NewAPIKey = components['schemas']['NewAPIKey'];
+export type Override = components['schemas']['Override'];
+export type Owner = components['schemas']['Owner'];
+export type OwnerFilter = components['schemas']['OwnerFilter'];
+export type OwnerPage = components['schemas']['OwnerPage'];
+export type OwnerSummary = components['schemas']['OwnerSummary'];
+export type OwnerUpdate = components['schemas']['OwnerUpdate'];
+export type Party = components['schemas']['Party'];
+export type Period = components['schemas']['Period'];
+export type PeriodFilter = components['schemas']['PeriodFilter'];
+export type Periods = components['schemas']['Periods'];
 export type Problem = components['schemas']['Problem'];
+export type Quota = components['schemas']['Quota'];
 export type RateLimit = components['schemas']['RateLimit'];
 export type RotatedKey = components['schemas']['RotatedKey'];
+export type Usage = components['schemas']['Usage'];
+export type UsageFilter = components['schemas']['UsageFilter'];
+export type UsageGap = components['schemas']['UsageGap'];
+export type UsageRow = components['schemas']['UsageRow'];
 export type $defs = Record<string, never>;
 export type operations = Record<string, never>;

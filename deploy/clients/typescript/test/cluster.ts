@@ -1,7 +1,7 @@
 // A `sluice dev` of one node for each test file, and servers that fail as networks do.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createServer, request, type RequestListener } from "node:http";
@@ -42,6 +42,13 @@ export async function startCluster(size: number) {
 
 export const dev = await startCluster(1);
 after(dev.stop);
+
+/** Makes the organization a seller, under the settings of selling.toml. */
+export function startSelling() {
+  const operate = (...args: string[]) => execFileSync(join(dev.dir, "../sluice"), [...args, "--config", join(dev.dir, "node1.toml")]);
+  operate("policy", "apply", join(import.meta.dirname, "../../selling.toml"), "--yes");
+  operate("org", "set-seller", dev.organization);
+}
 
 export const clientOf = (nodes: string[], key = dev.key) => new Sluice({ nodes, key, timeoutMs: patience });
 export const sluice = clientOf(dev.nodes);
