@@ -194,8 +194,7 @@ func (c *Call) writeRefused() {
 		b = append(b, '"')
 	}
 	if speaksOpenAI(c) {
-		b = beginOpenAIError(b, http.StatusTooManyRequests, "rate_limit_exceeded")
-		b = append(d.AppendRefusal(append(b, '"')), `"}`...)
+		b = appendOpenAIRefusal(b, d)
 	}
 	b = append(b, '}')
 	c.HTTP.Response.SetBody(b)

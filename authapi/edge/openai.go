@@ -5,9 +5,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
+	"strconv"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
+	"sluice/limiter"
 )
 
 // speaksOpenAI reports whether the request is for a gateway route whose problems have OpenAI's member "error".
@@ -31,6 +34,21 @@ func withOpenAIError(body []byte, p *web.Problem) []byte {
 	message, _ := json.Marshal(cmp.Or(p.Detail, p.Title)) // a string always encodes
 	body = beginOpenAIError(body[:bytes.LastIndexByte(body, '}')], p.Status, p.Code)
 	return append(append(body, message...), "}}"...)
+}
+
+// appendOpenAIRefusal appends the member "error" of a 429. Clients show only its message, so that names the policies and the wait.
+func appendOpenAIRefusal(b []byte, d *policy.Decision) []byte {
+	b = beginOpenAIError(b, http.StatusTooManyRequests, "rate_limit_exceeded")
+	b = d.AppendRefusal(append(b, '"'))
+	for i := range d.Len() {
+		if name, _, outcome := d.At(i); outcome == limiter.Refused {
+			b = append(append(b, "; policy: "...), name...)
+		}
+	}
+	if wait := d.RetryAfter(); wait > 0 {
+		b = append(strconv.AppendInt(append(b, "; retry_after: "...), wait, 10), " s"...)
+	}
+	return append(b, `"}`...)
 }
 
 // beginOpenAIError appends the member "error" to an open object. The caller appends the message and a closing brace.

@@ -98,7 +98,7 @@ func TestOpenAIErrors(t *testing.T) {
 			Code, Detail string
 			Error        struct{ Code, Message, Type string }
 		}
-		if err := json.Unmarshal([]byte(a.Body), &p); err != nil || a.Status != status || p.Error.Code != p.Code || p.Error.Message != p.Detail || p.Error.Type == "" {
+		if err := json.Unmarshal([]byte(a.Body), &p); err != nil || a.Status != status || p.Error.Code != p.Code || !strings.HasPrefix(p.Error.Message, p.Detail) || p.Error.Type == "" {
 			t.Errorf("want %d with the member error, got %d %s (%v)", status, a.Status, a.Body, err)
 		}
 	}
