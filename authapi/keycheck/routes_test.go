@@ -51,7 +51,7 @@ func TestKeyVerify_AppliesARoute(t *testing.T) {
 	for field, checks := range map[string][]object{
 		"route":  {{"route": "three"}},
 		"method": {{"route": "two"}, {"method": "get"}},
-		"tag":    {{"tag": strings.Repeat("a", 65)}, {"tag": "a\nb"}},
+		"tag":    {{"tag": strings.Repeat("a", 101)}, {"tag": "a\nb"}},
 	} {
 		for _, check := range checks {
 			check["credential"] = key

@@ -170,7 +170,7 @@ type KeyCheck struct {
 	// Scope Required scopes, separated by spaces.
 	Scope string `json:"scope,omitzero"`
 
-	// Tag A label for usage reports, such as a model's name, of up to 64 bytes.
+	// Tag A label for usage reports, such as a model's name, of up to 100 bytes.
 	Tag string `json:"tag,omitzero"`
 }
 

@@ -143,7 +143,7 @@ export interface components {
             route?: string;
             /** @description The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count. */
             method?: string;
-            /** @description A label for usage reports, such as a model's name, of up to 64 bytes. */
+            /** @description A label for usage reports, such as a model's name, of up to 100 bytes. */
             tag?: string;
         };
         KeyChecks: {
