@@ -161,3 +161,16 @@ func TestSendGaps(t *testing.T) {
 	}
 	want("a full disk and then a kill", crash(t, m, "boot"), state.UsageGap{From: at, Until: at + 1000, Reason: state.GapCountsLost})
 }
+
+func BenchmarkRecord(b *testing.B) {
+	for name, r := range map[string]Request{"plain": {Who: sender(0), Use: Use{noon, client}, Units: 1}, "tag_cost_and_policy": sold()} {
+		b.Run(name, func(b *testing.B) {
+			m, _ := Open("", "", noon)
+			m.Configure(func() uint64 { return state.Level }, Zone{})
+			b.ReportAllocs()
+			for b.Loop() {
+				m.Record(&r, noon)
+			}
+		})
+	}
+}
