@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/authapi/meter"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/node/peer"
@@ -54,6 +55,7 @@ var renamed = map[string]string{
 	".GRPC":                          ".GRPC",
 	".Tracing":                       ".Tracing",
 	".IdentityHeaders":               ".API.Identity",
+	".Usage.MaxRowsPerDay":           ".API.Usage.MaxRows",
 	".Scopes.Resources":              ".API.ScopeResources",
 	".Limits":                        ".API.Limit",
 	".Limits.MaxClockSkew":           ".Limiter.MaxClockSkew",
@@ -164,6 +166,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"forwarded_header":        {"forwarded", ".Forwarded", true},
 		"routes_default":          {"allow", ".RoutesDefaultAllow", true},
 		"identity_headers.preset": {"remote", ".IdentityHeaders.User", remote.User},
+		"usage.time_zone":         {"Europe/Berlin", ".Usage.Zone", "Europe/Berlin"},
 		"console.public":          {"false", ".Console.Off", true},
 		"limits.on_isolation":     {"available", ".Limits.Isolation", limiter.Available},
 		"auth.on_stale":           {"serve", ".Auth.ServeStale", true},
@@ -248,6 +251,8 @@ func flatten(v reflect.Value, field string, values map[string]string) {
 	case v.Kind() == reflect.Pointer && v.IsNil():
 	case v.Type() == reflect.TypeFor[*x509.CertPool]():
 		values[field] = "certificates"
+	case v.Type() == reflect.TypeFor[meter.Zone]():
+		values[field] = fmt.Sprint(v)
 	case v.Kind() == reflect.Pointer:
 		flatten(v.Elem(), field, values)
 	case v.Kind() == reflect.Struct:

@@ -235,6 +235,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"backups all the time", "[backup]\ninterval = \"1s\"\n", 2, "backup.interval: want 1m to 8784h, not 1s"},
 		{"no backup kept", "[backup]\nkeep = 0\n", 2, "backup.keep: want 1 to 10000, not 0"},
 		{"usage kept for an hour", "[usage]\nretention = \"1h\"\n", 2, "usage.retention: want"},
+		{"usage in an unknown zone", "[usage]\ntime_zone = \"Berlin\"\n", 2, "usage.time_zone: must be a name"},
 		{"no room for usage", "[usage]\nmax_bytes = 0\n", 2, "usage.max_bytes: want 1048576 to"},
 		{"no key for backups", "[backup]\nkey_file = \"/nowhere\"\n", 2, "backup.key_file: read backup key"},
 		{"keys that begin like tokens", "[auth]\nimported_key_prefixes = [\"sk_live_\", \"eyJ\"]\n", 2, "auth.imported_key_prefixes[1]: \"eyJ\" is how the tokens of Sluice begin"},
