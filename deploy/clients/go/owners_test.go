@@ -18,7 +18,7 @@ func TestOwners(t *testing.T) {
 	read := must(c.GetOwner(ctx, ids[0]))
 	update := OwnerUpdate{
 		Plan: Set("pro"), AnchorDay: Set[int64](15), MetadataPatch: map[string]*string{"a": nil, "b": &name}, IfMatch: read.ETag,
-		Overrides: Set([]Override{{Policy: "month", Limit: 500}}),
+		Overrides: Set([]OverrideRequest{{Policy: "month", Limit: 500}}),
 	}
 	changed := must(c.UpdateOwner(ctx, ids[0], update))
 	equal(t, "changed", list{changed.Name, changed.Plan, changed.Enabled, changed.Metadata, changed.Quotas[0].Limit},
@@ -26,7 +26,7 @@ func TestOwners(t *testing.T) {
 	_, err := c.UpdateOwner(ctx, ids[0], update)
 	equal(t, "a stale ETag", problem(t, err).Code, "precondition_failed")
 	changed.Overrides[0].ExpiresAt = time.Now().Add(time.Hour)
-	update = OwnerUpdate{Plan: Remove[string](), Overrides: Set(changed.Overrides), IfMatch: changed.ETag}
+	update = OwnerUpdate{Plan: Remove[string](), Overrides: Set([]OverrideRequest{OverrideRequest(changed.Overrides[0])}), IfMatch: changed.ETag}
 	equal(t, "plan", must(c.UpdateOwner(ctx, ids[0], update)).Plan, "")
 
 	found := func() (owners []string) {

@@ -531,6 +531,18 @@ type NewAPIKey struct {
 // Override defines model for Override.
 type Override struct {
 	// ExpiresAt When the override ends; null for never.
+	ExpiresAt time.Time `json:"expires_at"`
+
+	// Limit The limit in place of the policy's.
+	Limit int64 `json:"limit"`
+
+	// Policy The name of a policy by owner or key, or `api_key` for the basic limit.
+	Policy string `json:"policy"`
+}
+
+// OverrideRequest defines model for OverrideRequest.
+type OverrideRequest struct {
+	// ExpiresAt When the override ends; null for never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
 	// Limit The limit in place of the policy's.
@@ -648,7 +660,7 @@ type OwnerUpdate struct {
 	Name Change[string] `json:"name,omitzero"`
 
 	// Overrides Replaces all overrides.
-	Overrides Change[[]Override] `json:"overrides,omitzero"`
+	Overrides Change[[]OverrideRequest] `json:"overrides,omitzero"`
 
 	// Plan The plan that applies in place of the organization's.
 	Plan Change[string] `json:"plan,omitzero"`
@@ -677,8 +689,8 @@ type Period struct {
 	// InDoubt The units that a lost or unreachable node may have served. They are not part of `spent`.
 	InDoubt int64 `json:"in_doubt"`
 
-	// KeyID Present if the policy counts by key.
-	KeyID string `json:"key_id,omitzero"`
+	// KeyID The id of the key, or null if the policy does not count by key.
+	KeyID string `json:"key_id"`
 
 	// Limit The limit of the period's last request. For an owner's running period, it is the limit in force.
 	Limit int64 `json:"limit"`
@@ -692,8 +704,8 @@ type Period struct {
 	// Policy The name of the policy.
 	Policy string `json:"policy"`
 
-	// Route Present if the policy counts by route.
-	Route string `json:"route,omitzero"`
+	// Route The name of the route, or null if the policy does not count by route.
+	Route string `json:"route"`
 
 	// Spent The units that were served or imported, including those beyond the limit. A reset does not lower it.
 	Spent int64 `json:"spent"`
@@ -701,8 +713,8 @@ type Period struct {
 	// Until When the period ends. This time is not included.
 	Until time.Time `json:"until"`
 
-	// UserID Present if the policy counts by user.
-	UserID string `json:"user_id,omitzero"`
+	// UserID The id of the user, or null if the policy does not count by user.
+	UserID string `json:"user_id"`
 }
 
 // PeriodFilter defines model for PeriodFilter.

@@ -443,6 +443,20 @@ export interface components {
              * Format: date-time
              * @description When the override ends; null for never.
              */
+            expires_at: string | null;
+        };
+        OverrideRequest: {
+            /** @description The name of a policy by owner or key, or `api_key` for the basic limit. */
+            policy: string;
+            /**
+             * Format: int64
+             * @description The limit in place of the policy's.
+             */
+            limit: number;
+            /**
+             * Format: date-time
+             * @description When the override ends; null for never.
+             */
             expires_at?: string | null;
         };
         Owner: {
@@ -524,7 +538,7 @@ export interface components {
                 [key: string]: string;
             } | null;
             /** @description Replaces all overrides. */
-            overrides?: components["schemas"]["Override"][] | null;
+            overrides?: components["schemas"]["OverrideRequest"][] | null;
             /** @description Sets single pairs of the metadata, and removes those whose value is null. Not together with `metadata`. */
             metadata_patch?: {
                 [key: string]: string | null;
@@ -542,12 +556,12 @@ export interface components {
             organization_id: string;
             /** @description The owner, or null if the policy does not count by owner. */
             owner: string | null;
-            /** @description Present if the policy counts by key. */
-            key_id?: string;
-            /** @description Present if the policy counts by user. */
-            user_id?: string;
-            /** @description Present if the policy counts by route. */
-            route?: string;
+            /** @description The id of the key, or null if the policy does not count by key. */
+            key_id: string | null;
+            /** @description The id of the user, or null if the policy does not count by user. */
+            user_id: string | null;
+            /** @description The name of the route, or null if the policy does not count by route. */
+            route: string | null;
             /** @description The name of the policy. */
             policy: string;
             /**
@@ -857,6 +871,7 @@ export type LimitCheck = components['schemas']['LimitCheck'];
 export type LimitChecks = components['schemas']['LimitChecks'];
 export type NewAPIKey = components['schemas']['NewAPIKey'];
 export type Override = components['schemas']['Override'];
+export type OverrideRequest = components['schemas']['OverrideRequest'];
 export type Owner = components['schemas']['Owner'];
 export type OwnerFilter = components['schemas']['OwnerFilter'];
 export type OwnerPage = components['schemas']['OwnerPage'];
