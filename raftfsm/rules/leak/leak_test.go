@@ -17,7 +17,7 @@ func TestDisableKey(t *testing.T) {
 	key := func(id string) *state.APIKey { return fsmtest.Get[*state.APIKey](t)(f.View.Key(id)) }
 	rotate := func(id string) (report state.DisableLeakedKey) {
 		old := key(id).Hash
-		f.Must(state.RotateKey{KeyID: id, Actor: fsmtest.Owner("ada"), OldHash: old, NewHash: fsmtest.Hash(string(old))})
+		f.Must(state.RotateKey{KeyID: id, Actor: fsmtest.Owner("ada"), OldHash: old, NewHash: fsmtest.Hash("+" + string(old))})
 		return state.DisableLeakedKey{Hash: old}
 	}
 	f.Refused(state.CodeNotFound, rotate("older")) // its scope is only a name
