@@ -2,6 +2,7 @@ package owner_test
 
 import (
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -127,7 +128,17 @@ func TestOwner_GatewayRouteGoesFirst(t *testing.T) {
 	})
 	ada := e.Register()
 	for _, id := range []string{"acme", "a%2Fb"} {
-		e.Send("PATCH", ownersOf(ada.Org)+"/"+id, ada.Token, object{})
+		// Send would compare the upstream's answer with the OpenAPI document.
+		req, err := http.NewRequestWithContext(t.Context(), "PATCH", "http://"+e.Addr+ownersOf(ada.Org)+"/"+id, strings.NewReader("{}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header = http.Header{"Authorization": {"Bearer " + ada.Token}, "Content-Type": {"application/json"}}
+		resp, err := e.Client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
 	}
 	if events := e.OperatorEvents("owner.updated"); len(events) != 0 {
 		t.Errorf("Sluice has taken the application's path: %v", events)
