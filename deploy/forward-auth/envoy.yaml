@@ -100,6 +100,7 @@ static_resources:
                               - { prefix: x-ratelimit-, ignore_case: true }
                               - { exact: ratelimit, ignore_case: true }
                               - { exact: ratelimit-policy, ignore_case: true }
+                              - { exact: x-balance-remaining, ignore_case: true }
                               - { exact: x-request-id, ignore_case: true }
                           # allowed_client_headers is left out: then a refusal reaches the client with all its headers.
                   - name: envoy.filters.http.router

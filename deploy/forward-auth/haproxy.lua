@@ -25,6 +25,7 @@ local limits = {
   ["x-ratelimit-window"] = "txn.sluice_window",
   ["ratelimit-policy"] = "txn.sluice_policies",
   ["ratelimit"] = "txn.sluice_limits",
+  ["x-balance-remaining"] = "txn.sluice_balance",
 }
 local denial = { "content-type", "cache-control", "www-authenticate", "retry-after", "x-should-retry" }
 local denials = { [400] = true, [401] = true, [403] = true, [429] = true, [503] = true }
