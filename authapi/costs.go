@@ -14,6 +14,9 @@ type CostSource = price.Source
 // UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
 func (s *Server) UnpricedAnswers() uint64 { return s.gateway.UnpricedAnswers() }
 
+// LostSlots returns how many requests were cancelled because this node could not keep their slots.
+func (s *Server) LostSlots() uint64 { return s.gateway.LostSlots() }
+
 // Unpayable is a rule of a route that costs more than one of its limits ever admits at once.
 type Unpayable = policy.Unpayable
 

@@ -128,7 +128,7 @@ func (q *QuotaLog) openHold(parts []allowance.Request, open OpenHold) (Outcome, 
 		case tried && outcome != Admitted:
 			continue
 		case tried && waited > allowance.MaxWait+holdPoll:
-			return Undecided, errors.New("other holds have taken the units each time")
+			return Undecided, nil // other holds have taken the units each time
 		}
 		for i := range parts {
 			parts[i].Verdict = Verdict{}

@@ -50,7 +50,7 @@ func (l *Limiter) Spend(c Charge) Verdict {
 func (l *Limiter) Prepare(c Charge) Verdict {
 	v := Verdict{Outcome: Admitted, Limit: c.Rule.Limit}
 	switch {
-	case c.Rule.Limit <= 0:
+	case c.Rule.Limit <= 0 && c.Rule.Algorithm != Balance:
 	case l.quotas.keeps(&c):
 		v.Outcome, v.Reason = l.quotas.node.Prepare(l.instant(), &c)
 	case rule.ValidCharge(&c) && !l.collector.HasRoom(c):

@@ -24,6 +24,7 @@ type API struct {
 	Limits  *authtest.Limits
 	Clock   *authtest.Clock
 	now     func() time.Time // the server's clock, which may be the real one
+	limits  authapi.Limits   // the server's, which may be a real limiter
 	Addr    string
 	Client  *http.Client
 }
@@ -84,7 +85,7 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 			t.Errorf("Serve: %v", err)
 		}
 	})
-	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, Addr: ln.Addr().String(),
+	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, limits: cfg.Limits, Addr: ln.Addr().String(),
 		Client: &http.Client{Transport: transport, Timeout: Timeout,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/recordtest"
 	"sluice/raftfsm/state"
@@ -34,6 +35,7 @@ type Cluster struct {
 	changes   uint64
 	prunes    []state.Prune
 	onPropose OnPropose
+	follower  func([]quota.Change) error
 }
 
 // NewCluster returns an empty state of the newest level. Propose state.InitCluster to give it a signing key and secrets.
@@ -118,7 +120,7 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 	}
 	c.index++
 	switch cmd.(type) {
-	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.AddKeyUses, state.PruneUsage:
+	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.AddKeyUses, state.PruneUsage, state.SyncQuotas:
 	default:
 		c.changes++
 	}
@@ -127,6 +129,9 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 		c.prunes = append(c.prunes, prune)
 	}
 	r, err := c.store.Apply(c.index, data)
+	if err == nil {
+		err = c.tellQuotas()
+	}
 	if err != nil {
 		panic(err) // a node would exit
 	}
@@ -134,6 +139,29 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 		return state.Result{}, failure
 	}
 	return r, nil
+}
+
+// FollowQuotas calls fn with nil, and from then on with the changes of quotas after each command, as a node's state machine does.
+// The time of quotas advances up to horizon, in Unix milliseconds.
+func (c *Cluster) FollowQuotas(horizon int64, fn func([]quota.Change) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.store.Set(record.AtLimiter, &state.LimiterState{Horizon: horizon})
+	c.follower = fn
+	return fn(nil)
+}
+
+func (c *Cluster) tellQuotas() error {
+	var list []quota.Change
+	for key, value := range c.store.LastChanges() {
+		if record.KindOf(key) == record.Quota {
+			list = append(list, quota.Change{Key: []byte(key[1:]), Value: value})
+		}
+	}
+	if c.follower == nil || list == nil {
+		return nil
+	}
+	return c.follower(list)
 }
 
 // Prunes returns the state.Prune commands so far.

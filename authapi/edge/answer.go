@@ -86,6 +86,9 @@ func (c *Call) fail(err error) {
 	}
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
+	if c.unfunded = p.Status == http.StatusPaymentRequired; c.unfunded && c.route.verify != 0 { // nginx turns a 402 into a 500
+		p.Status, p.Title = http.StatusForbidden, http.StatusText(http.StatusForbidden)
+	}
 	spans.SetProblem(c.traced, p)
 	if speaksOAuth(c) {
 		c.oauth.AddToProblem(p)
@@ -135,7 +138,7 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	if p.RetryAfter > 0 {
 		h.SetCanonical(web.HeaderRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
 	}
-	if p.Status == http.StatusTooManyRequests && p.RetryAfter > 0 {
+	if p.Status == http.StatusTooManyRequests && p.RetryAfter > 0 || c.unfunded {
 		adviseRetry(h, p.RetryAfter)
 	}
 	body := p.Encode()

@@ -200,8 +200,11 @@ func (c *Call) decide() *policy.Decision {
 	d.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
 	d.Claimed, d.NoDraw, d.Proxied, d.Denied = c.claimedAddr, c.noDraw, c.toUpstream, c.denial != nil
 	d.Now, d.Methods = c.Now.UnixMilli(), c.need.Methods
-	if !c.onBehalf && (c.route == nil || c.route.Auth != AuthRule) {
+	if d.Hold, d.Serves = c.hold, c.onBehalf || c.route != nil && c.route.Auth == AuthRule; !d.Serves {
 		d.Methods.Sent = c.HTTP.Method()
+	}
+	if c.toUpstream {
+		d.BodyBytes = longestBody(c)
 	}
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
 		d.Expires = p.ExpiresAt

@@ -78,6 +78,8 @@ type attempt struct {
 	need route.Requirement
 	// denial is why the caller may not make the request, or nil.
 	denial error
+	// hold is nil unless a service asks for one.
+	hold *policy.Hold
 	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.
@@ -90,6 +92,7 @@ type attempt struct {
 	open        bool // target lets requests without a credential pass
 	toUpstream  bool // the gateway passes the request on, if it is admitted
 	usedKey     bool // the credential is a key, and its limits have admitted the request
+	unfunded    bool // a balance has refused the request, whatever the status of the answer
 	byCookie    bool // the credential came in a cookie, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count
 	closeAfter  bool // the connection ends with this response

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/meter"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -13,14 +14,11 @@ import (
 )
 
 // count adds a call that is answered with this status to the usage of its key or user.
-// The user of another issuer counts under that issuer in place of an organization, so only operators see the row.
 func (c *Call) count(status int) {
 	p, now := c.Principal, c.Now
-	who := meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
+	who := whoIs(p)
 	if k := c.failedKey; k != nil {
 		who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
-	} else if t := p.Foreign; t != nil {
-		who = meter.Who{Organization: t.Issuer, Owner: t.Organization, Subject: t.Subject}
 	}
 	if who.Organization == "" || c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return
@@ -29,7 +27,7 @@ func (c *Call) count(status int) {
 	switch {
 	case c.proxied: // the status is the upstream's, which may have taken long
 		now = c.edge.clock()
-	case status == http.StatusTooManyRequests:
+	case status == http.StatusTooManyRequests, status == http.StatusPaymentRequired, c.unfunded:
 		outcome = state.UsageRefused
 	case status >= http.StatusBadRequest:
 		outcome = state.UsageFailed
@@ -47,6 +45,15 @@ func (c *Call) count(status int) {
 		return
 	}
 	c.edge.cfg.Meter.Record(&r, now)
+}
+
+// whoIs returns whose usage the requests of p are. The user of another issuer counts under that issuer in place of an organization,
+// so only operators see the row.
+func whoIs(p *credential.Principal) meter.Who {
+	if t := p.Foreign; t != nil {
+		return meter.Who{Organization: t.Issuer, Owner: t.Organization, Subject: t.Subject}
+	}
+	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 }
 
 // charged returns what the configured policies and the quotas have charged. The result is valid until the call ends.

@@ -15,6 +15,7 @@
 //  3. Limit, before anything expensive. If it came after the permission, refused requests would be free and unlimited.
 //  4. Permission, then body. A refused caller learns nothing from a body that was never parsed. Only a body that may hold the
 //     credential is read earlier. The permission is judged before step 3 and answered after it, so that a 403 takes no quota.
+//  5. Slots, then balances. They are taken together with the limits of step 3, and only if the request has the permission.
 //
 // Bad requests and wrong credentials spend from the client's address. A wrong credential gets a 401 and does not pass as
 // anonymous, because the caller thinks that it is authenticated. Only [AuthNone] routes ignore it: a page sends its expired

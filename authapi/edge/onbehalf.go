@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
@@ -26,6 +27,11 @@ type Check struct {
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
 	NoDraw     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
+
+	// Hold is how many units of each quota and balance are set aside in place of Cost, or 0. OnBehalf sets HoldID if it admits the request.
+	Hold    int64
+	HoldFor time.Duration
+	HoldID  string
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -66,6 +72,7 @@ func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
 	err := q.run(other, c.Credential)
+	other.decision.End()
 	if !q.DryRun {
 		other.countCheck(err)
 	}
@@ -107,7 +114,9 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 		return outside
 	}
 	c.Credential, c.Principal, c.noDraw = cred, cred.Principal, q.NoDraw
-	c.denial = q.permit(c)
+	if c.denial = q.permit(c); c.denial == nil && q.Hold > 0 {
+		c.hold = q.hold(c, service)
+	}
 	if q.DryRun {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
 		return cmp.Or(c.decision.DryRun(), c.denial)

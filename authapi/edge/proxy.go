@@ -56,6 +56,14 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	return c.routing.gateways[r].proxy.Serve(c)
 }
 
+// longestBody returns the most bytes that the body of a request to a gateway route can have.
+func longestBody(c *Call) int64 {
+	if n := c.HTTP.Request.Header.ContentLength(); n != -1 {
+		return int64(max(n, 0))
+	}
+	return c.need.Route.Settings.MaxBodyBytes // it comes in chunks
+}
+
 // permitProxied returns why a request to a gateway route must not go to an upstream. need is nil if no rule covers it.
 func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {

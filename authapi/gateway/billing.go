@@ -78,9 +78,10 @@ func (b *billing) charge(bill *policy.Bill, cost int64, outcome price.Outcome) {
 }
 
 // unanswered accounts for a request that gets no answer from an upstream. If an upstream may have got all of it, the work may have
-// been done, so it pays like an answer that breaks off. If no upstream got it, the edge gives its quotas back.
+// been done, so it pays like an answer that breaks off. If no upstream got it, or this node has cancelled it, the edge gives its
+// quotas back.
 func (x *exchange) unanswered(c *edge.Call) {
-	reached := x.reached && (x.body == nil || x.body.failure() == nil)
+	reached := x.reached && !x.lostSlots() && (x.body == nil || x.body.failure() == nil)
 	if reached {
 		edge.DecisionOf(c).Reached()
 	}
@@ -201,12 +202,15 @@ func (d *downloadReader) readForCost() {
 	}
 }
 
-// SettleBills charges the requests that are still running as if they had broken off. Call it before the node returns its
-// allowances.
+// SettleBills charges the requests that are still running as if they had broken off, and cancels those that have slots. Call it
+// before the node returns its allowances.
 func (g *Gateway) SettleBills() {
 	for b := range g.billings.Range {
 		b.(*billing).returnHolds()
 		b.(*billing).settle(false)
+	}
+	for x := range g.slots.Range {
+		x.(*exchange).loseSlots()
 	}
 }
 

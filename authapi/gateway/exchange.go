@@ -46,7 +46,8 @@ type exchange struct {
 
 	traced context.Context // as edge.Call.Traced
 
-	once sync.Once
+	unwatchLease func() bool // nil unless the request has slots
+	once         sync.Once
 
 	mu       sync.Mutex      // guards what follows
 	cause    error           // why the exchange was cancelled; nil until then
@@ -63,6 +64,7 @@ func (g *Gateway) newExchange(c *edge.Call, r *proxy, bills []policy.Bill) *exch
 		x.billing = &billing{x: x, open: bills}
 		g.billings.Store(x.billing, nil)
 	}
+	x.keepSlots(edge.DecisionOf(c).Slots())
 	return x
 }
 
@@ -74,6 +76,7 @@ func (x *exchange) end() {
 		if x.billing != nil {
 			x.billing.settle(false)
 		}
+		x.releaseSlots()
 		if x.body != nil {
 			x.body.stop()
 		}
@@ -257,7 +260,7 @@ func (x *exchange) outcomeOf(err error) outcome {
 	}
 	var netErr net.Error
 	switch {
-	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.body != nil && x.body.failure() != nil:
+	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.lostSlots(), x.body != nil && x.body.failure() != nil:
 		return outcomeAbandoned
 	case errors.Is(err, errStalled), errors.As(err, &netErr) && netErr.Timeout():
 		return outcomeTimeout

@@ -80,7 +80,10 @@ type Gateway struct {
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
 	billings sync.Map // the set of *billing that are not yet settled
-	unpriced atomic.Uint64
+
+	slots     sync.Map // the policy.Slots that are in use, by *exchange
+	lostSlots atomic.Uint64
+	unpriced  atomic.Uint64
 }
 
 // New returns the Gateway for cfg. It starts no goroutines.

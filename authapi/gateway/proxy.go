@@ -23,6 +23,13 @@ func errGatewayTimeout() *web.Problem {
 	return web.NewProblem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
 }
 
+// errLostSlots is not state.ErrUnavailable, after which a balancer may repeat the request: the upstream has got this one.
+func errLostSlots() *web.Problem {
+	p := web.NewProblem(http.StatusServiceUnavailable, "cluster_unavailable", "this node could not keep the request's slot, and has cancelled the request")
+	p.RetryAfter = web.RetryUnavailable
+	return p
+}
+
 func errLargeAnswer() *web.Problem {
 	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route allows")
 }
@@ -105,6 +112,10 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	var p *web.Problem
 	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
 		return err
+	}
+	if x.lostSlots() {
+		c.CloseAfter() // the body may be half read
+		return errLostSlots()
 	}
 	if errors.Is(err, errClientGone) {
 		c.CloseAfter()

@@ -166,7 +166,7 @@ func allowed(answer authapi.Answer, names, withheld []string) *authv3.CheckRespo
 
 // limitHeader reports whether a header of a check that passes is for the client.
 func limitHeader(name string) bool {
-	return strings.HasPrefix(strings.ToLower(name), "x-ratelimit-") || name == "RateLimit" || name == "RateLimit-Policy"
+	return strings.HasPrefix(strings.ToLower(name), "x-ratelimit-") || name == "RateLimit" || name == "RateLimit-Policy" || name == "X-Balance-Remaining"
 }
 
 // denied gives the client what it would get from the check over HTTP.

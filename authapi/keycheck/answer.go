@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/limiter/quota"
 )
 
 const codeValid = "valid"
@@ -17,6 +18,7 @@ type verdict struct {
 	code, detail string
 	reason       string // as in a problem
 	metadata     []byte // JSON; nil for none
+	holdID       string
 	standing     policy.Standing
 }
 
@@ -29,7 +31,9 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	b = v.appendIdentity(b, q)
 	b = appendList(append(b, `,"violated_policies":`...), v.standing.Violated[:])
 	b = appendText(append(b, `,"exceeded":`...), v.standing.Exceeded)
-	if v.standing == (policy.Standing{}) {
+	b = v.appendBalances(append(b, `,"balances":`...))
+	b = appendText(append(b, `,"hold_id":`...), v.holdID)
+	if v.standing.ResetAt == 0 {
 		return append(b, `,"rate_limit":null}`...)
 	}
 	b = strconv.AppendInt(append(b, `,"rate_limit":{"limit":`...), v.standing.Limit, 10)
@@ -37,6 +41,22 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	b = appendTime(append(b, `,"reset_at":`...), v.standing.ResetAt*1000)
 	b = strconv.AppendInt(append(b, `,"retry_after":`...), v.standing.RetryAfter, 10)
 	return append(b, "}}"...)
+}
+
+func (v *verdict) appendBalances(b []byte) []byte {
+	b = append(b, '[')
+	for i, left := range &v.standing.Balances {
+		if left.Policy == "" {
+			break
+		}
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = quota.AppendBalanceID(append(b, `{"id":"`...), left.ID)
+		b = appendText(append(b, `","policy":`...), left.Policy)
+		b = append(strconv.AppendInt(append(b, `,"remaining":`...), left.Remaining, 10), '}')
+	}
+	return append(b, ']')
 }
 
 func (v *verdict) appendIdentity(b []byte, q *check) []byte {

@@ -13,6 +13,7 @@ package keycheck
 
 import (
 	"log/slog"
+	"time"
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
@@ -24,6 +25,8 @@ import (
 const (
 	scopeVerify = "tokens:introspect"
 	maxChecks   = 100
+	// defaultHoldFor is how long a hold lasts without ttl_seconds. It is then released.
+	defaultHoldFor = 5 * time.Minute
 )
 
 // Service answers the requests of this package. Set its fields before the first request. It is safe for concurrent use.

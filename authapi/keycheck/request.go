@@ -1,6 +1,7 @@
 package keycheck
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -23,6 +24,7 @@ type sent struct {
 	// route and method are nil if they are absent or empty. They may point into the body.
 	route, method []byte
 	tag           string
+	hold, ttl     *int64 // only decode reads them: a hold costs two writes anyway
 }
 
 // setIP parses the field ip. An empty text counts as absent, and a zone is dropped.
@@ -35,7 +37,7 @@ func (q *sent) setIP(text []byte) {
 }
 
 func (r *Request) sent() sent {
-	q := sent{scope: r.Scope, dryRun: r.DryRun, tag: r.Tag}
+	q := sent{scope: r.Scope, dryRun: r.DryRun, tag: r.Tag, hold: r.Hold, ttl: r.TTLSeconds}
 	q.route, q.method = append(q.route, r.Route...), append(q.method, r.Method...)
 	q.setIP([]byte(r.IP))
 	if r.Credential != nil {
@@ -90,7 +92,7 @@ func (x *exchange) decode(body []byte, many bool) error {
 		into = &all.Checks[0]
 	}
 	if err := web.DecodeJSON(body, into); err != nil {
-		return err
+		return amountProblem(err)
 	}
 	if len(all.Checks) == 0 || len(all.Checks) > maxChecks {
 		return web.Invalid("checks", fmt.Sprintf("must have 1 to %d entries", maxChecks))
@@ -100,6 +102,16 @@ func (x *exchange) decode(body []byte, many bool) error {
 		x.checks = append(x.checks, check{sent: all.Checks[i].sent()})
 	}
 	return nil
+}
+
+// amountProblem turns the decoder's 400 for a fractional or huge hold into the 422 that all amounts of balances get.
+func amountProblem(err error) error {
+	if p, ok := errors.AsType[*web.Problem](err); ok && len(p.Errors) == 1 {
+		if field := p.Errors[0].Field; field == "hold" || field == "checks.hold" {
+			return web.InvalidFields(p.Errors)
+		}
+	}
+	return err
 }
 
 // scan reads a usual body without allocating, and reports whether it could.

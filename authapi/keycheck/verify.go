@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"sluice/authapi/cluster"
@@ -19,6 +20,8 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
 )
 
 // Request asks about one credential.
@@ -31,6 +34,9 @@ type Request struct {
 	Route      string  `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
 	Method     string  `json:"method,omitempty"`
 	Tag        string  `json:"tag,omitempty"` // for usage reports
+	// Hold is set aside in place of Cost, until the hold is settled or TTLSeconds have passed.
+	Hold       *int64 `json:"hold,omitempty"`
+	TTLSeconds *int64 `json:"ttl_seconds,omitempty"`
 }
 
 // Answer says who holds a credential and whether the request may pass. The identity is empty if the credential itself is invalid.
@@ -51,9 +57,18 @@ type Answer struct {
 	Scopes         []string        `json:"scopes"`
 	ExpiresAt      *string         `json:"expires_at"`
 	RateLimit      *RateLimit      `json:"rate_limit"`
-	// Violated names the policies that refuse the request, and Exceeded is then "quota" or "rate".
-	Violated []string `json:"violated_policies"`
-	Exceeded *string  `json:"exceeded"`
+	// Violated names the policies that refuse the request, and Exceeded is then "quota", "rate", "slots" or "balance".
+	Violated []string  `json:"violated_policies"`
+	Exceeded *string   `json:"exceeded"`
+	Balances []Balance `json:"balances"`
+	HoldID   *string   `json:"hold_id"`
+}
+
+// Balance is a balance that the request spends. Remaining is an estimate.
+type Balance struct {
+	ID        string `json:"id"`
+	Policy    string `json:"policy"`
+	Remaining int64  `json:"remaining"`
 }
 
 // RateLimit describes the credential's tightest limit.
@@ -74,9 +89,9 @@ type check struct {
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
-func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) {
+func (q *check) prepare(c *edge.Call, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: set, Client: q.ip, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
+	q.Check = edge.Check{Settings: c.Settings, Client: q.ip, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
 	q.hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
@@ -93,10 +108,35 @@ func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) 
 	if len(q.tag) > meter.MaxTag || strings.ContainsFunc(q.tag, unicode.IsControl) {
 		add("tag", fmt.Sprintf("must have at most %d bytes, and no control characters", meter.MaxTag))
 	}
+	if field, detail := q.readHold(c); field != "" {
+		add(field, detail)
+	}
 	if field, detail := q.findRule(); field != "" {
 		add(field, detail)
 	}
 	return wrong
+}
+
+// readHold sets the hold that the request asks for, or returns a mistake.
+func (q *check) readHold(c *edge.Call) (field, detail string) {
+	switch {
+	case q.hold == nil && q.ttl != nil:
+		return "ttl_seconds", "needs a hold"
+	case q.hold == nil:
+		return "", ""
+	case q.hasCost:
+		return "hold", "must not be given with cost: the settlement of the hold states the cost"
+	case *q.hold < 1 || *q.hold > policy.MaxCost:
+		return "hold", fmt.Sprintf("must be from 1 to %d", policy.MaxCost)
+	case q.ttl != nil && (*q.ttl < 1 || *q.ttl > quota.MaxTTL/1000):
+		return "ttl_seconds", fmt.Sprintf("must be from 1 to %d", quota.MaxTTL/1000)
+	case c.Level() < state.LevelOf(state.TypeChangeHold):
+		return "hold", "cannot be used until all nodes are upgraded and the cluster's level is 5"
+	}
+	if q.Hold, q.HoldFor = *q.hold, defaultHoldFor; q.ttl != nil {
+		q.HoldFor = time.Duration(*q.ttl) * time.Second
+	}
+	return "", ""
 }
 
 // findRule sets what the request needs and costs under q.Settings, or returns a mistake. As in the forward-auth check, the caller
@@ -114,7 +154,7 @@ func (q *check) findRule() (field, detail string) {
 		return "route", "must be the name of a configured route"
 	}
 	if q.Need = r.Requirement(q.method); q.Need.Rule != nil {
-		q.Cost = max(q.cost, q.Need.Rule.Cost)
+		q.Cost = max(q.cost, q.Need.Rule.Cost, min(q.Hold, 1))
 	} else if q.method == nil {
 		return "method", "is required, because the rules of the route differ by method"
 	}
@@ -137,7 +177,7 @@ func (s *Service) handleVerify(c *edge.Call) error {
 		return err
 	}
 	q := &x.checks[0]
-	if wrong := q.prepare(c.Settings, s.seesAll(c)); wrong != nil {
+	if wrong := q.prepare(c, s.seesAll(c)); wrong != nil {
 		return web.InvalidFields(wrong)
 	}
 	if !s.remembered(c, q) {
@@ -161,7 +201,7 @@ func (s *Service) VerifyForOperator(c *edge.Call, req Request) (a Answer, err er
 		return a, web.Invalid("dry_run", "must be true: an operator cannot spend from a limit")
 	}
 	q := &check{sent: req.sent()}
-	if wrong := q.prepare(c.Settings, true); wrong != nil {
+	if wrong := q.prepare(c, true); wrong != nil {
 		return a, web.InvalidFields(wrong)
 	}
 	s.Cluster.CatchUpToRead()
@@ -182,7 +222,7 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	}
 	var missed []int
 	for i := range x.checks {
-		if wrong := x.checks[i].prepare(c.Settings, s.seesAll(c)); wrong != nil {
+		if wrong := x.checks[i].prepare(c, s.seesAll(c)); wrong != nil {
 			return web.Invalid(fmt.Sprintf("checks[%d].%s", i, wrong[0].Field), wrong[0].Detail)
 		}
 		if !s.remembered(c, &x.checks[i]) {
@@ -224,7 +264,7 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
 			return a.hash == b.hash && a.Cost == b.Cost && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
-				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag
+				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag && a.Hold == b.Hold && a.HoldFor == b.HoldFor
 		},
 		func(i, j int) bool {
 			a, b := &checks[i].verdict, &checks[j].verdict
@@ -323,7 +363,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	standing, err := edge.OnBehalf(c, &q.Check)
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
-		v.code = codeValid
+		v.code, v.holdID = codeValid, q.HoldID
 	case refused:
 		v.code, v.detail, v.reason = bad.Code, bad.Detail, bad.Reason
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:

@@ -28,6 +28,7 @@ type Request struct {
 	Route, Tag string
 	Units      int64 // the route's cost, if the request spent quotas
 	Charges    []Charge
+	onlyUnits  bool // the request itself was counted earlier
 }
 
 // Charge is what a policy has charged for a request.
@@ -60,6 +61,11 @@ func (m *Meter) Record(r *Request, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recent[hash%recentSets].count(&r.Who, hash, r.Outcome, uint32(secondsOf(now)/60))
+	m.writeOrLose(s, r, hash, now)
+}
+
+// writeOrLose adds r to the open batch, or notes that it is lost. The caller holds s.mu.
+func (m *Meter) writeOrLose(s *shard, r *Request, hash uint32, now time.Time) {
 	if s.parts == nil || !m.write(s, &s.tail, &s.parts[len(s.parts)-1].index, r, hash, now) {
 		m.lost.Add(1)
 		m.status.lose(now)
@@ -99,9 +105,12 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 	if w.labeled {
 		w.hour = m.zone.HourStart(w.seconds)
 		l = labels{Route: label(r.Route, maxRoute), Tag: label(r.Tag, MaxTag), Quarter: uint8(w.hour % 3600 / 900)}
-		if r.Units != r.usualUnits() {
+		if r.onlyUnits || r.Units != r.usualUnits() {
 			l.Measure = state.MeasureRequests
 		}
+	}
+	if r.onlyUnits {
+		return w.labeled && w.addUnits(r, l)
 	}
 	e := w.entry(&r.Who, &l)
 	if e == nil {

@@ -71,7 +71,7 @@ func callersSubject(s *Service, kind, owner, key string) (policy.Subject, error)
 		if err != nil {
 			return out, err
 		}
-		out.Buckets = set.CheckBuckets(limits, of, key)
+		out.Buckets, out.Windowless = set.CheckBuckets(limits, of, key), set.CheckBalances(of, key)
 	} else {
 		var entries []descriptor.Entry
 		for entry := range strings.SplitSeq(key, ",") {

@@ -67,8 +67,8 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 	}
 }
 
-// settle makes cost what a charge that was taken has spent in all. If limits is no Settler, it refunds and spends.
-func settle(limits Limits, paid *limiter.Charge, cost int64) {
+// Settle makes cost what a charge that was taken has spent in all. If limits is no Settler, it refunds and spends.
+func Settle(limits Limits, paid *limiter.Charge, cost int64) {
 	if s, ok := limits.(Settler); ok {
 		s.Settle(paid, cost)
 		return
@@ -94,12 +94,18 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 		return fmt.Errorf(`want the charge "before" or "after", not %.80q`, p.Charge)
 	case p.Charge != "" && !slices.Contains(p.By, ByDescriptor):
 		return errors.New("charge is only for descriptors: a route's cost comes from cost_header or cost_fields, and a check has a field for it")
+	case p.Rule.Algorithm == limiter.Slots && (m != nil || p.Hold != 0 || p.HoldPerKiB != 0 || len(p.Refund) > 0):
+		return errors.New("a request takes one slot whatever it costs, so slots have no cost, hold or refund")
 	case m != nil && len(p.Routes) == 0:
 		return errors.New("a cost from the answer needs routes: name those whose answers state it")
 	case p.Hold < 0 || p.Hold > MaxCost:
 		return fmt.Errorf("want a hold of 0 to %d, not %d", MaxCost, p.Hold)
 	case p.Hold > 0 && m == nil:
 		return errors.New("hold is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+	case p.HoldPerKiB < 0 || p.HoldPerKiB > MaxCost:
+		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d", MaxCost, p.HoldPerKiB)
+	case p.HoldPerKiB > 0 && m == nil:
+		return errors.New("hold_per_kib is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
 		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, (&Limit{Rule: p.Rule}).most())
 	}
@@ -118,10 +124,11 @@ func (d *Decision) bills(p *Limit) bool {
 
 // advance returns what p takes at the admission of a request whose route has this cost.
 func (d *Decision) advance(p *Limit, cost int64) int64 {
-	if p.hold > 0 && d.bills(p) {
-		return p.hold
+	if !d.bills(p) {
+		return cost
 	}
-	return cost
+	kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.holdPerKiB, 1)+1)
+	return min(cmp.Or(p.hold, cost)+kib*p.holdPerKiB, MaxCost)
 }
 
 // Bill is one policy's claim to the cost that a request's answer will state. It may outlive its Decision.
@@ -176,7 +183,7 @@ func (b *Bill) Refunds(status int) bool { return b.refund.has(status) }
 // Settle makes cost what the request has spent in all. Call it at most once.
 func (b *Bill) Settle(cost int64) {
 	if !b.unpaid {
-		settle(b.limits, &b.advance, cost)
+		Settle(b.limits, &b.advance, cost)
 	} else if b.advance.Cost = cost; cost > 0 {
 		Spend(b.limits, b.advance)
 	}
@@ -191,18 +198,20 @@ func (b *Bill) ReturnHold() {
 
 // End makes the charges final that no bill has taken over, and lowers their holds to the route's cost. Call it once, when the request ends.
 func (d *Decision) End() {
-	if !d.Proxied || !d.charged {
+	if !d.charged || !d.Proxied && d.windows == d.n {
 		return
 	}
 	for i, p := range d.policies[:d.n+d.shadows] {
 		switch {
 		case d.spent[i] == 0:
-		case p.hold > 0 && d.bills(p):
+		case p.isSlots():
+			d.giveBack(i)
+		case d.bills(p) && d.spent[i] != d.cost:
 			d.spent[i] = d.cost
-			settle(d.limits, &d.charges[i], d.cost)
+			Settle(d.limits, &d.charges[i], d.cost)
 			d.showAgain(i)
-		case d.charges[i].Provisional:
-			settle(d.limits, &d.charges[i], d.spent[i])
+		case d.charges[i].Provisional, p.IsBalance():
+			Settle(d.limits, &d.charges[i], d.spent[i])
 		}
 	}
 }

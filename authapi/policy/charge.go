@@ -20,8 +20,12 @@ type Tenant struct {
 }
 
 // NewCharge returns a charge for a subject under the policy with this namespace. It names the bucket and, if the limit is a quota,
-// the quota. Every charge is made here, so that the two names always mean the same subject. NewCharge allocates nothing.
+// the quota. Every charge but those of balances is made here, so that the two names always mean the same subject.
+// NewCharge allocates nothing.
 func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, of Tenant, cost int64) limiter.Charge {
+	if rule.Algorithm == limiter.Slots {
+		return limiter.SlotsCharge(limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject), rule.Limit)
+	}
 	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer}
 	if rule.IsQuota(of.Account) {
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)

@@ -20,17 +20,48 @@ func (p *Policy) countsBy(some ...Dimension) bool {
 	return slices.ContainsFunc(p.By, func(d Dimension) bool { return slices.Contains(some, d) })
 }
 
-// Mistakes returns what is wrong with the policy's Methods, PlanLimits, Refund and NotifyAt, under the names of their settings.
+// Mistakes returns what is wrong with the policy's optional settings and its By, under the names of the settings.
 func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError) {
 	for _, field := range []web.FieldError{
 		{Field: "methods", Detail: p.methodsProblem()}, {Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
-		{Field: "refund", Detail: p.refundProblem()}, {Field: "notify_at", Detail: p.noticesProblem()},
+		{Field: "refund", Detail: p.refundProblem()}, {Field: "notify_at", Detail: p.noticesProblem()}, p.windowlessMistake(),
 	} {
 		if field.Detail != "" {
 			wrong = append(wrong, field)
 		}
 	}
 	return wrong
+}
+
+// windowlessMistake returns the first mistake that concerns balances or slots. Its Detail is "" if there is none.
+func (p *Policy) windowlessMistake() web.FieldError {
+	switch balance := p.Rule.Algorithm == limiter.Balance; {
+	case p.LowAt != 0 && !balance:
+		return web.FieldError{Field: "low_at", Detail: `needs algorithm = "balance"; a quota has notify_at`}
+	case p.LowAt < 0 || p.LowAt >= 1<<53:
+		return web.FieldError{Field: "low_at", Detail: fmt.Sprintf("want 0 to %d, not %d", int64(1<<53-1), p.LowAt)}
+	case !windowless(p.Rule):
+	case p.Shadow:
+		return web.FieldError{Field: "shadow", Detail: "is not possible for a balance or slots; try them on test keys with environments"}
+	case balance && (len(p.By) != 1 || !p.countsBy(ByOwner, ByKey, ByOrganization, ByCheck)):
+		return web.FieldError{Field: "by", Detail: "want exactly one of owner, key, organization and check for a balance"}
+	case balance && len(p.PlanLimits) > 0:
+		return web.FieldError{Field: "plan_limits", Detail: "means nothing to a balance, which admits what has been granted"}
+	case !balance && p.countsBy(ByAddress, ByCheck, ByDescriptor):
+		return web.FieldError{Field: "by", Detail: "want owner, key, user, organization or route for slots"}
+	}
+	return web.FieldError{}
+}
+
+// checkRule is CheckRule for a configured policy, which may be a balance or slots.
+func (p *Policy) checkRule() error {
+	switch r := p.Rule; {
+	case !windowless(r):
+		return CheckRule(r)
+	case r.Window != 0 || r.Burst != 0 || r.Limit < 0 || r.Limit > MaxLimit || r.Algorithm == limiter.Balance && r.Limit != 0:
+		return fmt.Errorf("a balance has only its algorithm, and slots also have a limit of 0 to %d", MaxLimit)
+	}
+	return nil
 }
 
 const countsNoRequests = "means nothing to a policy for checks or descriptors, which counts no requests"
@@ -81,7 +112,7 @@ func (p *Policy) refundProblem() string {
 func (p *Policy) noticesProblem() string {
 	for i, percent := range p.NotifyAt {
 		switch {
-		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization) || p.countsBy(ByAddress) || !p.Rule.IsQuota(true):
+		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization) || p.countsBy(ByAddress) || windowless(p.Rule) || !p.Rule.IsQuota(true):
 			return "needs a quota: a window of more than an hour, by key, owner, user or organization"
 		case percent < 1 || percent > 100:
 			return fmt.Sprintf("want a percentage from 1 to 100, not %d", percent)
@@ -115,5 +146,5 @@ func checkPolicy(p Policy, taken []string) error {
 	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0) {
 		return errors.New("it is for descriptors, which count by nothing else and select no requests")
 	}
-	return errors.Join(CheckRule(p.Rule), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))
+	return errors.Join(p.checkRule(), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))
 }

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"context"
 	"errors"
 	"math/bits"
 	"net/netip"
@@ -35,6 +36,13 @@ type Decision struct {
 	Now     int64
 	// Expires is when the request's key expires, in Unix milliseconds, or 0. Set it after Begin.
 	Expires int64
+	// Serves means that the request is for an application, and not for Sluice's own API. Only then does it take slots and spend
+	// balances. Set it after Begin.
+	Serves bool
+	// BodyBytes is the most that the body of a proxied request can have. Set it after Begin.
+	BodyBytes int64
+	// Hold is nil unless a service will state the cost later. Set it after Begin, and not together with Denied.
+	Hold *Hold
 
 	limits Limits
 	live   *Set
@@ -43,6 +51,7 @@ type Decision struct {
 	payer  *Payer // nil without a good credential
 
 	n        int // enforced
+	windows  int // how many of them are neither slots nor balances
 	shadows  int
 	policies [mostCharges]*Limit
 	charges  [mostCharges]limiter.Charge
@@ -70,6 +79,8 @@ type progress struct {
 	charged bool
 	reached bool // see Reached
 	unpaid  bool // its quotas were given back
+
+	lease context.Context // nil unless it has taken slots
 }
 
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
@@ -77,6 +88,7 @@ func (d *Decision) Reset() {
 	d.n, d.shadows, d.progress, d.set = 0, 0, progress{}, nil
 	d.Claimed, d.NoDraw, d.Proxied, d.Denied = false, false, false, false
 	d.Methods, d.Now, d.Expires = route.Methods{}, 0, 0
+	d.windows, d.Serves, d.BodyBytes, d.Hold = 0, false, 0, nil
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
@@ -100,7 +112,13 @@ func (d *Decision) Charged() bool { return d.charged }
 
 // add appends an enforced policy. Compile ensures that there is room.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
-	charge.Provisional = d.Proxied && !charge.Quota.IsZero()
+	if !windowless(p.Rule) {
+		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
+		d.windows++
+	}
+	if d.Hold != nil && !charge.Quota.IsZero() && !p.isSlots() {
+		charge.Cost = d.Hold.Units
+	}
 	d.policies[d.n] = p
 	d.charges[d.n] = charge
 	d.verdicts[d.n], d.spent[d.n] = limiter.Verdict{}, 0
@@ -114,7 +132,7 @@ func (d *Decision) counted() subjectOf {
 		s.route = d.route.Name
 	}
 	if p := d.payer; p != nil {
-		s.key, s.user, s.organization, s.owner = p.key, p.user, p.organization, p.owner
+		s.key, s.self, s.user, s.organization, s.owner = p.key, p.self, p.user, p.organization, p.owner
 		s.userTenant, s.organizationTenant, s.billing = p.userTenant, p.organizationTenant, p.terms.billing
 	}
 	return s
@@ -126,11 +144,11 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, cost))
 }
 
-// applied returns a configured policy with the limit that it has for this request, or nil if it does not select the method.
+// applied returns a configured policy with the limit that it has for this request, or nil if it does not count the request.
 // The result is valid for the next free position.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
-	case !d.Methods.Among(p.methods):
+	case !d.Methods.Among(p.methods), d.skips(p):
 		return nil
 	case d.payer == nil:
 		return p
@@ -149,7 +167,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 		if p = d.applied(p); p == nil {
 			continue
 		}
-		if c := p.charge(d.limits, &s, d.advance(p, max(cost, 1))); c.Quota.IsZero() || !d.free() {
+		if c := p.charge(d.limits, &s, d.advance(p, max(cost, 1))); c.Quota.IsZero() || p.isSlots() || !d.free() {
 			d.add(p, c)
 		}
 	}
@@ -219,18 +237,18 @@ func (d *Decision) addAddress(p *Limit, cost int64) {
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
-// state.ErrUnavailable if the limiter cannot decide; ErrWouldWait.
+// state.ErrUnavailable if the limiter cannot decide; ErrWouldWait; a *web.Problem from a balance or slots. Call End afterwards.
 func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
-	outcome, wouldWait := d.take()
-	if wouldWait {
-		return ErrWouldWait
+	outcome, err := d.take(settings)
+	if err != nil {
+		return err
 	}
 	if outcome == limiter.Admitted {
 		d.noteAdmission()
 	}
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
 	// window in which the old limits apply nowhere any more, the change is visible here.
-	if outcome == limiter.Admitted && settings.Live() != d.live {
+	if outcome == limiter.Admitted && d.Hold == nil && settings.Live() != d.live {
 		d.Refund()
 		return ErrMoved
 	}
@@ -242,7 +260,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		}
 		return nil
 	case limiter.Refused:
-		return ErrRefused
+		return d.refusal()
 	default:
 		return state.ErrUnavailable
 	}
@@ -252,15 +270,21 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 var ErrWouldWait = errors.New("the decision has to wait")
 
 // take asks the limiter.
-func (d *Decision) take() (outcome limiter.Outcome, wouldWait bool) {
+func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
+	if d.Hold != nil {
+		return d.takeHold(settings)
+	}
 	if d.Denied || d.free() {
-		return d.takeRates(), false
+		return d.takeRates(), nil
 	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
 	if d.NoDraw && slices.ContainsFunc(charges, func(c limiter.Charge) bool { return !c.Quota.IsZero() }) {
-		return d.limits.TryTake(charges, verdicts)
+		if outcome, wouldWait := d.limits.TryTake(charges, verdicts); !wouldWait {
+			return outcome, nil
+		}
+		return 0, ErrWouldWait
 	}
-	return d.limits.Take(charges, verdicts), false
+	return d.limits.Take(charges, verdicts), nil
 }
 
 // Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.
@@ -277,7 +301,7 @@ func (d *Decision) tightest() int {
 		return i
 	}
 	best := 0
-	for i := 1; i < d.n; i++ {
+	for i := 1; i < d.windows; i++ {
 		if d.tighter(i, best) {
 			best = i
 		}
@@ -335,7 +359,8 @@ func (d *Decision) RetryAfter() int64 {
 var ErrRefused = errors.New("refused by a limit")
 
 // WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
-// draft-ietf-httpapi-ratelimit-headers, which list all that are enforced.
+// draft-ietf-httpapi-ratelimit-headers, which list all that are enforced. Slots are only in RateLimit-Policy, and balances have
+// their own header.
 func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
 	if d.n == 0 {
 		return
@@ -351,12 +376,12 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 	h.SetCanonical(web.HeaderReset, b)
 	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], d.charges[tightest].Terms.Billing, now))
 	b = d.policies[0].AppendItem(b[:0], now)
-	for i := 1; i < d.n; i++ {
+	for i := 1; i < d.n && !d.policies[i].IsBalance(); i++ {
 		b = d.policies[i].appendItem(append(b, ", "...), d.charges[i].Terms.Billing, now)
 	}
 	h.SetCanonical(web.HeaderPolicy, b)
 	b = b[:0]
-	for i := range d.n {
+	for i := range d.windows {
 		if i > 0 {
 			b = append(b, ", "...)
 		}
@@ -364,6 +389,9 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 		b = d.policies[i].AppendState(b, remaining, wait)
 	}
 	h.SetCanonical(web.HeaderRateLimit, b)
+	if left := d.leastBalance(); left >= 0 {
+		h.SetCanonical(web.HeaderBalance, strconv.AppendInt(b[:0], left, 10))
+	}
 	d.text = b[:0]
 	if !debugHeader || d.verdicts[0].Outcome == 0 {
 		return

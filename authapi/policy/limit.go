@@ -60,6 +60,8 @@ const MaxCharges = 8
 // Policy is a limit in addition to the layers' limits. It counts a request if all its selectors match and the request has every
 // dimension in By. A request without a credential has no key, user, organization or plan. A request that matches no configured
 // route has no route.
+//
+// Rule may also have the algorithm limiter.Balance or limiter.Slots, and no window. A balance refuses a request that lacks its dimension.
 type Policy struct {
 	Name   string // unique; 1 to 63 characters of a–z, 0–9, '_' and '-'
 	Rule   limiter.Rule
@@ -82,6 +84,10 @@ type Policy struct {
 	Cost price.Source
 	// Hold is the advance of a policy with a Cost, in units. If it is 0, the advance is the route's cost.
 	Hold int64
+	// HoldPerKiB is added to the advance for each KiB of the request's body, rounded up.
+	HoldPerKiB int64
+	// LowAt is the default amount at or below which a new balance is low, or 0 for none.
+	LowAt int64
 	// Charge says when Envoy sends the hits of a policy for descriptors: ChargeBefore, ChargeAfter, or "" if that is not known.
 	Charge string
 }
@@ -114,6 +120,8 @@ type Limit struct {
 	Charge       string
 	finder       *price.Finder // nil unless answers state the cost
 	hold         int64         // see Policy.Hold
+	holdPerKiB   int64
+	LowAt        int64 // see Policy.LowAt
 }
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
@@ -146,8 +154,12 @@ func (l *packedLimit) writeTexts() *Limit {
 	start := len(b)
 	b = strconv.AppendInt(b, rule.Limit, 10)
 	p.limit = since(start)
-	b = append(b, ";w="...)
-	if _, ok := rule.Calendar(); !ok {
+	if p.isSlots() {
+		b = append(b, `;qu="concurrent-requests"`...)
+	} else if _, ok := rule.Calendar(); ok {
+		b = append(b, ";w="...)
+	} else {
+		b = append(b, ";w="...)
 		start = len(b)
 		b = strconv.AppendInt(b, rule.Window, 10)
 		p.window = since(start)
@@ -167,7 +179,7 @@ func (p *Limit) AppendItem(b []byte, now int64) []byte { return p.appendItem(b, 
 
 // appendItem is AppendItem for an owner with this billing day.
 func (p *Limit) appendItem(b []byte, billing calendar.Billing, now int64) []byte {
-	if b = append(b, p.item...); p.window == nil {
+	if b = append(b, p.item...); p.window == nil && !p.isSlots() {
 		return p.appendWindow(b, billing, now)
 	}
 	return b
@@ -188,7 +200,7 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	p.environments, p.Charge, p.hold = from.Environments, from.Charge, from.Hold
+	p.environments, p.Charge, p.hold, p.holdPerKiB, p.LowAt = from.Environments, from.Charge, from.Hold, from.HoldPerKiB, from.LowAt
 	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: from.Name}
 	if !p.Shadow {
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
@@ -231,6 +243,7 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 		switch {
 		case d == ByCheck, d == ByDescriptor:
 			return false
+		case p.IsBalance():
 		case (d == ByKey || d == ByOwner) && layer != policyAPIKey, d == ByUser && layer != policyUser,
 			d == ByOrganization && layer == policyAnonymous, d == ByRoute && route == nil:
 			return false
@@ -244,6 +257,7 @@ type subjectOf struct {
 	address                        []byte
 	claimed                        bool // as Decision.Claimed
 	key, user, organization        string
+	self                           string // as in Payer
 	owner, route                   string
 	userTenant, organizationTenant limiter.Tenant   // as in Payer
 	billing                        calendar.Billing // of the owner
@@ -252,6 +266,9 @@ type subjectOf struct {
 
 // charge returns p's charge for a subject. A subject of several parts has each part's length before it.
 func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
+	if p.IsBalance() {
+		return limiter.BalanceCharge(p.balanceOf(s).ID(), cost)
+	}
 	b, of := s.buf[:0], limiter.Terms{Policy: p.quota}
 	for _, d := range p.by {
 		at := len(b)
@@ -285,7 +302,7 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 	s.buf = b
 	tenant := p.tenant(s)
 	c := NewCharge(limits, p.Space, p.Rule, b, tenant, cost)
-	if tenant.Account && !c.Quota.IsZero() {
+	if tenant.Account && !c.Quota.IsZero() && !p.isSlots() {
 		if c.Terms = of; p.ofOrganization() {
 			c.Terms.Organization = s.organization
 		}
@@ -398,7 +415,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		return g
 	}
 	keysIn := func(environment, plan string) *policyGroup {
-		g := group(policyAPIKey, environment, plan, func(c *Limit) bool { return !slices.Contains(c.by, ByOwner) })
+		g := group(policyAPIKey, environment, plan, func(c *Limit) bool { return c.IsBalance() || !slices.Contains(c.by, ByOwner) })
 		if g.owned = g; len(problems) == 0 { // otherwise the same problem would be reported twice
 			g.owned = group(policyAPIKey, environment, plan, nil)
 		}
@@ -477,6 +494,7 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 				}
 				set.enforced = append(set.enforced, p)
 			}
+			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return turn(a.Rule) - turn(b.Rule) })
 		}
 		if len(of)+1 > MaxCharges && tooMany == nil {
 			tooMany = &TooManyPoliciesError{}

@@ -40,8 +40,18 @@ func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBuck
 	subject := AppendCheck(nil, of.ID, []byte(key))
 	list := ownLimits(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
-		if slices.Contains(p.by, ByCheck) {
+		if slices.Contains(p.by, ByCheck) && !p.IsBalance() {
 			list = append(list, layerBucket(limits, p, "", subject, of))
+		}
+	}
+	return list
+}
+
+// CheckBalances returns the balances that a check's key may have.
+func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
+	for _, p := range set.BalancePolicies() {
+		if c := p.CheckBalance(of, []byte(key), 1); p.by[0] == ByCheck {
+			list = append(list, SubjectBucket{Policy: p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota})
 		}
 	}
 	return list

@@ -16,7 +16,7 @@ func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > (&Limit{Rule
 
 // never returns the first policy that has refused the request and always will, or -1.
 func (d *Decision) never() int {
-	for i := range d.n {
+	for i := range d.windows {
 		if d.verdicts[i].Outcome == limiter.Refused && d.charges[i].Cost > d.policies[i].most() {
 			return i
 		}
@@ -24,11 +24,11 @@ func (d *Decision) never() int {
 	return -1
 }
 
-// Exceeded returns "quota" if a quota has too little left for the request, and "rate" after any other refusal.
+// Exceeded returns "quota", "slots" or "balance" if such a limit has too little left for the request, and "rate" after any other refusal.
 func (d *Decision) Exceeded() string {
 	for i := range d.n {
 		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && !d.charges[i].Quota.IsZero() && Postponed(v) == "" {
-			return "quota"
+			return [...]string{"quota", "slots", "balance"}[turn(d.policies[i].Rule)]
 		}
 	}
 	return "rate"
@@ -170,7 +170,7 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 					if limit, ok := p.PlanLimits[cmp.Or(plan, PlanNone)]; ok {
 						p.Rule = withLimit(p.Rule, limit)
 					}
-					if !p.Shadow && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) && newConfigured(p, 0).counts(layer, environment, plan, at) {
+					if !p.Shadow && !windowless(p.Rule) && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) && newConfigured(p, 0).counts(layer, environment, plan, at) {
 						check(p.Name, "", p.Rule)
 					}
 				}

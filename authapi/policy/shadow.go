@@ -118,7 +118,7 @@ func (d *Decision) takeShadow(s *Shadows) {
 			continue
 		}
 		at := d.n + d.shadows
-		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, d.charges[0].Cost))
+		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, max(d.cost, 1)))
 		if d.spares(at) {
 			continue
 		}

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"context"
 	"slices"
 	"strconv"
 
@@ -16,10 +17,10 @@ func (d *Decision) spares(i int) bool { return (d.Denied || d.free()) && d.isSol
 // free reports whether the request's rule has a cost of 0.
 func (d *Decision) free() bool { return d.sold && d.cost == 0 }
 
-// isSold reports whether the i-th charge is of a customer's quota. The quotas that count wrong credentials, sign-ins and
+// isSold reports whether the i-th charge is of a customer's quota or balance. The quotas that count wrong credentials, sign-ins and
 // registrations by address are there to count failures too.
 func (d *Decision) isSold(i int) bool {
-	return (d.sold || d.payer != nil) && !d.charges[i].Quota.IsZero()
+	return (d.sold || d.payer != nil) && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
 }
 
 // peekAt fills in the i-th verdict without spending. A quota never refuses a free request. It refuses a denied one only if it is
@@ -60,8 +61,14 @@ func (d *Decision) takeRates() limiter.Outcome {
 func (d *Decision) noteAdmission() {
 	d.charged = true
 	for i := range d.n {
-		if !d.spares(i) {
+		if inLog := d.Hold != nil && !d.charges[i].Quota.IsZero(); !inLog && !d.spares(i) {
 			d.spent[i] = d.charges[i].Cost
+		}
+	}
+	if d.windows < d.n && d.policies[d.windows].isSlots() {
+		d.lease = context.Background()
+		if l := LimiterOf(d.limits); l != nil {
+			d.lease = l.QuotaLog().Lease()
 		}
 	}
 }
@@ -73,7 +80,7 @@ func (d *Decision) giveBack(i int) {
 	}
 	d.limits.Refund(d.charges[i : i+1])
 	v := &d.verdicts[i]
-	v.Remaining, d.spent[i] = min(v.Remaining+d.spent[i], d.policies[i].most()), 0
+	v.Remaining, d.spent[i] = v.Remaining+d.spent[i], 0
 }
 
 // Refund gives back all that the request spent. It is for requests that this node answers with 503.
@@ -125,7 +132,7 @@ func (d *Decision) Answered(status int) {
 
 // Units returns the route's cost if the request has spent its quotas, or would have if it had any. Otherwise it returns 0.
 func (d *Decision) Units() int64 {
-	if !d.sold || !d.charged || d.Denied || d.unpaid {
+	if !d.sold || !d.charged || d.Denied || d.unpaid || d.Hold != nil {
 		return 0
 	}
 	return d.cost

@@ -14,6 +14,15 @@ type Standing struct {
 	// Exceeded and Violated are empty unless the request is refused. Violated begins with the policies that refuse it.
 	Exceeded string
 	Violated [mostCharges]string
+	// Balances begins with the balances that the request spends.
+	Balances [MaxCharges - 1]BalanceLeft
+}
+
+// BalanceLeft is this node's estimate of what is left of a balance.
+type BalanceLeft struct {
+	Policy    string
+	ID        limiter.QuotaID
+	Remaining int64
 }
 
 // Standing returns the values of the tightest policy at a time in Unix seconds. It is zero if nothing was gathered.
@@ -27,9 +36,17 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	if d.verdicts[i].Outcome == limiter.Refused {
 		s.RetryAfter, s.Trouble, s.Exceeded = d.RetryAfter(), d.Trouble(), d.Exceeded()
 	}
-	next := 0
+	next, balances := 0, 0
 	for i, p := range d.policies[:d.n] {
-		if d.verdicts[i].Outcome == limiter.Refused {
+		v := &d.verdicts[i]
+		if p.IsBalance() {
+			s.Balances[balances] = BalanceLeft{p.Name, d.charges[i].Quota, v.Remaining}
+			balances++
+		}
+		if v.Outcome == limiter.Refused && i >= d.windows {
+			s.RetryAfter, s.Exceeded = v.RetryAfter, d.Exceeded()
+		}
+		if v.Outcome == limiter.Refused {
 			s.Violated[next] = p.Name
 			next++
 		}
@@ -40,7 +57,7 @@ func (d *Decision) Standing(now int64) (s Standing) {
 // DryRun returns the error that Take would return as far as this node knows. It spends nothing.
 func (d *Decision) DryRun() error {
 	if d.Peek() {
-		return ErrRefused
+		return d.refusal()
 	}
 	for i := range d.n {
 		if d.verdicts[i].Outcome == limiter.Undecided {

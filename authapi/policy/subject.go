@@ -21,6 +21,8 @@ type Subject struct {
 	Note        string // why its requests may count elsewhere, "" if they do not
 	Rejected    bool   // its credential is not accepted, so no request passes, whatever its limits have left
 	Buckets     []SubjectBucket
+	// Windowless are the subject's balances and slots. They cannot be reset, and Left does not work for them.
+	Windowless []SubjectBucket
 	// Others are the policies that also count by another dimension, so that the subject alone does not identify a bucket.
 	Others []string
 }
@@ -97,7 +99,11 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a 
 		case others == 0:
 			subject.route = f.route
 			c := t.apply(f.p, now, new(packedLimit)).charge(limits, &subject, 1)
-			out.Buckets = append(out.Buckets, SubjectBucket{
+			list := &out.Buckets
+			if windowless(c.Rule) {
+				list = &out.Windowless
+			}
+			*list = append(*list, SubjectBucket{
 				Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.hold, Route: f.route,
 				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]), Terms: c.Terms, Source: t.source(f.p, now),
 			})
@@ -141,7 +147,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	for i, l := range payer.narrower {
 		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
-	of := subjectOf{key: payer.key, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
+	of := subjectOf{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
 	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()

@@ -56,6 +56,9 @@ const (
 
 // override returns the limit that replaces that of p at a time in Unix milliseconds. source is "" if there is no such limit.
 func (t *terms) override(p *Limit, now int64) (limit int64, source string) {
+	if p.IsBalance() { // the override is from a time when the policy had a limit
+		return 0, ""
+	}
 	if limit, ok := t.overrides.Limit(p.Name, now); ok && p.ofOwner() {
 		return limit, sourceOwner
 	}
@@ -127,6 +130,8 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 		return ""
 	case p == nil:
 		return fmt.Sprintf("must name api_key or one of limits.policies, not %.80q", policy)
+	case p.IsBalance():
+		return "must name a policy with a limit, and " + policy + " is a balance: add a grant instead"
 	case ofOwner && !p.ofOwner():
 		return "must name a policy by owner or key, and " + policy + " is not one"
 	case !p.ofOrganization():

@@ -35,7 +35,10 @@ func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool,
 		if !slot.after {
 			continue
 		}
-		slot.verdict = policy.Spend(s.limits, slot.charge)
+		uncovered := slot.policy.IsBalance() && s.limits.Peek(slot.charge).Reason == limiter.ReasonBalance
+		if slot.verdict = policy.Spend(s.limits, slot.charge); uncovered && slot.verdict.Outcome == limiter.Admitted {
+			slot.verdict.Outcome, slot.verdict.Reason = limiter.Refused, limiter.ReasonBalance // a missing balance shows no debt
+		}
 		set.Count(slot.policy, &slot.charge.Bucket, &slot.verdict, slot.verdict.Outcome)
 		if slot.verdict.Outcome == limiter.Undecided {
 			return false, state.ErrUnavailable

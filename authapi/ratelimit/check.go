@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
+	"sluice/authapi/shortfall"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -117,6 +119,7 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 		buf.giveBack(s.limits, allowed)
 		return err
 	}
+	buf.settleBalances(s.limits, allowed)
 	s.rememberChecks(c, list, slots)
 	now := c.Now.Unix()
 	out := buf.out[:0]
@@ -161,6 +164,10 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 	of := c.Credential.Payer.OrganizationTenant()
 	for i := range slots {
 		slot := &slots[i]
+		if slot.policy.IsBalance() {
+			slot.charge = slot.policy.CheckBalance(of, list[i].key, max(slot.cost, 1))
+			continue
+		}
 		buf.subject = policy.AppendCheck(buf.subject[:0], of.ID, list[i].key)
 		slot.charge = policy.NewCharge(s.limits, slot.policy.Space, slot.rule, buf.subject, of, max(slot.cost, 1))
 	}
@@ -173,11 +180,24 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 // giveBack gives back what the checks that were just decided have spent.
 func (r *checkBuffers) giveBack(limits policy.Limits, allowed bool) {
 	for at := range r.n {
-		// An atomic batch has spent everything or nothing, whatever the single verdicts say.
-		if r.reader.atomic && allowed || !r.reader.atomic && r.verdicts[at].Outcome == limiter.Admitted {
+		if r.took(at, allowed) {
 			limits.Refund(r.charges[at : at+1])
 		}
 	}
+}
+
+// settleBalances spends what the checks have taken of balances, which the limiter only holds until then.
+func (r *checkBuffers) settleBalances(limits policy.Limits, allowed bool) {
+	for at := range r.n {
+		if c := &r.charges[at]; c.Rule.Algorithm == limiter.Balance && r.took(at, allowed) {
+			policy.Settle(limits, c, c.Cost)
+		}
+	}
+}
+
+// took reports whether a charge was taken. An atomic batch has taken everything or nothing, whatever the single verdicts say.
+func (r *checkBuffers) took(at int, allowed bool) bool {
+	return r.reader.atomic && allowed || !r.reader.atomic && r.verdicts[at].Outcome == limiter.Admitted
 }
 
 // asked returns the checks of a request: the elements of "checks", or the object itself unless batch is true.
@@ -410,23 +430,36 @@ func (s *checkSlot) peek(limits policy.Limits) {
 	s.verdict = limits.Peek(s.charge)
 }
 
-// append writes the answer to one check.
-func (s *checkSlot) append(b []byte, now int64) []byte {
+// shown returns the figures of the answer. A balance is never reset, so its reset is now.
+func (s *checkSlot) shown(now int64) (remaining, reset, retry int64) {
 	v := &s.verdict
-	reset, retry := policy.Reset(s.rule, v, now), int64(0)
+	if s.rule.Algorithm == limiter.Balance {
+		return v.Remaining, now, v.RetryAfter
+	}
 	if v.Outcome == limiter.Refused && s.rule.Limit > 0 { // no wait helps against a limit of 0
 		retry = max(v.RetryAfter, 1)
 	}
+	return min(max(v.Remaining, 0), ceiling(s.rule)), policy.Reset(s.rule, v, now), retry
+}
+
+func (s *checkSlot) detail() string {
+	return cmp.Or(policy.Trouble(&s.verdict), shortfall.Why(&s.verdict))
+}
+
+// append writes the answer to one check.
+func (s *checkSlot) append(b []byte, now int64) []byte {
+	v := &s.verdict
+	remaining, reset, retry := s.shown(now)
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, v.Outcome == limiter.Admitted)
 	b = append(b, `,"limit":`...)
 	b = strconv.AppendInt(b, s.rule.Limit, 10)
 	b = append(b, `,"remaining":`...)
-	b = strconv.AppendInt(b, min(max(v.Remaining, 0), ceiling(s.rule)), 10)
+	b = strconv.AppendInt(b, remaining, 10)
 	b = append(b, `,"reset_at":"`...)
 	b = time.Unix(reset, 0).UTC().AppendFormat(b, time.RFC3339)
 	b = append(b, `","retry_after":`...)
 	b = strconv.AppendInt(b, retry, 10)
-	b = append(append(b, `,"detail":"`...), policy.Trouble(v)...) // it needs no escaping
+	b = append(append(b, `,"detail":"`...), s.detail()...) // it needs no escaping
 	return append(b, `"}`...)
 }

@@ -28,7 +28,7 @@ func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) 
 	for i := range slots {
 		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
 			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
-			n.Detail = policy.Trouble(&slot.verdict)
+			n.Detail = slot.detail()
 			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
 		}
 	}

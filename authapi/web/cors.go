@@ -25,7 +25,7 @@ const (
 	corsMethods = "GET, HEAD, POST, PUT, PATCH, DELETE"
 	corsHeaders = "Authorization, Content-Type, Idempotency-Key, If-Match, X-API-Key, X-CSRF-Token, X-Request-Id, X-Session-Mode"
 	corsExposed = "Allow, ETag, Idempotency-Replayed, RateLimit, RateLimit-Policy, Retry-After, WWW-Authenticate, X-RateLimit-Debug, X-RateLimit-Limit, " +
-		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id, X-Should-Retry"
+		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id, X-Should-Retry, X-Balance-Remaining"
 )
 
 // CORS is CORSConfig prepared for requests. It is nil if no page may call.

@@ -10,6 +10,7 @@ var (
 	HeaderRequestID    = []byte("X-Request-Id")
 	HeaderErrorCode    = []byte("X-Error-Code")
 	HeaderLimit        = []byte("X-RateLimit-Limit")
+	HeaderBalance      = []byte("X-Balance-Remaining")
 	HeaderRemaining    = []byte("X-RateLimit-Remaining")
 	HeaderReset        = []byte("X-RateLimit-Reset")
 	HeaderWindow       = []byte("X-RateLimit-Window")

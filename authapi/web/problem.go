@@ -25,6 +25,11 @@ type Problem struct {
 	RetryAfter int64        `json:"retry_after,omitempty"` // seconds
 	// Violated are the names of the policies that refused, for a 429.
 	Violated []string `json:"violated-policies,omitempty"`
+	// Policy names the balance or the slots that refused. The three amounts are set only for a balance.
+	Policy    string `json:"policy,omitempty"`
+	Needed    int64  `json:"needed,omitempty"`
+	Remaining *int64 `json:"remaining,omitempty"`
+	InDoubt   *int64 `json:"in_doubt,omitempty"`
 
 	// OAuth is the error code of RFC 6749, section 5.2, for the endpoints whose clients look for it.
 	OAuth string `json:"error,omitempty"`

@@ -50,7 +50,7 @@ var layers = []area{
 	},
 	{
 		folder:   "authapi",
-		uses:     "limiter limiter/calendar limiter/quota raftfsm/state",
+		uses:     "limiter limiter/balance limiter/calendar limiter/quota raftfsm/state",
 		testsUse: "raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
@@ -67,7 +67,7 @@ var layers = []area{
 			"browser forwardauth oauthclient payload refusal spans subprotocol",
 			"conn credential period",
 			"apiconfig policy",
-			"descriptor permission",
+			"descriptor permission shortfall",
 			"cluster identity issuer password route traffic",
 			"console console/renew gubernatorpb hashworker histogram meter price queue router textfile tick web",
 		},

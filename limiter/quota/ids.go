@@ -11,7 +11,12 @@ import (
 var idEncoding = base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
 
 // FormatBalanceID returns the id by which users know a balance.
-func FormatBalanceID(id ID) string { return "bal_" + idEncoding.EncodeToString(id[:20]) }
+func FormatBalanceID(id ID) string { return string(AppendBalanceID(nil, id)) }
+
+// AppendBalanceID appends the result of FormatBalanceID.
+func AppendBalanceID(b []byte, id ID) []byte {
+	return idEncoding.AppendEncode(append(b, "bal_"...), id[:20])
+}
 
 // FormatGrantID returns the id by which users know a grant.
 func FormatGrantID(id balance.GrantID) string { return "grt_" + idEncoding.EncodeToString(id[:]) }

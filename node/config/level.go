@@ -64,15 +64,15 @@ func (c *Config) LimitsLevel() uint64 {
 // sellingLevel is the cluster's level from which every member knows the settings that setsSelling looks for.
 const sellingLevel = 5
 
-// setsSelling reports whether a rule costs 0, or a policy has one of the settings below. An empty value counts too, because older
-// members do not know the name.
+// setsSelling reports whether a rule costs 0, or a policy is a balance or slots or has one of the settings below. An empty
+// value counts too, because older members do not know the name.
 func (c *Config) setsSelling() bool {
 	for i, p := range c.Limits.Policies {
 		for name, set := range map[string]bool{
 			"hold": p.Hold != 0, "methods": len(p.Methods) > 0, "plan_limits": len(p.PlanLimits) > 0, "refund": len(p.Refund) > 0,
-			"notify_at": len(p.NotifyAt) > 0, "cost_per_million": len(p.CostPerMillion) > 0,
+			"notify_at": len(p.NotifyAt) > 0, "cost_per_million": len(p.CostPerMillion) > 0, "hold_per_kib": p.HoldPerKiB != 0, "low_at": p.LowAt != 0,
 		} {
-			if set || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].%s", i, name)) {
+			if set || p.windowless() || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].%s", i, name)) {
 				return true
 			}
 		}

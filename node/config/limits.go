@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -41,7 +42,7 @@ type LimitsConfig struct {
 type RuleConfig struct {
 	Limit     int64             `toml:"limit"`
 	Window    tomlfile.Duration `toml:"window"`
-	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"
+	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"; in a policy also "balance" or "slots"
 	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
 	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
 	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
@@ -135,7 +136,11 @@ func (v *validator) rule(key string, r RuleConfig) {
 	case r.Window%tomlfile.Duration(time.Second) != 0:
 		v.fail(key+".window", "want whole seconds, not %s", r.Window)
 	}
-	v.oneOf(key+".algorithm", r.Algorithm, "sliding_window", "fixed_window", "token_bucket")
+	algorithms := []string{"sliding_window", "fixed_window", "token_bucket"}
+	if strings.HasPrefix(key, "limits.policies[") {
+		algorithms = append(algorithms, "balance", "slots") // for the message
+	}
+	v.oneOf(key+".algorithm", r.Algorithm, algorithms...)
 	switch {
 	case r.Algorithm == "token_bucket":
 		v.count(key+".burst", r.Burst, 1, maxLimit)
@@ -185,7 +190,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	for i, p := range c.Limits.Policies {
 		policy := authapi.Policy{
 			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
-			Environments: append([]string(nil), p.Environments...), Hold: p.Hold,
+			Environments: append([]string(nil), p.Environments...), Hold: p.Hold, HoldPerKiB: p.HoldPerKiB, LowAt: p.LowAt,
 			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault, PerMillion: slices.Clone(p.CostPerMillion)},
 		}
@@ -224,6 +229,10 @@ func (r RuleConfig) rule() (limiter.Rule, error) {
 		rule.Algorithm = limiter.SlidingWindow
 	case "token_bucket":
 		rule.Algorithm = limiter.TokenBucket
+	case "balance":
+		rule.Algorithm = limiter.Balance
+	case "slots":
+		rule.Algorithm = limiter.Slots
 	default:
 		return rule, fmt.Errorf("algorithm %q is none of fixed_window, sliding_window, token_bucket", r.Algorithm)
 	}

@@ -227,8 +227,12 @@ func (c *Config) liveValues() []liveValue {
 		list = append(list, liveValue{key, fmt.Sprintf(format, args...)})
 	}
 	rule := func(key string, r RuleConfig) {
-		add(key+".limit", "%d", r.Limit)
-		add(key+".window", "%q", r.Window.String())
+		if r.Algorithm != "balance" {
+			add(key+".limit", "%d", r.Limit)
+		}
+		if !r.windowless() {
+			add(key+".window", "%q", r.Window.String())
+		}
 		if r.Window.IsPeriod() {
 			add(key+".time_zone", "%q", r.TimeZone)
 			add(key+".anchor_day", "%d", r.AnchorDay)
@@ -280,6 +284,12 @@ func (c *Config) liveValues() []liveValue {
 		}
 		if p.Hold != 0 {
 			add(key+".hold", "%d", p.Hold)
+		}
+		if p.HoldPerKiB != 0 {
+			add(key+".hold_per_kib", "%d", p.HoldPerKiB)
+		}
+		if p.LowAt != 0 {
+			add(key+".low_at", "%d", p.LowAt)
 		}
 		if p.Charge != "" {
 			add(key+".charge", "%q", p.Charge)
@@ -369,7 +379,11 @@ func (c *Config) BucketNotes(next *Config) []string {
 	before, after := buckets(c), buckets(next)
 	var notes []string
 	for _, key := range slices.Sorted(maps.Keys(after)) {
-		if old, ok := before[key]; ok && old != after[key] {
+		switch old, ok := before[key]; {
+		case old == after[key]:
+		case after[key].algorithm == "balance":
+			notes = append(notes, key+" refuses each request that it selects until a balance under this name and dimension has a grant")
+		case ok:
 			notes = append(notes, key+" counts from nothing: in the windows of the change the old limit and the new one may pass")
 		}
 	}

@@ -28,6 +28,7 @@ type PolicyConfig struct {
 	PlanLimits map[string]int64 `toml:"plan_limits"` // in place of Limit, by the name of the plan
 	Refund     []string         `toml:"refund"`      // statuses of the upstream, such as "5xx"
 	NotifyAt   []int64          `toml:"notify_at"`   // percentages of a quota
+	LowAt      int64            `toml:"low_at"`      // the default of new balances; 0: none
 	Shadow     bool             `toml:"shadow"`      // evaluated, counted and logged, never enforced
 
 	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
@@ -36,8 +37,9 @@ type PolicyConfig struct {
 	CostDefault int64    `toml:"cost_default"`
 	// CostPerMillion has a price for each of CostFields.
 	CostPerMillion []int64 `toml:"cost_per_million"`
-	Hold           int64   `toml:"hold"`   // the advance on such a cost; 0: the route's cost
-	Charge         string  `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
+	Hold           int64   `toml:"hold"`         // the advance on such a cost; 0: the route's cost
+	HoldPerKiB     int64   `toml:"hold_per_kib"` // added to the advance for each KiB of the body
+	Charge         string  `toml:"charge"`       // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
 }
 
 // namedPolicy is a limit of the configuration, with its key.
@@ -50,7 +52,7 @@ type namedPolicy struct {
 	account bool
 }
 
-// policies lists the limits by layer, the plans by name, and then the policies on top of them.
+// policies lists the limits by layer, the plans by name, and then the policies on top of them. It leaves out balances and slots.
 func (c *Config) policies() []namedPolicy {
 	l := c.Limits
 	var list []namedPolicy
@@ -66,6 +68,9 @@ func (c *Config) policies() []namedPolicy {
 		add("plans."+name, c.Plans[name], true)
 	}
 	for i, p := range l.Policies {
+		if p.windowless() {
+			continue
+		}
 		key := fmt.Sprintf("limits.policies[%d]", i)
 		by := func(dimensions ...string) bool {
 			return slices.ContainsFunc(p.By, func(d string) bool { return slices.Contains(dimensions, d) })
@@ -95,6 +100,11 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.SecretFileNotes()...)
 	if c.Limits.OnIsolation != "available" {
 		return notes
+	}
+	for _, p := range c.Limits.Policies {
+		if p.Algorithm == "slots" {
+			notes = append(notes, `limits.on_isolation = "available": the slots of `+p.Name+" may be exceeded by those of a node that is cut off")
+		}
 	}
 	for _, p := range c.policies() {
 		if !p.shadow {
@@ -193,7 +203,10 @@ func (v *validator) policy(i int) {
 			break
 		}
 	}
-	if p.Limit == 0 && v.c.origins.Omitted(key+".limit") {
+	if p.windowless() {
+		v.windowless(key, p.RuleConfig)
+	}
+	if p.Limit == 0 && p.Algorithm != "balance" && v.c.origins.Omitted(key+".limit") {
 		v.fail(key+".limit", "is missing")
 	}
 	if len(p.By) == 0 {
@@ -209,6 +222,29 @@ func (v *validator) policy(i int) {
 	}
 	v.words(key+".routes", p.Routes, routes)
 	v.policyReach(key, p, len(routes) > 0)
+}
+
+// windowless reports whether r is a balance or slots.
+func (r RuleConfig) windowless() bool { return r.Algorithm == "balance" || r.Algorithm == "slots" }
+
+// windowless checks the rule of a balance or slots.
+func (v *validator) windowless(key string, r RuleConfig) {
+	v.count(key+".limit", r.Limit, 0, maxLimit)
+	why := "slots limit the requests that run at the same time"
+	if r.Algorithm == "balance" {
+		why = "a balance admits what has been granted, and each balance has its own refill"
+	}
+	for _, setting := range []struct {
+		name string
+		set  bool
+	}{
+		{"limit", r.Algorithm == "balance" && r.Limit != 0}, {"window", r.Window != 0}, {"burst", r.Burst != 0},
+		{"time_zone", r.TimeZone != ""}, {"anchor_day", r.AnchorDay != 0},
+	} {
+		if setting.set {
+			v.fail(key+"."+setting.name, "must be left out: %s", why)
+		}
+	}
 }
 
 // words checks a list whose elements are some of known, each once.

@@ -8,9 +8,12 @@ import (
 func TestSettingsOfWhatIsSold(t *testing.T) {
 	t.Parallel()
 	const (
-		policy = "[plans.pro]\nlimit = 50\n[[limits.policies]]\nname = 'a'\nlimit = 20\nwindow = 'month'\n"
-		owner  = policy + "by = ['owner']\n"
-		rule   = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
+		policy  = "[plans.pro]\nlimit = 50\n[[limits.policies]]\nname = 'a'\nlimit = 20\nwindow = 'month'\n"
+		owner   = policy + "by = ['owner']\n"
+		balance = "[[limits.policies]]\nname = 'a'\nalgorithm = 'balance'\n"
+		slots   = "[plans.pro]\nlimit = 50\n[[limits.policies]]\nname = 'a'\nalgorithm = 'slots'\n"
+		llm     = "routes = ['/a']\n[[routes]]\npath = '/a'\nupstream = 'http://example.com'\nrules = [{ methods = ['*'], cost = 9 }]"
+		rule    = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
 	)
 	for _, tt := range [][2]string{
 		{owner + "plan_limits = { pro = 100 }", ""},
@@ -30,6 +33,23 @@ func TestSettingsOfWhatIsSold(t *testing.T) {
 		{owner + "notify_at = [101]", "notify_at: want a percentage"},
 		{owner + "notify_at = [80, 80]", "notify_at: 80 is in the list twice"},
 		{policy + "by = ['address']\nnotify_at = [80]", "notify_at: needs a quota"},
+		{balance + "by = ['check']", ""},
+		{balance + "by = ['owner']\nlow_at = 5\ncost_fields = ['n']\nhold = 50\nhold_per_kib = 5\n" + llm, ""},
+		{slots + "by = ['owner']\nlimit = 1\nplan_limits = { pro = 2 }\n" + llm, ""},
+		{balance + "by = ['owner', 'key']", "by: want exactly one of"},
+		{balance + "by = ['user']", "by: want exactly one of"},
+		{balance + "by = ['key']\nlimit = 5", "limit: must be left out"},
+		{balance + "by = ['key']\nwindow = 'month'", "window: must be left out"},
+		{balance + "by = ['key']\nshadow = true", "shadow: is not possible"},
+		{balance + "by = ['key']\nplan_limits = { none = 1 }", "plan_limits: means nothing"},
+		{balance + "by = ['key']\nnotify_at = [80]", "notify_at: needs a quota"},
+		{balance + "by = ['key']\nhold_per_kib = 1", "needs cost_header or cost_fields"},
+		{balance + "by = ['key']\nlow_at = -1", "low_at: want 0 to"},
+		{owner + "low_at = 5", "low_at: needs algorithm"},
+		{slots + "by = ['key']", "limit: is missing"},
+		{slots + "by = ['check']\nlimit = 1", "by: want owner, key"},
+		{slots + "by = ['key']\nlimit = 1\nrefund = ['5xx']", "slots have no cost"},
+		{"[plans.pro]\nlimit = 5\nalgorithm = 'slots'", "plans.pro.algorithm"},
 	} {
 		text, problem := tt[0], tt[1]
 		switch live, err := Default().WithSettings("settings", text); {

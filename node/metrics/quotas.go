@@ -25,11 +25,13 @@ var quotaMetrics = []metric{
 		one(func(s *scrape) float64 { return float64(s.quotas.Items) })},
 	{"sluice_quota_commit_seconds", kindGauge, "How long this node's draws from quotas take, as a moving average.",
 		one(func(s *scrape) float64 { return s.quotas.Commit.Seconds() })},
-	{"sluice_quota_refusals_total", kindCounter, "Charges that a quota did not admit. The reasons are those of sluice limits explain.", func(s *scrape, out *samples) {
+	{"sluice_quota_refusals_total", kindCounter, "Charges that a quota, a balance or slots did not admit. The reason is an error code, or one of sluice limits explain.", func(s *scrape, out *samples) {
 		for _, reason := range slices.Sorted(maps.Keys(s.quotas.Refusals)) {
 			out.add("", fmt.Sprintf("reason=%q", reason), float64(s.quotas.Refusals[reason]))
 		}
 	}},
+	{"sluice_slots_cancelled_total", kindCounter, "Requests that were cancelled because this node could not renew the lease of their slots.",
+		one(func(s *scrape) float64 { return float64(s.API.LostSlots()) })},
 	{"sluice_quota_last_loss_timestamp_seconds", kindGauge, "When any node last lost allowances, as in a power cut, in Unix time; 0 for never.", one(func(s *scrape) float64 {
 		if lost := s.book.LostSince(new(quota.Book)); len(lost) > 0 {
 			return float64(lost[0].At / 1000)

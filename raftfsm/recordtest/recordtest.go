@@ -33,6 +33,7 @@ type Store struct {
 	at       record.Applied
 	requests batch.Requests
 	err      error
+	changes  map[string][]byte // of the last Apply
 }
 
 // New returns an empty store of level 1.
@@ -58,8 +59,16 @@ func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 	}
 	b.Keep()
 	s.setLocked(string(record.AtApplied), s.at.Encode())
-	s.commitLocked(b.Changes(), b.Touched()...)
+	s.changes = b.Changes()
+	s.commitLocked(s.changes, b.Touched()...)
 	return result, nil
+}
+
+// LastChanges returns what the last Apply has written. A nil value is a deletion.
+func (s *Store) LastChanges() map[string][]byte {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.changes
 }
 
 // Edit commits what change writes to a batch.

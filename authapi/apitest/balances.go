@@ -1,0 +1,88 @@
+package apitest
+
+import (
+	"context"
+	"crypto/rand"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/authtest"
+	"sluice/authapi/policy"
+	"sluice/limiter"
+	"sluice/limiter/balance"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Balance returns a policy for balances.
+func Balance(name string, by authapi.Dimension) authapi.Policy {
+	return PolicyBy(name, limiter.Rule{Algorithm: limiter.Balance}, by)
+}
+
+// Slots returns a policy for slots.
+func Slots(name string, limit int64, by ...authapi.Dimension) authapi.Policy {
+	return PolicyBy(name, limiter.Rule{Algorithm: limiter.Slots, Limit: limit}, by...)
+}
+
+// UseLog gives a configuration from [NewConfig] a real limiter, whose quotas, balances and slots are in the fake cluster's log.
+func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *limiter.Limiter {
+	tb.Helper()
+	cluster := c.Cluster.(*authtest.Cluster)
+	cfg := limiter.Config{NodeID: "a", Dir: tb.TempDir(), Clock: c.Clock, ReadQuotas: cluster.Quota}
+	for _, f := range change {
+		f(&cfg)
+	}
+	l, err := limiter.Open(cfg)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	horizon := Epoch.AddDate(100, 0, 0).UnixMilli()
+	if err := cluster.FollowQuotas(horizon, l.QuotaLog().Applied); err != nil {
+		tb.Fatal(err)
+	}
+	l.SetState(limiter.State{HorizonMillis: horizon, Quotas: true, Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
+	ctx, cancel := context.WithCancel(context.Background())
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		l.QuotaLog().Sync(ctx, func(ctx context.Context, data []byte) {
+			if _, err := cluster.Propose(ctx, [16]byte{}, state.SyncQuotas{Node: "a", Sync: data}); err != nil {
+				time.Sleep(10 * time.Millisecond) // as a node pauses before it retries
+			}
+		})
+	})
+	tb.Cleanup(func() {
+		cancel()
+		loop.Wait()
+		if err := l.Close(); err != nil {
+			tb.Error(err)
+		}
+	})
+	c.Limits = l
+	return l
+}
+
+// Grant adds units to a balance, which it creates if necessary.
+func (e *API) Grant(name quota.BalanceName, amount int64) {
+	e.T.Helper()
+	Grant(e.T, e.Cluster, name, amount)
+}
+
+// Grant is [API.Grant] without a listener.
+func Grant(tb testing.TB, cluster *authtest.Cluster, name quota.BalanceName, amount int64) {
+	tb.Helper()
+	for _, change := range []quota.BalanceChange{{Name: name, Create: true}, {Name: name, Grant: &quota.NewGrant{Reference: rand.Text(), Amount: amount}}} {
+		cmd := state.ChangeBalance{Actor: state.Actor{Operator: true}, Change: quota.Encode(change)}
+		if result, err := cluster.Propose(tb.Context(), [16]byte([]byte(rand.Text())), cmd); err != nil || result.Refused != "" {
+			tb.Fatalf("grant to %+v: %q, %v", name, result.Refused, err)
+		}
+	}
+}
+
+// Statement returns the exact figures of a balance. The server needs [UseLog].
+func (e *API) Statement(name quota.BalanceName) balance.Statement {
+	view := policy.LimiterOf(e.limits).QuotaLog().Explain(name.ID(), limiter.BucketID{}, limiter.Rule{})
+	s, _ := view.Record.BalanceStatement(&view.Book, e.now().UnixMilli(), []quota.View{*view})
+	return s
+}

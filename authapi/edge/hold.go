@@ -1,0 +1,35 @@
+package edge
+
+import (
+	"crypto/rand"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/meter"
+	"sluice/authapi/policy"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// hold returns the hold for the described call c. It belongs to the service's organization, because the customer must not settle it.
+func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
+	var random [16]byte
+	rand.Read(random[:])
+	return &policy.Hold{Units: q.Hold, Open: func(h *quota.Hold, policies []string) (bool, error) {
+		held := meter.Held{Who: whoIs(c.Principal), Environment: c.Principal.Environment, Tag: c.tag, Policies: policies}
+		if c.target != nil {
+			held.Route = c.target.Name
+		}
+		h.Note = held.Note()
+		ctx, cancel := c.Context()
+		defer cancel()
+		organization := service.Principal.OrganizationID
+		id := quota.NewHoldID(organization, random)
+		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
+		result, err := c.edge.cluster.Propose(ctx, state.ChangeHold{Change: quota.Encode(change)})
+		if err != nil || result.Outcome == string(quota.Short) {
+			return false, err
+		}
+		q.HoldID = quota.FormatHoldID(id)
+		return true, nil
+	}}
+}

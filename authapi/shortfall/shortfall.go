@@ -1,0 +1,50 @@
+// Package shortfall words the refusals of balances and slots.
+package shortfall
+
+import (
+	"fmt"
+	"net/http"
+
+	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// Why returns the reason why a balance or slots have refused a request, or "" for any other verdict. It needs no escaping in JSON.
+func Why(v *limiter.Verdict) string {
+	switch {
+	case v.Outcome != limiter.Refused:
+		return ""
+	case v.Reason == limiter.ReasonBalance && v.InDoubt > 0:
+		return "the balance is too low, and some units are in doubt because a node has failed"
+	case v.Reason == limiter.ReasonBalance:
+		return "the balance is too low or does not exist"
+	case v.Reason == limiter.ReasonHeld:
+		return "the rest of the balance is set aside for running requests, or by a node that has not answered"
+	case v.Reason == limiter.ReasonInFlight:
+		return "too many requests are running at the same time"
+	}
+	return ""
+}
+
+// Problem returns the answer to a request that a policy's balance or slots did not admit. That is a *web.Problem with the status 402
+// or 429, or state.ErrUnavailable if the node could not decide. needed is what the request asked for.
+func Problem(policy string, needed int64, v *limiter.Verdict) error {
+	code, why := v.Reason.String(), Why(v)
+	switch {
+	case v.Outcome == limiter.Refused && (v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue):
+		code, why = "rate_limit_exceeded", "the organization has too many limits in use, or too many requests that wait for them"
+	case why == "":
+		return state.ErrUnavailable
+	}
+	detail := fmt.Sprintf("%s (policy %s)", why, policy)
+	p := web.NewProblem(http.StatusPaymentRequired, code, fmt.Sprintf("%s; the request needs %d", detail, needed))
+	if v.Reason != limiter.ReasonBalance {
+		p = web.NewProblem(http.StatusTooManyRequests, code, detail+"; retry in a moment")
+		p.RetryAfter, p.Violated = 1, []string{policy}
+	}
+	if p.Policy = policy; v.Reason == limiter.ReasonBalance || v.Reason == limiter.ReasonHeld {
+		p.Needed, p.Remaining, p.InDoubt = needed, new(v.Remaining), new(v.InDoubt)
+	}
+	return p
+}
