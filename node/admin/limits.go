@@ -115,7 +115,7 @@ func (a *Server) resolve(q adminapi.LimitsQuery, only func(authapi.SubjectBucket
 	case err != nil:
 		return s, err
 	}
-	s.Buckets = slices.DeleteFunc(s.Buckets, func(b authapi.SubjectBucket) bool {
+	other := func(b authapi.SubjectBucket) bool {
 		switch {
 		case q.Route != "" && b.Route != q.Route:
 			return true
@@ -123,12 +123,13 @@ func (a *Server) resolve(q adminapi.LimitsQuery, only func(authapi.SubjectBucket
 			return b.Policy != q.Policy
 		}
 		return !only(b)
-	})
+	}
+	s.Buckets, s.Windowless = slices.DeleteFunc(s.Buckets, other), slices.DeleteFunc(s.Windowless, other)
 	switch {
 	case q.Policy != "" && slices.Contains(s.Others, q.Policy):
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
 			"policy %s counts by more than this subject: name the bucket itself", q.Policy))
-	case (q.Policy != "" || q.Route != "") && len(s.Buckets) == 0:
+	case (q.Policy != "" || q.Route != "") && len(s.Buckets)+len(s.Windowless) == 0:
 		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
 	case len(s.Buckets) > settings.MaxExplained:
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
@@ -155,6 +156,14 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 			p.NextPass = nil
 		}
 		out.Policies = append(out.Policies, p)
+	}
+	for _, b := range s.Windowless {
+		if quota.IsSlots(b.Quota) {
+			out.Slots = append(out.Slots, adminapi.SubjectSlots{Policy: b.Policy, Route: b.Route, Limit: b.Rule.Limit})
+		} else {
+			left := a.settings.Peek(b.Charge()).Remaining
+			out.Balances = append(out.Balances, adminapi.SubjectBalance{Policy: b.Policy, ID: quota.FormatBalanceID(b.Quota), Remaining: left})
+		}
 	}
 	return out, nil
 }
@@ -322,6 +331,10 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 		if q := a.settings.Quotas(); q != nil && missesQuota(s.Buckets[0], q.Book().UpgradeUntil != 0) {
 			return adminapi.LimitsReset{}, errQuotaNotFound
 		}
+	}
+	if len(s.Buckets) == 0 && len(s.Windowless) > 0 {
+		return adminapi.LimitsReset{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
+			"balances and slots cannot be reset: add units with `sluice balance grant`; a slot is free once its request ends")
 	}
 	if len(s.Buckets) == 0 {
 		return adminapi.LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")

@@ -33,6 +33,22 @@ type LimitsExplained struct {
 	At         time.Time         `json:"at"`          // by that node's clock
 	Subject    LimitsSubject     `json:"subject"`
 	Policies   []PolicyExplained `json:"policies"`
+	Balances   []SubjectBalance  `json:"balances,omitempty"`
+	Slots      []SubjectSlots    `json:"slots,omitempty"`
+}
+
+// SubjectBalance is a balance that a subject's requests spend. It need not exist.
+type SubjectBalance struct {
+	Policy    string `json:"policy"`
+	ID        string `json:"id"`
+	Remaining int64  `json:"remaining"` // as far as the answering node knows
+}
+
+// SubjectSlots is a limit on a subject's requests in flight.
+type SubjectSlots struct {
+	Policy string `json:"policy"`
+	Route  string `json:"route,omitempty"`
+	Limit  int64  `json:"limit"`
 }
 
 // LimitsSubject identifies the key, user, organization, address or bucket that a call is about.

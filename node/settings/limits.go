@@ -153,6 +153,9 @@ func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 	return v
 }
 
+// Peek calls [Limits.Peek].
+func (lv *Live) Peek(charge limiter.Charge) limiter.Verdict { return lv.limits.Peek(charge) }
+
 // TellLimiter passes the replicated shares and resets to the limiter, if it is open.
 func (lv *Live) TellLimiter() {
 	if l := lv.limits.Limiter(); l != nil {

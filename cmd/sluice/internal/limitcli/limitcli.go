@@ -121,7 +121,7 @@ func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) str
 
 func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	writeSubject(w, e.Subject)
-	if len(e.Policies) == 0 {
+	if len(e.Policies)+len(e.Slots)+len(e.Balances) == 0 {
 		fmt.Fprintln(w, "no policy counts it")
 	}
 	for i := range e.Policies {
@@ -129,6 +129,12 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 		if err := writePolicy(w, &e.Policies[i], e.At, e.Subject.Rejected); err != nil {
 			return err
 		}
+	}
+	for _, s := range e.Slots {
+		fmt.Fprintf(w, "\npolicy %s: at most %d requests at the same time\n", policyName(s.Policy, s.Route), s.Limit)
+	}
+	for _, b := range e.Balances {
+		fmt.Fprintf(w, "\npolicy %s: a balance with about %d left; see sluice balance show %s\n", b.Policy, b.Remaining, b.ID)
 	}
 	if len(e.Subject.Others) > 0 {
 		fmt.Fprintf(w, "\nalso counted together with something else: %s\n", strings.Join(e.Subject.Others, ", "))
