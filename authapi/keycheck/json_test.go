@@ -36,7 +36,7 @@ func FuzzAnswer(f *testing.F) {
 		var q check
 		q.Credential = &credential.Entry{Principal: &credential.Principal{Owner: text}}
 		written, valid := (&verdict{code: "c", detail: text}).append(nil, &q), web.TextOrNull(string([]rune(text)))
-		want := Answer{Code: "c", Detail: valid, Owner: valid, Metadata: json.RawMessage("{}"), Scopes: []string{}, Violated: []string{}}
+		want := Answer{Code: "c", Detail: valid, Owner: valid, Metadata: json.RawMessage("{}"), Scopes: []string{}, Violated: []string{}, Balances: []Balance{}}
 		var got Answer
 		if err := json.Unmarshal(written, &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v", written, err)

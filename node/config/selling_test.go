@@ -12,7 +12,7 @@ func TestSettingsOfWhatIsSold(t *testing.T) {
 		owner   = policy + "by = ['owner']\n"
 		balance = "[[limits.policies]]\nname = 'a'\nalgorithm = 'balance'\n"
 		slots   = "[plans.pro]\nlimit = 50\n[[limits.policies]]\nname = 'a'\nalgorithm = 'slots'\n"
-		llm     = "routes = ['/a']\n[[routes]]\npath = '/a'\nupstream = 'http://example.com'\nrules = [{ methods = ['*'], cost = 9 }]"
+		llm     = "routes = ['a']\n[[routes]]\npath = '/a'\nupstream = 'http://example.com'\nrules = [{ methods = ['*'], cost = 9 }]"
 		rule    = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
 	)
 	for _, tt := range [][2]string{
