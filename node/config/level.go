@@ -19,7 +19,15 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections))
+	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel())
+}
+
+// durationsLevel returns the level from which every member can read the document's durations. Members store the text as it is.
+func (s *LiveSettings) durationsLevel() uint64 {
+	if s.extendedDurations {
+		return 5
+	}
+	return 1
 }
 
 // scopesLevel returns the level that these sections need because of Sluice's own resources. Older members know only the listed ones.

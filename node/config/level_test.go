@@ -21,6 +21,7 @@ cost_header = "X-Cost"
 	}
 	for text, want := range map[string]uint64{
 		"": 1, "limits.api_key.limit = 5": 1, calendar: 4,
+		"limits.user.window = '48h'": 1, "limits.user.window = '2d'": 5, "limits.user.window = 'hour'": 5,
 		priced: 4, priced + "hold = 5": 5, priced + "hold = 0": 5,
 		"scopes.resources = []": 5, "scopes.resources = ['orders']\n" + rule: 5, "scopes.resources = ['limits']\n" + rule: 1, rule: 1,
 	} {

@@ -51,6 +51,8 @@ func liveKeys() []string {
 type LiveSettings struct {
 	Config   Config
 	Sections []string // that the document sets, in the order in which they are shown
+
+	extendedDurations bool // the document has a duration such as "90d" or "hour"
 }
 
 // WithSettings returns a copy of c in which the TOML document text replaces the sections that it sets. source names the document
@@ -66,7 +68,7 @@ func (c Config) WithKept(version uint64, text string) (LiveSettings, error) {
 }
 
 func (c Config) overlay(source, text string, kept bool) (LiveSettings, error) {
-	next, sections, problems := c.readSettings(source, text, kept)
+	live, problems := c.readSettings(source, text, kept)
 	if len(problems) > 0 {
 		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			// Those of the document first.
@@ -74,7 +76,7 @@ func (c Config) overlay(source, text string, kept bool) (LiveSettings, error) {
 		})
 		return LiveSettings{}, &ConfigError{Mistakes: problems}
 	}
-	return LiveSettings{Config: next, Sections: sections}, nil
+	return live, nil
 }
 
 func compareBool(a, b bool) int {
@@ -87,20 +89,21 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-func (c Config) readSettings(source, text string, kept bool) (next Config, sections []string, problems []tomlfile.Problem) {
+func (c Config) readSettings(source, text string, kept bool) (live LiveSettings, problems []tomlfile.Problem) {
 	if len(text) > state.MaxSettingsText {
-		return c, nil, []tomlfile.Problem{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
+		return live, []tomlfile.Problem{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
 	document, plain, problem := tomlfile.Parse(source, []byte(text))
 	if problem != nil {
-		return c, nil, []tomlfile.Problem{*problem}
+		return live, []tomlfile.Problem{*problem}
 	}
 	if at := bytes.Index(plain, []byte("\ufffd")); at >= 0 && !kept {
 		// It comes as JSON, whose readers put this character in the place of what is not UTF-8.
 		line := 1 + bytes.Count(plain[:at], []byte("\n"))
-		return c, nil, []tomlfile.Problem{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
+		return live, []tomlfile.Problem{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
 	}
-	next = c.forSettings()
+	var sections []string
+	next := c.forSettings()
 	places := tomlfile.Locate(plain)
 	defaults := Default()
 	for _, s := range liveSections {
@@ -141,7 +144,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 			problems = append(problems, m)
 		}
 	}
-	return next, sections, problems
+	return LiveSettings{Config: next, Sections: sections, extendedDurations: set.ExtendedDurations()}, problems
 }
 
 // forSettings returns a copy to which settings can be applied without changing c.

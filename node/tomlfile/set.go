@@ -21,6 +21,7 @@ type Setter struct {
 	root     reflect.Value // the struct
 	origins  *Origins
 	kept     bool // the values are in force already: texts are taken as they are
+	extended bool // see ExtendedDurations
 	problems []Problem
 }
 
@@ -31,6 +32,9 @@ func NewSetter(target any, origins *Origins, kept bool) *Setter {
 
 // Problems returns what did not fit so far.
 func (s *Setter) Problems() []Problem { return s.problems }
+
+// ExtendedDurations reports whether a duration was written in days, or as "second", "minute" or "hour".
+func (s *Setter) ExtendedDurations() bool { return s.extended }
 
 // SetDocument writes all values of a parsed document.
 func (s *Setter) SetDocument(document map[string]any) { s.setTable(s.root, "", document) }
@@ -192,16 +196,20 @@ func (s *Setter) setString(v reflect.Value, key, text string) {
 
 func (s *Setter) setDuration(v reflect.Value, key, text string) {
 	var d Duration
-	switch err := d.UnmarshalText([]byte(text)); {
-	case err == nil:
-		v.SetInt(int64(d))
-	case !strings.HasSuffix(key, ".window"):
-		s.Fail(key, "%v, not %s", err, logging.Quote(text))
-	case slices.Contains(periods, text):
-		v.SetInt(int64(Day) + int64(slices.Index(periods, text)))
-	default:
-		s.Fail(key, `%v, not %s; calendar windows are "day", "week", "month" and "year"`, err, logging.Quote(text))
+	var err error
+	hint := ""
+	if strings.HasSuffix(key, ".window") {
+		d, err = ParseWindow(text)
+		hint = `; calendar windows are "day", "week", "month" and "year"`
+	} else {
+		err = d.UnmarshalText([]byte(text))
 	}
+	if err != nil {
+		s.Fail(key, "%v, not %s%s", err, logging.Quote(text), hint)
+		return
+	}
+	s.extended = s.extended || withDays.MatchString(text) || unitWindows[text] != 0
+	v.SetInt(int64(d))
 }
 
 func (s *Setter) setInteger(v reflect.Value, key string, n int64) {

@@ -116,7 +116,7 @@ limit = 2.0
 		`f:12:1: rules[1].limit: want a whole number: write it without a point, as 2`,
 		`f:8:1: server.name: unknown key: it belongs above the first table`,
 		`f:6:1: server.port: want a number of at least 0, not -1`,
-		`f:7:1: server.timeout: want a duration with its unit, as in "500ms", "1s", "15m" or "720h", not "month"`,
+		`f:7:1: server.timeout: want a duration with its unit, as in "500ms", "1s", "15m", "12h" or "90d", not "month"`,
 		`f:2:1: token: want a text in quotes`, // without the value, which may be the secret
 		`SLUICE_NAME: name: the quotes are a part of the value: take them out (a shell removes them, Docker's --env-file does not)`,
 		`SLUICE_SERVER__PROT: unknown variable: did you mean SLUICE_SERVER__PORT?`,

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -18,7 +20,7 @@ type Texts []string
 // Scalars is Texts that also takes whole numbers and truth values, as texts.
 type Scalars []string
 
-// Duration is a time.Duration written as "1s" or "15m".
+// Duration is a time.Duration written as "1s", "15m" or "90d".
 type Duration time.Duration
 
 // The periods of the calendar. Only settings named "window" take them. They have no fixed length, so D is meaningless.
@@ -37,10 +39,13 @@ func (d Duration) IsPeriod() bool { return d <= Year }
 // D returns d as the standard library's type.
 func (d Duration) D() time.Duration { return time.Duration(d) }
 
-// String writes d without zero parts: "15m", not "15m0s".
+// String writes d without zero parts: "15m", not "15m0s". Two or more whole days are written as days.
 func (d Duration) String() string {
 	if d.IsPeriod() {
 		return periods[d-Day]
+	}
+	if d.D() > fullDay && d.D()%fullDay == 0 {
+		return fmt.Sprintf("%dd", int64(d.D()/fullDay))
 	}
 	s := time.Duration(d).String()
 	if strings.HasSuffix(s, "m0s") {
@@ -55,14 +60,46 @@ func (d Duration) String() string {
 // MarshalText returns the same text as String.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText reads what time.ParseDuration does.
+// UnmarshalText reads what [ParseDuration] does.
 func (d *Duration) UnmarshalText(text []byte) error {
-	v, err := time.ParseDuration(string(text))
-	if err != nil {
-		return errors.New(`want a duration with its unit, as in "500ms", "1s", "15m" or "720h"`)
+	v, err := ParseDuration(string(text))
+	if err == nil {
+		*d = Duration(v)
 	}
-	*d = Duration(v)
-	return nil
+	return err
+}
+
+const fullDay = 24 * time.Hour
+
+var (
+	errDuration = errors.New(`want a duration with its unit, as in "500ms", "1s", "15m", "12h" or "90d"`)
+	withDays    = regexp.MustCompile(`^(-?)([0-9.]{1,20})d([0-9].*)?$`)
+	unitWindows = map[string]time.Duration{"second": time.Second, "minute": time.Minute, "hour": time.Hour}
+)
+
+// ParseDuration reads every duration in files, variables and flags. It is time.ParseDuration with the unit d for 24 hours, as in
+// "90d" or "1d12h".
+func ParseDuration(text string) (time.Duration, error) {
+	if m := withDays.FindStringSubmatch(text); m != nil {
+		text = m[1] + strings.Repeat(m[2]+"h", 24) + m[3] // the library adds the parts exactly, and finds an overflow
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || Duration(d).IsPeriod() {
+		return 0, errDuration
+	}
+	return d, nil
+}
+
+// ParseWindow reads the window of a limit: a duration, "second", "minute", "hour", or a period of the calendar.
+func ParseWindow(text string) (Duration, error) {
+	if i := slices.Index(periods, text); i >= 0 {
+		return Day + Duration(i), nil
+	}
+	if d, ok := unitWindows[text]; ok {
+		return Duration(d), nil
+	}
+	d, err := ParseDuration(text)
+	return Duration(d), err
 }
 
 // TextProblem returns why text is invalid for any setting, or "". A text must be UTF-8 without control characters or surrounding

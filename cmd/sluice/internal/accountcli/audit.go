@@ -23,7 +23,7 @@ type AuditCommand struct {
 	Subject      string `placeholder:"ID" help:"Id of what was changed or asked for."`
 	Request      string `placeholder:"ID" help:"Request id, as shown in the answer. Also finds each client's last refused requests, including rate-limited ones."`
 	Result       string `placeholder:"RESULT" help:"success, failure or denied."`
-	Since        string `placeholder:"TIME" help:"Start time, inclusive: RFC 3339, or an age such as 10m or 3d."`
+	Since        string `placeholder:"TIME" help:"Start time, inclusive: RFC 3339, a date in UTC, or an age such as 10m or 3d."`
 	Until        string `placeholder:"TIME" help:"End time, exclusive, in the same form as --since."`
 	adminclient.ListFlags
 }

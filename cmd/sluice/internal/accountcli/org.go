@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"sluice/authapi/operator"
 	"sluice/authapi/owner"
@@ -104,7 +105,7 @@ func (c *orgSellerCommand) Run(ctx context.Context, env shell.Env) error {
 type orgOverridesCommand struct {
 	orgArgument
 	Overrides []string `arg:"" optional:"" help:"POLICY=LIMIT for each override. They replace all earlier ones."`
-	Until     *string  `placeholder:"TIME" help:"When the overrides end, in RFC 3339 (default: never)."`
+	Until     *string  `placeholder:"TIME" help:"When the overrides end: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	None      bool     `help:"Remove all overrides."`
 	Note      string   `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
@@ -134,6 +135,10 @@ func (c *orgOverridesCommand) Run(ctx context.Context, env shell.Env) error {
 func parseOverrides(texts []string, until *string) ([]owner.Override, error) {
 	if until != nil && len(texts) == 0 {
 		return nil, shell.Usagef("--until needs an override")
+	}
+	until, err := shell.Expiry("--until", until, time.Now())
+	if err != nil {
+		return nil, err
 	}
 	list := make([]owner.Override, len(texts))
 	for i, text := range texts {

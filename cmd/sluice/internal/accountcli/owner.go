@@ -128,7 +128,7 @@ type ownerSetCommand struct {
 	TimeZone  *string           `placeholder:"ZONE" help:"Time zone in which the owner's days begin, such as Europe/Berlin."`
 	Metadata  map[string]string `placeholder:"NAME=VALUE" mapsep:"none" help:"Set one pair of the metadata. Repeat it for more."`
 	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more; together they replace all earlier overrides."`
-	Until     *string           `placeholder:"TIME" help:"When the overrides end, in RFC 3339 (default: never)."`
+	Until     *string           `placeholder:"TIME" help:"When the overrides end: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
 	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags

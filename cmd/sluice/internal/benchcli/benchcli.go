@@ -37,7 +37,7 @@ type Command struct {
 type benchAccuracyCommand struct {
 	benchTargetFlags
 	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with separate keys."`
-	Window       *int64        `placeholder:"${benchWindow}" help:"Window of the limits, in seconds (1 to 3600)."`
+	Window       *int64        `type:"seconds" placeholder:"${benchWindow}" help:"Window of the limits, in seconds or as a duration (1 to 3600)."`
 	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket."`
 	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
 	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`

@@ -107,7 +107,7 @@ type benchLoadFlags struct {
 	Distribution string        `enum:"uniform,zipf" default:"uniform" help:"Distribution of keys, users and addresses over requests: uniform or zipf."`
 	Zipf         *float64      `placeholder:"${benchZipf}" help:"Exponent of zipf (above 1, up to 10)."`
 	Limit        *int64        `placeholder:"1000000" help:"Limit of each new key, and of checks (1 to 1000000)."`
-	Window       *int64        `placeholder:"1" help:"Window of these limits, in seconds (1 to 3600)."`
+	Window       *int64        `type:"seconds" placeholder:"1" help:"Window of these limits, in seconds or as a duration (1 to 3600)."`
 	Path         string        `placeholder:"${benchPath}" help:"Path that the gateway scenario requests."`
 	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
 	Deadline     time.Duration `default:"4h" help:"Timeout for the whole measurement (1s to 24h)."`

@@ -11,8 +11,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/alecthomas/kong"
 	"golang.org/x/term"
@@ -99,6 +101,8 @@ func NewParser(options ...kong.Option) (*kong.Kong, error) {
 	return kong.New(&commandLine{}, append([]kong.Option{
 		kong.Name("sluice"),
 		kong.Description("Token and API-key validation and rate limits for a cluster of nodes."),
+		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
+		kong.NamedMapper("seconds", kong.MapperFunc(decodeSeconds)),
 		benchcli.Variables(),
 	}, options...)...)
 }

@@ -22,7 +22,7 @@ type keyCreateCommand struct {
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
 	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live)."`
-	Expires      *string           `placeholder:"TIME" help:"A time as in RFC 3339, or a lifetime such as 12h or 30d."`
+	Expires      *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	Note         string            `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyLimitFlags
 	keyFlags
@@ -39,7 +39,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		}
 	}
 	if c.Expires != nil {
-		if body["expires_at"], err = expiry(*c.Expires, time.Now().UTC()); err != nil {
+		if body["expires_at"], err = shell.Expiry("--expires", c.Expires, time.Now()); err != nil {
 			return err
 		}
 	}
@@ -59,18 +59,6 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		}
 		return c.printSecret(env, &key)
 	})
-}
-
-// expiry reads a time, or a lifetime that begins now.
-func expiry(text string, now time.Time) (string, error) {
-	if _, err := time.Parse(time.RFC3339, text); err == nil {
-		return text, nil
-	}
-	ago, err := shell.Moment("--expires", text, now)
-	if err != nil {
-		return "", shell.Usagef("--expires: want a time as in 2030-01-31T12:00:00Z, or a lifetime as in 12h or 30d, not %q", text)
-	}
-	return now.Add(now.Sub(ago)).Format(time.RFC3339), nil
 }
 
 // printSecret prints a new secret. As text it stands alone on standard output, so that a shell can capture it.
@@ -128,7 +116,7 @@ func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool,
 
 type keyRotateCommand struct {
 	keyChange
-	Grace time.Duration `placeholder:"DURATION" help:"How long the previous secret still works, up to 168h (default: not at all)."`
+	Grace time.Duration `placeholder:"DURATION" help:"How long the previous secret still works, up to 7d (default: not at all)."`
 }
 
 // Run rotates the key.
@@ -204,7 +192,7 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
 
 type keyRestoreCommand struct {
 	Key    string `arg:"" help:"Id of the revoked key (key_…)."`
-	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked, as in RFC 3339, or an age such as 12h or 30d. Keys that were made or rotated since then stay disabled."`
+	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked: RFC 3339, a date in UTC, or an age such as 12h or 30d. Keys that were made or rotated since then stay disabled."`
 	keyFlags
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,20 +11,22 @@ import (
 	"sluice/authapi/organization"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/tomlfile"
 )
 
 // keyLimitFlags describe a key's own limit.
 type keyLimitFlags struct {
 	Limit     int64  `placeholder:"N" help:"Requests per window."`
-	Window    string `default:"1m" help:"Length of the window in whole seconds, or day, week, month or year."`
+	Window    string `default:"1m" help:"A duration such as 10s, 1h or 7d, or the calendar's day, week, month or year."`
 	TimeZone  string `placeholder:"ZONE" help:"Time zone of a calendar window, such as Europe/Berlin. The default is UTC."`
 	AnchorDay int64  `placeholder:"N" help:"Day on which a month (1 to 31) or a week (1 for Monday to 7) begins."`
 }
 
 func (c *keyLimitFlags) rateLimit() (limit organization.RateLimitBody, err error) {
-	length, err := time.ParseDuration(c.Window)
+	window, err := tomlfile.ParseWindow(c.Window)
+	length := window.D()
 	switch {
-	case slices.Contains([]string{"day", "week", "month", "year"}, c.Window):
+	case window.IsPeriod():
 		return organization.RateLimitBody{Limit: c.Limit, Window: c.Window, TimeZone: c.TimeZone, AnchorDay: c.AnchorDay}, nil
 	case c.TimeZone != "" || c.AnchorDay != 0:
 		return limit, shell.Usagef("--time-zone and --anchor-day need a --window of day, week, month or year")

@@ -64,12 +64,14 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	for _, name := range []string{"since", "until"} {
-		if _, err := time.Parse(time.DateOnly, query.Get(name)); err == nil {
+		if _, err := time.Parse(time.DateOnly, query.Get(name)); err == nil || !query.Has(name) {
 			continue // only the node knows where the day begins
 		}
-		if at, err := shell.Moment(name, query.Get(name), time.Now()); err == nil { // the node reports mistakes
-			query.Set(name, at.UTC().Format(time.RFC3339))
+		at, err := shell.Moment("--"+name, query.Get(name), time.Now())
+		if err != nil {
+			return err
 		}
+		query.Set(name, at.UTC().Format(time.RFC3339))
 	}
 	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
 		report, err := c.locate(ctx, env, client, query)

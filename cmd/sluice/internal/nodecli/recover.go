@@ -16,7 +16,7 @@ import (
 type RecoverCommand struct {
 	Config    string `required:"" placeholder:"FILE" help:"Configuration of the one surviving node. The node must be stopped."`
 	Yes       bool   `help:"Perform the recovery. Without this flag, only show what would happen."`
-	DeadSince string `placeholder:"TIME" help:"The last time that any other node ran: RFC 3339, or an age such as 10m or 3d (default: now)."`
+	DeadSince string `placeholder:"TIME" help:"The last time that any other node ran: RFC 3339, a date in UTC, or an age such as 10m or 3d (default: now)."`
 	Output    string `enum:"text,json" default:"text" help:"Output format: text or json."`
 }
 

@@ -7,9 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
@@ -62,22 +60,6 @@ func Argument(env Env, text string) (string, error) {
 		return "", Usagef("an argument is empty, or the first line of standard input")
 	}
 	return text, nil
-}
-
-// Moment reads a time as in RFC 3339, or how long ago it was: "10m", "1h30m", "3d".
-func Moment(flag, text string, now time.Time) (time.Time, error) {
-	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return at, nil
-	}
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 100_000 {
-			return now.AddDate(0, 0, -n), nil
-		}
-	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	return time.Time{}, Usagef("%s: want a time as in 2026-01-31T12:00:00Z, or how long ago as in 10m or 3d, not %q", flag, text)
 }
 
 // CheckArguments refuses words that are not UTF-8. The parser would put another character in the place of what it cannot read, in names of
