@@ -264,7 +264,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 func (s *Service) noSuchPlan() string {
 	plans := s.settings.Live().Plans()
 	if len(plans) == 0 {
-		return "is unknown: the settings in force have no plans; `sluice policy apply` adds some"
+		return "is unknown: the settings in force have no plans; `sluice settings apply` adds some"
 	}
 	return "is unknown: the settings in force have " + strings.Join(plans, ", ")
 }

@@ -30,7 +30,7 @@ type survey struct {
 var remedies = []struct{ check, do string }{
 	{"storage", "check its disk, and make room if it is full (docs/runbook.md); the node resumes automatically"},
 	{"clock", "repair its time service; the node resumes automatically"},
-	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice policy apply`)"},
+	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)"},
 	{"configuration", "correct its configuration and reload it; do not restart it until then"},
 	{"draining", "it is shutting down; unless it is being removed, start it again once it has stopped"},
 }

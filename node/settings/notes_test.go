@@ -24,8 +24,8 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 	}
 	for _, test := range []struct{ text, refusal, note string }{
 		{text: "[plans.pro]\nwindow = \"1m\"\n", refusal: "plans.pro.limit: is missing"},
-		{text: "", refusal: "sluice policy rollback 0"},
-		{text: "\ufeff# nothing\n\n", refusal: "sluice policy rollback 0"},
+		{text: "", refusal: "sluice settings rollback 0"},
+		{text: "\ufeff# nothing\n\n", refusal: "sluice settings rollback 0"},
 		{text: "[plans.pro]\nlimit = 0\n", note: "plans.pro has a limit of 0"},
 		{text: "[plans.pro]\nlimit = 0 # still\n", note: "plans.pro has a limit of 0"},
 		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan"},

@@ -104,7 +104,7 @@ func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 func (lv *Live) RefuseEmpty(source, text string) error {
 	if next, err := lv.settingsBase().WithSettings(source, text); err == nil && len(next.Sections) == 0 {
 		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
-			source+" has no settings; to remove all live settings and use each node's own configuration, run `sluice policy rollback 0`")
+			source+" has no settings; to remove all live settings and use each node's own configuration, run `sluice settings rollback 0`")
 	}
 	return nil
 }

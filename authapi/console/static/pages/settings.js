@@ -36,7 +36,7 @@ async function rollBack(version) {
   change({
     title: `Roll back to version ${version}`, action: 'Roll back', body: difference(plan),
     call: () => admin('POST /v1/settings/rollback', { body: { version, expected_version: plan.version } }),
-    command: () => `sluice policy rollback ${version}`,
+    command: () => `sluice settings rollback ${version}`,
     done: inForce,
   });
 }
@@ -55,7 +55,7 @@ export const settings = component(() => {
       change({
         title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes at once.', body: [overtaken(plan.version), difference(plan)],
         call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version } }),
-        command: () => 'sluice policy apply live.toml',
+        command: () => 'sluice settings apply live.toml',
         done(applied) {
           draft.set(null);
           return inForce(applied);

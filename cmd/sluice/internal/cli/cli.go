@@ -59,35 +59,43 @@ func Main(build shell.Build) int {
 }
 
 type commandLine struct {
-	Dev        devcluster.Command        `cmd:"" help:"Run a cluster on this machine, one process per node."`
-	Node       nodecli.Command           `cmd:"" help:"Run one node in the foreground."`
-	Config     nodecli.ConfigCommand     `cmd:"" help:"Check or show a configuration."`
-	Cluster    clustercli.Command        `cmd:"" help:"Manage a running cluster."`
-	Console    clustercli.ConsoleCommand `cmd:"" help:"Print a link that signs a browser in to the operators' console."`
-	Debug      clustercli.DebugCommand   `cmd:"" help:"Collect status, logs, configuration, metrics and profiles of all nodes into one file, without secrets."`
-	Limits     limitcli.LimitsCommand    `cmd:"" help:"Explain or reset the counters of rate limits."`
-	Policy     limitcli.PolicyCommand    `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
-	Block      limitcli.BlockCommand     `cmd:"" help:"Block addresses and networks."`
-	User       accountcli.UserCommand    `cmd:"" help:"Manage users."`
-	Org        accountcli.OrgCommand     `cmd:"" help:"Manage organizations."`
-	Owner      accountcli.OwnerCommand   `cmd:"" help:"Manage an organization's customers: their plans, billing days and overrides."`
-	Key        keycli.Command            `cmd:"" help:"Manage API keys, as a user or as an operator."`
-	Login      keycli.LoginCommand       `cmd:"" help:"Sign in to the public API, for the key commands."`
-	Logout     keycli.LogoutCommand      `cmd:"" help:"End the saved sign-in."`
-	Token      accountcli.TokenCommand   `cmd:"" help:"Check and revoke access tokens, including those of other issuers."`
-	Session    accountcli.SessionCommand `cmd:"" help:"List and end sessions."`
-	Audit      accountcli.AuditCommand   `cmd:"" help:"Print the audit log of all organizations, including events without an organization."`
-	Webhook    clustercli.WebhookCommand `cmd:"" help:"List and test the receivers of events."`
-	Backup     backupcli.Command         `cmd:"" help:"Back up the cluster, or check a backup."`
-	Restore    backupcli.RestoreCommand  `cmd:"" help:"Restore a backup into a cluster."`
-	Export     backupcli.ExportCommand   `cmd:"" help:"Export users, organizations, members and keys as JSON lines, without secrets."`
-	Import     backupcli.ImportCommand   `cmd:"" help:"Import users and keys, with their hashes, from JSON lines."`
-	Completion completionCommand         `cmd:"" help:"Print a shell completion script."`
-	Bench      benchcli.Command          `cmd:"" help:"Measure a running cluster, or one that is started for the measurement."`
-	Cert       nodecli.CertCommand       `cmd:"" help:"Create certificates for the traffic between nodes."`
-	Secret     clustercli.SecretCommand  `cmd:"" help:"Create secrets, and rotate the key that encrypts secrets at rest."`
-	Version    versionCommand            `cmd:"" help:"Print the version."`
-	HashWorker nodecli.HashWorkerCommand `cmd:"" hidden:"" help:"Hash passwords for a node."`
+	Dev     devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
+	Login   keycli.LoginCommand       `cmd:"" group:"start" help:"Sign in as a user, and save the sign-in."`
+	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"End the saved sign-in."`
+	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the operators' console."`
+
+	Key   keycli.Command          `cmd:"" group:"customers" help:"Manage API keys, as a user or as an operator."`
+	Owner accountcli.OwnerCommand `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
+
+	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
+	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
+	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
+	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
+
+	User    accountcli.UserCommand    `cmd:"" group:"accounts" help:"Manage users."`
+	Org     accountcli.OrgCommand     `cmd:"" group:"accounts" help:"Manage organizations."`
+	Session accountcli.SessionCommand `cmd:"" group:"accounts" help:"List and end sessions."`
+	Token   accountcli.TokenCommand   `cmd:"" group:"accounts" help:"Check and revoke access tokens."`
+	Audit   accountcli.AuditCommand   `cmd:"" group:"accounts" help:"Print the audit log."`
+
+	Node    nodecli.Command           `cmd:"" group:"cluster" help:"Run one node in the foreground."`
+	Config  nodecli.ConfigCommand     `cmd:"" group:"cluster" help:"Check or show a configuration."`
+	Cluster clustercli.Command        `cmd:"" group:"cluster" help:"Manage a running cluster."`
+	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Create certificates for the traffic between nodes."`
+	Secret  clustercli.SecretCommand  `cmd:"" group:"cluster" help:"Create secrets, and rotate the key that encrypts them."`
+	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test the receivers of events."`
+	Debug   clustercli.DebugCommand   `cmd:"" group:"cluster" help:"Collect logs, metrics and profiles for a bug report."`
+	Bench   benchcli.Command          `cmd:"" group:"cluster" help:"Measure throughput, latency and accuracy."`
+
+	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, or check a backup."`
+	Restore backupcli.RestoreCommand `cmd:"" group:"data" help:"Restore a backup into a cluster."`
+	Export  backupcli.ExportCommand  `cmd:"" group:"data" help:"Export accounts and keys as JSON lines, without secrets."`
+	Import  backupcli.ImportCommand  `cmd:"" group:"data" help:"Import users and keys, with their hashes, from JSON lines."`
+
+	Help       helpCommand               `cmd:"" group:"program" help:"Explain a command."`
+	Version    versionCommand            `cmd:"" group:"program" help:"Print the version."`
+	Completion completionCommand         `cmd:"" group:"program" help:"Print a shell completion script."`
+	HashWorker nodecli.HashWorkerCommand `cmd:"" group:"program" hidden:"" help:"Hash passwords for a node."`
 }
 
 // isNode reports whether args run a node.
@@ -100,7 +108,8 @@ type helpShown struct{ code int }
 func NewParser(options ...kong.Option) (*kong.Kong, error) {
 	return kong.New(&commandLine{}, append([]kong.Option{
 		kong.Name("sluice"),
-		kong.Description("Token and API-key validation and rate limits for a cluster of nodes."),
+		kong.Description("Sluice authenticates and rate-limits API requests on a cluster of nodes."),
+		headings,
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.NamedMapper("seconds", kong.MapperFunc(decodeSeconds)),
 		benchcli.Variables(),
@@ -123,10 +132,9 @@ func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 	}()
 	env.Args = args
 	parser, err := NewParser(
-		kong.UsageOnError(),
 		kong.Writers(env.Stdout, env.Stderr),
 		kong.Exit(func(code int) { panic(helpShown{code}) }),
-		kong.ConfigureHelp(kong.HelpOptions{Compact: true}),
+		kong.Help(printHelp),
 		kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Bind(env),
 	)
@@ -137,9 +145,9 @@ func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 	if err := shell.CheckArguments(args); err != nil {
 		return report(shell.Escaping(env.Stderr), err)
 	}
-	command, err := parser.Parse(args)
+	command, err := parser.Parse(translate(parser.Model.Node, args))
 	if err != nil {
-		fmt.Fprintf(env.Stderr, "sluice: %v\nTry `sluice --help`.\n", err)
+		explainUsage(shell.Escaping(env.Stderr), parser.Model.Node, args, err)
 		return ExitUsage
 	}
 	return report(shell.Escaping(env.Stderr), command.Run())

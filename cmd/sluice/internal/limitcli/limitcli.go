@@ -1,4 +1,4 @@
-// Package limitcli holds the commands about rate limits and the settings that define them: limits and policy.
+// Package limitcli holds the commands about rate limits and the settings that define them: limits, settings, block and why.
 //
 // A change of the settings is shown before it is applied. It is refused if the settings have changed in the meantime.
 package limitcli

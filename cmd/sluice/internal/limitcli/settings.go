@@ -16,22 +16,22 @@ import (
 	"sluice/node/adminapi"
 )
 
-// PolicyCommand is `sluice policy`.
-type PolicyCommand struct {
-	Show     policyShowCommand     `cmd:"" help:"Print the settings that were applied to the running cluster."`
-	Diff     policyDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
-	Apply    policyApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
-	History  policyHistoryCommand  `cmd:"" help:"List the versions that are kept."`
-	Rollback policyRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
+// SettingsCommand is `sluice settings`.
+type SettingsCommand struct {
+	Show     settingsShowCommand     `cmd:"" help:"Print the settings that were applied to the running cluster."`
+	Diff     settingsDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
+	Apply    settingsApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
+	History  settingsHistoryCommand  `cmd:"" help:"List the versions that are kept."`
+	Rollback settingsRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
 }
 
-type policyShowCommand struct {
+type settingsShowCommand struct {
 	Version *uint64 `placeholder:"NUMBER" help:"Show this version instead of the newest."`
 	adminclient.Flags
 }
 
 // Run prints the document alone to standard output, so that it can be changed and applied. Remarks go to standard error.
-func (c *policyShowCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *settingsShowCommand) Run(ctx context.Context, env shell.Env) error {
 	call := adminapi.GetSettings
 	if c.Version != nil {
 		call = adminapi.GetSettingsVersion.For(strconv.FormatUint(*c.Version, 10))
@@ -62,17 +62,17 @@ func versionText(v adminapi.SettingsVersion) string {
 	return text
 }
 
-// policyFile is a document of settings.
-type policyFile struct {
+// settingsFile is a document of settings.
+type settingsFile struct {
 	File string `arg:"" help:"TOML file with the sections to set, as in a node's configuration; '-' is standard input."`
 }
 
-// maxPolicyFile bounds what is read. It is more than any settings may have, which the node refuses.
-const maxPolicyFile = 1 << 20
+// maxSettingsFile bounds what is read. It is more than any settings may have, which the node refuses.
+const maxSettingsFile = 1 << 20
 
 // read returns the text and what to call it.
-func (f *policyFile) read(env shell.Env) (text, source string, err error) {
-	data, source, err := shell.ReadText(env, f.File, maxPolicyFile)
+func (f *settingsFile) read(env shell.Env) (text, source string, err error) {
+	data, source, err := shell.ReadText(env, f.File, maxSettingsFile)
 	if err != nil {
 		return "", "", err
 	}
@@ -82,13 +82,13 @@ func (f *policyFile) read(env shell.Env) (text, source string, err error) {
 	return string(data), source, nil
 }
 
-type policyDiffCommand struct {
-	policyFile
+type settingsDiffCommand struct {
+	settingsFile
 	adminclient.Flags
 }
 
 // Run says what would change.
-func (c *policyDiffCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *settingsDiffCommand) Run(ctx context.Context, env shell.Env) error {
 	text, source, err := c.read(env)
 	if err != nil {
 		return err
@@ -151,14 +151,14 @@ func (c *confirmation) ask(env shell.Env, question string) error {
 	return errNotConfirmed
 }
 
-type policyApplyCommand struct {
-	policyFile
+type settingsApplyCommand struct {
+	settingsFile
 	confirmation
 	adminclient.Flags
 }
 
 // Run shows what will change, asks, and applies what was shown. If the settings have changed meanwhile, nothing happens.
-func (c *policyApplyCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(env, c.File == "-"); err != nil {
 		return err
 	}
@@ -172,14 +172,14 @@ func (c *policyApplyCommand) Run(ctx context.Context, env shell.Env) error {
 		})
 }
 
-type policyRollbackCommand struct {
+type settingsRollbackCommand struct {
 	Version uint64 `arg:"" help:"The version to restore. With 0, each node uses its own configuration."`
 	confirmation
 	adminclient.Flags
 }
 
 // Run works like apply, with the text of an earlier version.
-func (c *policyRollbackCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *settingsRollbackCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(env, false); err != nil {
 		return err
 	}
@@ -232,12 +232,12 @@ func (c *confirmation) change(ctx context.Context, env shell.Env, flags *admincl
 	})
 }
 
-type policyHistoryCommand struct {
+type settingsHistoryCommand struct {
 	adminclient.Flags
 }
 
 // Run lists the versions, the newest first.
-func (c *policyHistoryCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *settingsHistoryCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.ListSettingsVersions, nil, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, list adminapi.SettingsVersions) error {
 		table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
