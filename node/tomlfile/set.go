@@ -230,7 +230,7 @@ func (s *Setter) SetVariable(name string, path []string, text string) {
 		s.problems = append(s.problems, Problem{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
 		return
 	}
-	if s.descend(s.root, "", name, path, text) || name == "SLUICE_URL" || name == "SLUICE_API_KEY" { // these two are for `sluice key`
+	if ClientVariable(name, text) || s.descend(s.root, "", name, path, text) {
 		return
 	}
 	m := Problem{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}
@@ -238,6 +238,12 @@ func (s *Setter) SetVariable(name string, path []string, text string) {
 		m.Message = "Kubernetes sets this variable for a Service whose name begins with sluice: put `enableServiceLinks: false` into the pod's specification"
 	}
 	s.problems = append(s.problems, m)
+}
+
+// ClientVariable reports whether a variable is for the commands that call a node, and so holds no setting. SLUICE_ADMIN is an
+// address, unless it holds the whole table admin in braces.
+func ClientVariable(name, text string) bool {
+	return name == "SLUICE_URL" || name == "SLUICE_API_KEY" || name == "SLUICE_ADMIN" && !strings.HasPrefix(strings.TrimSpace(text), "{")
 }
 
 // descend reports whether path exists.

@@ -25,13 +25,13 @@ import (
 
 // Flags are those of every command that calls a node's admin listener. Commands embed them.
 type Flags struct {
-	Admin     string        `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path (default: 127.0.0.1:7102)."`
-	AdminCA   string        `name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listener; implies https."`
-	AdminCert string        `placeholder:"FILE" help:"Client certificate (PEM), if the listener requires one."`
-	AdminKey  string        `placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
-	Config    string        `placeholder:"FILE" help:"Read the address, the token and the listener's certificate from this node configuration."`
+	Admin     string        `group:"connection" placeholder:"ADDR" help:"Admin listener of a node: host:port, a URL or unix:/path (default: SLUICE_ADMIN, then 127.0.0.1:7102)."`
+	AdminCA   string        `group:"connection" name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listener; implies https."`
+	AdminCert string        `group:"connection" placeholder:"FILE" help:"Client certificate (PEM), if the listener requires one."`
+	AdminKey  string        `group:"connection" placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
+	Config    string        `group:"connection" placeholder:"FILE" help:"Read the address, the token and the listener's certificate from this node configuration."`
 	Output    string        `enum:"text,json" default:"text" help:"Output format: text or json."`
-	Timeout   time.Duration `placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
+	Timeout   time.Duration `group:"connection" placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
 }
 
 // Client returns a client of the listener that the flags name. The token, where one is needed, comes from the file, or from SLUICE_ADMIN__TOKEN.
@@ -51,7 +51,7 @@ func (f *Flags) Client(env shell.Env) (*Client, error) {
 	} else if cfg, err = config.DefaultsWith(env.Variables); err != nil {
 		return nil, err
 	}
-	target, err := f.target(cfg)
+	target, err := f.target(env, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package adminclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -16,6 +17,7 @@ import (
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // adminTarget is a listener to call.
@@ -27,26 +29,34 @@ type adminTarget struct {
 	tls     *tls.Config
 }
 
-// target reads host:port, https://host:port or unix:/path, from --admin or a node's configuration.
-func (f *Flags) target(cfg config.Config) (*adminTarget, error) {
-	address, secure := cfg.Admin.Listen, false
-	if f.Admin != "" {
-		address = f.Admin
+// namedAddress returns the address in --admin or SLUICE_ADMIN, and which of them it is. --config overrides the variable.
+func (f *Flags) namedAddress(env shell.Env) (address, source string) {
+	const variable = "SLUICE_ADMIN"
+	if text := strings.TrimSpace(env.Variable(variable)); f.Admin == "" && f.Config == "" && text != "" && tomlfile.ClientVariable(variable, text) {
+		return text, variable
 	}
-	if rest, ok := strings.CutPrefix(address, "https://"); ok {
-		address, secure = strings.TrimSuffix(rest, "/"), true
+	return f.Admin, "--admin"
+}
+
+// target reads host:port, http://host:port, https://host:port or unix:/path, from --admin, SLUICE_ADMIN or a node's configuration.
+func (f *Flags) target(env shell.Env, cfg config.Config) (*adminTarget, error) {
+	given, source := f.namedAddress(env)
+	given = cmp.Or(given, cfg.Admin.Listen)
+	address, secure := given, false
+	if scheme, rest, _ := strings.Cut(given, "://"); scheme == "http" || scheme == "https" {
+		address, secure = strings.TrimSuffix(rest, "/"), scheme == "https"
 	}
 	t := &adminTarget{name: address, network: "tcp", address: address}
 	server := "localhost"
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		if path == "" || secure {
-			return nil, shell.Usagef("--admin: want unix: and a path, not %q", f.Admin)
+		if path == "" || address != given {
+			return nil, shell.Usagef("%s: want unix: and a path, not %q", source, given)
 		}
 		t.network, t.address, t.base = "unix", path, "localhost"
 	} else {
 		host, port, err := net.SplitHostPort(address)
-		if err != nil || port == "" || port == "0" {
-			return nil, shell.Usagef("--admin: want host:port, https://host:port or unix:/path, not %q", address)
+		if err != nil || port == "" || port == "0" || strings.Contains(address, "/") {
+			return nil, shell.Usagef("%s: want host:port, http://host:port, https://host:port or unix:/path, not %q", source, given)
 		}
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 			host = "127.0.0.1" // it listens on every address of this machine
