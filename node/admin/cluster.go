@@ -107,6 +107,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			node.AppliedIndex, node.Lag = &applied, &lag
 			level := membership.LevelOf(h.Reply.Level)
 			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
+			node.Version = adminapi.ReleaseOf(node.Version, level)
 			if lag > membership.MaxLag {
 				problem("is %d entries behind", lag)
 			}

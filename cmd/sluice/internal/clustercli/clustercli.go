@@ -47,6 +47,11 @@ func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
+	for i, n := range status.Nodes {
+		if n.Level != nil { // the node that answers may be an older one itself
+			status.Nodes[i].Version = adminapi.ReleaseOf(n.Version, *n.Level)
+		}
+	}
 	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
 		return err
 	}

@@ -145,3 +145,14 @@ func TestClusterKeys_CallTheAdminAPI(t *testing.T) {
 			Answer: `{"id":"kid","algorithm":"HS256","signs_from":"soon"}`, Stdout: "kid (HS256) signs from soon;"},
 	})
 }
+
+func TestStatus_NamesReleases(t *testing.T) {
+	t.Parallel()
+	for node, want := range map[string]string{
+		`"version":"0.1.0-dev","level":2`: "0.2.0", `"version":"0.1.0-dev+abc","level":4`: "0.4.0+abc", `"version":"0.5.1","level":5`: "0.5.1",
+	} {
+		clitest.CheckExchanges(t, []clitest.Exchange{
+			{Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ", Answer: `{"nodes":[{` + node + `}]}`, Stdout: " " + want + "\n"},
+		})
+	}
+}
