@@ -356,7 +356,7 @@ func (c *Config) LiveNotes(sections []string) []string {
 	for _, key := range sections {
 		// Not the nearest table around it: [limits] alone sets nothing of it.
 		if p, ok := c.origins.Exactly(key); ok {
-			notes = append(notes, fmt.Sprintf("%s is set at %s, too: the settings go before it, on every node", key, p))
+			notes = append(notes, fmt.Sprintf("These settings replace %s in %s.", key, p))
 		}
 	}
 	return notes
@@ -387,7 +387,7 @@ func (c *Config) BucketNotes(next *Config) []string {
 		case after[key].algorithm == "balance":
 			notes = append(notes, key+" refuses each request that it selects until a balance under this name and dimension has a grant")
 		case ok:
-			notes = append(notes, key+" counts from nothing: in the windows of the change the old limit and the new one may pass")
+			notes = append(notes, "The counters of "+key+" restart at zero. In the current window, a client may get both the old limit and the new one.")
 		}
 	}
 	return notes

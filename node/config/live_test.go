@@ -87,7 +87,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 		t.Errorf("empty settings: %v, %+v", err, empty.Sections)
 	}
 	if notes := strings.Join(base.LiveNotes([]string{"limits.anonymous", "limits.user", "limits.api_key", "routes"}), "\n"); strings.Count(notes, "\n") != 2 ||
-		!strings.Contains(notes, "limits.user is set at SLUICE_LIMITS__USER__LIMIT") {
+		!strings.Contains(notes, "replace limits.user in SLUICE_LIMITS__USER__LIMIT") {
 		t.Errorf("notes %q", notes)
 	}
 }
@@ -185,7 +185,7 @@ shadow = true
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	notes := strings.Join(base.BucketNotes(&live.Config), "\n")
-	if strings.Count(notes, "\n") != 1 || !strings.Contains(notes, "limits.anonymous counts from nothing") || !strings.Contains(notes, "plans.gold counts from nothing") {
+	if strings.Count(notes, "\n") != 1 || !strings.Contains(notes, "limits.anonymous restart at zero") || !strings.Contains(notes, "plans.gold restart at zero") {
 		t.Errorf("notes %q", notes)
 	}
 	if same := base.LiveChanges(&base); len(same) != 0 {

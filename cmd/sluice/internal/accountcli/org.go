@@ -84,7 +84,7 @@ func (c *orgPlanCommand) Run(ctx context.Context, env shell.Env) error {
 
 type orgSellerCommand struct {
 	orgArgument
-	Off  bool   `help:"End it. The owners' plans and overrides no longer apply; their billing days stay."`
+	Off  bool   `help:"Withdraw this right. The owners' plans and overrides no longer apply; their billing days stay."`
 	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
 }

@@ -120,7 +120,7 @@ func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
 
 type ownerSetCommand struct {
 	ownerArguments
-	Name      *string           `placeholder:"TEXT" help:"Name for people."`
+	Name      *string           `placeholder:"TEXT" help:"Display name."`
 	Plan      *string           `placeholder:"NAME" help:"Plan that applies in place of the organization's."`
 	Enable    bool              `xor:"switch" help:"Accept the owner's keys again."`
 	Disable   bool              `xor:"switch" help:"Refuse the owner's present and later keys."`

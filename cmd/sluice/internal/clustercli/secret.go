@@ -18,7 +18,7 @@ import (
 // SecretCommand is `sluice secret`.
 type SecretCommand struct {
 	New     secretNewCommand     `cmd:"" help:"Print a new secret, for secrets.cluster_file or secrets.key_file."`
-	Convert secretConvertCommand `cmd:"" help:"Print the secret that earlier versions derived from a file with quotes or other text around the secret."`
+	Convert secretConvertCommand `cmd:"" help:"Convert a secret's file that has quotes or other text into an equivalent plain secret."`
 	Status  secretStatusCommand  `cmd:"" help:"Show which key encrypts secrets at rest, which keys each node has, and which can be removed."`
 	Rotate  secretRotateCommand  `cmd:"" help:"Re-encrypt secrets at rest with the key that is now in secrets.key_file."`
 }

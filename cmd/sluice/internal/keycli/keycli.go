@@ -24,11 +24,11 @@ type Command struct {
 	Create  keyCreateCommand  `cmd:"" help:"Create an API key and print its secret."`
 	List    keyListCommand    `cmd:"" help:"List API keys, by organization and age."`
 	Show    keyShowCommand    `cmd:"" help:"Show an API key with its organization and its last use."`
-	Enable  keyEnableCommand  `cmd:"" help:"Switch an API key on again."`
-	Disable keyDisableCommand `cmd:"" help:"Switch an API key off, with the keys it created."`
+	Enable  keyEnableCommand  `cmd:"" help:"Enable a disabled API key."`
+	Disable keyDisableCommand `cmd:"" help:"Disable an API key and the keys that it created."`
 	Rotate  keyRotateCommand  `cmd:"" help:"Give an API key a new secret and print it."`
 	Revoke  keyRevokeCommand  `cmd:"" help:"Revoke an API key and stop the keys it created, or revoke all keys of an organization."`
-	Restore keyRestoreCommand `cmd:"" help:"Enable the customers' keys that were disabled when their maker was revoked."`
+	Restore keyRestoreCommand `cmd:"" help:"Enable the customers' keys that were disabled when the key that created them was revoked."`
 	Verify  keyVerifyCommand  `cmd:"" help:"Check a key or a token. Exits with 1 if it is refused."`
 	Periods keyPeriodsCommand `cmd:"" help:"Show what each quota has served in each period, for invoices."`
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`

@@ -22,7 +22,7 @@ import (
 
 // LimitsCommand is `sluice limits`.
 type LimitsCommand struct {
-	Explain limitsExplainCommand `cmd:"" help:"Show what is spent of a limit, what each node holds, what is in doubt, why the last request was refused, and when the next one passes."`
+	Explain limitsExplainCommand `cmd:"" help:"Show a limit's counters on each node, the last refusal, and when the next request passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
 	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows."`
 	Free    limitsFreeCommand    `cmd:"" help:"Remove all buckets and debts of a customer who fills the memory, on every node. The customer's rates start again."`
@@ -122,7 +122,7 @@ func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) str
 func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	writeSubject(w, e.Subject)
 	if len(e.Policies)+len(e.Slots)+len(e.Balances) == 0 {
-		fmt.Fprintln(w, "no policy counts it")
+		fmt.Fprintln(w, "no limit applies")
 	}
 	for i := range e.Policies {
 		fmt.Fprintln(w)
@@ -137,7 +137,7 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 		fmt.Fprintf(w, "\npolicy %s: a balance with about %d left; see sluice balance show %s\n", b.Policy, b.Remaining, b.ID)
 	}
 	if len(e.Subject.Others) > 0 {
-		fmt.Fprintf(w, "\nalso counted together with something else: %s\n", strings.Join(e.Subject.Others, ", "))
+		fmt.Fprintf(w, "\nnot shown, because their counters also depend on something else: %s\n", strings.Join(e.Subject.Others, ", "))
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		fmt.Fprint(w, "; shadow, never enforced")
 	}
 	if p.Shared {
-		fmt.Fprint(w, "; counts others, too")
+		fmt.Fprint(w, "; shared with other callers")
 	}
 	fmt.Fprintf(w, "\nbucket %s", p.Bucket)
 	if p.Generation != 0 {
@@ -159,7 +159,7 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 	}
 	fmt.Fprintln(w)
 	if p.WindowEnd.IsZero() {
-		fmt.Fprintln(w, "no node could tell anything")
+		fmt.Fprintln(w, "no node has reported its counters")
 	} else {
 		fmt.Fprintf(w, "window %s to %s: %v used, %d left", clockText(p.WindowBegin, p.WindowSeconds), clockText(p.WindowEnd, p.WindowSeconds), p.Used, p.Remaining)
 		if p.Quota != nil && p.Quota.InDoubt > 0 {
@@ -172,7 +172,7 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			fmt.Fprintf(w, " (%v used in the window before)", p.UsedBefore)
 		}
 		if !p.Complete {
-			fmt.Fprint(w, ", as far as those know that answered")
+			fmt.Fprint(w, ", on the nodes that answered")
 		}
 		fmt.Fprintln(w)
 		switch {
@@ -188,7 +188,7 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
 			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
 		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:
-			fmt.Fprintln(w, "units are left, but there was just no room for this quota")
+			fmt.Fprintln(w, "units are left, but a node had no room to count this quota")
 		case p.Hold > 0:
 			fmt.Fprintf(w, "with a hold of %d, %s\n", p.Hold, nextText(p.NextPass, now))
 		default:
@@ -276,7 +276,7 @@ func writeNodeNotes(w io.Writer, n *adminapi.NodeExplained, label func(id string
 		return
 	}
 	if n.Undecided != "" {
-		fmt.Fprintf(w, "! %s can decide nothing now: %s\n", name, n.Undecided)
+		fmt.Fprintf(w, "! %s cannot decide requests now: %s\n", name, n.Undecided)
 	}
 	if n.Lost {
 		fmt.Fprintf(w, "! %s holds no share in this window: what it did before its last start is not known\n", name)

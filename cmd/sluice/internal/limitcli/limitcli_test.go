@@ -56,7 +56,7 @@ func TestLimitsExplain_Text(t *testing.T) {
 
 policy api_key: 10 in 1m0s, sliding_window (plan gold)
 bucket 0a0b, reset at log entry 7
-window 03:04:00 to 03:05:00: 9.5 used, 0 left (3 used in the window before), as far as those know that answered
+window 03:04:00 to 03:05:00: 9.5 used, 0 left (3 used in the window before), on the nodes that answered
 the next request passes at 03:04:26.000, in 21s
 last refused 2s ago by one: all is used up (used_up)
 NODE   NAME  SHARE  SPENT  GIVEN  RECEIVED  CHARGE  ROOM
@@ -66,18 +66,18 @@ nod_c  -     ?      ?      ?      ?         ?       ?
 ! one holds no share in this window: what it did before its last start is not known
 one asked two 3 ms ago; 2 requests wait for 2
 ! one gets no answers from nod_c
-! two can decide nothing now: beyond_horizon
+! two cannot decide requests now: beyond_horizon
 ! two counts other buckets together with this one: its room for counters is used up
 two lent 1 to one
 ! nod_c does not answer: connection refused
 
-policy day on route orders: 5 in 24h0m0s, fixed_window; shadow, never enforced; counts others, too
+policy day on route orders: 5 in 24h0m0s, fixed_window; shadow, never enforced; shared with other callers
 bucket 0c
 window 2030-01-02 00:00:00 to 2030-01-03 00:00:00: 0 used, 0 left
 the next request passes now
 NODE  NAME  SHARE  SPENT  GIVEN  RECEIVED  CHARGE  ROOM
 
-also counted together with something else: by-both
+not shown, because their counters also depend on something else: by-both
 `
 	if code != cli.ExitDone || stdout != want {
 		t.Errorf("code %d, %s\n got:\n%s\nwant:\n%s", code, stderr, stdout, want)
@@ -110,7 +110,7 @@ func TestLimitsExplain_Quota(t *testing.T) {
 
 policy month: 300 a month
 bucket 0a
-window 2030-01-01 00:00:00 to 2030-02-01 00:00:00: 297 used, 0 left, 3 in doubt, as far as those know that answered
+window 2030-01-01 00:00:00 to 2030-02-01 00:00:00: 297 used, 0 left, 3 in doubt, on the nodes that answered
 ` + next + `
 NODE   NAME  ALLOWANCE  UNREPORTED
 nod_a  one   0          2

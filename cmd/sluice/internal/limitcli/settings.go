@@ -106,7 +106,7 @@ func writePlan(w io.Writer, p *adminapi.SettingsPlan) {
 	case p.Same:
 		fmt.Fprintf(w, "version %d is the same\n", p.Version)
 	case len(p.Changes) == 0:
-		fmt.Fprintf(w, "nothing changes in effect against version %d\n", p.Version)
+		fmt.Fprintf(w, "the values are the same as in version %d\n", p.Version)
 	default:
 		fmt.Fprintf(w, "against version %d:\n", p.Version)
 	}
