@@ -98,7 +98,7 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 		if !filter.Selects(k, now) {
 			return nil
 		}
-		return []string{k.ID, k.Name, k.Prefix, k.Owner}
+		return organization.SearchedTexts(k)
 	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
 	found, err := listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {

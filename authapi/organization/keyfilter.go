@@ -1,6 +1,7 @@
 package organization
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ const MaxPrefix = 32
 type KeyFilter struct {
 	environment string
 	name        string // part of the name, in lower case
+	search      string // part of one of SearchedTexts, in lower case
 	createdBy   string
 	scope       string // what the key may do, by whichever of its scopes
 	expired     *bool
@@ -80,6 +82,7 @@ func VisibleEnvironment(testOnly bool, asked string) (string, error) {
 func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 	return (f.environment == "" || k.Environment == f.environment) &&
 		(f.name == "" || strings.Contains(strings.ToLower(k.Name), f.name)) &&
+		(f.search == "" || slices.ContainsFunc(SearchedTexts(k), func(text string) bool { return strings.Contains(strings.ToLower(text), f.search) })) &&
 		(f.createdBy == "" || k.CreatedBy == f.createdBy) &&
 		(f.scope == "" || state.ScopeAllows(k.Scopes, f.scope)) &&
 		(f.owner == "" || k.Owner == f.owner) &&
@@ -89,6 +92,15 @@ func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 		(f.secretBefore == 0 || max(k.CreatedAt, k.RotatedAt, k.DescendantRotatedAt) < f.secretBefore) &&
 		f.metadata.selects(k.Metadata) &&
 		(f.expired == nil || *f.expired == expiredAt(k, now))
+}
+
+// SearchedTexts returns the texts of a key in which a search looks.
+func SearchedTexts(k *state.APIKey) []string {
+	texts := []string{k.ID, k.Name, k.Prefix, k.Owner}
+	for _, value := range k.Metadata.All() {
+		texts = append(texts, value)
+	}
+	return texts
 }
 
 // Candidates is State.Keys. It leaves out other owners' keys if the state has an index for that.

@@ -58,7 +58,7 @@ func (s *Service) keysAccount(key *state.APIKey, now time.Time) (policy.Account,
 	return AccountOf(s.state, org, key.Owner, now)
 }
 
-var keyListQuery = slices.Concat([]string{"organization_id"}, KeyFilterQuery, edge.PageQuery)
+var keyListQuery = slices.Concat([]string{"organization_id", "search"}, KeyFilterQuery, edge.PageQuery)
 
 func expiredAt(k *state.APIKey, now time.Time) bool {
 	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
@@ -81,6 +81,7 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	filter.search = strings.ToLower(web.Trimmed(c.Query("search")))
 	keys, next, err := s.selectKeys(c, org, after, limit, filter)
 	if err != nil {
 		return err
