@@ -53,5 +53,10 @@ func (s *Server) Why(ctx context.Context, q explain.Question, organizationID str
 	return s.explain.ForOperator(ctx, q, organizationID)
 }
 
+// FindSubjects calls [explain.Service.Find].
+func (s *Server) FindSubjects(ctx context.Context, text string) ([]explain.Found, error) {
+	return s.explain.Find(ctx, text)
+}
+
 // Refusals returns this node's newest refusals that f selects.
 func (s *Server) Refusals(f refusal.Filter) []refusal.Refusal { return s.edge.Refusals().Find(f) }

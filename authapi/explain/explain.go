@@ -1,7 +1,7 @@
 // Package explain answers why requests were refused, on which node, and when the next one passes.
 //
-// Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go finds out what it names, and [Nodes]
-// collects that subject's counters and refusals from all members.
+// Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go and search.go find out what it names,
+// and [Nodes] collects that subject's counters and refusals from all members.
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
@@ -24,11 +24,13 @@ import (
 	"sluice/authapi/refusal"
 )
 
-// Question names whose requests are meant. Exactly one of Subject and KeySHA256 is set.
+// Question names whose requests are meant. Exactly one of Subject, KeySHA256 and SubjectSHA256 is set.
 type Question struct {
 	Subject   string `json:"subject"`
 	KeySHA256 string `json:"key_sha256"`
-	Kind      string `json:"kind"` // "owner" or "request" if Subject could be read in another way; otherwise ""
+	Kind      string `json:"kind"` // a Subject.Kind, if Subject could be read in another way; otherwise ""
+	// SubjectSHA256 stands for a Subject that the caller does not send, because it could be a secret.
+	SubjectSHA256 string `json:"subject_sha256,omitempty"`
 }
 
 // Answer is what the cluster knows about a subject's limits and refusals.
@@ -39,6 +41,13 @@ type Answer struct {
 	Limits       []Limit           `json:"limits"`
 	Refusals     []refusal.Refusal `json:"refusals"`
 	MissingNodes []string          `json:"missing_nodes"` // names
+	Matches      []Match           `json:"matches"`       // all that the question names; the first is Subject
+}
+
+// Match is one of the subjects that a text names.
+type Match struct {
+	Subject       Subject `json:"subject"`
+	LastRefusedAt *string `json:"last_refused_at"` // nil if no node remembers a refusal
 }
 
 // Subject is whom an Answer is about.
@@ -49,6 +58,8 @@ type Subject struct {
 	OrganizationID string `json:"organization_id"`
 	Note           string `json:"note"`
 	Rejected       bool   `json:"rejected"` // its credential is not accepted
+	Owner          string `json:"owner"`    // of a key
+	Prefix         string `json:"prefix"`   // of a key
 }
 
 // Limit is one bucket, all nodes together. The OpenAPI document describes the fields.
@@ -220,25 +231,27 @@ func (s *Service) Quotas(ctx context.Context, buckets []policy.SubjectBucket) []
 }
 
 func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, error) {
-	t, err := s.named(by, &q)
+	if err := q.check(); err != nil {
+		return Answer{}, err
+	}
+	targets, missing, err := s.targets(ctx, by, q)
 	if err != nil {
 		return Answer{}, err
 	}
-	out := Answer{Limits: []Limit{}, MissingNodes: []string{}}
-	if t != nil {
-		out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, t.filter)
-	} else if t, err = s.remembered(ctx, by, q, &out); err != nil {
-		return Answer{}, err
-	}
-	checks := s.checks(ctx, by, q)
-	if t == nil {
+	checks, silent := s.checks(ctx, by, q)
+	if len(targets) == 0 {
 		if len(checks) == 0 {
-			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
+			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address", missing)
 		}
-		t = &target{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}}
+		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
+	t := targets[0]
 	if by.key {
-		out.Refusals = slices.DeleteFunc(out.Refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
+		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
+	}
+	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, MissingNodes: t.missing}
+	for _, each := range targets {
+		out.Matches = append(out.Matches, each.match())
 	}
 	if out.RequestID == "" {
 		out.Refusals = append(out.Refusals, checks...)
@@ -253,17 +266,16 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		}
 	}
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
-	out.At, out.Subject = s.Clock().UTC(), Subject{Kind: t.Kind, ID: t.ID, Name: t.name, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected}
+	out.At, out.Subject = s.Clock().UTC(), out.Matches[0].Subject
 	return out, nil
 }
 
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.
-func (s *Service) checks(ctx context.Context, by asker, q Question) []refusal.Refusal {
+func (s *Service) checks(ctx context.Context, by asker, q Question) (found []refusal.Refusal, missing []string) {
 	if by.onlyOwn || q.Subject == "" || q.Kind == kindRequest {
-		return nil
+		return nil, nil
 	}
-	found, _ := s.Nodes.Refusals(ctx, refusal.Filter{Organization: by.organization, Checked: q.Subject})
-	return found
+	return s.Nodes.Refusals(ctx, refusal.Filter{Organization: by.organization, Checked: q.Subject})
 }
 
 // buckets returns the buckets that the asker may see, first those that have refused. The subject alone does not name the bucket of

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -20,6 +21,7 @@ import (
 )
 
 const (
+	kindAddress = "address"
 	kindCheck   = "check"
 	kindOwner   = "owner"
 	kindRequest = "request"
@@ -27,42 +29,116 @@ const (
 	maxSubject = 254
 )
 
+// kinds are the values of Subject.Kind.
+var kinds = []string{cluster.KindKey, cluster.KindUser, cluster.KindOrganization, kindOwner, kindAddress, kindRequest, kindCheck}
+
 // target is a subject that the asker may see.
 type target struct {
 	policy.Subject
-	name     string
-	filter   refusal.Filter
-	counters bool // the asker may see its counters too
+	name          string
+	owner, prefix string // of a key
+	filter        refusal.Filter
+	counters      bool // the asker may see its counters too
+
+	requestID string            // if it was found as the sender of this request
+	refusals  []refusal.Refusal // the newest first
+	missing   []string          // the nodes that did not send their refusals
 }
 
-// named checks q and returns the subject that it names in the replicated state, or nil.
-func (s *Service) named(by asker, q *Question) (*target, error) {
-	q.Subject = strings.TrimSpace(q.Subject)
-	switch {
-	case (q.Subject == "") == (q.KeySHA256 == ""):
-		return nil, web.Invalid("subject", "or key_sha256 is required, but not both")
-	case utf8.RuneCountInString(q.Subject) > maxSubject:
-		return nil, web.Invalid("subject", "must have at most 254 characters")
-	case q.Kind != "" && q.Kind != kindOwner && q.Kind != kindRequest:
-		return nil, web.Invalid("kind", `must be "owner" or "request", or be left out`)
-	case q.KeySHA256 != "":
-		hash, err := hex.DecodeString(q.KeySHA256)
-		if err != nil || len(hash) != sha256.Size {
-			return nil, web.Invalid("key_sha256", "must be 64 hexadecimal digits")
-		}
-		subject, err := s.Subjects.SubjectByKey([sha256.Size]byte(hash))
-		return s.visible(by, subject, err)
-	case q.Kind == kindOwner:
-		return s.byOwner(by, q.Subject)
-	case q.Kind == kindRequest:
-		return nil, nil
+// lastRefused returns the time of the newest refusal in Unix milliseconds, or 0.
+func (t *target) lastRefused() int64 {
+	if len(t.refusals) == 0 {
+		return 0
 	}
-	for _, find := range []func(asker, string) (*target, error){s.byID, s.byOwner, s.byUserName} {
-		if t, err := find(by, q.Subject); t != nil || err != nil {
-			return t, err
+	return t.refusals[0].Millis
+}
+
+func (t *target) match() Match {
+	return Match{LastRefusedAt: web.TimeOrNull(t.lastRefused()), Subject: Subject{
+		Kind: t.Kind, ID: t.ID, Name: t.name, Owner: t.owner, Prefix: t.prefix, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected,
+	}}
+}
+
+// check trims the subject, and returns the question's first mistake.
+func (q *Question) check() error {
+	q.Subject = strings.TrimSpace(q.Subject)
+	given := slices.DeleteFunc([]string{q.Subject, q.KeySHA256, q.SubjectSHA256}, func(text string) bool { return text == "" })
+	switch {
+	case len(given) != 1:
+		return web.Invalid("subject", "or key_sha256 or subject_sha256 is required, but only one of them")
+	case utf8.RuneCountInString(q.Subject) > maxSubject:
+		return web.Invalid("subject", "must have at most 254 characters")
+	case q.Kind != "" && !slices.Contains(kinds, q.Kind):
+		return web.Invalid("kind", "must be left out, or be one of "+strings.Join(kinds, ", "))
+	}
+	return nil
+}
+
+func readHash(field, text string) ([sha256.Size]byte, error) {
+	hash, err := hex.DecodeString(text)
+	if err != nil || len(hash) != sha256.Size {
+		return [sha256.Size]byte{}, web.Invalid(field, "must be 64 hexadecimal digits")
+	}
+	return [sha256.Size]byte(hash), nil
+}
+
+// targets returns what a valid question names, with the refusals, and the one that was refused last first. If there is no target,
+// missing has the nodes that did not answer.
+func (s *Service) targets(ctx context.Context, by asker, q Question) (found []*target, missing []string, err error) {
+	if q.SubjectSHA256 != "" {
+		hash, err := readHash("subject_sha256", q.SubjectSHA256)
+		if err != nil {
+			return nil, nil, err
 		}
+		if q.Subject, err = s.textOf(ctx, by, hash); err != nil || q.Subject == "" {
+			return nil, nil, err
+		}
+	}
+	if found, err = s.named(ctx, by, q); err != nil {
+		return nil, nil, err
+	}
+	if len(found) == 0 {
+		return s.remembered(ctx, by, q)
+	}
+	s.rank(ctx, found)
+	return found, nil, nil
+}
+
+// named returns the subjects that q names in the replicated state. It searches only if q is not exact.
+func (s *Service) named(ctx context.Context, by asker, q Question) ([]*target, error) {
+	var t *target
+	var err error
+	switch {
+	case q.KeySHA256 != "":
+		t, err = s.bySecret(by, q.KeySHA256)
+	case q.Kind == kindOwner:
+		t, err = s.byOwner(by, q.Subject)
+	case q.Kind != kindRequest && q.Kind != kindCheck:
+		t, err = s.byID(by, q.Subject)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case t != nil:
+		return []*target{t}, nil
+	case q.Kind == "" || q.Kind == kindOwner:
+		return s.search(ctx, by, q)
 	}
 	return nil, nil
+}
+
+// bySecret finds a key by the SHA-256 of its secret, or returns a 404.
+func (s *Service) bySecret(by asker, digits string) (*target, error) {
+	hash, err := readHash("key_sha256", digits)
+	if err != nil {
+		return nil, err
+	}
+	subject, err := s.Subjects.SubjectByKey(hash)
+	t, err := s.visible(by, subject, err)
+	if t == nil && err == nil {
+		err = notFound(by, "no key has this secret; it may be mistyped, or a rotation may have replaced it", nil)
+	}
+	return t, err
 }
 
 // byID finds a key, user or organization by its id, or an address.
@@ -76,15 +152,6 @@ func (s *Service) byID(by asker, text string) (*target, error) {
 	return s.visible(by, subject, err)
 }
 
-// byUserName finds a user by name or e-mail address. Members do not see each other's addresses, so they cannot search by them.
-func (s *Service) byUserName(by asker, text string) (*target, error) {
-	user, err := s.Accounts.UserNamed(text)
-	if user == nil || strings.Contains(text, "@") && !by.operator() && user.ID != by.user {
-		return nil, err
-	}
-	return s.byID(by, user.ID)
-}
-
 // visible turns the result of a look-up into a target. It returns nil if there is no such subject or the asker may not see it.
 func (s *Service) visible(by asker, subject policy.Subject, err error) (*target, error) {
 	if errors.Is(err, operator.ErrNoSubject) || errors.Is(err, operator.ErrSubject) {
@@ -94,7 +161,7 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 	}
 	t := &target{Subject: subject, filter: by.filter(), counters: true}
 	switch {
-	case t.Kind == "address":
+	case t.Kind == kindAddress:
 		t.filter.Address, t.counters = t.ID, by.operator()
 	case t.Kind == cluster.KindUser && (by.operator() || t.ID == by.user):
 		t.filter = refusal.Filter{User: t.ID}
@@ -112,55 +179,57 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 	default:
 		t.filter.Organization = t.OrganizationID
 	}
-	t.name, err = s.nameOf(t.Kind, t.ID)
-	return t, err
+	return t, s.describe(t)
 }
 
-// nameOf returns the name of a key, user or organization, and "" for anything else.
-func (s *Service) nameOf(kind, id string) (string, error) {
-	switch kind {
+// describe gives a key, owner, user or organization its name.
+func (s *Service) describe(t *target) error {
+	switch t.Kind {
 	case cluster.KindKey:
-		key, err := s.State.Key(id)
-		return cmp.Or(key, new(state.APIKey)).Name, err
+		key, err := s.State.Key(t.ID)
+		if key != nil {
+			t.name, t.owner, t.prefix = key.Name, key.Owner, key.Prefix
+		}
+		return err
+	case kindOwner:
+		owner, err := cluster.OwnerOf(s.State, t.OrganizationID, t.ID)
+		t.name = cmp.Or(owner, new(state.Owner)).Name
+		return err
 	case cluster.KindUser:
-		user, err := s.State.User(id)
-		return cmp.Or(user, new(state.User)).Username, err
+		user, err := s.State.User(t.ID)
+		t.name = cmp.Or(user, new(state.User)).Username
+		return err
 	case cluster.KindOrganization:
-		org, err := s.State.Organization(id)
-		return cmp.Or(org, new(state.Organization)).Name, err
+		org, err := s.State.Organization(t.ID)
+		t.name = cmp.Or(org, new(state.Organization)).Name
+		return err
 	}
-	return "", nil
+	return nil
 }
 
-// remembered finds a subject with the help of the nodes' refusals: a request, an owner, or a user of another issuer. It puts the
-// refusals into out. It returns nil if there is no such subject.
-func (s *Service) remembered(ctx context.Context, by asker, q Question, out *Answer) (*target, error) {
-	if q.KeySHA256 != "" {
-		return nil, notFound(by, "no key has this secret; it may be mistyped, or a rotation may have replaced it", nil)
-	}
-	finds := func(f refusal.Filter) bool {
-		out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, f)
-		return len(out.Refusals) > 0
+// remembered is like targets for what only the nodes' refusals name: a request, or a user of another issuer.
+func (s *Service) remembered(ctx context.Context, by asker, q Question) (found []*target, missing []string, err error) {
+	var refusals []refusal.Refusal
+	finds := func(kind string, f refusal.Filter) bool {
+		if q.Kind == "" || q.Kind == kind {
+			refusals, missing = s.Nodes.Refusals(ctx, f)
+		}
+		return len(refusals) > 0
 	}
 	request := by.filter()
-	if request.Request = q.Subject; q.Kind != kindOwner && finds(request) {
-		out.RequestID = q.Subject
-		return s.sender(by, &out.Refusals[0])
+	request.Request = q.Subject
+	var t *target
+	switch {
+	case finds(kindRequest, request):
+		t, err = s.sender(by, &refusals[0])
+		t.requestID = q.Subject
+	case by.organization == "" && finds(cluster.KindUser, refusal.Filter{User: q.Subject}):
+		t = foreignUser(q.Subject)
+	default:
+		return nil, missing, nil
 	}
-	if by.organization == "" && q.Kind == "" && finds(refusal.Filter{User: q.Subject}) {
-		return foreignUser(q.Subject), nil
-	}
-	if q.Kind != kindRequest {
-		t, err := s.searchOwner(ctx, by, q.Subject)
-		if err != nil {
-			return nil, err
-		}
-		if t != nil {
-			finds(t.filter)
-			return t, nil
-		}
-	}
-	return nil, nil
+	t.refusals, t.missing = refusals, missing
+	return []*target{t}, nil, err
 }
 
 // sender returns who has sent a refused request, or the request itself if the asker may not see the sender.

@@ -12,6 +12,7 @@ package refusal
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"hash/maphash"
 	"math/rand/v2"
 	"net/netip"
@@ -146,6 +147,8 @@ type Filter struct {
 	Address      string `cbor:"6,keyasint,omitempty"` // an address or a prefix
 	// Checked is a key of a check. Checks are found only by this field or by Request.
 	Checked string `cbor:"7,keyasint,omitempty"`
+	// RequestSHA256 is like Request, for a caller that has only the hash of the id.
+	RequestSHA256 [sha256.Size]byte `cbor:"8,keyasint,omitzero"`
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -178,9 +181,10 @@ func (m *Memory) newest(f Filter) []Note {
 	fits := func(want, have string) bool { return want == "" || want == have }
 	list := make([]Note, 0, MaxFound+1)
 	rings, checked := m.rings[:], m.KeyOf(f.Checked)
+	hashed := f.RequestSHA256 != [sha256.Size]byte{}
 	if f.Checked != "" {
 		rings = rings[requestRings:]
-	} else if f.Request == "" {
+	} else if f.Request == "" && !hashed {
 		rings = rings[:requestRings]
 	}
 	for i := range rings {
@@ -191,6 +195,7 @@ func (m *Memory) newest(f Filter) []Note {
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
 			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
+			case hashed && f.RequestSHA256 != sha256.Sum256(n.ID[:n.IDLen]):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)

@@ -5,15 +5,12 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -75,76 +72,16 @@ func (a *Server) getLimits(w http.ResponseWriter, r *http.Request) error {
 	return adminhttp.Answer(w, explained)
 }
 
-// errSecretSubject keeps secrets out of URLs and logs.
-var errSecretSubject = web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
-	"this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
-
-// subjectOf finds whom a query is about, and all that counts it.
-func (a *Server) subjectOf(q adminapi.LimitsQuery) (authapi.Subject, error) {
-	switch {
-	case (q.Subject == "") == (q.KeySHA256 == ""):
-		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
-	case strings.HasPrefix(q.Subject, "sk_"), credential.KeyForm([]byte(q.Subject)):
-		return authapi.Subject{}, errSecretSubject
-	case q.KeySHA256 != "":
-		hash, err := hex.DecodeString(q.KeySHA256)
-		if err != nil || len(hash) != 32 {
-			return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 must be 64 hexadecimal digits")
-		}
-		return a.api.SubjectByKey([32]byte(hash))
-	}
-	if id, err := hex.DecodeString(q.Subject); err == nil && len(id) == len(limiter.BucketID{}) {
-		return authapi.Subject{Kind: subjectBucket, ID: hex.EncodeToString(id), Buckets: []authapi.SubjectBucket{{Bucket: limiter.BucketID(id)}}}, nil
-	}
-	return a.api.Subject(q.Subject)
-}
-
-const subjectBucket = "bucket"
-
-// resolve returns the query's subject with the selected buckets, or an error for the caller. If the query names no policy, the
-// function only filters the buckets.
-func (a *Server) resolve(q adminapi.LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
-	s, err := a.subjectOf(q)
-	switch {
-	case errors.Is(err, authapi.ErrSubject):
-		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
-			"subject is neither an id (key_…, usr_…, org_…), nor a user's name, nor an address, nor a bucket's name of 32 hexadecimal digits, "+
-				"nor owner:ORGANIZATION:OWNER, nor check:ORGANIZATION:KEY, nor descriptor:DOMAIN:KEY=VALUE")
-	case errors.Is(err, authapi.ErrNoSubject):
-		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization, or no such owner in it")
-	case err != nil:
-		return s, err
-	}
-	other := func(b authapi.SubjectBucket) bool {
-		switch {
-		case q.Route != "" && b.Route != q.Route:
-			return true
-		case q.Policy != "":
-			return b.Policy != q.Policy
-		}
-		return !only(b)
-	}
-	s.Buckets, s.Windowless = slices.DeleteFunc(s.Buckets, other), slices.DeleteFunc(s.Windowless, other)
-	switch {
-	case q.Policy != "" && slices.Contains(s.Others, q.Policy):
-		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
-			"policy %s counts by more than this subject: name the bucket itself", q.Policy))
-	case (q.Policy != "" || q.Route != "") && len(s.Buckets)+len(s.Windowless) == 0:
-		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
-	case len(s.Buckets) > settings.MaxExplained:
-		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
-			"%d buckets count this subject, but one call handles at most %d: name a policy, or a route", len(s.Buckets), settings.MaxExplained))
-	}
-	return s, nil
-}
-
 // explainLimits puts together what all members say of a subject's buckets.
 func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.LimitsExplained, error) {
-	s, err := a.resolve(q, func(authapi.SubjectBucket) bool { return true })
+	s, matches, err := a.subjectOf(r.Context(), q)
+	if err == nil {
+		_, err = selectBuckets(&s, q, true)
+	}
 	if err != nil {
 		return adminapi.LimitsExplained{}, err
 	}
-	out := adminapi.LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Policies: []adminapi.PolicyExplained{}}
+	out := adminapi.LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Matches: matches, Policies: []adminapi.PolicyExplained{}}
 	answers, err := a.inquiry.askBuckets(r.Context(), &s)
 	if err != nil {
 		return out, err
@@ -319,7 +256,14 @@ func explainRefusal(node string, r *limiter.Refusal, texts map[limiter.Reason]st
 
 // resetLimits sets a subject's counters back to zero. It resets a bucket shared with others only if the query names its policy.
 func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.LimitsReset, error) {
-	s, err := a.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
+	s, matches, err := a.subjectOf(r.Context(), q)
+	if err != nil {
+		return adminapi.LimitsReset{}, err
+	}
+	if len(matches) > 0 {
+		return adminapi.LimitsReset{}, ambiguous(matches)
+	}
+	rest, err := selectBuckets(&s, q, false)
 	if err != nil {
 		return adminapi.LimitsReset{}, err
 	}
@@ -337,7 +281,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 			"balances and slots cannot be reset: add units with `sluice balance grant`; a slot is free once its request ends")
 	}
 	if len(s.Buckets) == 0 {
-		return adminapi.LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
+		return adminapi.LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone; to reset a shared one, name it with --policy")
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), consensus.ProposeTimeout)
 	defer cancel()
@@ -353,7 +297,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 			Algorithm: rates.AlgorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
-	out.Notes = a.outOfReach(s.Buckets)
+	out.Notes = append(a.outOfReach(s.Buckets), a.stillUsedUp(r.Context(), rest)...)
 	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
 	return out, nil
 }

@@ -19,7 +19,8 @@ var (
 
 // LimitsQuery names whose limits a call is about. Exactly one of Subject and KeySHA256 is set.
 type LimitsQuery struct {
-	// Subject is the id of a key, user or organization, an address, or a bucket's name in hexadecimal digits.
+	// Subject is the id or name of a key, owner, user or organization, a key's prefix, an address, the id of a refused request, or a
+	// bucket's name in hexadecimal digits.
 	Subject string `json:"subject,omitempty"`
 	// KeySHA256 is the SHA-256 of an API key in hexadecimal digits, for those who have the key and not its id.
 	KeySHA256 string `json:"key_sha256,omitempty"`
@@ -35,6 +36,8 @@ type LimitsExplained struct {
 	Policies   []PolicyExplained `json:"policies"`
 	Balances   []SubjectBalance  `json:"balances,omitempty"`
 	Slots      []SubjectSlots    `json:"slots,omitempty"`
+	// Matches lists all subjects if the query names several. The first is Subject, which was refused last.
+	Matches []explain.Match `json:"matches,omitempty"`
 }
 
 // SubjectBalance is a balance that a subject's requests spend. It need not exist.

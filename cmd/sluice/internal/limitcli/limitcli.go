@@ -13,7 +13,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"sluice/authapi/credential"
 	"sluice/authapi/explain"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
@@ -30,7 +29,7 @@ type LimitsCommand struct {
 
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
-	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Subject string `arg:"" help:"Id or name of a key, owner, user or organization, a key's prefix, an e-mail or IP address, the id of a refused request, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
 	Policy  string `placeholder:"NAME" help:"Only this policy."`
 	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }
@@ -41,7 +40,7 @@ func (t *limitsTarget) query(env shell.Env) (adminapi.LimitsQuery, error) {
 	if err != nil {
 		return adminapi.LimitsQuery{}, err
 	}
-	if strings.HasPrefix(subject, "sk_") || credential.KeyForm([]byte(subject)) {
+	if explain.IsSecret(subject) {
 		hash := sha256.Sum256([]byte(subject))
 		return adminapi.LimitsQuery{KeySHA256: hex.EncodeToString(hash[:]), Policy: t.Policy, Route: t.Route}, nil
 	}
@@ -120,6 +119,13 @@ func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) str
 }
 
 func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
+	if len(e.Matches) > 0 {
+		fmt.Fprintln(w, "the subject has several matches, and the first is explained below:")
+		for _, m := range e.Matches {
+			fmt.Fprintf(w, "  %s\n", m)
+		}
+		fmt.Fprintln(w)
+	}
 	writeSubject(w, e.Subject)
 	if len(e.Policies)+len(e.Slots)+len(e.Balances) == 0 {
 		fmt.Fprintln(w, "no limit applies")

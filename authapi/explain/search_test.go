@@ -1,0 +1,67 @@
+package explain_test
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/explain"
+)
+
+func TestWhy_FindsWhatSupportHas(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.APIKey = apitest.Rule(0) })
+	p, viewer, stranger := e.Register(), e.Register(), e.Register()
+	e.Join(viewer, p.Org, "viewer")
+	const long = "cus_NffrFeUfNV2Hib"
+	for range 11 {
+		e.KeyWith(p.Token, p.Org, object{"name": "Production", "owner": long})
+	}
+	e.Want(e.Send("PATCH", apitest.OrganizationsPath+p.Org+"/owners/"+long, p.Token, object{"name": "Acme Ltd."}), 200, "")
+	key := e.KeyWith(p.Token, p.Org, object{"name": "Production", "owner": "sam"})
+	id, prefix := key["id"].(string), key["prefix"].(string)
+	request := e.Send("GET", "/api/v1/auth/verify", apitest.SecretOf(key), nil).Header.Get("X-Request-Id")
+	hashed := func(text string) explain.Question {
+		return explain.Question{SubjectSHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(text)))}
+	}
+	for q, want := range map[explain.Question]string{
+		{Subject: prefix}: id, {Subject: prefix + "…"}: id, {Subject: "production"}: id, {Subject: id, Kind: "api_key"}: id, hashed(request): id,
+		{Subject: "acme ltd."}: long, {Subject: strings.ToUpper(long)}: long, hashed(long): long,
+	} {
+		if a, err := e.Server.Why(t.Context(), q, ""); a.Subject.ID != want {
+			t.Errorf("%+v: an operator finds %+v, %v; want %s", q, a.Subject, err, want)
+		}
+		if a := e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, q); !strings.Contains(a.Body, want) {
+			t.Errorf("%+v: the organization finds %s, want %s", q, a.Body, want)
+		}
+		e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", viewer.Token, q), 404, "not_found")
+		e.Want(e.Send("POST", apitest.OrganizationsPath+stranger.Org+"/why", stranger.Token, q), 404, "not_found")
+	}
+	// The console sends a text once its hash is found, so the hash of a secret must not be found.
+	e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, hashed(apitest.SecretOf(key))), 404, "not_found")
+	if a, _ := e.Server.Why(t.Context(), explain.Question{Subject: "Production"}, ""); len(a.Matches) != 10 || a.Subject.Owner != "sam" || a.Subject.Prefix != prefix {
+		t.Errorf("got %+v and %v, want the refused key of sam, and ten matches", a.Subject, a.Matches)
+	}
+}
+
+func TestWhy_ListsNamesakesTheRefusedOneFirst(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.APIKey = apitest.Rule(0) })
+	p, namesake := e.Register(), e.Register()
+	e.KeyWith(p.Token, p.Org, object{"owner": namesake.Name})
+	e.Send("GET", "/api/v1/auth/verify", apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"name": namesake.Name})), nil)
+	a, err := e.Server.Why(t.Context(), explain.Question{Subject: namesake.Name}, "")
+	got := ""
+	for _, m := range a.Matches {
+		got += fmt.Sprintf("%s %t, ", m.Subject.Kind, m.LastRefusedAt != nil)
+	}
+	if want := "api_key true, owner false, user false, "; got != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+	if a := e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, object{"subject": namesake.Name}); strings.Contains(a.Body, "usr_") {
+		t.Errorf("an organization finds a user who is no member: %s", a.Body)
+	}
+}
