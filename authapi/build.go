@@ -21,6 +21,7 @@ import (
 	"sluice/authapi/owner"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
+	"sluice/authapi/prepaid"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
 	"sluice/raftfsm/state"
@@ -121,6 +122,11 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations, Usage: s.usage,
 		Clock: cfg.Clock, Retention: cfg.Usage.Retention,
 	}
+	s.balances = &prepaid.Service{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations,
+		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock,
+	}
+	s.balances.Nodes, _ = cfg.Nodes.(prepaid.Nodes)
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,

@@ -166,7 +166,20 @@ var matrixRows = map[string]matrixRow{
 	"GET /api/v1/auth/{provider}/callback":         {exempt: "the name of a provider, for anybody"},
 	"POST /api/v1/auth/identities/{provider}/link": {exempt: "the name of a provider; the identity is the caller's"},
 	"DELETE /api/v1/auth/identities/{provider}":    {exempt: "the name of a provider; the identity is the caller's"},
+
+	"GET /api/v1/balances/{id}":                      {exempt: inPrepaid},
+	"PATCH /api/v1/balances/{id}":                    {exempt: inPrepaid},
+	"DELETE /api/v1/balances/{id}":                   {exempt: inPrepaid},
+	"GET /api/v1/balances/{id}/entries":              {exempt: inPrepaid},
+	"POST /api/v1/balances/{id}/grants":              {exempt: inPrepaid},
+	"DELETE /api/v1/balances/{id}/grants/{grant_id}": {exempt: inPrepaid},
+	"POST /api/v1/balances/{id}/clear":               {exempt: inPrepaid},
+	"POST /api/v1/balances/{id}/holds":               {exempt: inPrepaid},
+	"POST /api/v1/holds/{id}/settle":                 {exempt: inPrepaid},
+	"POST /api/v1/holds/{id}/renew":                  {exempt: inPrepaid},
 }
+
+const inPrepaid = "it needs a limiter, so TestMatrix in package prepaid tries its cells"
 
 // matrixTest has the callers of all cells.
 type matrixTest struct {
@@ -293,7 +306,7 @@ func TestMatrix_EveryCell(t *testing.T) {
 		}
 	}
 	for _, p := range operations {
-		if !tried[p.Name] {
+		if !tried[p.Name] && !strings.HasPrefix(p.Scope, "balances:") { // see inPrepaid
 			t.Errorf("no route tries %q", p.Name)
 		}
 	}

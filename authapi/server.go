@@ -27,6 +27,7 @@ import (
 	"sluice/authapi/owner"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
+	"sluice/authapi/prepaid"
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/tick"
@@ -53,6 +54,7 @@ type Server struct {
 	organizations *organization.Service
 	usage         *usage.Service
 	owners        *owner.Service
+	balances      *prepaid.Service
 	accounts      *account.Service
 	providers     *oauth.Service
 	explain       *explain.Service
@@ -69,6 +71,9 @@ type operations = operator.Service
 
 // Sellers returns the operators' commands about sellers and their owners.
 func (s *Server) Sellers() *operator.Sellers { return operator.NewSellers(s.operations) }
+
+// Balances returns the operators' commands about prepaid balances.
+func (s *Server) Balances() *operator.Balances { return operator.NewBalances(s.operations, s.balances) }
 
 // New returns a Server and starts its background workers, which Shutdown stops. The error names what is missing or invalid in
 // cfg.

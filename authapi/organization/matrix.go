@@ -34,6 +34,12 @@ const (
 	OpReadUsage Operation = 10
 	// OpManageOwners lists, reads, changes or deletes the customers who own keys.
 	OpManageOwners Operation = 11
+	// OpReadBalances lists and reads prepaid balances.
+	OpReadBalances Operation = 12
+	// OpManageBalances creates, changes or deletes balances and their grants.
+	OpManageBalances Operation = 13
+	// OpSpendBalances takes, renews or settles holds.
+	OpSpendBalances Operation = 14
 )
 
 // Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
@@ -64,6 +70,9 @@ var matrix = [...]Permission{
 	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", permission.RolesAll, scopeManageKeys},
 	OpReadUsage:            {"read the usage", permission.RolesAdmin, scopeReadOrganizations},
 	OpManageOwners:         {"list, read, change and delete the owners of keys", permission.RolesAdmin, scopeManageKeys},
+	OpReadBalances:         {"list and read balances", permission.RolesAdmin, "balances:read"},
+	OpManageBalances:       {"make, change and delete balances and grants", permission.RolesAdmin, "balances:manage"},
+	OpSpendBalances:        {"take, renew and settle holds", permission.RolesAdmin, "balances:spend"},
 }
 
 // ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.
@@ -72,6 +81,9 @@ var ownersOperations = []Operation{opReadOrganization, OpManageKeys}
 // testOperations are open to test keys. Their handlers show nothing of live keys. The organization and its members exist only once,
 // so a change of them is a live change. An admin could also make live keys.
 var testOperations = []Operation{opReadOrganization, opReadMembers, OpManageKeys, opReadAudit, OpReadUsage}
+
+// lastingOperations make changes that would outlast a key's token.
+var lastingOperations = []Operation{OpManageKeys, opManageMembers, OpManageOwners, OpManageBalances}
 
 // Access is an organization with the caller's role in it.
 type Access struct {
@@ -104,8 +116,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
 		case c.Principal.IsTest() && !slices.Contains(testOperations, op):
 			return Access{}, errBeyond("a test key acts only on test keys; this needs a live key")
-		case (op == OpManageKeys || op == opManageMembers || op == OpManageOwners) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
-			return Access{}, errBeyond("a token cannot change keys, owners or members; send the API key itself")
+		case slices.Contains(lastingOperations, op) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
+			return Access{}, errBeyond("a token cannot change keys, owners, balances or members; send the API key itself")
 		}
 		return a, nil
 	}

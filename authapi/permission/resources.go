@@ -8,13 +8,18 @@ import (
 
 var (
 	// builtInResources are those of Sluice's own API. They exist whatever the configuration lists.
-	builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
+	builtInResources = append(slices.Clip(firstResources), "balances")
+	// firstResources are the built-in resources in the default list. That list is a live setting, so it must not differ between releases.
+	firstResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
 	// demoResources are those of the development cluster's routes.
 	demoResources = []string{"triggers", "events"}
 )
 
 // DefaultResources returns the resources of a configuration that lists none.
-func DefaultResources() []string { return slices.Concat(demoResources, builtInResources) }
+func DefaultResources() []string { return slices.Concat(demoResources, firstResources) }
+
+// FirstResources returns the resources of a configuration whose list is empty.
+func FirstResources() []string { return slices.Clone(firstResources) }
 
 // WithBuiltInResources returns the application's resources in listed, followed by Sluice's own.
 func WithBuiltInResources(listed []string) []string {

@@ -10,7 +10,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-var builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
+var builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens", "balances"}
 
 func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 	t.Parallel()

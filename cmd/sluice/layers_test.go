@@ -58,7 +58,7 @@ var layers = []area{
 			".",
 			"explain internal/testhook",
 			"oauth operator",
-			"owner",
+			"owner prepaid",
 			"usage",
 			"account",
 			"organization ratelimit",

@@ -20,7 +20,7 @@ import (
 
 // Routes returns the calls about accounts with their handlers.
 func Routes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
-	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), tokenRoutes(api), keyRoutes(api), usageRoutes(api, log))
+	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), balanceRoutes(api), tokenRoutes(api), keyRoutes(api), usageRoutes(api, log))
 }
 
 func userRoutes(api *authapi.Server) []adminhttp.Route {

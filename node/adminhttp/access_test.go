@@ -41,6 +41,16 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/organizations/{organization}/owners/{owner}":        adminapi.Operate,
 	"POST /v1/organizations/{organization}/owners/{owner}/delete": adminapi.Operate,
 
+	"GET /v1/balances":                                  adminapi.Read,
+	"POST /v1/balances":                                 adminapi.Operate,
+	"GET /v1/balances/{balance}":                        adminapi.Read,
+	"POST /v1/balances/{balance}":                       adminapi.Operate,
+	"POST /v1/balances/{balance}/delete":                adminapi.Operate,
+	"GET /v1/balances/{balance}/entries":                adminapi.Read,
+	"POST /v1/balances/{balance}/grants":                adminapi.Operate,
+	"POST /v1/balances/{balance}/grants/{grant}/revoke": adminapi.Operate,
+	"POST /v1/balances/{balance}/clear":                 adminapi.Operate,
+
 	"GET /console/":                                adminapi.Open,
 	"GET /console/session":                         adminapi.Open,
 	"POST /console/session":                        adminapi.Open,

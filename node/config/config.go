@@ -279,7 +279,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	resources := slices.Clone(c.Scopes.Resources)
 	if len(resources) == 0 { // package authapi would use its default
-		resources = permission.WithBuiltInResources(nil)
+		resources = permission.FirstResources()
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),

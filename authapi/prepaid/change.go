@@ -1,0 +1,156 @@
+package prepaid
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Caller is who asks for a change.
+type Caller struct {
+	Actor state.Actor
+	// Event makes an audit event with the caller as its actor.
+	Event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
+}
+
+func (c Caller) audit(event string, name quota.BalanceName, detail ...string) state.AuditEvent {
+	if detail = append(detail, "policy", name.Policy); name.Subject != "" {
+		detail = append(detail, name.SubjectField(), name.Subject)
+	}
+	return c.Event(event, name.Organization, "balance", idOf(name), detail...)
+}
+
+// refusals are the answers to the state machine's refusals that only balances and holds have.
+var refusals = map[quota.Outcome]*web.Problem{
+	quota.ReferenceReused: web.Invalid("reference", "already names a grant with another amount or expires_at"),
+	quota.AlreadyExpired:  web.Invalid("expires_at", wantFuture),
+	quota.TooMuch:         web.Invalid("amount", "would bring the balance's granted to 2^53 or more"),
+	quota.TooManyGrants:   web.NewProblem(http.StatusConflict, "grant_limit", "the balance has 32 open grants; revoke one, or wait until one is used up"),
+	quota.NoRoom:          web.NewProblem(http.StatusConflict, "balance_limit", "the organization has the maximum number of balances, entries and holds"),
+	quota.HoldSettled:     web.NewProblem(http.StatusConflict, "hold_settled", "the hold is settled already"),
+	quota.HoldExpired:     web.NewProblem(http.StatusConflict, "hold_expired", "the hold has expired"),
+}
+
+var errNotEmpty = web.NewProblem(http.StatusConflict, state.CodeConflict, "only an empty balance can be deleted; clear it, and wait until its holds have ended")
+
+func problemOf(err error) error {
+	if r, ok := errors.AsType[*state.Refusal](err); ok && refusals[quota.Outcome(r.Code)] != nil {
+		return refusals[quota.Outcome(r.Code)]
+	}
+	return err
+}
+
+func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
+	if s.State.Level() < state.LevelOf(state.TypeChangeBalance) {
+		return "", web.NewProblem(http.StatusConflict, state.CodeConflict,
+			"balances cannot be changed while the cluster is being upgraded; try again ten minutes after all nodes run this version")
+	}
+	c.Name, c.Dates = b.Name, cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
+	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})
+	return quota.Outcome(result.Outcome), problemOf(err)
+}
+
+// Create makes a balance. If the balance exists, it stays as it is.
+func (s *Service) Create(ctx context.Context, by Caller, name quota.BalanceName, fields *Fields) (b Balance, created bool, err error) {
+	c, detail, err := fields.read()
+	if err != nil {
+		return b, false, err
+	}
+	c.Create = true
+	if p := s.Settings.Live().Configured(name.Policy); c.LowAt == nil && p != nil && p.LowAt > 0 {
+		c.LowAt = new(p.LowAt)
+	}
+	outcome, err := s.propose(ctx, by.Actor, &quota.Balance{Name: name}, c, by.audit("balance.created", name, detail...))
+	if name.By == quota.ByKey && cluster.RefusedWith(err, state.CodeNotFound) {
+		err = web.Invalid("key_id", wantKey)
+	}
+	if err == nil {
+		b, err = s.Get(ctx, name)
+	}
+	return b, outcome == quota.Done, err
+}
+
+// Update changes the settings of a balance.
+func (s *Service) Update(ctx context.Context, by Caller, b *quota.Balance, fields *Fields) (Balance, error) {
+	c, detail, err := fields.read()
+	if err == nil && len(detail) > 0 {
+		_, err = s.propose(ctx, by.Actor, b, c, by.audit("balance.updated", b.Name, detail...))
+	}
+	if err != nil {
+		return Balance{}, err
+	}
+	return s.Get(ctx, b.Name)
+}
+
+// Grant adds an amount to a balance. If the reference is known, it returns the first grant.
+func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *NewGrant) (g Grant, created bool, err error) {
+	grant, err := in.read()
+	if err != nil {
+		return g, false, err
+	}
+	id := quota.GrantIDOf(b.Name.ID(), in.Reference)
+	outcome, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Grant: grant}, by.audit("balance.granted", b.Name,
+		"grant_id", quota.FormatGrantID(id), "amount", strconv.FormatInt(grant.Amount, 10), "reference", in.Reference))
+	if err != nil {
+		return g, false, err
+	}
+	if b, err = s.Find(idOf(b.Name)); err != nil {
+		return g, false, err
+	}
+	stored, err := b.Grant(s.records(), id)
+	if stored == nil {
+		return g, false, cmp.Or[error](err, web.NotFound())
+	}
+	return showGrant(stored), outcome == quota.Done, nil
+}
+
+// Revoke ends what is left of a grant.
+func (s *Service) Revoke(ctx context.Context, by Caller, b *quota.Balance, grantID string) error {
+	id, ok := quota.ParseGrantID(grantID)
+	if !ok {
+		return web.NotFound()
+	}
+	_, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Revoke: &id}, by.audit("balance.revoked", b.Name, "grant_id", grantID))
+	return err
+}
+
+// Clear ends all grants of a balance.
+func (s *Service) Clear(ctx context.Context, by Caller, b *quota.Balance) (Balance, error) {
+	if _, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Clear: true}, by.audit("balance.cleared", b.Name)); err != nil {
+		return Balance{}, err
+	}
+	return s.Get(ctx, b.Name)
+}
+
+// reportPause is how long a deletion waits for nodes to report that they have spent the last units.
+const reportPause = 100 * time.Millisecond
+
+// Delete deletes an empty balance. ctx must have a deadline.
+func (s *Service) Delete(ctx context.Context, by Caller, b *quota.Balance) error {
+	for {
+		now, err := s.Get(ctx, b.Name)
+		if err != nil || now.Remaining > 0 || now.Held > 0 {
+			return cmp.Or[error](err, errNotEmpty)
+		}
+		outcome, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Delete: true}, by.audit("balance.deleted", b.Name))
+		if err != nil || outcome == quota.Done {
+			return err
+		}
+		if !now.Complete || len(b.Account.Open()) == 0 { // no report can help
+			return errNotEmpty
+		}
+		select {
+		case <-ctx.Done():
+			return errNotEmpty
+		case <-time.After(reportPause):
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package prepaid
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/shortfall"
+	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Hold is the answer to a call about a hold.
+type Hold struct {
+	ID        string `json:"id"`
+	Status    string `json:"status"` // "open" or "settled"
+	ExpiresAt string `json:"expires_at"`
+	Cost      *int64 `json:"cost"` // nil while the hold is open
+}
+
+func openHold(id quota.HoldID, expiresAt int64) Hold {
+	return Hold{ID: quota.FormatHoldID(id), Status: "open", ExpiresAt: web.FormatTime(expiresAt)}
+}
+
+const defaultTTL = 300_000 // milliseconds
+
+// ttl reads an optional ttl_seconds, and returns milliseconds.
+func (m *mistakes) ttl(raw json.RawMessage) int64 {
+	if !given(raw) {
+		return defaultTTL
+	}
+	return 1000 * m.number("ttl_seconds", raw, 1, quota.MaxTTL/1000)
+}
+
+func (s *Service) handleHold(ctx context.Context, c *edge.Call, b *quota.Balance) error {
+	var in struct {
+		Amount   json.RawMessage `json:"amount"`
+		TTL      json.RawMessage `json:"ttl_seconds"`
+		OnExpiry *string         `json:"on_expiry"`
+	}
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	var m mistakes
+	amount, ttl, expiryCost := m.number("amount", in.Amount, 1, policy.MaxCost), m.ttl(in.TTL), int64(0)
+	switch {
+	case in.OnExpiry == nil || *in.OnExpiry == "release":
+	case *in.OnExpiry == "charge":
+		expiryCost = amount
+	default:
+		m.add("on_expiry", `must be "release" or "charge"`)
+	}
+	if err := m.err(); err != nil {
+		return err
+	}
+	h, err := s.hold(ctx, b.Name, amount, ttl, expiryCost)
+	return answer(c, h, true, err)
+}
+
+func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl, expiryCost int64) (Hold, error) {
+	l := policy.LimiterOf(s.Limits)
+	if l == nil {
+		return Hold{}, state.ErrUnavailable
+	}
+	var random [16]byte
+	rand.Read(random[:])
+	change := quota.HoldChange{ID: quota.NewHoldID(name.Organization, random), Organization: name.Organization, TTL: ttl}
+	var result state.Result
+	var failure error
+	verdicts := make([]limiter.Verdict, 1)
+	outcome, err := l.QuotaLog().TakeHold([]limiter.Charge{limiter.BalanceCharge(name.ID(), amount)}, verdicts, func(h *quota.Hold) (bool, error) {
+		h.ExpiryCost, change.Open = expiryCost, h
+		result, failure = s.proposeHold(ctx, change)
+		return result.Outcome != string(quota.Short), failure
+	})
+	switch {
+	case err != nil:
+		return Hold{}, cmp.Or(failure, state.ErrOverloaded)
+	case outcome != limiter.Admitted:
+		return Hold{}, shortfall.Problem(name.Policy, amount, &verdicts[0])
+	}
+	return openHold(change.ID, result.ExpiresAt), nil
+}
+
+func (s *Service) proposeHold(ctx context.Context, change quota.HoldChange) (state.Result, error) {
+	result, err := s.Cluster.Propose(ctx, state.ChangeHold{Change: quota.Encode(change)})
+	return result, problemOf(err)
+}
+
+func (s *Service) handleSettle(c *edge.Call) error {
+	var in struct {
+		Cost json.RawMessage `json:"cost"`
+	}
+	if err := c.Decode(&in); err != nil {
+		return err
+	}
+	var m mistakes
+	cost := m.number("cost", in.Cost, 0, policy.MaxCost)
+	if err := m.err(); err != nil {
+		return err
+	}
+	return s.changeHold(c, quota.HoldChange{Cost: cost})
+}
+
+func (s *Service) handleRenew(c *edge.Call) error {
+	var in struct {
+		TTL json.RawMessage `json:"ttl_seconds"`
+	}
+	if err := c.DecodeOptional(&in); err != nil {
+		return err
+	}
+	var m mistakes
+	ttl := m.ttl(in.TTL)
+	if err := m.err(); err != nil {
+		return err
+	}
+	return s.changeHold(c, quota.HoldChange{TTL: ttl})
+}
+
+// changeHold renews or settles the hold in the path. Both are safe to repeat without an Idempotency-Key.
+func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
+	id, h, err := s.findHold(c.Param(0))
+	if err != nil {
+		return err
+	}
+	if err := s.maySettle(c, h); err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	change.ID, change.Organization = id, h.Organization
+	result, err := s.proposeHold(ctx, change)
+	shown := openHold(id, result.ExpiresAt)
+	if err == nil && change.TTL == 0 {
+		shown.Status, shown.Cost = "settled", &change.Cost
+		if result.Outcome == string(quota.Done) {
+			s.Meter.RecordSettled(h.Note, change.Cost, s.Clock())
+		}
+	}
+	return answer(c, shown, false, err)
+}
+
+func (s *Service) findHold(text string) (quota.HoldID, *quota.Hold, error) {
+	id, ok := quota.ParseHoldID(text)
+	if !ok {
+		return id, nil, web.NotFound()
+	}
+	h, err := cluster.Found(s.Cluster, func() (*quota.Hold, error) {
+		h, err := quota.Read[quota.Hold](s.records(), quota.HoldKey(id))
+		if err != nil || h.Organization == "" {
+			return nil, err
+		}
+		return h, nil
+	})
+	if h == nil && err == nil {
+		err = web.NotFound()
+	}
+	return id, h, err
+}

@@ -1,0 +1,99 @@
+package prepaid
+
+import (
+	"slices"
+	"strings"
+
+	"sluice/authapi/web"
+	"sluice/limiter/quota"
+)
+
+// ListQuery names the parameters of a list of balances.
+var ListQuery = []string{"organization_id", "policy", "owner", "key_id", "key", "limit", "cursor"}
+
+// maxSearched bounds the balances that one call looks at.
+const maxSearched = 100_000
+
+var errCursor = web.Invalid("cursor", "is not a cursor that a list returned")
+
+// List returns a page of the balances that the query selects, by id. org is "" for all organizations. It asks no other node. A page may
+// be empty and still have a next.
+func (s *Service) List(org string, query func(string) string, after string, limit int) (page []Balance, next string, err error) {
+	filter, err := readFilter(org, query)
+	if err != nil {
+		return nil, "", err
+	}
+	book, err := quota.Read[quota.Book](s.records(), quota.BookKey())
+	if err != nil {
+		return nil, "", err
+	}
+	var names []quota.BalanceName
+	if org != "" && filter.Subject != "" {
+		names = s.namesOfSubject(filter, after)
+	} else if names, next, err = s.search(filter, after, limit+1); err != nil {
+		return nil, "", err
+	}
+	page = []Balance{}
+	for _, name := range names {
+		switch r, err := s.record(name.ID()); {
+		case err != nil:
+			return nil, "", err
+		case r != nil && len(page) == limit:
+			return page, page[limit-1].ID, nil
+		case r != nil:
+			page = append(page, showBalance(r, book, s.Clock().UnixMilli(), nil))
+		}
+	}
+	return page, next, nil
+}
+
+// readFilter returns a name whose empty fields match everything.
+func readFilter(org string, query func(string) string) (quota.BalanceName, error) {
+	filter := quota.BalanceName{Organization: org, Policy: query("policy")}
+	for _, by := range []string{quota.ByOwner, quota.ByKey, quota.ByCheck} {
+		field := quota.BalanceName{By: by}.SubjectField()
+		if query(field) == "" {
+			continue
+		}
+		if filter.By != "" {
+			return filter, web.Invalid(field, "cannot be sent together with "+filter.SubjectField())
+		}
+		filter.By, filter.Subject = by, query(field)
+	}
+	return filter, nil
+}
+
+func idOf(name quota.BalanceName) string { return quota.FormatBalanceID(name.ID()) }
+
+// namesOfSubject returns the names that a subject's balances can have, by id. So finding one customer among a million reads no others.
+func (s *Service) namesOfSubject(filter quota.BalanceName, after string) []quota.BalanceName {
+	names := []quota.BalanceName{filter}
+	if filter.Policy == "" {
+		names = nil
+		for _, p := range s.Settings.Live().BalancePolicies() {
+			filter.Policy = p.Name
+			names = append(names, filter)
+		}
+	}
+	slices.SortFunc(names, func(a, b quota.BalanceName) int { return strings.Compare(idOf(a), idOf(b)) })
+	return slices.DeleteFunc(names, func(n quota.BalanceName) bool { return idOf(n) <= after })
+}
+
+// search returns up to limit names that match. next is "" if it has reached the end of the list.
+func (s *Service) search(filter quota.BalanceName, after string, limit int) (names []quota.BalanceName, next string, err error) {
+	from, ok := quota.ParseBalanceID(after)
+	if after != "" && !ok {
+		return nil, "", errCursor
+	}
+	searched := 0
+	err = quota.EachBalance(s.records(), filter.Organization, from, func(n quota.BalanceName) bool {
+		if (filter.Policy == "" || n.Policy == filter.Policy) && (filter.By == "" || n.By == filter.By && n.Subject == filter.Subject) {
+			names = append(names, n)
+		}
+		if searched++; searched == maxSearched || len(names) == limit {
+			next = idOf(n)
+		}
+		return next == ""
+	})
+	return names, next, err
+}

@@ -1,0 +1,130 @@
+// Package prepaid serves the calls about balances, their grants and holds.
+//
+// Start with [Service.Routes]. The operators' calls use the same methods of [Service], which check no permissions. The state machine
+// decides every change, and checks the caller of a change to a balance again.
+//
+// Requests that spend a balance do not come here: package policy charges them.
+package prepaid
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/idempotency"
+	"sluice/authapi/meter"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// Service reads and changes balances. All fields but Nodes are required. It is safe for concurrent use.
+type Service struct {
+	State         cluster.State
+	Cluster       *cluster.Client
+	Limits        policy.Limits
+	Settings      policy.InForce
+	Organizations *organization.Service
+	Idempotency   *idempotency.Store
+	Meter         *meter.Meter
+	Clock         cluster.Clock
+	Nodes         Nodes // nil if this server is alone
+}
+
+// Nodes asks the members of the cluster for the counts that they have not reported yet.
+type Nodes interface {
+	// Views returns the views of the members that answer, and reports whether all did.
+	Views(ctx context.Context, id quota.ID) (views []quota.View, all bool)
+}
+
+// noRecords stands in for the State of an embedding program that keeps no balances.
+type noRecords struct{}
+
+func (noRecords) Quota([]byte) ([]byte, error) { return nil, nil }
+
+func (noRecords) EachQuota(_, _ []byte, _ func(_, _ []byte) (bool, error)) error { return nil }
+
+func (s *Service) records() quota.Reader {
+	if r, ok := s.State.(quota.Reader); ok {
+		return r
+	}
+	return noRecords{}
+}
+
+func (s *Service) record(id quota.ID) (*quota.Record, error) {
+	r, err := quota.Read[quota.Record](s.records(), quota.RecordKey(id))
+	if err != nil || r.Balance == nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Find returns the balance with an id, or a 404.
+func (s *Service) Find(text string) (*quota.Balance, error) {
+	id, ok := quota.ParseBalanceID(text)
+	if !ok {
+		return nil, web.NotFound()
+	}
+	r, err := cluster.Found(s.Cluster, func() (*quota.Record, error) { return s.record(id) })
+	if r == nil {
+		return nil, cmp.Or[error](err, web.NotFound())
+	}
+	return r.Balance, nil
+}
+
+// Get returns a balance with the counts of all nodes that answer.
+func (s *Service) Get(ctx context.Context, name quota.BalanceName) (Balance, error) {
+	views, all := s.views(ctx, name.ID())
+	if len(views) == 0 {
+		return Balance{}, state.ErrUnavailable
+	}
+	newest := quota.Newest(views)
+	if newest.Record.Balance == nil {
+		return Balance{}, web.NotFound()
+	}
+	b := showBalance(&newest.Record, &newest.Book, s.Clock().UnixMilli(), views)
+	b.Complete = b.Complete && all
+	return b, nil
+}
+
+func (s *Service) views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {
+	if s.Nodes != nil {
+		return s.Nodes.Views(ctx, id)
+	}
+	if l := policy.LimiterOf(s.Limits); l != nil {
+		if v := l.QuotaLog().Explain(id, limiter.BucketID{}, limiter.Rule{}); v != nil {
+			return []quota.View{*v}, true
+		}
+	}
+	return nil, false
+}
+
+// Entries returns a page of a balance's history, the newest entry first.
+func (s *Service) Entries(ctx context.Context, b *quota.Balance, after string, limit int) (page []Entry, next string, err error) {
+	before, err := strconv.ParseUint(cmp.Or(after, "0"), 10, 64)
+	if err != nil {
+		return nil, "", errCursor
+	}
+	if now := s.Clock().UnixMilli(); b.RefillDue(now) || now >= b.Account.NextExpiry() {
+		// Any change writes the entries that are due. If it fails, the history is only older.
+		_, _ = s.propose(ctx, state.Actor{Operator: true}, b, quota.BalanceChange{})
+	}
+	entries, err := b.Entries(s.records(), before, limit+1)
+	if len(entries) > limit {
+		entries, next = entries[:limit], strconv.FormatUint(entries[limit-1].Number, 10)
+	}
+	page = make([]Entry, len(entries))
+	for i, e := range entries {
+		page[i] = showEntry(e)
+	}
+	return page, next, err
+}
+
+func forbidden(detail string) error {
+	return web.NewProblem(http.StatusForbidden, state.CodeForbidden, detail)
+}
