@@ -64,7 +64,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
-	run := exec.CommandContext(t.Context(), binary, "bench", "run", "--target", server.URL, "--key", "abc", "--rate", "100", "--duration", "5s", "--warmup", "0s")
+	run := exec.CommandContext(t.Context(), binary, "bench", "run", "--progress", "--target", server.URL, "--key", "abc", "--rate", "100", "--duration", "5s", "--warmup", "0s")
 	run.Env = cleanEnvironment()
 	var stdout, stderr lockedBuffer
 	run.Stdout, run.Stderr = &stdout, &stderr

@@ -113,7 +113,7 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Commit: env.Build.Commit,
 		Progress: func(p bench.Progress) {
 			if p.Doing != "" {
-				fmt.Fprintf(env.Stderr, "sluice bench: %s\n", p.Doing)
+				fmt.Fprintf(c.progress(env), "sluice bench: %s\n", p.Doing)
 			}
 		},
 	}

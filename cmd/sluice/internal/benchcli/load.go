@@ -54,6 +54,16 @@ type benchReportFlags struct {
 	JSON   bool   `name:"json" help:"Print the report as JSON."`
 	Output string `placeholder:"FILE" help:"Write the report as JSON into a file as well."`
 	HTML   string `name:"html" placeholder:"FILE" help:"Write the report as one HTML page, with plots, into a file as well."`
+
+	Progress bool `help:"Print progress even if standard error is not a terminal."`
+}
+
+// progress returns where the lines of progress go.
+func (f *benchReportFlags) progress(env shell.Env) io.Writer {
+	if f.Progress || shell.IsTerminal(env.Stderr) {
+		return env.Stderr
+	}
+	return io.Discard
 }
 
 // benchReport is any report of the package bench.
@@ -188,7 +198,7 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 		Targets: f.Target, Scenario: f.Scenario, Mix: mix, Concurrency: f.Concurrency, Addresses: f.Addresses, Distribution: f.Distribution, Path: f.Path,
 		Timeout: f.Timeout, APIKeys: f.Key, Token: f.Token, Organization: f.Organization, Seed: f.Seed, Nodes: f.ClusterSize,
 		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Version: env.Build.Version, Commit: env.Build.Commit,
-		Progress: func(p bench.LoadProgress) { showProgress(env.Stderr, p) },
+		Progress: func(p bench.LoadProgress) { showProgress(f.progress(env), p) },
 	}
 	l.Users, l.Keys, l.ZipfExponent = givenTo(&err, "users", f.Users), givenTo(&err, "keys", f.Keys), givenTo(&err, "zipf", f.Zipf)
 	l.Limit, l.Window = givenTo(&err, "limit", f.Limit), givenTo(&err, "window", f.Window)

@@ -41,7 +41,7 @@ func (f *benchScaleFlags) run(ctx context.Context, env shell.Env, rounds int, me
 	report, err := measure(ctx, scale.Setup{
 		Program: program, Variables: env.Variables, Organizations: f.Organizations, Rounds: rounds,
 		Command: slices.Concat([]string{"sluice"}, env.Args), Version: env.Build.Version, Commit: env.Build.Commit,
-		Progress: func(doing string) { fmt.Fprintf(env.Stderr, "sluice bench: %s\n", doing) },
+		Progress: func(doing string) { fmt.Fprintf(f.progress(env), "sluice bench: %s\n", doing) },
 	})
 	if options, ok := errors.AsType[*bench.OptionError](err); ok {
 		return shell.Usagef("%s", options.Error())

@@ -5,41 +5,59 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/term"
 )
 
 // progressEvery is how often a line of progress is redrawn.
 const progressEvery = 200 * time.Millisecond
 
-// Progress shows on a terminal how far a long copy is. Nothing is shown elsewhere: a log is not to fill with bars. Not safe
-// for concurrent use.
+// Progress shows on a terminal how far a long copy is. It shows nothing in a pipe or a file. The line is redrawn by a timer, so
+// it also moves while the command waits for a node. It is safe for concurrent use.
 type Progress struct {
-	out   io.Writer // nil: no terminal
 	what  string
 	unit  func(n int64) string
 	total int64 // 0: not known
-	done  int64
+	done  atomic.Int64
 	began time.Time
-	next  time.Time
+	end   func()
 }
 
-// NewProgress returns the progress of the step what. total is 0 if it is not known. unit formats an amount.
+// NewProgress returns the progress of the step what. total is 0 if it is not known. unit formats an amount. The caller must call End.
 func NewProgress(env Env, what string, total int64, unit func(int64) string) *Progress {
-	p := &Progress{what: what, unit: unit, total: total, began: time.Now()}
-	if terminal(env.Stderr) {
-		p.out = env.Stderr
+	p := &Progress{what: what, unit: unit, total: total, began: time.Now(), end: func() {}}
+	if IsTerminal(env.Stderr) && env.Variable("TERM") != "dumb" {
+		p.show(env.Stderr)
 	}
 	return p
 }
 
-// terminal reports whether w is a terminal that can redraw a line.
-func terminal(w io.Writer) bool {
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w io.Writer) bool {
 	file, ok := w.(*os.File)
-	if !ok || os.Getenv("TERM") == "dumb" {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// show redraws the line until End is called.
+func (p *Progress) show(out io.Writer) {
+	stop := make(chan struct{})
+	p.end = sync.OnceFunc(func() {
+		stop <- struct{}{}
+		fmt.Fprint(out, "\r\x1b[K")
+	})
+	go func() {
+		for {
+			fmt.Fprintf(out, "\r%s\x1b[K", p.line(time.Now()))
+			select {
+			case <-stop:
+				return
+			case <-time.After(progressEvery):
+			}
+		}
+	}()
 }
 
 // Write counts data, as part of an io.MultiWriter or a TeeReader.
@@ -49,42 +67,36 @@ func (p *Progress) Write(data []byte) (int, error) {
 }
 
 // Done returns the amount counted so far.
-func (p *Progress) Done() int64 { return p.done }
+func (p *Progress) Done() int64 { return p.done.Load() }
 
 // Elapsed returns the time since the step began.
 func (p *Progress) Elapsed() time.Duration { return time.Since(p.began) }
 
 // Add counts n more.
-func (p *Progress) Add(n int64) {
-	p.done += n
-	if now := time.Now(); p.out != nil && now.After(p.next) {
-		p.next = now.Add(progressEvery)
-		fmt.Fprintf(p.out, "\r%s\x1b[K", p.line(now))
-	}
-}
+func (p *Progress) Add(n int64) { p.done.Add(n) }
 
-const progressWidth = 30
+// progressWidth keeps the line within 80 columns.
+const progressWidth = 20
 
 func (p *Progress) line(now time.Time) string {
 	rate := ""
 	if passed := now.Sub(p.began).Seconds(); passed > 0 {
-		rate = ", " + p.unit(int64(float64(p.done)/passed)) + "/s"
+		rate = ", " + p.unit(int64(float64(p.Done())/passed)) + "/s"
 	}
 	if p.total <= 0 {
-		return fmt.Sprintf("%s %s%s", p.what, p.unit(p.done), rate)
+		return fmt.Sprintf("%s %s%s", p.what, p.unit(p.Done()), rate)
 	}
-	part := min(float64(p.done)/float64(p.total), 1)
+	if p.Done() >= p.total {
+		return fmt.Sprintf("%s: %s read, waiting for the result (%v)", p.what, p.unit(p.total), now.Sub(p.began).Round(time.Second))
+	}
+	part := min(float64(p.Done())/float64(p.total), 1)
 	filled := int(part * progressWidth)
 	return fmt.Sprintf("%s [%s%s] %3.0f%% %s of %s%s", p.what, strings.Repeat("=", filled), strings.Repeat(" ", progressWidth-filled),
-		part*100, p.unit(p.done), p.unit(p.total), rate)
+		part*100, p.unit(p.Done()), p.unit(p.total), rate)
 }
 
 // End removes the line.
-func (p *Progress) End() {
-	if p.out != nil {
-		fmt.Fprint(p.out, "\r\x1b[K")
-	}
-}
+func (p *Progress) End() { p.end() }
 
 // ByteCount formats a number of bytes in powers of 1024.
 func ByteCount(n int64) string {
