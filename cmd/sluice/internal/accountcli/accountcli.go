@@ -1,4 +1,4 @@
-// Package accountcli holds the operators' commands about accounts: user, org, owner, session, token and audit.
+// Package accountcli holds the commands about accounts: user, org, member, invitation, owner, session, token and audit.
 //
 // The commands check only the form of their arguments. The node that they call decides and audits each change.
 package accountcli

@@ -17,7 +17,7 @@ import (
 
 // AuditCommand is `sluice audit`.
 type AuditCommand struct {
-	Organization string `placeholder:"ID" help:"Only this organization's events (default: all events, including those without an organization)."`
+	Organization string `placeholder:"ID|NAME" help:"Only this organization's events (default: that of your credential; for operators all events)."`
 	Event        string `placeholder:"NAME" help:"One event, or a group of them like 'user.*'."`
 	Actor        string `placeholder:"ID" help:"Id of a user or a key."`
 	Subject      string `placeholder:"ID" help:"Id of what was changed or asked for."`
@@ -25,7 +25,8 @@ type AuditCommand struct {
 	Result       string `placeholder:"RESULT" help:"success, failure or denied."`
 	Since        string `placeholder:"TIME" help:"Start time, inclusive: RFC 3339, a date in UTC, or an age such as 10m or 3d."`
 	Until        string `placeholder:"TIME" help:"End time, exclusive, in the same form as --since."`
-	adminclient.ListFlags
+	limitFlag
+	callFlags
 }
 
 // Run prints events, the newest first. As JSON it is a line each, so that a long list can be read as it comes.
@@ -49,7 +50,12 @@ func (c *AuditCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		query.Set(name, at.Format(time.RFC3339Nano))
 	}
-	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListAuditEvents, query, writeEvent)
+	return c.with(ctx, env, adminclient.OperatorFirst, func(ctx context.Context, at call) error {
+		if err := at.ResolveQuery(ctx, query); err != nil {
+			return err
+		}
+		return showList(ctx, at, at.Choose(publicAudit, adminapi.ListAuditEvents), query, c.Limit, writeEvent)
+	})
 }
 
 func writeEvent(w io.Writer, e *cluster.AuditEntry) error {

@@ -18,6 +18,11 @@ import (
 // OrgCommand is `sluice org`.
 type OrgCommand struct {
 	List         orgListCommand      `cmd:"" help:"List organizations, the oldest first."`
+	Show         orgShowCommand      `cmd:"" help:"Show an organization."`
+	Create       orgCreateCommand    `cmd:"" help:"Create an organization, as a user. You become its owner."`
+	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization, as a user."`
+	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin."`
+	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization, as its owner. Its keys stop working."`
 	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
 	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys."`
 	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
@@ -25,14 +30,13 @@ type OrgCommand struct {
 
 // orgArgument is the organization that a command is about.
 type orgArgument struct {
-	Organization string `arg:"" help:"Id of the organization."`
+	Organization string `arg:"" help:"Id or name of the organization."`
 }
 
-func (o orgArgument) check() error { return adminclient.CheckName(o.Organization, "an organization") }
-
 type orgListCommand struct {
-	Search *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name."`
-	adminclient.ListFlags
+	Search *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name (operators)."`
+	limitFlag
+	callFlags
 }
 
 // Run prints the organizations.
@@ -41,22 +45,98 @@ func (c *orgListCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListOrganizations, query, func(w io.Writer, o *operator.Organization) error {
-		kind := ""
-		if o.Personal {
-			kind = ", personal"
+	return c.with(ctx, env, adminclient.OperatorFirst, func(ctx context.Context, at call) error {
+		if at.Public && c.Search != nil {
+			return shell.Usagef("--search is for operators: add --config or --admin")
 		}
-		if o.Seller {
-			kind += ", seller"
+		return showList(ctx, at, at.Organizations(), query, c.Limit, writeOrg)
+	})
+}
+
+func writeOrg(w io.Writer, o *operator.Organization) error {
+	kind := ""
+	if o.Personal {
+		kind = ", personal"
+	}
+	if o.Seller {
+		kind += ", seller"
+	}
+	if o.Overrides != nil {
+		kind += ", overrides " + owner.DescribeOverrides(*o.Overrides)
+	}
+	if o.DeletedAt != nil {
+		kind += ", deleted since " + *o.DeletedAt
+	}
+	_, err := fmt.Fprintf(w, "%s made %s, plan %s%s: %s\n", o.ID, o.CreatedAt, shell.OrDash(shell.TextOf(o.Plan)), kind, o.Name)
+	return err
+}
+
+type orgShowCommand struct {
+	orgArgument
+	callFlags
+}
+
+// Run prints the organization.
+func (c *orgShowCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		return show(ctx, at, at.Choose(publicGetOrg.For(at.org), adminapi.GetOrganization.For(at.org)), nil, writeOrg)
+	})
+}
+
+type orgCreateCommand struct {
+	Name string `arg:"" help:"Name of the organization."`
+	callFlags
+}
+
+// Run creates the organization.
+func (c *orgCreateCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
+		return show(ctx, at, publicCreateOrg, map[string]string{"name": c.Name}, writeOrg)
+	})
+}
+
+type orgRenameCommand struct {
+	orgArgument
+	Name string `arg:"" help:"New name."`
+	callFlags
+}
+
+// Run renames the organization.
+func (c *orgRenameCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		return show(ctx, at, publicUpdateOrg.For(at.org), map[string]string{"name": c.Name}, writeOrg)
+	})
+}
+
+type orgTransferCommand struct {
+	memberArguments
+	callFlags
+}
+
+// Run transfers the organization.
+func (c *orgTransferCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		user, err := c.find(ctx, at, publicListMembers)
+		if err != nil {
+			return err
 		}
-		if o.Overrides != nil {
-			kind += ", overrides " + owner.DescribeOverrides(*o.Overrides)
+		return show(ctx, at, publicTransferOrg.For(at.org), map[string]string{"user_id": user}, writeOrg)
+	})
+}
+
+type orgDeleteCommand struct {
+	orgArgument
+	Yes bool `short:"y" help:"Confirm the deletion."`
+	callFlags
+}
+
+// Run deletes the organization.
+func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		if !c.Yes {
+			return shell.Usagef("deleting %s stops all its keys and cannot be undone: add --yes", at.org)
 		}
-		if o.DeletedAt != nil {
-			kind += ", deleted since " + *o.DeletedAt
-		}
-		_, err := fmt.Fprintf(w, "%s made %s, plan %s%s: %s\n", o.ID, o.CreatedAt, shell.OrDash(shell.TextOf(o.Plan)), kind, o.Name)
-		return err
+		return at.remove(ctx, publicDeleteOrg.For(at.org), "", at.org, ": deleted")
 	})
 }
 
@@ -72,7 +152,7 @@ func (c *orgPlanCommand) Run(ctx context.Context, env shell.Env) error {
 	if (c.Plan == "") != c.None {
 		return shell.Usagef("give a plan, or --none")
 	}
-	if err := c.check(); err != nil {
+	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
 		return err
 	}
 	req := adminclient.NewRequest(adminapi.SetPlan.For(c.Organization), adminapi.PlanRequest{Plan: &c.Plan}, adminclient.DefaultTimeout)
@@ -91,7 +171,7 @@ type orgSellerCommand struct {
 
 // Run makes the organization a seller, or ends that.
 func (c *orgSellerCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
 		return err
 	}
 	in := adminapi.SellerRequest{Seller: new(!c.Off), NoteRequest: adminapi.NoteRequest{Note: c.Note}}
@@ -113,7 +193,7 @@ type orgOverridesCommand struct {
 
 // Run replaces the overrides.
 func (c *orgOverridesCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
 		return err
 	}
 	if (len(c.Overrides) == 0) != c.None {

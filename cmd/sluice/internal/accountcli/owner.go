@@ -35,7 +35,7 @@ func (o ownerArguments) check() error {
 	if wrong := organization.CheckOwner(o.Owner); wrong != "" {
 		return shell.Usagef("the owner %s", wrong)
 	}
-	return o.orgArgument.check()
+	return nil
 }
 
 type ownerListCommand struct {
@@ -43,14 +43,12 @@ type ownerListCommand struct {
 	Search   *string `placeholder:"TEXT" help:"Only owners with this text in their id or name."`
 	Plan     string  `placeholder:"NAME" help:"Only owners with this plan; none for those without one."`
 	Disabled bool    `help:"Only disabled owners."`
-	adminclient.ListFlags
+	limitFlag
+	callFlags
 }
 
 // Run prints the owners.
 func (c *ownerListCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
-		return err
-	}
 	query, err := searchQuery(c.Search)
 	if err != nil {
 		return err
@@ -61,7 +59,9 @@ func (c *ownerListCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Disabled {
 		query.Set("enabled", "false")
 	}
-	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListOwners.For(c.Organization), query, writeOwnerLine)
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		return showList(ctx, at, at.Choose(publicListOwners.For(at.org), adminapi.ListOwners.For(at.org)), query, c.Limit, writeOwnerLine)
+	})
 }
 
 func writeOwnerLine(w io.Writer, o *owner.Summary) error {
@@ -106,7 +106,7 @@ func writeOwner(w io.Writer, o owner.Detail) error {
 
 type ownerShowCommand struct {
 	ownerArguments
-	adminclient.Flags
+	callFlags
 }
 
 // Run prints the owner.
@@ -114,8 +114,10 @@ func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.GetOwner.For(c.Organization).For(c.Owner), nil, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeOwner)
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicGetOwner.For(at.org).For(c.Owner), adminapi.GetOwner.For(at.org).For(c.Owner))
+		return show(ctx, at, to, nil, writeOwner)
+	})
 }
 
 type ownerSetCommand struct {
@@ -131,7 +133,7 @@ type ownerSetCommand struct {
 	Until     *string           `placeholder:"TIME" help:"When the overrides end: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
 	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminclient.Flags
+	callFlags
 }
 
 // fields returns what the flags change.
@@ -180,14 +182,19 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	in := adminapi.OwnerRequest{Fields: fields, NoteRequest: adminapi.NoteRequest{Note: c.Note}}
-	req := adminclient.NewRequest(adminapi.UpdateOwner.For(c.Organization).For(c.Owner), in, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeOwner)
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		if err := at.CheckNote(c.Note); err != nil {
+			return err
+		}
+		to := at.Choose(publicUpdateOwner.For(at.org).For(c.Owner), adminapi.UpdateOwner.For(at.org).For(c.Owner))
+		return show(ctx, at, to, in, writeOwner)
+	})
 }
 
 type ownerDeleteCommand struct {
 	ownerArguments
 	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminclient.Flags
+	callFlags
 }
 
 // Run deletes the owner.
@@ -195,9 +202,8 @@ func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.DeleteOwner.For(c.Organization).For(c.Owner), adminapi.NoteRequest{Note: c.Note}, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, _ struct{}) error {
-		_, err := fmt.Fprintf(w, "%s: deleted; its keys are revoked\n", c.Owner)
-		return err
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicDeleteOwner.For(at.org).For(c.Owner), adminapi.DeleteOwner.For(at.org).For(c.Owner))
+		return at.remove(ctx, to, c.Note, c.Owner, ": deleted; its keys are revoked")
 	})
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 
+	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -17,22 +19,45 @@ type SessionCommand struct {
 }
 
 type sessionListCommand struct {
-	userArgument
-	adminclient.Flags
+	User *string `arg:"" optional:"" help:"Id, user name or e-mail address (operators). Without it, list your own sessions."`
+	callFlags
 }
 
 // Run prints the sessions.
 func (c *sessionListCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if c.User == nil {
+		return c.with(ctx, env, adminclient.UserFirst, listOwnSessions)
+	}
+	if err := adminclient.CheckName(*c.User, "a user"); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.ListSessions.For(c.User), nil, adminclient.DefaultTimeout)
-	page, err := adminclient.Fetch(ctx, &c.Flags, env, req)
+	return c.with(ctx, env, adminclient.OperatorOnly, func(ctx context.Context, at call) error {
+		page, err := adminclient.Call(ctx, at.Client, adminapi.ListSessions.For(*c.User), nil)
+		if err != nil {
+			return err
+		}
+		return printSessions(at, page.Data)
+	})
+}
+
+func listOwnSessions(ctx context.Context, at call) error {
+	if !at.Public {
+		return shell.Usagef("name a user, or run `sluice login` to list your own sessions")
+	}
+	var sessions []operator.Session
+	_, err := adminclient.EachListed(ctx, at.Client, publicListSessions, url.Values{}, adminclient.MaxListed, func(s *operator.Session) error {
+		sessions = append(sessions, *s)
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	return c.Print(env, page.Data, func(w io.Writer) error {
-		for _, s := range page.Data {
+	return printSessions(at, sessions)
+}
+
+func printSessions(at call, sessions []operator.Session) error {
+	return at.flags.Print(at.env, sessions, func(w io.Writer) error {
+		for _, s := range sessions {
 			fmt.Fprintf(w, "%s began %s, refreshed %s, from %s, %s\n", s.ID, s.CreatedAt, s.RefreshedAt, shell.OrDash(shell.TextOf(s.IP)), shell.OrDash(shell.TextOf(s.UserAgent)))
 		}
 		return nil
@@ -42,7 +67,7 @@ func (c *sessionListCommand) Run(ctx context.Context, env shell.Env) error {
 type sessionEndCommand struct {
 	Session string `arg:"" help:"Id of the session (ses_…)."`
 	Note    string `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminclient.Flags
+	callFlags
 }
 
 // Run ends the session.
@@ -50,12 +75,7 @@ func (c *sessionEndCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := adminclient.CheckName(c.Session, "a session"); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.EndSession.For(c.Session), adminapi.NoteRequest{Note: c.Note}, adminclient.DefaultTimeout)
-	if _, err := adminclient.Fetch(ctx, &c.Flags, env, req); err != nil {
-		return err
-	}
-	return c.Print(env, map[string]string{"id": c.Session}, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s has ended\n", c.Session)
-		return err
+	return c.with(ctx, env, adminclient.OperatorFirst, func(ctx context.Context, at call) error {
+		return at.remove(ctx, at.Choose(publicEndSession.For(c.Session), adminapi.EndSession.For(c.Session)), c.Note, c.Session, " has ended")
 	})
 }

@@ -1,7 +1,7 @@
 // Package adminclient sends the commands' calls to a node: to its admin listener, or to the public API.
 //
 // A command embeds [Flags], which say whom to call. Most commands then pass a call of package adminapi to [NewRequest] and
-// [PrintAnswer]. The others get a [Client] from [Flags.Begin].
+// [PrintAnswer]. The others get a [Client] from [Flags.Begin]. A command that users can run too embeds [CallerFlags].
 //
 // A client follows no redirect. A client of the admin listener also uses no proxy, so only that listener sees the token.
 package adminclient

@@ -30,7 +30,8 @@ type Client struct {
 	Token  string // a bearer token, or ""
 	Key    string // an API key, which is sent instead of Token
 
-	http *http.Client
+	http     *http.Client
+	signedIn bool // Token is that of the saved sign-in
 }
 
 // NewPublic returns a client of the public API, without a credential.
@@ -51,6 +52,22 @@ func NewPublic(env shell.Env, address string) (*Client, error) {
 type Target interface {
 	Method() string
 	Path() string
+}
+
+// Choose returns the call for the listener that the client talks to.
+func (c *Client) Choose(public, operators Target) Target {
+	if c.Public {
+		return public
+	}
+	return operators
+}
+
+// CheckNote refuses a note for the audit log unless the caller is an operator.
+func (c *Client) CheckNote(note string) error {
+	if c.Public && note != "" {
+		return shell.Usagef("--note is for operators: add --config or --admin")
+	}
+	return nil
 }
 
 // Call sends a declared call and returns its answer. Its errors are those of [Client.Do].
@@ -157,7 +174,7 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		if problem := certificateProblem(err); problem != "" && !c.Public {
 			return nil, fmt.Errorf("call %s: %s", c.Name, problem)
 		}
-		return nil, fmt.Errorf("call %s: %w", c.Name, err)
+		return nil, c.adviseLogin(fmt.Errorf("call %s: %w", c.Name, err))
 	}
 	if resp.StatusCode/100 == 2 {
 		return resp.Body, nil
@@ -189,6 +206,9 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 	}
 	if problem.Status == http.StatusBadRequest || problem.Status == http.StatusUnprocessableEntity {
 		return nil, shell.Usagef("%s", problem.Error())
+	}
+	if problem.Status == http.StatusUnauthorized {
+		return nil, c.adviseLogin(problem)
 	}
 	return nil, problem
 }

@@ -33,12 +33,19 @@ func PrintList[T any](ctx context.Context, f *ListFlags, env shell.Env, list adm
 		return err
 	}
 	defer cancel()
+	return ShowList(ctx, &f.Flags, env, client, list, query, f.Limit, line)
+}
+
+// ShowList is [PrintList] with a given client.
+func ShowList[T any](ctx context.Context, f *Flags, env shell.Env, client *Client, list Target, query url.Values, limit int,
+	line func(w io.Writer, v *T) error) error {
 	stdout := shell.Escaping(env.Stdout)
-	if f.Output == "json" {
-		encoder := json.NewEncoder(stdout)
-		line = func(_ io.Writer, v *T) error { return encoder.Encode(v) }
-	}
-	_, err = EachListed(ctx, client, list, query, f.Limit, func(v *T) error { return line(stdout, v) })
+	_, err := EachListed(ctx, client, list, query, limit, func(v *verbatim[T]) error {
+		if f.Output == "json" {
+			return json.NewEncoder(stdout).Encode(v.raw)
+		}
+		return line(stdout, &v.value)
+	})
 	return err
 }
 

@@ -69,14 +69,17 @@ type commandLine struct {
 
 	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
+	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain why a request was refused."`
 	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
 	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
 
-	User    accountcli.UserCommand    `cmd:"" group:"accounts" help:"Manage users."`
-	Org     accountcli.OrgCommand     `cmd:"" group:"accounts" help:"Manage organizations."`
-	Session accountcli.SessionCommand `cmd:"" group:"accounts" help:"List and end sessions."`
-	Token   accountcli.TokenCommand   `cmd:"" group:"accounts" help:"Check and revoke access tokens."`
-	Audit   accountcli.AuditCommand   `cmd:"" group:"accounts" help:"Print the audit log."`
+	User       accountcli.UserCommand       `cmd:"" group:"accounts" help:"Manage users."`
+	Org        accountcli.OrgCommand        `cmd:"" group:"accounts" help:"Manage organizations."`
+	Member     accountcli.MemberCommand     `cmd:"" group:"accounts" help:"Manage an organization's members."`
+	Invitation accountcli.InvitationCommand `cmd:"" group:"accounts" help:"List, accept and withdraw invitations."`
+	Session    accountcli.SessionCommand    `cmd:"" group:"accounts" help:"List and end sessions."`
+	Token      accountcli.TokenCommand      `cmd:"" group:"accounts" help:"Check and revoke access tokens."`
+	Audit      accountcli.AuditCommand      `cmd:"" group:"accounts" help:"Print the audit log."`
 
 	Node    nodecli.Command           `cmd:"" group:"cluster" help:"Run one node in the foreground."`
 	Config  nodecli.ConfigCommand     `cmd:"" group:"cluster" help:"Check or show a configuration."`

@@ -25,6 +25,7 @@ import (
 // Command is `sluice cluster`.
 type Command struct {
 	Status           clusterStatusCommand      `cmd:"" help:"Show the nodes, the leader and any problems."`
+	Figures          clusterFiguresCommand     `cmd:"" help:"Show the requests, refusals and latency of the last hour or week."`
 	Add              clusterAddCommand         `cmd:"" help:"Print what a new node's configuration needs to join."`
 	Remove           clusterRemoveCommand      `cmd:"" help:"Remove a node permanently. A running node first hands over its shares."`
 	Promote          clusterPromoteCommand     `cmd:"" help:"Make a non-voting node a voter."`

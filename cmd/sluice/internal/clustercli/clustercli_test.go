@@ -156,3 +156,9 @@ func TestStatus_NamesReleases(t *testing.T) {
 		})
 	}
 }
+
+func TestFigures_LeaveOutEmptySteps(t *testing.T) {
+	t.Parallel()
+	clitest.CheckExchanges(t, []clitest.Exchange{{Args: []string{"cluster", "figures", "--range", "week"}, Call: "GET /v1/figures?range=week ",
+		Answer: `{"series":{"requests_ok":[null,4,1,null],"idle":[null]}}`, Stdout: "MAX\nrequests_ok  1       2.5   4\n"}})
+}

@@ -17,7 +17,7 @@ import (
 type keyCreateCommand struct {
 	Name         string            `arg:"" help:"Name of the key."`
 	Scope        []string          `required:"" placeholder:"SCOPE" help:"What the key may do; repeat for several."`
-	Organization string            `placeholder:"ID" help:"The key's organization (default: that of your credential; operators must name one)."`
+	Organization string            `placeholder:"ID|NAME" help:"The key's organization (default: that of your credential; operators must name one)."`
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
@@ -33,7 +33,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	body := map[string]any{
 		"name": c.Name, "scopes": c.Scope, "environment": c.Environment, "owner": c.Owner, "metadata": c.Metadata, "allowed_networks": c.Network,
 	}
-	if c.keyLimitFlags != (keyLimitFlags{Window: "1m"}) {
+	if c.given() {
 		if body["rate_limit"], err = c.rateLimit(); err != nil {
 			return err
 		}
@@ -47,11 +47,11 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		if !client.Public && c.Organization == "" {
 			return shell.Usagef("operators need --organization; for your own keys, run `sluice login` first")
 		}
-		if body["organization_id"], err = client.organization(ctx, c.Organization); err != nil {
+		if body["organization_id"], err = client.Organization(ctx, c.Organization); err != nil {
 			return err
 		}
 		var key shownKey
-		if err := client.change(ctx, client.target(publicCreateKey, adminapi.CreateKey), body, c.Note, &key); err != nil {
+		if err := client.change(ctx, client.Choose(publicCreateKey, adminapi.CreateKey), body, c.Note, &key); err != nil {
 			return err
 		}
 		if key.RateLimit != nil && c.Output != "json" {
@@ -127,7 +127,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
 		var key shownKey
 		body := map[string]any{"grace_period_seconds": int64(c.Grace / time.Second)}
-		to := client.target(publicRotateKey.For(id), adminapi.RotateKey.For(id))
+		to := client.Choose(publicRotateKey.For(id), adminapi.RotateKey.For(id))
 		if err := client.change(ctx, to, body, c.Note, &key); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 
 type keyRevokeCommand struct {
 	Key          string `arg:"" optional:"" keys:"" help:"The key, as for 'key show'."`
-	Organization string `placeholder:"ID" help:"Revoke all keys of this organization instead (operators)."`
+	Organization string `placeholder:"ID|NAME" help:"Revoke all keys of this organization instead (operators)."`
 	Note         string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyFlags
 }
@@ -148,6 +148,7 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("give a key, or --organization")
 	}
 	if c.Organization != "" {
+		c.caller = adminclient.OperatorOnly
 		return c.revokeAll(ctx, env)
 	}
 	return (&namedKey{c.Key, c.keyFlags}).withKey(ctx, env, func(ctx context.Context, client keyClient, id string) (err error) {
@@ -176,10 +177,11 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
-		if client.Public {
-			return shell.Usagef("--organization is for operators: add --config or --admin")
+		org, err := client.Organization(ctx, c.Organization)
+		if err != nil {
+			return err
 		}
-		done, err := adminclient.Call(ctx, client.Client, adminapi.RevokeKeys.For(c.Organization), adminapi.NoteRequest{Note: c.Note})
+		done, err := adminclient.Call(ctx, client.Client, adminapi.RevokeKeys.For(org), adminapi.NoteRequest{Note: c.Note})
 		if err != nil {
 			return err
 		}

@@ -1,11 +1,11 @@
 package keycli
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
+	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -21,8 +22,8 @@ import (
 
 // keyFlags choose between the public API and the operators' listener.
 type keyFlags struct {
-	URL string `placeholder:"URL" help:"Call this public API, with the key in SLUICE_API_KEY or the saved sign-in (default: SLUICE_URL, then the URL of 'sluice login', then the admin listener)."`
-	adminclient.Flags
+	adminclient.CallerFlags
+	caller adminclient.Caller // set by the commands that only one listener can serve
 }
 
 // keyClient makes the calls about keys at either listener.
@@ -30,63 +31,11 @@ type keyClient struct{ *adminclient.Client }
 
 // with runs fn with the client that the flags choose, within the command's time.
 func (f *keyFlags) with(ctx context.Context, env shell.Env, timeout time.Duration, fn func(context.Context, keyClient) error) error {
-	ctx, cancel, err := f.Context(ctx, timeout)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	client, err := f.connect(ctx, env)
-	if err != nil {
-		return err
-	}
-	return fn(ctx, keyClient{client})
-}
-
-func (f *keyFlags) connect(ctx context.Context, env shell.Env) (*adminclient.Client, error) {
-	if cmp.Or(f.Admin, f.Config, f.AdminCA, f.AdminCert) != "" {
-		if f.URL != "" {
-			return nil, shell.Usagef("--url is for the public API; --config and the --admin flags are for the admin listener")
-		}
-		return f.Client(env)
-	}
-	address, key := cmp.Or(f.URL, env.Variable("SLUICE_URL")), strings.TrimSpace(env.Variable("SLUICE_API_KEY"))
-	if key != "" {
-		if address == "" {
-			return nil, shell.Usagef("SLUICE_API_KEY needs --url or SLUICE_URL")
-		}
-		client, err := adminclient.NewPublic(env, address)
-		if err == nil {
-			client.Key = key
-		}
-		return client, err
-	}
-	saved, err := readLogin(env)
-	if err != nil {
-		return nil, err
-	}
-	if address = cmp.Or(address, saved.URL); address == "" {
-		return f.Client(env)
-	}
-	client, err := adminclient.NewPublic(env, address)
-	if err != nil {
-		return nil, err
-	}
-	if client.Base != saved.URL { // a token goes only to the cluster that issued it
-		return nil, shell.Usagef("no credential for %s: run `sluice login`, or set SLUICE_API_KEY", client.Base)
-	}
-	return client, saved.authorize(ctx, env, client)
+	return f.As(ctx, env, f.caller, timeout, func(ctx context.Context, client *adminclient.Client) error { return fn(ctx, keyClient{client}) })
 }
 
 // manyKeysTimeout is the default of --timeout for commands that go through many keys.
 const manyKeysTimeout = 3 * time.Minute
-
-// target returns the call of the listener that the client talks to.
-func (c keyClient) target(public, operators adminclient.Target) adminclient.Target {
-	if c.Public {
-		return public
-	}
-	return operators
-}
 
 // searchParameter returns the name of the query parameter that finds keys by their names.
 func (c keyClient) searchParameter() string {
@@ -98,13 +47,13 @@ func (c keyClient) searchParameter() string {
 
 // each calls fn with up to limit keys, and reports whether the list goes on.
 func (c keyClient) each(ctx context.Context, query url.Values, limit int, fn func(*shownKey) error) (more bool, err error) {
-	return adminclient.EachListed(ctx, c.Client, c.target(publicListKeys, adminapi.ListKeys), query, limit, fn)
+	return adminclient.EachListed(ctx, c.Client, c.Choose(publicListKeys, adminapi.ListKeys), query, limit, fn)
 }
 
 // get returns the key with this id. Operators may pass its SHA-256 instead.
 func (c keyClient) get(ctx context.Context, id string) (*shownKey, error) {
 	key := new(shownKey)
-	return key, c.Do(ctx, c.target(publicGetKey.For(id), adminapi.GetKey.For(id)), nil, nil, key)
+	return key, c.Do(ctx, c.Choose(publicGetKey.For(id), adminapi.GetKey.For(id)), nil, nil, key)
 }
 
 // callKey is [adminclient.Call] for an operators' call that answers with a key.
@@ -115,30 +64,16 @@ func callKey[In any](ctx context.Context, c keyClient, call adminapi.Call[In, op
 
 // change sends a body with an optional note for the audit log. A nil out discards the answer.
 func (c keyClient) change(ctx context.Context, to adminclient.Target, body map[string]any, note string, out any) error {
+	if err := c.CheckNote(note); err != nil {
+		return err
+	}
 	if note != "" {
-		if c.Public {
-			return shell.Usagef("--note is for operators: add --config or --admin")
-		}
 		body["note"] = note
 	}
 	if to.Method() == http.MethodDelete {
 		return c.Do(ctx, to, nil, nil, out)
 	}
 	return c.Do(ctx, to, nil, body, out)
-}
-
-// organization returns given, or if that is empty, the organization of the caller's credential. Operators have none.
-func (c keyClient) organization(ctx context.Context, given string) (string, error) {
-	if given != "" || !c.Public {
-		return given, nil
-	}
-	var me struct {
-		Auth struct {
-			OrganizationID string `json:"organization_id"`
-		} `json:"auth"`
-	}
-	err := c.Do(ctx, publicMe, nil, nil, &me)
-	return me.Auth.OrganizationID, err
 }
 
 // keyFields is embedded under this name, because the name Key would hide the field with the secret.
@@ -207,4 +142,9 @@ func (c keyClient) resolve(ctx context.Context, env shell.Env, arg string) (stri
 		err = fmt.Errorf("no single key with this name was found at %s: give the id", c.Name)
 	}
 	return id, err
+}
+
+func answeredWith(err error, status int) bool {
+	p, ok := errors.AsType[*web.AdminProblem](err)
+	return ok && p.Status == status
 }

@@ -24,6 +24,7 @@ type Command struct {
 	Create  keyCreateCommand  `cmd:"" help:"Create an API key and print its secret."`
 	List    keyListCommand    `cmd:"" help:"List API keys, by organization and age."`
 	Show    keyShowCommand    `cmd:"" help:"Show an API key with its organization and its last use."`
+	Update  keyUpdateCommand  `cmd:"" help:"Change an API key, as a user. What you leave out stays as it is."`
 	Enable  keyEnableCommand  `cmd:"" help:"Enable a disabled API key."`
 	Disable keyDisableCommand `cmd:"" help:"Disable an API key and the keys that it created."`
 	Rotate  keyRotateCommand  `cmd:"" help:"Give an API key a new secret and print it."`
@@ -32,8 +33,10 @@ type Command struct {
 	Verify  keyVerifyCommand  `cmd:"" help:"Check a key or a token. Exits with 1 if it is refused."`
 	Periods keyPeriodsCommand `cmd:"" help:"Show what each quota has served in each period, for invoices."`
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`
+	Stats   keyStatsCommand   `cmd:"" help:"Count an organization's keys, as a user."`
 
-	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan."`
+	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan (operators)."`
+	Delete   keyRevokeCommand   `cmd:"" hidden:"" help:"Another name for 'sluice key revoke'."`
 	Names    keyNamesCommand    `cmd:"" hidden:"" help:"Print names and ids for shell completion."`
 }
 
@@ -80,7 +83,7 @@ func filterQuery(filters ...filterFlag) (url.Values, error) {
 
 type keyListCommand struct {
 	Search       *string `placeholder:"TEXT" help:"Only keys with this text in their name; for operators also in their id, owner or displayed prefix."`
-	Organization *string `placeholder:"ID" help:"Only this organization's keys."`
+	Organization *string `placeholder:"ID|NAME" help:"Only this organization's keys."`
 	Owner        *string `placeholder:"TEXT" help:"Only this owner's keys."`
 	Prefix       *string `placeholder:"TEXT" help:"Only keys that begin like this."`
 	Metadata     *string `placeholder:"NAME=VALUE" help:"Only keys with this pair."`
@@ -96,6 +99,9 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 	if wholeKey.MatchString(shell.TextOf(c.Search)) || len(shell.TextOf(c.Prefix)) > 32 {
 		return shell.Usagef("this looks like a whole key, which must not be sent in a URL; give only its beginning, or use `sluice key show`")
 	}
+	if c.AbovePlan {
+		c.caller = adminclient.OperatorOnly
+	}
 	if c.Metadata != nil {
 		*c.Metadata = strings.Replace(*c.Metadata, "=", ":", 1)
 	}
@@ -103,6 +109,9 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 		query, err := filterQuery(filterFlag{"search", client.searchParameter(), c.Search}, filterFlag{"organization", "organization_id", c.Organization},
 			filterFlag{"owner", "owner", c.Owner}, filterFlag{"prefix", "prefix", c.Prefix}, filterFlag{"metadata", "metadata", c.Metadata})
 		if err != nil {
+			return err
+		}
+		if err := client.ResolveQuery(ctx, query); err != nil {
 			return err
 		}
 		if c.Enabled || c.Disabled {
@@ -121,13 +130,24 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 			return nil
 		})
 		if err == nil && c.Output != "json" {
-			err = shell.WriteRows(stdout, rows)
+			if err = shell.WriteRows(stdout, rows); err == nil && len(rows) == 1 && client.Public {
+				err = explainEmpty(ctx, env, client, query.Get("organization_id"))
+			}
 		}
 		if more {
 			fmt.Fprintln(env.Stderr, "sluice: the list goes on: raise --limit")
 		}
 		return err
 	})
+}
+
+// explainEmpty says which organization has no such keys, because a user may belong to several.
+func explainEmpty(ctx context.Context, env shell.Env, client keyClient, given string) error {
+	org, err := client.Organization(ctx, given)
+	if err == nil {
+		fmt.Fprintf(shell.Escaping(env.Stderr), "sluice: no keys found in the organization %s; --organization searches another\n", org)
+	}
+	return err
 }
 
 func (k *shownKey) state() string {

@@ -109,7 +109,7 @@ func TestLogin_IsRenewedUsedAndEnded(t *testing.T) {
 			t.Errorf("%v: code %d, %s", args, code, stderr)
 		}
 	}
-	want := []string{"POST /api/v1/auth/login", "POST /api/v1/auth/refresh", "GET /api/v1/api-keys Bearer t2", "POST /oauth2/revoke"}
+	want := []string{"POST /api/v1/auth/login", "POST /api/v1/auth/refresh", "GET /api/v1/api-keys Bearer t2", "GET /api/v1/auth/me Bearer t2", "POST /oauth2/revoke"}
 	if !slices.Equal(calls, want) {
 		t.Errorf("called %q, want %q", calls, want)
 	}

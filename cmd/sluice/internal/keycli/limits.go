@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 	"sluice/node/tomlfile"
@@ -21,6 +22,8 @@ type keyLimitFlags struct {
 	TimeZone  string `placeholder:"ZONE" help:"Time zone of a calendar window, such as Europe/Berlin. The default is UTC."`
 	AnchorDay int64  `placeholder:"N" help:"Day on which a month (1 to 31) or a week (1 for Monday to 7) begins."`
 }
+
+func (c *keyLimitFlags) given() bool { return *c != keyLimitFlags{Window: "1m"} }
 
 func (c *keyLimitFlags) rateLimit() (limit organization.RateLimitBody, err error) {
 	window, err := tomlfile.ParseWindow(c.Window)
@@ -53,10 +56,8 @@ func (c *keySetLimitCommand) Run(ctx context.Context, env shell.Env) (err error)
 			return err
 		}
 	}
+	c.caller = adminclient.OperatorOnly
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
-		if client.Public {
-			return shell.Usagef("set-limit is for operators: add --config or --admin")
-		}
 		key, err := callKey(ctx, client, adminapi.SetKeyLimit.For(id), body)
 		if err != nil {
 			return err

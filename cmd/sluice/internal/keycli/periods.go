@@ -15,7 +15,7 @@ import (
 )
 
 type keyPeriodsCommand struct {
-	Organization *string `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
+	Organization *string `placeholder:"ID|NAME" help:"The organization (default: that of your credential; for operators all)."`
 	Owner        *string `placeholder:"TEXT" help:"Only this owner's quotas."`
 	Policy       *string `placeholder:"NAME" help:"Only this policy's quotas."`
 	keyFlags
@@ -36,6 +36,9 @@ func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
+		if err := client.ResolveQuery(ctx, query); err != nil {
+			return err
+		}
 		all, err := c.read(ctx, client, query)
 		if err != nil {
 			return err
@@ -60,8 +63,8 @@ func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 func (c *keyPeriodsCommand) read(ctx context.Context, client keyClient, query url.Values) (all periodsAnswer, err error) {
 	var list adminclient.Target = adminapi.GetPeriods.Endpoint
 	if client.Public {
+		org, err := client.Organization(ctx, query.Get("organization_id"))
 		query.Del("organization_id")
-		org, err := client.organization(ctx, shell.TextOf(c.Organization))
 		if err != nil {
 			return all, err
 		}

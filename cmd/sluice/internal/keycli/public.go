@@ -15,8 +15,5 @@ var (
 	publicUsage       = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage"}
 	publicPeriods     = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage/periods"}
 	publicTopUsage    = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/usage/top"}
-	publicMe          = adminapi.Endpoint{Pattern: "GET /api/v1/auth/me"}
-	publicLogin       = adminapi.Endpoint{Pattern: "POST /api/v1/auth/login"}
-	publicRefresh     = adminapi.Endpoint{Pattern: "POST /api/v1/auth/refresh"}
-	publicRevokeToken = adminapi.Endpoint{Pattern: "POST /oauth2/revoke"}
+	publicKeyStats    = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/api-keys/stats"}
 )

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ import (
 
 type keyUsageCommand struct {
 	Key          *string  `arg:"" optional:"" keys:"" help:"Only this key, as for 'key show'."`
-	Organization *string  `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
+	Organization *string  `placeholder:"ID|NAME" help:"The organization (default: that of your credential; for operators all)."`
 	Owner        *string  `placeholder:"TEXT" help:"Only this owner's keys."`
 	Environment  *string  `enum:"live,test" help:"Only live keys, or only test keys."`
 	Route        *string  `placeholder:"NAME" help:"Only requests to this route."`
@@ -29,6 +30,7 @@ type keyUsageCommand struct {
 	Since        *string  `placeholder:"TIME" help:"A date in usage.time_zone, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
 	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
+	CSV          bool     `name:"csv" help:"Print the rows as CSV."`
 	keyFlags
 }
 
@@ -51,6 +53,8 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("--top takes no key, --owner, --since or --until")
 	case c.Top && cmp.Or(c.Route, c.Tag, c.Policy) != nil:
 		return shell.Usagef("--top takes no --route, --tag or --policy")
+	case c.CSV && (c.Top || c.Output == "json"):
+		return shell.Usagef("--csv takes no --top or --output")
 	case c.By == nil && c.Top:
 		c.By = []string{"organization", "owner", "key", "user"}
 	case c.By == nil:
@@ -86,7 +90,7 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := client.Do(ctx, report, query, nil, &all); err != nil {
 			return err
 		}
-		for all.NextCursor != nil {
+		for all.NextCursor != nil && !c.CSV { // CSV needs only the warnings of the first page
 			query.Set("cursor", *all.NextCursor)
 			var page usageAnswer
 			if err := client.Do(ctx, report, query, nil, &page); err != nil {
@@ -104,6 +108,9 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		for _, gap := range all.Gaps {
 			fmt.Fprintf(env.Stderr, "sluice: usage from %s until %s may be incomplete: %s\n", gap.From, gap.Until, gap.Reason)
 		}
+		if c.CSV {
+			return printCSV(ctx, env, client, report, query)
+		}
 		return c.Print(env, all, func(w io.Writer) error {
 			if err := writeColumns(w, all.Data, append(c.columns(), "units")); err != nil || len(all.Quotas) == 0 {
 				return err
@@ -117,6 +124,21 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 			return writeColumns(w, all.Quotas, columns)
 		})
 	})
+}
+
+func printCSV(ctx context.Context, env shell.Env, client keyClient, report adminclient.Target, query url.Values) error {
+	query.Set("format", "csv")
+	rows, err := client.Send(ctx, report, query, "", http.NoBody)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	out := env.Stdout
+	if shell.IsTerminal(out) {
+		out = shell.Escaping(out)
+	}
+	_, err = io.Copy(out, rows)
+	return err
 }
 
 const silentNode = "sluice: a node did not answer: its latest requests may be missing"
@@ -169,10 +191,10 @@ func (c *keyUsageCommand) locate(ctx context.Context, env shell.Env, client keyC
 		public, operators = publicTopUsage, adminapi.GetTopUsage.Endpoint
 	}
 	if !client.Public {
-		return operators, nil
+		return operators, client.ResolveQuery(ctx, query)
 	}
 	query.Del("organization_id")
-	org, err := client.organization(ctx, shell.TextOf(c.Organization))
+	org, err := client.Organization(ctx, shell.TextOf(c.Organization))
 	return public.For(org), err
 }
 

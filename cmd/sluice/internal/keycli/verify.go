@@ -27,12 +27,15 @@ func (c *keyVerifyCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	req := keycheck.Request{Credential: &text, Scope: strings.Join(c.Scope, " "), IP: c.IP, Cost: c.Cost, DryRun: c.Cost == nil}
+	if adminclient.APIKey(env) == "" { // a sign-in cannot verify
+		c.caller = adminclient.OperatorFirst
+	}
 	return c.with(ctx, env, adminclient.DefaultTimeout, func(ctx context.Context, client keyClient) error {
 		if client.Public && client.Key == "" {
 			return shell.Usagef("verifying needs a key with the scope tokens:introspect in SLUICE_API_KEY, or --config or --admin")
 		}
 		var a keycheck.Answer
-		if err := client.Do(ctx, client.target(publicVerifyKey, adminapi.VerifyKey), nil, req, &a); err != nil {
+		if err := client.Do(ctx, client.Choose(publicVerifyKey, adminapi.VerifyKey), nil, req, &a); err != nil {
 			return err
 		}
 		if err := c.Print(env, a, func(w io.Writer) error { return writeVerdict(w, &a) }); err != nil || a.Valid {

@@ -1,0 +1,123 @@
+package accountcli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+)
+
+// InvitationCommand is `sluice invitation`.
+type InvitationCommand struct {
+	List     invitationListCommand     `cmd:"" help:"List the invitations that you have received, or that an organization has sent."`
+	Accept   invitationAcceptCommand   `cmd:"" help:"Join an organization that has invited you."`
+	Decline  invitationDeclineCommand  `cmd:"" help:"Decline an invitation."`
+	Withdraw invitationWithdrawCommand `cmd:"" help:"Withdraw an invitation that 'sluice member add' has sent."`
+}
+
+type invitation struct {
+	operator.Member
+	OrganizationID   string `json:"organization_id"`
+	OrganizationName string `json:"organization_name"`
+	ExpiresAt        string `json:"expires_at"`
+}
+
+func writeInvitation(w io.Writer, i *invitation) error {
+	_, err := fmt.Fprintf(w, "%s invites %s as %s until %s: %s\n", i.OrganizationID, i.Username, i.Role, i.ExpiresAt, i.OrganizationName)
+	return err
+}
+
+// inviter returns the id of the organization with this id or name that has invited the caller.
+func inviter(ctx context.Context, at call, given string) (string, error) {
+	if strings.HasPrefix(given, "org_") {
+		return given, nil
+	}
+	var ids []string
+	_, err := adminclient.EachListed(ctx, at.Client, publicMyInvitations, url.Values{}, adminclient.MaxListed, func(i *invitation) error {
+		if i.OrganizationName == given {
+			ids = append(ids, i.OrganizationID)
+		}
+		return nil
+	})
+	if err != nil {
+		return "", err
+	}
+	if len(ids) != 1 {
+		return "", fmt.Errorf("%d organizations named %q have invited you: give an id from `sluice invitation list`", len(ids), given)
+	}
+	return ids[0], nil
+}
+
+type invitationListCommand struct {
+	Organization string `arg:"" optional:"" help:"Id or name of the organization that has sent the invitations."`
+	limitFlag
+	callFlags
+}
+
+// Run prints the invitations.
+func (c *invitationListCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
+		list := publicMyInvitations
+		if c.Organization != "" {
+			org, err := at.Organization(ctx, c.Organization)
+			if err != nil {
+				return err
+			}
+			list = publicListInvitations.For(org)
+		}
+		return showList(ctx, at, list, url.Values{}, c.Limit, writeInvitation)
+	})
+}
+
+type invitationAcceptCommand struct {
+	orgArgument
+	callFlags
+}
+
+// Run accepts the invitation.
+func (c *invitationAcceptCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
+		org, err := inviter(ctx, at, c.Organization)
+		if err != nil {
+			return err
+		}
+		return show(ctx, at, publicAcceptInvitation.For(org), nil, writeMember)
+	})
+}
+
+type invitationDeclineCommand struct {
+	orgArgument
+	callFlags
+}
+
+// Run declines the invitation.
+func (c *invitationDeclineCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
+		org, err := inviter(ctx, at, c.Organization)
+		if err != nil {
+			return err
+		}
+		return at.remove(ctx, publicDeclineInvitation.For(org), "", org, ": invitation declined")
+	})
+}
+
+type invitationWithdrawCommand struct {
+	memberArguments
+	callFlags
+}
+
+// Run withdraws the invitation.
+func (c *invitationWithdrawCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		user, err := c.find(ctx, at, publicListInvitations)
+		if err != nil {
+			return err
+		}
+		return at.remove(ctx, publicWithdrawInvitation.For(at.org).For(user), "", user, ": invitation withdrawn")
+	})
+}

@@ -1,0 +1,127 @@
+package accountcli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"sluice/authapi/operator"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// MemberCommand is `sluice member`.
+type MemberCommand struct {
+	List    memberListCommand   `cmd:"" help:"List an organization's members."`
+	Add     memberAddCommand    `cmd:"" help:"Add a user to your organization. With auth.invitations, invite the user."`
+	SetRole memberRoleCommand   `cmd:"" help:"Give a member of your organization another role."`
+	Remove  memberRemoveCommand `cmd:"" help:"Remove a member from your organization, or leave it."`
+}
+
+// member is a member from either listener.
+type member struct {
+	operator.Member
+	Status string `json:"status"`
+}
+
+func writeMember(w io.Writer, m *member) error {
+	role := m.Role
+	if m.Status == "invited" {
+		role = "invited as " + role
+	}
+	_, err := fmt.Fprintf(w, "%s %s: %s\n", m.UserID, m.Username, role)
+	return err
+}
+
+// memberArguments are the member that a command is about.
+type memberArguments struct {
+	orgArgument
+	User string `arg:"" help:"Id or name of the user."`
+}
+
+// userID matches a whole id. A user name may also begin with usr_.
+var userID = regexp.MustCompile(`^usr_[0-9a-z]{26}$`)
+
+// find returns the user's id. It looks a name up in the organization's list of members or of invitations.
+func (a memberArguments) find(ctx context.Context, at call, list adminapi.Endpoint) (id string, err error) {
+	if userID.MatchString(a.User) {
+		return a.User, nil
+	}
+	_, err = adminclient.EachListed(ctx, at.Client, list.For(at.org), url.Values{}, adminclient.MaxListed, func(m *member) error {
+		if strings.EqualFold(m.Username, a.User) {
+			id = m.UserID
+		}
+		return nil
+	})
+	if err == nil && id == "" {
+		err = fmt.Errorf("the user %q was not found in %s: see `sluice member list` and `sluice invitation list`", a.User, at.org)
+	}
+	return id, err
+}
+
+type memberListCommand struct {
+	orgArgument
+	limitFlag
+	callFlags
+}
+
+// Run prints the members.
+func (c *memberListCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+		return showList(ctx, at, at.Choose(publicListMembers.For(at.org), adminapi.ListMembers.For(at.org)), url.Values{}, c.Limit, writeMember)
+	})
+}
+
+type memberAddCommand struct {
+	memberArguments
+	Role string `default:"member" help:"owner, admin, member or viewer."`
+	callFlags
+}
+
+// Run adds or invites the user.
+func (c *memberAddCommand) Run(ctx context.Context, env shell.Env) error {
+	field := "username"
+	if userID.MatchString(c.User) {
+		field = "user_id"
+	}
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		return show(ctx, at, publicAddMember.For(at.org), map[string]string{field: c.User, "role": c.Role}, writeMember)
+	})
+}
+
+type memberRoleCommand struct {
+	memberArguments
+	Role string `arg:"" help:"owner, admin, member or viewer."`
+	callFlags
+}
+
+// Run changes the role.
+func (c *memberRoleCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		user, err := c.find(ctx, at, publicListMembers)
+		if err != nil {
+			return err
+		}
+		return show(ctx, at, publicUpdateMember.For(at.org).For(user), map[string]string{"role": c.Role}, writeMember)
+	})
+}
+
+type memberRemoveCommand struct {
+	memberArguments
+	callFlags
+}
+
+// Run removes the member.
+func (c *memberRemoveCommand) Run(ctx context.Context, env shell.Env) error {
+	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+		user, err := c.find(ctx, at, publicListMembers)
+		if err != nil {
+			return err
+		}
+		return at.remove(ctx, publicRemoveMember.For(at.org).For(user), "", user, ": removed")
+	})
+}

@@ -1,0 +1,79 @@
+package keycli
+
+import (
+	"context"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+)
+
+type keyUpdateCommand struct {
+	Name     *string           `placeholder:"TEXT" help:"New name."`
+	Scope    []string          `placeholder:"SCOPE" help:"Replace the scopes; repeat for several."`
+	Owner    *string           `placeholder:"TEXT" help:"Your id of the customer who has the key."`
+	Metadata map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"Set one pair of the metadata; repeat for several."`
+	Network  []string          `sep:"none" placeholder:"CIDR" help:"Replace the allowed addresses and networks; repeat for several."`
+	Expires  *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
+	keyLimitFlags
+	Clear []string `placeholder:"FIELD" help:"Remove owner, metadata, network, expires or limit."`
+	namedKey
+}
+
+// clearable maps the values of --clear to the API's fields.
+var clearable = map[string]string{"owner": "owner", "metadata": "metadata", "network": "allowed_networks", "expires": "expires_at", "limit": "rate_limit"}
+
+// changes returns the fields that the flags set or remove.
+func (c *keyUpdateCommand) changes() (map[string]any, error) {
+	expires, err := shell.Expiry("--expires", c.Expires, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	limit, err := c.rateLimit()
+	if err != nil {
+		return nil, err
+	}
+	body := map[string]any{}
+	set := func(field string, given bool, value any) {
+		if given {
+			body[field] = value
+		}
+	}
+	set("name", c.Name != nil, c.Name)
+	set("scopes", len(c.Scope) > 0, c.Scope)
+	set("owner", c.Owner != nil, c.Owner)
+	set("metadata_patch", len(c.Metadata) > 0, c.Metadata)
+	set("allowed_networks", len(c.Network) > 0, c.Network)
+	set("expires_at", expires != nil, expires)
+	set("rate_limit", c.given(), limit)
+	for _, name := range c.Clear {
+		switch field := clearable[name]; {
+		case field == "":
+			return nil, shell.Usagef("--clear: want one of %s, not %q", strings.Join(slices.Sorted(maps.Keys(clearable)), ", "), name)
+		case body[field] != nil || body[field+"_patch"] != nil:
+			return nil, shell.Usagef("--clear: another flag changes %s too", name)
+		default:
+			body[field] = nil
+		}
+	}
+	if len(body) == 0 {
+		return nil, shell.Usagef("nothing to change: give a flag such as --name or --scope")
+	}
+	return body, nil
+}
+
+// Run changes the key and prints it.
+func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
+	body, err := c.changes()
+	if err != nil {
+		return err
+	}
+	c.caller = adminclient.UserOnly
+	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
+		return adminclient.Show(ctx, &c.Flags, env, client.Client, publicUpdateKey.For(id), body, func(w io.Writer, k shownKey) error { return k.write(w) })
+	})
+}
