@@ -31,7 +31,7 @@ type completionWord struct {
 func completionsOf(node *kong.Node, path string) (list []completions) {
 	own := completions{path: path, keys: len(node.Positional) > 0 && node.Positional[0].Tag.Has("keys")}
 	for _, child := range node.Children {
-		if child.Hidden || child.Type != kong.CommandNode {
+		if child.Hidden && child.Leaf() || child.Type != kong.CommandNode { // a hidden group is another name of a listed one
 			continue
 		}
 		own.words = append(own.words, completionWord{text: child.Name, help: child.Help})

@@ -42,7 +42,7 @@ func TestCompletion_KnowsEveryCommand(t *testing.T) {
 	if code != cli.ExitDone {
 		t.Fatal(help)
 	}
-	_, list, _ := strings.Cut(help, "Commands:\n")
+	list, _, _ := strings.Cut(help, "Flags:\n")
 	scripts := map[string]string{}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		if scripts[shell], _, code = clitest.Run(t, nil, "completion", shell); code != cli.ExitDone {
