@@ -147,6 +147,9 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, fmt.Errorf("call %s: %w", c.Name, err)
 	}
 	req.Header.Set("Accept", "application/json, application/octet-stream, application/x-ndjson")
+	if c.Public { // its lists would otherwise come as NDJSON
+		req.Header.Set("Accept", "application/json")
+	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
 	}
