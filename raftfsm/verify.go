@@ -188,11 +188,27 @@ func verifyMemtable(path string) error {
 			continue
 		}
 		end := min(at+max(size, maxHeader), len(data))
-		if len(bytes.TrimLeft(data[end:], "\x00")) > 0 {
+		if len(bytes.TrimLeft(data[end:], "\x00")) > 0 && !lacksOnlyItsStart(data[at:]) {
 			return damagedf(path, "the entry at byte %d cannot be read", at)
 		}
 		return nil
 	}
+}
+
+// lacksOnlyItsStart reports whether rest can be a last entry whose first bytes were not written yet. Go copies the aligned part of
+// a large entry first, so a killed process can leave the entry without its header.
+func lacksOnlyItsStart(rest []byte) bool {
+	const alignment = 64
+	start := len(rest) - len(bytes.TrimLeft(rest, "\x00"))
+	if start == 0 || start > alignment {
+		return false
+	}
+	for at := range len(bytes.TrimRight(rest, "\x00")) {
+		if _, whole := walEntry(rest[at:]); whole {
+			return false
+		}
+	}
+	return true
 }
 
 // walEntry measures the entry at the beginning of data: two bytes, three numbers (the lengths of key and value, and the end of
