@@ -49,7 +49,7 @@ var sections = []struct {
 }{
 	{"users", record.User, "une", true},
 	{"identities", record.Identity, "iIj", true},
-	{"organizations", record.Org, "o", true},
+	{"organizations", record.Org, "oz0", true}, // with their owners
 	{"members", record.Member, "rR", true},
 	{"api_keys", record.APIKey, "khKOM6", true},
 	{"sessions", record.Session, "sSxBC", true},
