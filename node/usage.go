@@ -41,15 +41,17 @@ func (n *Node) openMeter() error {
 // connectUsage connects the API's usage to the node's disk, state and peers.
 func (n *Node) connectUsage(s *usage.Settings) {
 	s.Node, s.Meter, s.Table, s.AskOthers = n.data.NodeID, n.meter, n.fsm.View(), n.askOthersForUsage
-	s.Departed = n.departedNodes
+	s.Departed = func() ([]state.NodeInfo, error) {
+		nodes, err := n.fsm.Nodes()
+		return departedNodes(nodes, n.membership.Members()), err
+	}
 }
 
-func (n *Node) departedNodes() ([]state.NodeInfo, error) {
-	nodes, err := n.fsm.Nodes()
-	members := n.membership.Members()
+// departedNodes returns the nodes that have left the members, but whose removal is not recorded yet.
+func departedNodes(nodes []state.NodeInfo, members []datadir.Member) []state.NodeInfo {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node state.NodeInfo) bool {
 		return node.RemovedAt != 0 || slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == node.ID })
-	}), err
+	})
 }
 
 func (n *Node) registerUsage(s *peer.Server) {
