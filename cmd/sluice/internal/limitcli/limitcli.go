@@ -86,6 +86,17 @@ func (c *limitsResetCommand) Run(ctx context.Context, env shell.Env) error {
 	})
 }
 
+// writeMatches lists the subjects that a text names, if there are several.
+func writeMatches(w io.Writer, matches []explain.Match) {
+	if len(matches) > 1 {
+		fmt.Fprintln(w, "the subject has several matches, and the first is explained below:")
+		for _, m := range matches {
+			fmt.Fprintf(w, "  %s\n", m)
+		}
+		fmt.Fprintln(w)
+	}
+}
+
 func writeSubject(w io.Writer, s adminapi.LimitsSubject) {
 	fmt.Fprintf(w, "%s %s", s.Kind, s.ID)
 	if s.OrganizationID != "" && s.OrganizationID != s.ID {
@@ -119,13 +130,7 @@ func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) str
 }
 
 func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
-	if len(e.Matches) > 0 {
-		fmt.Fprintln(w, "the subject has several matches, and the first is explained below:")
-		for _, m := range e.Matches {
-			fmt.Fprintf(w, "  %s\n", m)
-		}
-		fmt.Fprintln(w)
-	}
+	writeMatches(w, e.Matches)
 	writeSubject(w, e.Subject)
 	if len(e.Policies)+len(e.Slots)+len(e.Balances) == 0 {
 		fmt.Fprintln(w, "no limit applies")

@@ -43,6 +43,7 @@ func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 func writeWhy(w io.Writer, a explain.Answer) error {
+	writeMatches(w, a.Matches)
 	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
 	for _, l := range a.Limits {
 		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), l.Used, l.Limit, l.Remaining, outlook(&a, &l))
