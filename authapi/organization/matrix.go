@@ -112,6 +112,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 		case !state.ScopeAllows(c.Principal.Scopes, p.Scope):
 			return Access{}, web.MissingScope(p.Scope)
+		case c.Settings.Shadowed(p.Scope) && !state.ScopeAllows(c.Principal.Scopes, "*"):
+			return Access{}, errBeyond(p.Scope + " is the application's own scope while scopes.resources lists its resource; remove it there, or use a key with *")
 		case c.Principal.Owner != "" && !slices.Contains(ownersOperations, op):
 			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
 		case c.Principal.IsTest() && !slices.Contains(testOperations, op):

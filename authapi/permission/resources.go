@@ -60,3 +60,9 @@ func NewCatalog(listed []string, routes []route.Route) *Catalog {
 
 // ScopeResources returns the resources to suggest for a new key, the application's first.
 func (c *Catalog) ScopeResources() []string { return slices.Clone(c.offered) }
+
+// Shadowed reports whether a scope of Sluice's own belongs to the application instead. An application may have listed the resource
+// before it was built in, and its keys must gain no right from that.
+func (c *Catalog) Shadowed(scope string) bool {
+	return slices.Contains(c.listed, resourceOf(scope)) && !slices.Contains(firstResources, resourceOf(scope))
+}
