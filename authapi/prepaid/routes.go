@@ -24,7 +24,6 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: one + "/grants", Handle: s.onBalance(manage, s.handleGrant)},
 		{Method: "DELETE", Pattern: one + "/grants/{grant_id}", Handle: s.onBalance(manage, s.handleRevoke)},
 		{Method: "POST", Pattern: one + "/clear", Handle: s.onBalance(manage, s.handleClear)},
-		{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn},
 		// A service makes these calls for each request of its customers.
 		{Method: "POST", Pattern: one + "/holds", Handle: s.onBalance(spend, s.handleHold), Layer: edge.LayerService},
 		{Method: "POST", Pattern: "/api/v1/holds/{id}/settle", Handle: s.handleSettle, Layer: edge.LayerService},
@@ -34,7 +33,8 @@ func (s *Service) Routes() []edge.Route {
 		r := &routes[i]
 		r.Layer, r.Auth, r.Yields = cmp.Or(r.Layer, edge.LayerManaging), edge.AuthAny, true
 	}
-	return routes
+	// This path does not yield, because the route for providers would get it.
+	return append(routes, edge.Route{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn, Layer: edge.LayerManaging, Auth: edge.AuthAny})
 }
 
 // onBalance returns a handler that calls handle if the caller may do op with the balance in the path.
