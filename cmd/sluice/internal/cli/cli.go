@@ -64,8 +64,9 @@ type commandLine struct {
 	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"End the saved sign-in."`
 	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the operators' console."`
 
-	Key   keycli.Command          `cmd:"" group:"customers" help:"Manage API keys, as a user or as an operator."`
-	Owner accountcli.OwnerCommand `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
+	Key     keycli.Command            `cmd:"" group:"customers" help:"Manage API keys, as a user or as an operator."`
+	Owner   accountcli.OwnerCommand   `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
+	Balance accountcli.BalanceCommand `cmd:"" group:"customers" help:"Manage prepaid balances and their grants."`
 
 	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`

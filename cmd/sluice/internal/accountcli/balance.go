@@ -1,0 +1,211 @@
+package accountcli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"sluice/authapi/operator"
+	"sluice/authapi/prepaid"
+	"sluice/authapi/web"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// BalanceCommand is `sluice balance`.
+type BalanceCommand struct {
+	Create balanceCreateCommand `cmd:"" help:"Create a balance. One that exists stays as it is."`
+	List   balanceListCommand   `cmd:"" help:"List balances, by id."`
+	Show   balanceShowCommand   `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
+	Grant  balanceGrantCommand  `cmd:"" help:"Add an amount to a balance, once for each reference."`
+	Revoke balanceRevokeCommand `cmd:"" help:"End what is left of a grant."`
+	Clear  balanceClearCommand  `cmd:"" help:"End all grants of a balance."`
+}
+
+// subjectFlags say whose balance is meant.
+type subjectFlags struct {
+	Owner *string `xor:"subject" placeholder:"OWNER" help:"The customer, for a policy by owner."`
+	KeyID *string `xor:"subject" placeholder:"ID" help:"Id of the API key, for a policy by key."`
+	Key   *string `xor:"subject" name:"check-key" placeholder:"TEXT" help:"The key of limits/check, for a policy by check."`
+}
+
+type balanceArgument struct {
+	Balance string `arg:"" help:"Id of the balance."`
+}
+
+// checkID keeps other text out of a URL's path.
+func checkID(id, kind, prefix string) error {
+	if !strings.HasPrefix(id, prefix) || !web.PlainID(id) {
+		return shell.Usagef("want the id of a %s, which begins with %s", kind, prefix)
+	}
+	return nil
+}
+
+// askBalance makes a call about one balance, and prints the answer.
+func askBalance[In, Out any](ctx context.Context, f *adminclient.Flags, env shell.Env, id string, to adminapi.Call[In, Out], in In,
+	text func(io.Writer, Out) error,
+) error {
+	if err := checkID(id, "balance", "bal_"); err != nil {
+		return err
+	}
+	return adminclient.PrintAnswer(ctx, f, env, adminclient.NewRequest(to, in, adminclient.DefaultTimeout), text)
+}
+
+func writeBalanceLine(w io.Writer, b *prepaid.Balance) error {
+	whose := b.OrganizationID
+	if subject := cmp.Or(b.Owner, b.KeyID, b.Key); subject != nil {
+		whose = fmt.Sprintf("%s %q in %s", b.By, *subject, whose)
+	}
+	_, err := fmt.Fprintf(w, "%s: %s of %s, %d remaining\n", b.ID, b.Policy, whose, b.Remaining)
+	return err
+}
+
+func writeBalance(w io.Writer, b prepaid.Balance) error {
+	err := writeBalanceLine(w, &b)
+	fmt.Fprintf(w, "granted %d, owed %d; spent %d, held %d, in doubt %d, expired %d, withdrawn %d\n",
+		b.Granted, b.Owed, b.Spent, b.Held, b.InDoubt, b.Expired, b.Withdrawn)
+	if f := b.Refill; f != nil {
+		fmt.Fprintf(w, "refill of %d a %s\n", f.Amount, f.Window)
+	}
+	if b.LowAt != nil {
+		fmt.Fprintf(w, "low at %d\n", *b.LowAt)
+	}
+	for _, g := range b.Grants {
+		fmt.Fprintln(w, grantLine(g))
+	}
+	if !b.Complete {
+		fmt.Fprintln(w, "! A node did not answer, so its latest counts are missing.")
+	}
+	return err
+}
+
+func grantLine(g prepaid.Grant) string {
+	line := fmt.Sprintf("%s: %d of %d left, reference %q", g.ID, g.Remaining, g.Amount, g.Reference)
+	if g.ExpiresAt != nil {
+		line += ", expires " + *g.ExpiresAt
+	}
+	return line
+}
+
+type balanceCreateCommand struct {
+	orgArgument
+	Policy string `arg:"" help:"Name of the policy that spends the balance."`
+	subjectFlags
+	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: the policy's low_at)."`
+	Refill    *int64  `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it."`
+	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month)."`
+	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's month or week begins."`
+	TimeZone  *string `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin."`
+	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run creates the balance and prints it.
+func (c *balanceCreateCommand) Run(ctx context.Context, env shell.Env) error {
+	var in adminapi.NewBalanceRequest
+	if c.Refill != nil {
+		in.Refill = jsonIf(true, prepaid.Refill{Amount: *c.Refill, Window: cmp.Or(c.Window, "month"), AnchorDay: c.AnchorDay, TimeZone: c.TimeZone})
+	} else if c.Window != "" || c.AnchorDay != nil || c.TimeZone != nil {
+		return shell.Usagef("--window, --anchor-day and --time-zone need --refill")
+	}
+	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
+		return err
+	}
+	in.OrganizationID, in.Policy, in.Subject = c.Organization, c.Policy, prepaid.Subject(c.subjectFlags)
+	in.LowAt, in.Note = jsonIf(c.LowAt != nil, c.LowAt), c.Note
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), writeBalance)
+}
+
+type balanceListCommand struct {
+	Organization *string `arg:"" optional:"" help:"Id or name of the organization (default: all)."`
+	Policy       *string `placeholder:"NAME" help:"Only balances of this policy."`
+	subjectFlags
+	adminclient.ListFlags
+}
+
+// Run prints the balances.
+func (c *balanceListCommand) Run(ctx context.Context, env shell.Env) error {
+	if c.Organization != nil {
+		if err := c.ResolveOrganization(ctx, env, c.Organization); err != nil {
+			return err
+		}
+	}
+	query := url.Values{}
+	for name, value := range map[string]*string{"organization_id": c.Organization, "policy": c.Policy, "owner": c.Owner, "key_id": c.KeyID, "key": c.Key} {
+		if value == nil {
+			continue
+		}
+		if *value == "" { // a script's unset variable would list everybody's
+			return shell.Usagef("the %s must not be empty", name)
+		}
+		query.Set(name, *value)
+	}
+	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListBalances, query, writeBalanceLine)
+}
+
+type balanceShowCommand struct {
+	balanceArgument
+	adminclient.Flags
+}
+
+// Run prints the balance.
+func (c *balanceShowCommand) Run(ctx context.Context, env shell.Env) error {
+	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.GetBalance.For(c.Balance), nil, writeBalance)
+}
+
+type balanceGrantCommand struct {
+	balanceArgument
+	Amount    int64   `arg:"" help:"Units to add."`
+	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. The same reference again adds nothing."`
+	Expires   *string `placeholder:"TIME" help:"When the rest expires: RFC 3339, a date, or a duration such as 90d (default: never)."`
+	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run adds the grant and prints it.
+func (c *balanceGrantCommand) Run(ctx context.Context, env shell.Env) (err error) {
+	var in adminapi.GrantRequest
+	in.Amount, in.Reference, in.Note = jsonIf(true, c.Amount), c.Reference, c.Note
+	if in.ExpiresAt, err = shell.Expiry("--expires", c.Expires, time.Now()); err != nil {
+		return err
+	}
+	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.CreateGrant.For(c.Balance), in, func(w io.Writer, g operator.Granted) error {
+		line := grantLine(g.Grant)
+		if g.Repeated {
+			line += "\n! This reference was granted before, so nothing was added."
+		}
+		_, err := fmt.Fprintln(w, line)
+		return err
+	})
+}
+
+type balanceRevokeCommand struct {
+	balanceArgument
+	Grant string `arg:"" help:"Id of the grant."`
+	Note  string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run ends the grant and prints the balance.
+func (c *balanceRevokeCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := checkID(c.Grant, "grant", "grt_"); err != nil {
+		return err
+	}
+	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.RevokeGrant.For(c.Balance).For(c.Grant), adminapi.NoteRequest{Note: c.Note}, writeBalance)
+}
+
+type balanceClearCommand struct {
+	balanceArgument
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
+	adminclient.Flags
+}
+
+// Run ends all grants and prints the balance.
+func (c *balanceClearCommand) Run(ctx context.Context, env shell.Env) error {
+	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.ClearBalance.For(c.Balance), adminapi.NoteRequest{Note: c.Note}, writeBalance)
+}
