@@ -23,6 +23,7 @@ const unnamed = {
   KeyRotation: body("rotateKey"),
   KeyFilter: filter("listKeys"),
   OwnerFilter: filter("listOwners"),
+  BalanceFilter: filter("listBalances"),
   UsageFilter: filter("getUsage"),
   PeriodFilter: filter("getUsagePeriods"),
 };
@@ -31,6 +32,7 @@ const all = Object.assign({}, ...parts.map((part) => part.components?.schemas), 
 const roots = [
   "KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem",
   "Owner", "OwnerPage", "OwnerUpdate", "Usage", "Periods", "AuditEvent",
+  "BalancePage", "BalanceRequest", "BalanceUpdate", "BalanceEntryPage", "GrantRequest", "Hold", "HoldRequest", "HoldSettlement", "HoldRenewal",
 ];
 const used = new Set([...roots, ...Object.keys(unnamed)]);
 for (const name of used) {
@@ -39,7 +41,7 @@ for (const name of used) {
 const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[name]]));
 
 // In Go a zero value stands for null and for a field that is left out. For these fields, zero means something else.
-const pointers = /\.(enabled|expired)$|^LimitCheck\.cost$/;
+const pointers = /\.(enabled|expired)$|^LimitCheck\.cost$|^BalanceRequest\.low_at$/;
 const goTypes = { string: "string", "date-time": "time.Time", int64: "int64", object: "map[string]string" };
 const goType = (s) => s.$ref?.split("/").at(-1) ?? (s.items ? `[]${goType(s.items)}` : goTypes[s.format ?? s.type]);
 
@@ -54,6 +56,7 @@ const etag = header("ETag", "is the value for IfMatch in an update. It is empty 
 const goHeaders = {
   KeyCreation: once("the call"),
   KeyRotation: once("the call"),
+  HoldRequest: once("the call"),
   LimitCheck: once("a charge after the answer"),
   LimitChecks: once("a batch with a charge after the answer"),
   KeyUpdate: ifMatch,
@@ -74,6 +77,8 @@ function goField(parent, name, { oneOf, enum: values, ...field }) {
     field["x-go-type"] = "map[string]*string";
   } else if (parent.endsWith("Update") && types.includes("null")) {
     field["x-go-type"] = `Change[${named ?? goType(field)}]`;
+  } else if (parent === "Balance" && name === "low_at") {
+    field["x-go-type"] = "*int64"; // the generator makes no pointer for a required field
   } else if (named) {
     field["x-go-type"] = `*${named}`;
   }

@@ -14,6 +14,7 @@ import (
 const maxCheckKeyBytes = 256
 
 // Verify says who holds an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
+// With Hold, pass the verdict's HoldID to [Client.SettleHold]. If an answer is lost, its hold lasts until it expires.
 func (c *Client) Verify(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
 	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check})
 }

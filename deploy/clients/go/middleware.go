@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -68,7 +69,7 @@ func RemoteIP(r *http.Request) netip.Addr {
 }
 
 // Authenticate returns middleware that admits requests with a valid credential in X-API-Key or Authorization: Bearer, within the
-// credential's limit. It answers other requests with a problem (RFC 9457): 400, 401, 403, 429 or 503.
+// credential's limit. It answers other requests with a problem (RFC 9457): 400, 401, 402, 403, 429 or 503.
 func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 	if o.ClientIP == nil {
 		o.ClientIP = RemoteIP
@@ -100,6 +101,7 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 			if verdict.RateLimit != nil {
 				showLimit(w.Header(), *verdict.RateLimit, verdict.Code == codeLimited)
 			}
+			showBalance(w.Header(), verdict.Balances)
 			if !verdict.Valid {
 				writeRefusal(w, refusal{
 					Code: verdict.Code, Detail: verdict.Detail, Reason: verdict.Reason, Exceeded: verdict.Exceeded, Violated: verdict.ViolatedPolicies,
@@ -206,6 +208,14 @@ func showLimit(h http.Header, s KeyStanding, refused bool) {
 	}
 }
 
+// showBalance sets X-Balance-Remaining to the lowest of a request's balances.
+func showBalance(h http.Header, balances []BalanceLeft) {
+	if len(balances) > 0 {
+		lowest := slices.MinFunc(balances, func(a, b BalanceLeft) int { return cmp.Compare(a.Remaining, b.Remaining) })
+		h.Set("X-Balance-Remaining", strconv.FormatInt(lowest.Remaining, 10))
+	}
+}
+
 // refusal is the problem that the middleware answers with.
 type refusal struct {
 	Title    string   `json:"title"`
@@ -239,6 +249,12 @@ func writeRefusal(w http.ResponseWriter, p refusal) {
 		if wait, err := strconv.Atoi(h.Get("Retry-After")); err != nil || wait > longestRetry {
 			h.Set("X-Should-Retry", "false")
 		}
+	case "insufficient_balance":
+		status = http.StatusPaymentRequired
+		h.Set("X-Should-Retry", "false")
+	case "balance_held", "too_many_in_flight":
+		status = http.StatusTooManyRequests
+		h.Set("Retry-After", "1")
 	case codeInternal:
 		status = http.StatusInternalServerError
 	case "cluster_unavailable", "overloaded", "issuer_unavailable":

@@ -120,6 +120,174 @@ type AuditEvent struct {
 	UserAgent string `json:"user_agent"`
 }
 
+// Balance defines model for Balance.
+type Balance struct {
+	// By Whose balance it is: `owner`, `key`, `check` or `organization`.
+	By string `json:"by"`
+
+	// Complete False if the latest counts of a node may be missing.
+	Complete bool `json:"complete"`
+
+	// CreatedAt When the balance was made.
+	CreatedAt time.Time `json:"created_at"`
+
+	// Expired What was left of grants when they expired.
+	Expired int64 `json:"expired"`
+
+	// Granted The sum of all grants and refills. `granted + owed = spent + held + in_doubt + expired + withdrawn + remaining`.
+	Granted int64 `json:"granted"`
+
+	// Grants The open grants, in the order in which they are spent.
+	Grants []Grant `json:"grants"`
+
+	// Held What open holds and running requests have set aside.
+	Held int64 `json:"held"`
+
+	// ID Begins with `bal_`.
+	ID string `json:"id"`
+
+	// InDoubt What a silent or lost node may have spent. It cannot be spent.
+	InDoubt int64 `json:"in_doubt"`
+
+	// Key The `key` of `limits/check`, if the policy is by `check`.
+	Key string `json:"key"`
+
+	// KeyID The id of the API key, if the policy is by `key`.
+	KeyID string `json:"key_id"`
+
+	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never.
+	LowAt *int64 `json:"low_at"`
+
+	// OrganizationID The organization that the balance belongs to.
+	OrganizationID string `json:"organization_id"`
+
+	// Owed Costs above their holds that no grant covered. The next grant pays them.
+	Owed int64 `json:"owed"`
+
+	// Owner The customer, if the policy is by `owner`.
+	Owner string `json:"owner"`
+
+	// Policy The name of the policy that spends the balance.
+	Policy string `json:"policy"`
+
+	// Refill What is granted for each period; null for nothing.
+	Refill *Refill `json:"refill"`
+
+	// Remaining What can be spent now.
+	Remaining int64 `json:"remaining"`
+
+	// Spent The sum of all costs.
+	Spent int64 `json:"spent"`
+
+	// Withdrawn What was left of grants when they were revoked.
+	Withdrawn int64 `json:"withdrawn"`
+}
+
+// BalanceEntry defines model for BalanceEntry.
+type BalanceEntry struct {
+	// Amount The whole grant. For `expired` and `withdrawn` it is the grant's rest, and for `in_doubt` what a lost node had.
+	Amount int64 `json:"amount"`
+
+	// CreatedAt When the entry was written.
+	CreatedAt time.Time `json:"created_at"`
+
+	// GrantID The grant; null for `in_doubt`.
+	GrantID string `json:"grant_id"`
+
+	// Kind `granted`, `refilled`, `used_up`, `expired`, `withdrawn` or `in_doubt`.
+	Kind string `json:"kind"`
+
+	// Reference The grant's reference.
+	Reference string `json:"reference"`
+}
+
+// BalanceEntryPage defines model for BalanceEntryPage.
+type BalanceEntryPage struct {
+	// Data The entries of this page.
+	Data []BalanceEntry `json:"data"`
+
+	// NextCursor The `cursor` of the next page; null at the end. A filtered page may be empty and still have one.
+	NextCursor string `json:"next_cursor"`
+}
+
+// BalanceFilter defines model for BalanceFilter.
+type BalanceFilter struct {
+	// Cursor `next_cursor` of the page before.
+	Cursor string `json:"cursor,omitzero"`
+
+	// Key Only the balances of this key of `limits/check`.
+	Key string `json:"key,omitzero"`
+
+	// KeyID Only the balances of this API key.
+	KeyID string `json:"key_id,omitzero"`
+
+	// Limit The most entries on one page.
+	Limit int64 `json:"limit,omitzero"`
+
+	// OrganizationID The organization; that of the credential if left out.
+	OrganizationID string `json:"organization_id,omitzero"`
+
+	// Owner Only the balances of this owner.
+	Owner string `json:"owner,omitzero"`
+
+	// Policy Only the balances of this policy.
+	Policy string `json:"policy,omitzero"`
+}
+
+// BalanceLeft A balance that a request spends.
+type BalanceLeft struct {
+	// ID The id of the balance. If the request was refused, the balance may not exist.
+	ID string `json:"id"`
+
+	// Policy The name of its policy.
+	Policy string `json:"policy"`
+
+	// Remaining This node's estimate of the units that are left after the request.
+	Remaining int64 `json:"remaining"`
+}
+
+// BalancePage defines model for BalancePage.
+type BalancePage struct {
+	// Data The balances of this page.
+	Data []Balance `json:"data"`
+
+	// NextCursor The `cursor` of the next page; null at the end. A filtered page may be empty and still have one.
+	NextCursor string `json:"next_cursor"`
+}
+
+// BalanceRequest defines model for BalanceRequest.
+type BalanceRequest struct {
+	// Key The `key` of `limits/check`, if the policy is by `check`.
+	Key string `json:"key,omitzero"`
+
+	// KeyID The id of the API key, if the policy is by `key`.
+	KeyID string `json:"key_id,omitzero"`
+
+	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never. If left out, it is the policy's `low_at`.
+	LowAt *int64 `json:"low_at,omitzero"`
+
+	// OrganizationID The organization; that of the credential if left out.
+	OrganizationID string `json:"organization_id,omitzero"`
+
+	// Owner The customer, if the policy is by `owner`.
+	Owner string `json:"owner,omitzero"`
+
+	// Policy The name of the policy that spends the balance.
+	Policy string `json:"policy"`
+
+	// Refill What is granted for each period, beginning with the present one.
+	Refill RefillRequest `json:"refill,omitzero"`
+}
+
+// BalanceUpdate defines model for BalanceUpdate.
+type BalanceUpdate struct {
+	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never.
+	LowAt Change[int64] `json:"low_at,omitzero"`
+
+	// Refill Applies once the present refill has expired; null ends the refills.
+	Refill Change[RefillRequest] `json:"refill,omitzero"`
+}
+
 // EffectiveLimit A limit that the key's requests have to pass, with either window_seconds or window.
 type EffectiveLimit struct {
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
@@ -147,6 +315,81 @@ type EffectiveLimit struct {
 	WindowSeconds int64 `json:"window_seconds,omitzero"`
 }
 
+// Grant defines model for Grant.
+type Grant struct {
+	// Amount The units that were granted.
+	Amount int64 `json:"amount"`
+
+	// CreatedAt When they were granted.
+	CreatedAt time.Time `json:"created_at"`
+
+	// ExpiresAt When the rest expires; null for never.
+	ExpiresAt time.Time `json:"expires_at"`
+
+	// ID Begins with `grt_`.
+	ID string `json:"id"`
+
+	// Reference The name that the grant was given.
+	Reference string `json:"reference"`
+
+	// Remaining What is left of them, held units included.
+	Remaining int64 `json:"remaining"`
+}
+
+// GrantRequest defines model for GrantRequest.
+type GrantRequest struct {
+	// Amount The units to add.
+	Amount int64 `json:"amount"`
+
+	// ExpiresAt When the rest expires; never if left out.
+	ExpiresAt time.Time `json:"expires_at,omitzero"`
+
+	// Reference Your name for the grant, such as the id of the payment. A balance takes each reference once. The customer can read it.
+	Reference string `json:"reference"`
+}
+
+// Hold defines model for Hold.
+type Hold struct {
+	// Cost What was charged; null while the hold is open.
+	Cost int64 `json:"cost"`
+
+	// ExpiresAt When the hold expires unless it is settled.
+	ExpiresAt time.Time `json:"expires_at"`
+
+	// ID Begins with `hld_`.
+	ID string `json:"id"`
+
+	// Status `open` or `settled`.
+	Status string `json:"status"`
+}
+
+// HoldRenewal defines model for HoldRenewal.
+type HoldRenewal struct {
+	// TTLSeconds The seconds from now until the hold expires; 300 if left out.
+	TTLSeconds int64 `json:"ttl_seconds,omitzero"`
+}
+
+// HoldRequest defines model for HoldRequest.
+type HoldRequest struct {
+	// IdempotencyKey makes the call safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
+	// Amount The units to set aside.
+	Amount int64 `json:"amount"`
+
+	// OnExpiry One of release, charge. What happens to the amount if the hold expires; `release` if left out.
+	OnExpiry string `json:"on_expiry,omitzero"`
+
+	// TTLSeconds The seconds from now until the hold expires; 300 if left out.
+	TTLSeconds int64 `json:"ttl_seconds,omitzero"`
+}
+
+// HoldSettlement defines model for HoldSettlement.
+type HoldSettlement struct {
+	// Cost The true cost. 0 releases the hold. A cost above the hold is charged too.
+	Cost int64 `json:"cost"`
+}
+
 // KeyCheck defines model for KeyCheck.
 type KeyCheck struct {
 	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost.
@@ -157,6 +400,9 @@ type KeyCheck struct {
 
 	// DryRun Spend nothing.
 	DryRun bool `json:"dry_run,omitzero"`
+
+	// Hold Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost.
+	Hold int64 `json:"hold,omitzero"`
 
 	// IP The client's address. Required for keys with `allowed_networks`.
 	IP string `json:"ip,omitzero"`
@@ -172,6 +418,9 @@ type KeyCheck struct {
 
 	// Tag A label for usage reports, such as a model's name, of up to 100 bytes.
 	Tag string `json:"tag,omitzero"`
+
+	// TTLSeconds How long the hold lasts unless it is renewed; 300 if left out. A hold that expires costs nothing.
+	TTLSeconds int64 `json:"ttl_seconds,omitzero"`
 }
 
 // KeyChecks defines model for KeyChecks.
@@ -256,6 +505,9 @@ type KeyFilter struct {
 
 	// Scope Keys that may do this, by whichever of their scopes.
 	Scope string `json:"scope,omitzero"`
+
+	// Search Only keys with this text in their id, name, prefix, owner or a value of their metadata, in any case.
+	Search string `json:"search,omitzero"`
 }
 
 // KeyRotation defines model for KeyRotation.
@@ -317,7 +569,10 @@ type KeyUpdate struct {
 
 // KeyVerdict defines model for KeyVerdict.
 type KeyVerdict struct {
-	// Code `valid`, or the code that the refusal would have.
+	// Balances The balances that the request spends.
+	Balances []BalanceLeft `json:"balances"`
+
+	// Code `valid`, or the code that the refusal would have. A balance refuses with `insufficient_balance` or `balance_held`, and slots with `too_many_in_flight`.
 	Code string `json:"code"`
 
 	// Detail The reason, for people.
@@ -326,11 +581,14 @@ type KeyVerdict struct {
 	// Environment One of live, test. Set for an API key and for a token made from one.
 	Environment string `json:"environment"`
 
-	// Exceeded `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. Null if no limit refuses it.
+	// Exceeded The kind of limit that refused the request: `quota`, `rate`, `slots` or `balance`. It is null if no limit refused it.
 	Exceeded string `json:"exceeded"`
 
 	// ExpiresAt When the credential expires; null for never.
 	ExpiresAt time.Time `json:"expires_at"`
+
+	// HoldID The hold to settle. It is null unless the request had `hold` and was admitted, and in a dry run.
+	HoldID string `json:"hold_id"`
 
 	// Issuer Set for a token of another issuer. `user_id` is then its subject.
 	Issuer string `json:"issuer"`
@@ -772,8 +1030,20 @@ type Problem struct {
 	// Exceeded `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request.
 	Exceeded string `json:"exceeded,omitzero"`
 
+	// InDoubt The units of the balance that a failed node may have spent.
+	InDoubt int64 `json:"in_doubt,omitzero"`
+
+	// Needed The units that the request needs of the balance.
+	Needed int64 `json:"needed,omitzero"`
+
+	// Policy The policy whose balance or slots refused the request.
+	Policy string `json:"policy,omitzero"`
+
 	// Reason Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Left out for an unknown credential.
 	Reason string `json:"reason,omitzero"`
+
+	// Remaining The units that the balance has left.
+	Remaining int64 `json:"remaining,omitzero"`
 
 	// RequestID The request's `X-Request-Id`.
 	RequestID string `json:"request_id"`
@@ -831,6 +1101,36 @@ type RateLimit struct {
 
 	// WindowSeconds The length of the window in seconds.
 	WindowSeconds int64 `json:"window_seconds,omitzero"`
+}
+
+// Refill defines model for Refill.
+type Refill struct {
+	// Amount The units for each period. They expire with it.
+	Amount int64 `json:"amount"`
+
+	// AnchorDay The day on which a month or week begins, if not the first.
+	AnchorDay int64 `json:"anchor_day"`
+
+	// TimeZone The IANA time zone in which days begin, if not UTC.
+	TimeZone string `json:"time_zone"`
+
+	// Window The calendar period: `day`, `week`, `month` or `year`.
+	Window string `json:"window"`
+}
+
+// RefillRequest defines model for RefillRequest.
+type RefillRequest struct {
+	// Amount The units for each period. They expire with it.
+	Amount int64 `json:"amount"`
+
+	// AnchorDay The day on which a month or week begins, if not the first.
+	AnchorDay int64 `json:"anchor_day,omitzero"`
+
+	// TimeZone The IANA time zone in which days begin, if not UTC.
+	TimeZone string `json:"time_zone,omitzero"`
+
+	// Window The calendar period: `day`, `week`, `month` or `year`.
+	Window string `json:"window"`
 }
 
 // RotatedKey defines model for RotatedKey.

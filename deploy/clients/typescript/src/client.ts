@@ -96,6 +96,66 @@ export class Sluice {
     for await (const page of this.#pages<api.OwnerPage>(path, filter, options)) yield* page.data;
   }
 
+  /** Makes a prepaid balance, or returns the one that exists. Changing balances needs the scope `balances:manage`. */
+  async createBalance(balance: api.BalanceRequest, options?: CallOptions): Promise<api.Balance> {
+    return this.#transport.send("POST", "/balances", { ...options, body: balance });
+  }
+
+  /** Returns a balance with the counts of all nodes. Reading balances needs the scope `balances:read`. */
+  async getBalance(id: string, options?: CallOptions): Promise<api.Balance> {
+    return this.#transport.send("GET", balancePath(id), { ...options });
+  }
+
+  /** Changes the fields that are given. `null` removes a value. */
+  async updateBalance(id: string, update: api.BalanceUpdate, options?: CallOptions): Promise<api.Balance> {
+    return this.#transport.send("PATCH", balancePath(id), { ...options, body: update });
+  }
+
+  /** Ends all grants of a balance. */
+  async clearBalance(id: string, options?: IdempotentOptions): Promise<api.Balance> {
+    return this.#transport.send("POST", `${balancePath(id)}/clear`, once(options));
+  }
+
+  /** Deletes an empty balance with its history. */
+  async deleteBalance(id: string, options?: CallOptions): Promise<void> {
+    return this.#transport.send("DELETE", balancePath(id), { ...options });
+  }
+
+  /** Yields all balances that match. Their figures may be a second old. */
+  async *listBalances(filter: api.BalanceFilter = {}, options?: CallOptions): AsyncGenerator<api.Balance, void> {
+    for await (const page of this.#pages<api.BalancePage>("/balances", filter, options)) yield* page.data;
+  }
+
+  /** Yields the history of a balance, the newest entry first. */
+  async *listBalanceEntries(id: string, options?: CallOptions): AsyncGenerator<api.BalanceEntry, void> {
+    for await (const page of this.#pages<api.BalanceEntryPage>(`${balancePath(id)}/entries`, {}, options)) yield* page.data;
+  }
+
+  /** Adds an amount to a balance. It is safe to repeat, because a balance takes each reference once. */
+  async createGrant(balanceId: string, grant: api.GrantRequest, options?: CallOptions): Promise<api.Grant> {
+    return this.#transport.send("POST", `${balancePath(balanceId)}/grants`, { ...options, body: grant });
+  }
+
+  /** Ends what is left of a grant. */
+  async revokeGrant(balanceId: string, grantId: string, options?: CallOptions): Promise<void> {
+    return this.#transport.send("DELETE", `${balancePath(balanceId)}/grants/${checkId(grantId, "grant", "grt_")}`, { ...options });
+  }
+
+  /** Sets units aside, or rejects with the code `insufficient_balance` or `balance_held`. Needs the scope `balances:spend`. */
+  async createHold(balanceId: string, hold: api.HoldRequest, options?: IdempotentOptions): Promise<api.Hold> {
+    return this.#transport.send("POST", `${balancePath(balanceId)}/holds`, { ...options, body: hold, atMostOnce: true });
+  }
+
+  /** Charges the true cost for a hold of `createHold` or `verify`, and releases the rest. It is safe to repeat. */
+  async settleHold(id: string, settlement: api.HoldSettlement, options?: CallOptions): Promise<api.Hold> {
+    return this.#transport.send("POST", `${holdPath(id)}/settle`, { ...options, body: settlement });
+  }
+
+  /** Makes an open hold last longer. */
+  async renewHold(id: string, renewal: api.HoldRenewal = {}, options?: CallOptions): Promise<api.Hold> {
+    return this.#transport.send("POST", `${holdPath(id)}/renew`, { ...options, body: renewal });
+  }
+
   /** Returns a report of requests and units, with the rows and gaps of all its pages. Needs the scope `organizations:read`. */
   async getUsage(filter: api.UsageFilter = {}, options?: CallOptions): Promise<api.Usage> {
     const pages = await this.#report<api.Usage>("/usage", filter, options);
@@ -162,10 +222,14 @@ function fitKey(check: api.LimitCheck): api.LimitCheck {
 }
 
 /** Only an id goes into a URL: other text could name another path, or be the key's secret. */
-function keyPath(id: string): string {
-  if (!/^key_[0-9a-z]+$/.test(id)) throw new TypeError("sluice: id must be the id of a key, which begins with key_");
-  return `/api-keys/${id}`;
+function checkId(id: string, kind: string, prefix: string): string {
+  if (new RegExp(`^${prefix}[0-9a-z]+$`).test(id)) return id;
+  throw new TypeError(`sluice: id must be the id of a ${kind}, which begins with ${prefix}`);
 }
+
+const keyPath = (id: string) => `/api-keys/${checkId(id, "key", "key_")}`;
+const balancePath = (id: string) => `/balances/${checkId(id, "balance", "bal_")}`;
+const holdPath = (id: string) => `/holds/${checkId(id, "hold", "hld_")}`;
 
 function ownerPath(owner: string): string {
   if (typeof owner !== "string" || /^\.{0,2}$/.test(owner)) {

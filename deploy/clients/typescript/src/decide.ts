@@ -31,6 +31,7 @@ export interface AuthOptions extends FailureOptions {
 /** A request passes unless there is a refusal. */
 export interface Decision {
   caller?: KeyVerdict;
+  balances?: KeyVerdict["balances"];
   standing?: KeyStanding | null;
   refusal?: { title?: string; status: number; code: string; detail: string | null };
 }
@@ -47,6 +48,7 @@ const longestRetry = 60;
 
 const statuses: Record<string, number> = {
   invalid_request: 400,
+  insufficient_balance: 402,
   address_blocked: 403,
   forbidden: 403,
   insufficient_scope: 403,
@@ -54,6 +56,8 @@ const statuses: Record<string, number> = {
   no_route: 403,
   owner_disabled: 403,
   rate_limit_exceeded: 429,
+  balance_held: 429,
+  too_many_in_flight: 429,
   internal_error: 500,
   cluster_unavailable: 503,
   issuer_unavailable: 503,
@@ -105,7 +109,8 @@ export async function byCredential(
   try {
     const routed = options.route ? { route: options.route, method } : {}; // older nodes refuse both fields
     const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: addressOf(ip), ...routed });
-    return verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuseAs(verdict);
+    const decision = verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuseAs(verdict);
+    return { ...decision, balances: verdict.balances };
   } catch (error) {
     // The client has chosen the method, so that is not the application's mistake.
     return onlyMistake(error) === "method" ? refuse("no_route", "no rule of the route has this method") : withoutVerdict(error, options);
@@ -134,7 +139,8 @@ function onlyMistake(error: unknown): string | undefined {
 }
 
 /** Returns the headers to add. Of several limits on one request, they show the one that refused, or the tightest. */
-export function headersOf({ standing, refusal }: Decision, response: { getHeader(name: string): unknown }): Record<string, string> {
+export function headersOf(decision: Decision, response: { getHeader(name: string): unknown }): Record<string, string> {
+  const { standing, balances, refusal } = decision;
   const headers: Record<string, string> = {};
   const shown = Number(response.getHeader("X-RateLimit-Remaining") ?? Infinity);
   if (standing && (standing.remaining <= shown || refusal?.status === 429)) {
@@ -143,12 +149,14 @@ export function headersOf({ standing, refusal }: Decision, response: { getHeader
     headers["X-RateLimit-Reset"] = String(Math.ceil(Date.parse(standing.reset_at) / 1000));
     if (standing.retry_after > 0) headers["Retry-After"] = String(standing.retry_after);
   }
+  if (balances?.length) headers["X-Balance-Remaining"] = String(Math.min(...balances.map((balance) => balance.remaining)));
   if (!refusal) return headers;
   headers["Content-Type"] = "application/problem+json";
   if (refusal.code === "authentication_required") headers["WWW-Authenticate"] = "Bearer";
   else if (refusal.code === "insufficient_scope") headers["WWW-Authenticate"] = 'Bearer error="insufficient_scope"';
   else if (refusal.status === 401) headers["WWW-Authenticate"] = 'Bearer error="invalid_token"';
-  else if (refusal.status === 503) headers["Retry-After"] = "1";
+  else if (refusal.status === 402) headers["X-Should-Retry"] = "false";
+  else if (refusal.status === 503 || ["balance_held", "too_many_in_flight"].includes(refusal.code)) headers["Retry-After"] = "1";
   else if (refusal.status === 429 && (standing?.retry_after || Infinity) > longestRetry) headers["X-Should-Retry"] = "false";
   return headers;
 }

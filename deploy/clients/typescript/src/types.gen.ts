@@ -109,6 +109,167 @@ export interface components {
                 [key: string]: string;
             };
         };
+        Balance: {
+            /** @description Begins with `bal_`. */
+            id: string;
+            /** @description The organization that the balance belongs to. */
+            organization_id: string;
+            /** @description The name of the policy that spends the balance. */
+            policy: string;
+            /** @description Whose balance it is: `owner`, `key`, `check` or `organization`. */
+            by: string;
+            /** @description The customer, if the policy is by `owner`. */
+            owner: string | null;
+            /** @description The id of the API key, if the policy is by `key`. */
+            key_id: string | null;
+            /** @description The `key` of `limits/check`, if the policy is by `check`. */
+            key: string | null;
+            /** @description What is granted for each period; null for nothing. */
+            refill: components["schemas"]["Refill"] | null;
+            /**
+             * Format: int64
+             * @description The event `balance.low` is written when the balance falls to this amount; null for never.
+             */
+            low_at: number | null;
+            /**
+             * Format: date-time
+             * @description When the balance was made.
+             */
+            created_at: string;
+            /**
+             * Format: int64
+             * @description The sum of all grants and refills. `granted + owed = spent + held + in_doubt + expired + withdrawn + remaining`.
+             */
+            granted: number;
+            /**
+             * Format: int64
+             * @description Costs above their holds that no grant covered. The next grant pays them.
+             */
+            owed: number;
+            /**
+             * Format: int64
+             * @description The sum of all costs.
+             */
+            spent: number;
+            /**
+             * Format: int64
+             * @description What open holds and running requests have set aside.
+             */
+            held: number;
+            /**
+             * Format: int64
+             * @description What a silent or lost node may have spent. It cannot be spent.
+             */
+            in_doubt: number;
+            /**
+             * Format: int64
+             * @description What was left of grants when they expired.
+             */
+            expired: number;
+            /**
+             * Format: int64
+             * @description What was left of grants when they were revoked.
+             */
+            withdrawn: number;
+            /**
+             * Format: int64
+             * @description What can be spent now.
+             */
+            remaining: number;
+            /** @description False if the latest counts of a node may be missing. */
+            complete: boolean;
+            /** @description The open grants, in the order in which they are spent. */
+            grants: components["schemas"]["Grant"][];
+        };
+        BalanceEntry: {
+            /** @description `granted`, `refilled`, `used_up`, `expired`, `withdrawn` or `in_doubt`. */
+            kind: string;
+            /**
+             * Format: int64
+             * @description The whole grant. For `expired` and `withdrawn` it is the grant's rest, and for `in_doubt` what a lost node had.
+             */
+            amount: number;
+            /** @description The grant; null for `in_doubt`. */
+            grant_id: string | null;
+            /** @description The grant's reference. */
+            reference: string | null;
+            /**
+             * Format: date-time
+             * @description When the entry was written.
+             */
+            created_at: string;
+        };
+        BalanceEntryPage: {
+            /** @description The entries of this page. */
+            data: components["schemas"]["BalanceEntry"][];
+            /** @description The `cursor` of the next page; null at the end. A filtered page may be empty and still have one. */
+            next_cursor: string | null;
+        };
+        BalanceFilter: {
+            /** @description The organization; that of the credential if left out. */
+            organization_id?: string;
+            /** @description Only the balances of this policy. */
+            policy?: string;
+            /** @description Only the balances of this owner. */
+            owner?: string;
+            /** @description Only the balances of this API key. */
+            key_id?: string;
+            /** @description Only the balances of this key of `limits/check`. */
+            key?: string;
+            /**
+             * @description The most entries on one page.
+             * @default 50
+             */
+            limit?: number;
+            /** @description `next_cursor` of the page before. */
+            cursor?: string;
+        };
+        /** @description A balance that a request spends. */
+        BalanceLeft: {
+            /** @description The id of the balance. If the request was refused, the balance may not exist. */
+            id: string;
+            /** @description The name of its policy. */
+            policy: string;
+            /**
+             * Format: int64
+             * @description This node's estimate of the units that are left after the request.
+             */
+            remaining: number;
+        };
+        BalancePage: {
+            /** @description The balances of this page. */
+            data: components["schemas"]["Balance"][];
+            /** @description The `cursor` of the next page; null at the end. A filtered page may be empty and still have one. */
+            next_cursor: string | null;
+        };
+        BalanceRequest: {
+            /** @description The name of the policy that spends the balance. */
+            policy: string;
+            /** @description The organization; that of the credential if left out. */
+            organization_id?: string;
+            /** @description The customer, if the policy is by `owner`. */
+            owner?: string;
+            /** @description The id of the API key, if the policy is by `key`. */
+            key_id?: string;
+            /** @description The `key` of `limits/check`, if the policy is by `check`. */
+            key?: string;
+            /** @description What is granted for each period, beginning with the present one. */
+            refill?: components["schemas"]["RefillRequest"];
+            /**
+             * Format: int64
+             * @description The event `balance.low` is written when the balance falls to this amount; null for never. If left out, it is the policy's `low_at`.
+             */
+            low_at?: number | null;
+        };
+        BalanceUpdate: {
+            /** @description Applies once the present refill has expired; null ends the refills. */
+            refill?: components["schemas"]["RefillRequest"] | null;
+            /**
+             * Format: int64
+             * @description The event `balance.low` is written when the balance falls to this amount; null for never.
+             */
+            low_at?: number | null;
+        };
         /** @description A limit that the key's requests have to pass, with either window_seconds or window. */
         EffectiveLimit: {
             /** @description How many units the limit admits in a window. */
@@ -128,6 +289,87 @@ export interface components {
             /** @description The id of the maker whose requests spend from the same limit. */
             shared_with: string | null;
         };
+        Grant: {
+            /** @description Begins with `grt_`. */
+            id: string;
+            /** @description The name that the grant was given. */
+            reference: string;
+            /**
+             * Format: int64
+             * @description The units that were granted.
+             */
+            amount: number;
+            /**
+             * Format: int64
+             * @description What is left of them, held units included.
+             */
+            remaining: number;
+            /**
+             * Format: date-time
+             * @description When they were granted.
+             */
+            created_at: string;
+            /**
+             * Format: date-time
+             * @description When the rest expires; null for never.
+             */
+            expires_at: string | null;
+        };
+        GrantRequest: {
+            /**
+             * Format: int64
+             * @description The units to add.
+             */
+            amount: number;
+            /** @description Your name for the grant, such as the id of the payment. A balance takes each reference once. The customer can read it. */
+            reference: string;
+            /**
+             * Format: date-time
+             * @description When the rest expires; never if left out.
+             */
+            expires_at?: string | null;
+        };
+        Hold: {
+            /** @description Begins with `hld_`. */
+            id: string;
+            /** @description `open` or `settled`. */
+            status: string;
+            /**
+             * Format: date-time
+             * @description When the hold expires unless it is settled.
+             */
+            expires_at: string;
+            /**
+             * Format: int64
+             * @description What was charged; null while the hold is open.
+             */
+            cost: number | null;
+        };
+        HoldRenewal: {
+            /** @description The seconds from now until the hold expires; 300 if left out. */
+            ttl_seconds?: number;
+        };
+        HoldRequest: {
+            /**
+             * Format: int64
+             * @description The units to set aside.
+             */
+            amount: number;
+            /** @description The seconds from now until the hold expires; 300 if left out. */
+            ttl_seconds?: number;
+            /**
+             * @description What happens to the amount if the hold expires; `release` if left out.
+             * @enum {string}
+             */
+            on_expiry?: "release" | "charge";
+        };
+        HoldSettlement: {
+            /**
+             * Format: int64
+             * @description The true cost. 0 releases the hold. A cost above the hold is charged too.
+             */
+            cost: number;
+        };
         KeyCheck: {
             /** @description An API key or an access token. */
             credential: string;
@@ -145,6 +387,16 @@ export interface components {
             method?: string;
             /** @description A label for usage reports, such as a model's name, of up to 100 bytes. */
             tag?: string;
+            /**
+             * Format: int64
+             * @description Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost.
+             */
+            hold?: number;
+            /**
+             * Format: int64
+             * @description How long the hold lasts unless it is renewed; 300 if left out. A hold that expires costs nothing.
+             */
+            ttl_seconds?: number;
         };
         KeyChecks: {
             /** @description Up to 100 checks. */
@@ -213,6 +465,8 @@ export interface components {
             limit?: number;
             /** @description `next_cursor` of the page before. */
             cursor?: string;
+            /** @description Only keys with this text in their id, name, prefix, owner or a value of their metadata, in any case. */
+            search?: string;
         };
         KeyRotation: {
             /** @description 0 unless given. */
@@ -261,7 +515,7 @@ export interface components {
         KeyVerdict: {
             /** @description True if the request may pass. */
             valid: boolean;
-            /** @description `valid`, or the code that the refusal would have. */
+            /** @description `valid`, or the code that the refusal would have. A balance refuses with `insufficient_balance` or `balance_held`, and slots with `too_many_in_flight`. */
             code: string;
             /** @description The reason, for people. */
             detail: string | null;
@@ -301,8 +555,12 @@ export interface components {
             plan: string | null;
             /** @description The names of the policies that refuse the request. */
             violated_policies: string[];
-            /** @description `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. Null if no limit refuses it. */
+            /** @description The kind of limit that refused the request: `quota`, `rate`, `slots` or `balance`. It is null if no limit refused it. */
             exceeded: string | null;
+            /** @description The balances that the request spends. */
+            balances: components["schemas"]["BalanceLeft"][];
+            /** @description The hold to settle. It is null unless the request had `hold` and was admitted, and in a dry run. */
+            hold_id: string | null;
         };
         KeyVerdicts: {
             /** @description The answers, in the order of the request. */
@@ -658,6 +916,23 @@ export interface components {
             error_description?: string;
             /** @description `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. */
             exceeded?: string;
+            /** @description The policy whose balance or slots refused the request. */
+            policy?: string;
+            /**
+             * Format: int64
+             * @description The units that the request needs of the balance.
+             */
+            needed?: number;
+            /**
+             * Format: int64
+             * @description The units that the balance has left.
+             */
+            remaining?: number;
+            /**
+             * Format: int64
+             * @description The units of the balance that a failed node may have spent.
+             */
+            in_doubt?: number;
         };
         Quota: {
             /** @description The name of the policy. */
@@ -697,6 +972,32 @@ export interface components {
             anchor_day?: number;
             /** @description The length of the window in seconds. */
             window_seconds?: number;
+        };
+        Refill: {
+            /**
+             * Format: int64
+             * @description The units for each period. They expire with it.
+             */
+            amount: number;
+            /** @description The calendar period: `day`, `week`, `month` or `year`. */
+            window: string;
+            /** @description The day on which a month or week begins, if not the first. */
+            anchor_day: number | null;
+            /** @description The IANA time zone in which days begin, if not UTC. */
+            time_zone: string | null;
+        };
+        RefillRequest: {
+            /**
+             * Format: int64
+             * @description The units for each period. They expire with it.
+             */
+            amount: number;
+            /** @description The calendar period: `day`, `week`, `month` or `year`. */
+            window: string;
+            /** @description The day on which a month or week begins, if not the first. */
+            anchor_day?: number;
+            /** @description The IANA time zone in which days begin, if not UTC. */
+            time_zone?: string;
         };
         RotatedKey: {
             /** @description The id of the API key. */
@@ -855,7 +1156,21 @@ export interface components {
 export type APIKey = components['schemas']['APIKey'];
 export type APIKeyList = components['schemas']['APIKeyList'];
 export type AuditEvent = components['schemas']['AuditEvent'];
+export type Balance = components['schemas']['Balance'];
+export type BalanceEntry = components['schemas']['BalanceEntry'];
+export type BalanceEntryPage = components['schemas']['BalanceEntryPage'];
+export type BalanceFilter = components['schemas']['BalanceFilter'];
+export type BalanceLeft = components['schemas']['BalanceLeft'];
+export type BalancePage = components['schemas']['BalancePage'];
+export type BalanceRequest = components['schemas']['BalanceRequest'];
+export type BalanceUpdate = components['schemas']['BalanceUpdate'];
 export type EffectiveLimit = components['schemas']['EffectiveLimit'];
+export type Grant = components['schemas']['Grant'];
+export type GrantRequest = components['schemas']['GrantRequest'];
+export type Hold = components['schemas']['Hold'];
+export type HoldRenewal = components['schemas']['HoldRenewal'];
+export type HoldRequest = components['schemas']['HoldRequest'];
+export type HoldSettlement = components['schemas']['HoldSettlement'];
 export type KeyCheck = components['schemas']['KeyCheck'];
 export type KeyChecks = components['schemas']['KeyChecks'];
 export type KeyCreation = components['schemas']['KeyCreation'];
@@ -884,6 +1199,8 @@ export type Periods = components['schemas']['Periods'];
 export type Problem = components['schemas']['Problem'];
 export type Quota = components['schemas']['Quota'];
 export type RateLimit = components['schemas']['RateLimit'];
+export type Refill = components['schemas']['Refill'];
+export type RefillRequest = components['schemas']['RefillRequest'];
 export type RotatedKey = components['schemas']['RotatedKey'];
 export type Usage = components['schemas']['Usage'];
 export type UsageFilter = components['schemas']['UsageFilter'];

@@ -110,3 +110,34 @@ test("the cluster's webhooks pass", async (t) => {
   });
   assert.deepEqual([events[0].type, events[0].data.subject.id], ["owner.updated", "announced"]);
 });
+
+test("a balance is granted, held and spent", async (t) => {
+  const owner = randomUUID();
+  const { key } = await newKey({ owner });
+  const app = express().use(forExpress.authenticate(sluice, { route: "render" }), (_, response) => response.end());
+  const url = await serve(t, app);
+  async function visit() {
+    const { status, headers } = await fetch(url, { headers: { "X-API-Key": key } });
+    return [status, ...["Retry-After", "X-Should-Retry", "X-Balance-Remaining"].map((name) => headers.get(name))];
+  }
+  const { id } = await sluice.createBalance({ policy: "credits", owner });
+  assert.deepEqual(await visit(), [402, null, "false", "0"]);
+  const grant = await sluice.createGrant(id, { amount: 10, reference: "pay_1" });
+  assert.deepEqual(await visit(), [200, null, null, "9"]);
+
+  const hold = await sluice.createHold(id, { amount: 9 });
+  assert.deepEqual((await visit()).slice(0, 3), [429, "1", null]);
+  assert.ok((await sluice.renewHold(hold.id, { ttl_seconds: 900 })).expires_at > hold.expires_at);
+  await sluice.settleHold(hold.id, { cost: 0 });
+  const { hold_id } = await sluice.verify({ credential: key, route: "render", method: "GET", hold: 5 });
+  await sluice.settleHold(hold_id ?? "", { cost: 3 });
+  assert.equal((await sluice.getBalance(id)).remaining, 6);
+
+  assert.equal((await sluice.updateBalance(id, { low_at: 0 })).low_at, 0);
+  assert.equal((await sluice.listBalances({ owner }).next()).value?.id, id);
+  assert.equal((await sluice.listBalanceEntries(id).next()).value?.grant_id, grant.id);
+  await assert.rejects(sluice.revokeGrant(id, ".."), TypeError);
+  await sluice.revokeGrant(id, grant.id);
+  assert.equal((await sluice.clearBalance(id)).withdrawn, 6);
+  await sluice.deleteBalance(id);
+});
