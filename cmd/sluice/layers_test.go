@@ -115,7 +115,7 @@ var layers = []area{
 	},
 	{
 		folder: "docs",
-		rows:   []string{"docstest shop"},
+		rows:   []string{"docstest"},
 	},
 }
 

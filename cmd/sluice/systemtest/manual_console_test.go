@@ -82,7 +82,7 @@ func TestManual_Commands_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	for _, page := range readManual(t) {
-		if len(page.blocks("console")) == 0 {
+		if len(page.blocks("console")) == 0 || page.claimed("console") {
 			continue
 		}
 		t.Run(filepath.Base(page.name), func(t *testing.T) {

@@ -28,10 +28,10 @@ var claims = []claim{
 	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
 	{"docs/envoy.md", "yaml", "authapi/grpcapi/docs_test.go", 4},
 	{"docs/first-cluster.md", "sh", "deploy/check/installed", 0},
-	{"docs/keys.md", "sh", "cmd/sluice/systemtest/shop_test.go", 1},
 	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
 	{"docs/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
+	{"docs/selling.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
 }
 
 // manualPage is a Markdown file, named by its path in the repository.
@@ -94,12 +94,16 @@ func (p manualPage) blocks(language string) []fence {
 	return slices.DeleteFunc(slices.Clone(p.fences), func(f fence) bool { return f.language != language })
 }
 
+// claimed reports whether the page's blocks of one language have their own test.
+func (p manualPage) claimed(language string) bool {
+	return slices.ContainsFunc(claims, func(c claim) bool { return c.page == p.name && c.language == language })
+}
+
 func TestManual_EveryExampleHasATest(t *testing.T) {
 	t.Parallel()
 	for _, page := range readManual(t) {
 		for _, f := range page.fences {
-			claimed := slices.ContainsFunc(claims, func(c claim) bool { return c.page == page.name && c.language == f.language })
-			if !claimed && f.language != "console" && f.language != "toml" {
+			if !page.claimed(f.language) && f.language != "console" && f.language != "toml" {
 				t.Errorf("%s: no test runs this block: mark it as console or toml, or add its test to claims", f.place)
 			}
 		}

@@ -1,106 +1,220 @@
 package systemtest
 
 import (
-	"bufio"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/cmd/sluice/sluicetest"
 )
 
-// startShop runs docs/shop until the end of the test, and returns its address.
-func startShop(t *testing.T, c *cluster) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "shop")
-	if out, err := exec.Command("go", "build", "-o", program, "sluice/docs/shop").CombinedOutput(); err != nil {
-		t.Fatalf("build the shop: %v: %s", err, out)
+// TestShop_BehindNginx_Long follows docs/selling.md, and then takes more customers through a month.
+func TestShop_BehindNginx_Long(t *testing.T) {
+	t.Parallel()
+	s := openWeatherShop(t)
+	s.importCustomers()
+	s.changePlans()
+	s.suspendAndDelete()
+	trial := s.signUp("newcomer")
+	s.forecasts(trial, "atlantis", 3, http.StatusBadGateway)
+	s.forecasts(trial, "rome", 40, http.StatusOK)
+
+	s.killLeaderUnderLoad()
+	s.forecasts(trial, "rome", 60, http.StatusOK)
+	s.forecasts(trial, "rome", 3, http.StatusPaymentRequired)
+	s.grantException()
+	s.checkOneNotice()
+	s.checkBooks()
+
+	s.endMonthUnderLoad()
+	s.forecasts(trial, "rome", 3, http.StatusPaymentRequired)
+	s.forecasts(oldKey("mover"), "rome", 3, http.StatusOK)
+	s.checkBooks()
+}
+
+// weatherShop is docs/shop behind three nodes and nginx.
+type weatherShop struct {
+	control
+	clock        *movableClock
+	front, back  string // the URLs of nginx and of the shop itself
+	key, org     string // the shop's
+	log          string // the file with the shop's output
+	monthEnd     time.Time
+	cutOff       map[product]int // the most that the requests can cost which the killed node did not answer
+	servedBefore map[product]int // a while before monthEnd; nil until then
+}
+
+// shopCustomers have their billing day in about two weeks. The values are their plans.
+var shopCustomers = map[string]string{"mover": "basic", "leaver": "basic", "steady": "pro", "unlucky": "pro", "nightly": "pro"}
+
+// importedForecasts is what each of these customers has spent in the previous system.
+const importedForecasts = 150
+
+func oldKey(customer string) string { return "0b7e52c9a41f8d36e5c07a92d4b1f683-" + customer }
+
+func openWeatherShop(t *testing.T) *weatherShop {
+	nginx := needProgram(t, "nginx")
+	for _, program := range []string{"bash", "curl", "jq"} {
+		needProgram(t, program)
 	}
-	cmd := exec.Command(program, "-listen", "127.0.0.1:0", "-sluice", c.urls[1], "-keys", c.dir)
-	cmd.Stderr = t.Output()
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	clock := buildMovableClock(t)
+	c := startCluster(t, clock.options())
+	goBuild(t, "docs/shop", "-o", filepath.Join(c.dir, "shop"))
+	port, err := sluicetest.Ports(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-	})
-	line, _ := bufio.NewReader(out).ReadString('\n')
-	return strings.TrimSpace(strings.TrimPrefix(line, "listening on"))
+	address := fmt.Sprint("127.0.0.1:", port)
+	s := &weatherShop{
+		control: control{c, t}, clock: clock, front: startProxy(t, c, "nginx.conf", nginxCommand(nginx)), back: "http://" + address,
+		log: filepath.Join(c.dir, "sales.txt"), cutOff: map[product]int{},
+		monthEnd: time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, 14),
+	}
+	page := readPage(t, "docs/selling.md")
+	for i, f := range page.fences {
+		page.fences[i].text = strings.NewReplacer("http://127.0.0.1:8000", s.front, "127.0.0.1:9000", address).Replace(f.text)
+	}
+	followPage(t, c, page)
+	s.key = strings.TrimSpace(s.read(filepath.Join(c.dir, "shop.key")))
+	s.org = must(t, s.front, request{path: "/api/v1/auth/me", key: s.key}, http.StatusOK).field(t, "auth", "organization_id")
+	s.reopen(address)
+	return s
 }
 
-// TestShop_BehindNginx_Long runs the example in docs/keys.md as it stands there, and then is the shop's customers.
-func TestShop_BehindNginx_Long(t *testing.T) {
-	t.Parallel()
-	nginx := needProgram(t, "nginx")
-	read := func(path ...string) string {
-		text, err := os.ReadFile(filepath.Join(path...))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.TrimSpace(string(text))
+// reopen starts the shop, which the page has stopped.
+func (s *weatherShop) reopen(address string) {
+	log, err := os.Create(s.log)
+	if err != nil {
+		s.t.Fatal(err)
 	}
-	c := startCluster(t, options{})
-	front := runProxy(t, proxyConfig{example: "forward-auth/nginx.conf", nodes: c.urls, replace: []string{
-		"127.0.0.1:9000", startShop(t, c), "proxy_read_timeout 2s", "proxy_read_timeout 60s", // a repeated check would count again
-	}}, nginxCommand(nginx))
-	eventually(t, usagePatience, "nginx listens", func() error {
-		_, err := send(front, request{path: "/"})
+	defer log.Close()
+	cmd := exec.CommandContext(s.t.Context(), "./shop", "-listen", address, "-sluice", s.front)
+	cmd.Dir, cmd.Stderr = s.dir, log
+	if err := cmd.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { cmd.Wait() })
+	eventually(s.t, usagePatience, "the shop listens", func() error {
+		_, err := send(s.back, request{path: "/"})
 		return err
 	})
-	began := time.Now().UTC().Add(-time.Minute)
-	sameMonth := func() bool { return began.Month() == time.Now().UTC().Add(time.Minute).Month() }
-	example := readPage(t, "docs/keys.md")
-	writeExample(t, filepath.Join(c.dir, "shop.toml"), example.blocks("toml")[0].text)
-	script := strings.NewReplacer("/tmp/shop", c.dir, "http://127.0.0.1:8080", c.urls[0], "http://127.0.0.1:8000", front, "sluice ", binary+" ").
-		Replace(example.blocks("sh")[0].text)
-	shell := exec.Command("sh", "-ec", script)
-	shell.Env = append(cleanEnvironment(), "no_proxy=*")
-	out, err := shell.CombinedOutput()
-	if err != nil || !regexp.MustCompile(`(?s)Sunny for acme.*acme: this month.* of 100000 forecasts.*owner,admitted,refused,failed`).Match(out) {
-		t.Fatalf("the example's commands: %v\n%s", err, out)
-	}
+}
 
-	ada := []string{read(c.dir, "ada.key"), read(c.dir, "ada-2.key")}
-	answers, turn := map[int]int{}, 0
-	ask := func(path string) response {
-		turn++
-		res, err := send(front, request{path: path, key: ada[turn%2], header: map[string]string{"X-Auth-Owner": "acme"}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		answers[res.status]++
-		return res
+func (s *weatherShop) read(name string) string {
+	s.t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		s.t.Fatal(err)
 	}
-	eventually(t, usagePatience, "the quota is used up", func() error {
-		if res := ask("/forecast"); answers[http.StatusOK] < 20 || answers[http.StatusTooManyRequests] < 6 {
-			return fmt.Errorf("got %v after %v", res, answers)
-		}
-		return nil
-	})
-	if answers[http.StatusOK] != 20 && sameMonth() {
-		t.Errorf("two keys of one customer got %v, want 20 forecasts", answers)
+	return string(text)
+}
+
+// manage makes a call below the shop's organization.
+func (s *weatherShop) manage(method, path, body string, status int) response {
+	s.t.Helper()
+	return must(s.t, s.front, request{method: method, path: "/api/v1/organizations/" + s.org + path, key: s.key, raw: body}, status)
+}
+
+func (s *weatherShop) get(path string, answer any) {
+	s.t.Helper()
+	if err := json.Unmarshal(s.manage("GET", path, "", http.StatusOK).body, answer); err != nil {
+		s.t.Fatal(err)
 	}
-	must(t, front, request{path: "/forecast", key: read(c.dir, "bob.key")}, http.StatusOK)
-	must(t, front, request{path: "/account", key: register(t, c.urls[0]).newKey(t, c.urls[0], 0, "*").secret}, http.StatusForbidden)
-	eventually(t, usagePatience, "the page shows what the customer has counted", func() error {
-		page := ask("/account").String()
-		var sum, day used
-		for _, row := range regexp.MustCompile(`(?m)<td>\d+<td>\d+<td>\d+$`).FindAllString(page, -1) {
-			fmt.Sscanf(row, "<td>%d<td>%d", &day.Admitted, &day.Refused)
-			sum.Admitted, sum.Refused = sum.Admitted+day.Admitted, sum.Refused+day.Refused
+}
+
+// forecasts sends n requests, which nginx gives to the nodes in turn.
+func (s *weatherShop) forecasts(key, city string, n, status int) {
+	s.t.Helper()
+	for range n {
+		must(s.t, s.front, request{path: "/forecast?city=" + city, key: key}, status)
+	}
+}
+
+// signUp signs a customer up twice, which must give one key and one trial.
+func (s *weatherShop) signUp(customer string) (key string) {
+	call := request{method: "POST", path: "/customers?customer=" + customer}
+	key = string(must(s.t, s.back, call, http.StatusOK).body)
+	if string(must(s.t, s.back, call, http.StatusOK).body) != key {
+		s.t.Error("a repeated sign-up has made a second key")
+	}
+	return strings.TrimSpace(key)
+}
+
+func (s *weatherShop) pay(customer, plan, wantLeft string) {
+	s.t.Helper()
+	res := must(s.t, s.back, request{method: "POST", path: "/payments?customer=" + customer + "&plan=" + plan}, http.StatusOK)
+	if !strings.HasPrefix(string(res.body), wantLeft+" forecasts") {
+		s.t.Fatalf("%s pays for %s: got %v, want %s forecasts", customer, plan, res, wantLeft)
+	}
+}
+
+func (s *weatherShop) importCustomers() {
+	var lines strings.Builder
+	for name, plan := range shopCustomers {
+		fmt.Fprintf(&lines, `{"type":"owner","organization_id":%q,"owner":%q,"plan":%q,"anchor_day":%d,"spent":{"forecasts":%d}}`+"\n",
+			s.org, name, plan, s.monthEnd.Day(), importedForecasts)
+		fmt.Fprintf(&lines, `{"type":"api_key","organization_id":%q,"owner":%q,"name":"old","scopes":["events:read"],"key":%q}`+"\n", s.org, name, oldKey(name))
+	}
+	file := filepath.Join(s.dir, "old.ndjson")
+	writeExample(s.t, file, lines.String())
+	s.run(2, "import", file)
+	const path = "/forecast?city=rome"
+	for name := range shopCustomers {
+		key := oldKey(name)
+		for _, r := range []request{{path: path + "&apikey=" + key}, {path: path, header: map[string]string{"apikey": key}}, {path: path, token: key}, {path: path, key: key}} {
+			must(s.t, s.front, r, http.StatusOK)
 		}
-		want := used{Admitted: answers[http.StatusOK], Refused: answers[http.StatusTooManyRequests]}
-		if !strings.Contains(page, "<h1>ada:") || sameMonth() && (sum != want || !strings.Contains(page, "<p>0 of 20 forecasts")) {
-			return fmt.Errorf("want %+v in %s", want, page)
+	}
+	must(s.t, s.front, request{method: "POST", path: "/payments?customer=mover&plan=pro", key: oldKey("mover")}, http.StatusNotFound)
+	s.forecasts(register(s.t, s.urls[0]).newKey(s.t, s.urls[0], 0, "*").secret, "rome", 3, http.StatusForbidden)
+}
+
+func (s *weatherShop) changePlans() {
+	key := oldKey("mover")
+	s.forecasts(key, "atlantis", 60, http.StatusBadGateway) // more than are left
+	s.forecasts(key, "rome", 46, http.StatusOK)
+	s.forecasts(key, "rome", 3, http.StatusTooManyRequests)
+	s.pay("mover", "pro", "99800 of 100000")
+	s.forecasts(key, "rome", 10, http.StatusOK)
+	s.pay("mover", "basic", "0 of 200")
+	s.forecasts(key, "rome", 3, http.StatusTooManyRequests)
+}
+
+func (s *weatherShop) suspendAndDelete() {
+	key := oldKey("leaver")
+	s.manage("PATCH", "/owners/leaver", `{"enabled":false}`, http.StatusOK)
+	s.forecasts(key, "rome", 3, http.StatusForbidden)
+	s.pay("leaver", "basic", "46 of 200")
+	s.forecasts(key, "rome", 3, http.StatusOK)
+	s.manage("DELETE", "/owners/leaver", "", http.StatusNoContent)
+	s.forecasts(key, "rome", 3, http.StatusUnauthorized)
+}
+
+// grantException lasts until tomorrow. The customer passes 80 % of the new limit too, and leaves some of it.
+func (s *weatherShop) grantException() {
+	until := time.Now().Add(24 * time.Hour).Format(time.RFC3339)
+	s.manage("PATCH", "/owners/mover", `{"overrides":[{"policy":"forecasts","limit":300,"expires_at":"`+until+`"}]}`, http.StatusOK)
+	s.forecasts(oldKey("mover"), "rome", 40, http.StatusOK)
+}
+
+// checkOneNotice relies on the order of events: if a later customer's notice has come, no earlier one is on its way.
+func (s *weatherShop) checkOneNotice() {
+	s.manage("GET", "/usage/periods", "", http.StatusOK) // all nodes report their counts
+	key := s.signUp("last")
+	s.manage("PATCH", "/owners/last", `{"plan":"basic","overrides":[{"policy":"forecasts","limit":5}]}`, http.StatusOK)
+	s.forecasts(key, "rome", 4, http.StatusOK)
+	want := []string{"mail to mover: You have used 80 % of your 200 forecasts.", "mail to last: You have used 80 % of your 5 forecasts."}
+	eventually(s.t, usagePatience, "each notice has come once", func() error {
+		if got := regexp.MustCompile(`mail to .*`).FindAllString(s.read(s.log), -1); !slices.Equal(got, want) {
+			return fmt.Errorf("got %q, want %q", got, want)
 		}
 		return nil
 	})

@@ -1,0 +1,90 @@
+package systemtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// clockSource gives a node a clock that is ahead by the duration in a file.
+const clockSource = `package nodecli
+
+import (
+	"os"
+	"time"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+)
+
+func movableClock() node.Option {
+	var clock nodetest.Clock
+	read := func() {
+		text, _ := os.ReadFile(os.Getenv("TEST_CLOCK"))
+		if ahead, err := time.ParseDuration(string(text)); err == nil {
+			clock.Set(ahead)
+		}
+	}
+	read()
+	go func() {
+		for range time.Tick(20 * time.Millisecond) {
+			read()
+		}
+	}()
+	return node.WithClock(clock.Now)
+}
+`
+
+// movableClock is the common clock of a cluster's nodes. Unlike the clocks of package netfault it leaves package time alone, so
+// the program is built in seconds.
+type movableClock struct {
+	program, file string
+	ahead         time.Duration
+}
+
+// buildMovableClock builds the program with that clock, which at first shows the real time.
+func buildMovableClock(t *testing.T) *movableClock {
+	t.Helper()
+	const source, call = "cmd/sluice/internal/nodecli/nodecli.go", "node.Open(ctx, cfg, "
+	before, after, found := strings.Cut(repositoryFile(t, source), call)
+	if !found {
+		t.Fatalf("%s no longer has %q", source, call)
+	}
+	dir := t.TempDir()
+	k := &movableClock{program: dir + "/sluice", file: dir + "/ahead"}
+	writeExample(t, dir+"/open.go", before+call+"movableClock(), "+after)
+	writeExample(t, dir+"/clock.go", clockSource)
+	writeExample(t, dir+"/overlay.json", fmt.Sprintf(`{"Replace":{%q:%q,%q:%q}}`, source, dir+"/open.go", filepath.Dir(source)+"/movable.go", dir+"/clock.go"))
+	goBuild(t, ".", "-overlay", dir+"/overlay.json", "-o", k.program, "./cmd/sluice")
+	return k
+}
+
+// goBuild runs `go build` in a directory of the repository.
+func goBuild(t *testing.T, dir string, args ...string) {
+	t.Helper()
+	build := exec.CommandContext(t.Context(), "go", append([]string{"build"}, args...)...)
+	build.Dir = filepath.Join(repository, dir)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("go build %v: %v\n%s", args, err, out)
+	}
+}
+
+func (k *movableClock) options() options {
+	return options{binary: k.program, variables: []string{"TEST_CLOCK=" + k.file}}
+}
+
+func (k *movableClock) now() time.Time { return time.Now().Add(k.ahead) }
+
+// set moves the clock to less than a second before a time.
+func (k *movableClock) set(t *testing.T, to time.Time) {
+	t.Helper()
+	k.ahead = time.Until(to).Truncate(time.Second)
+	writeExample(t, k.file+".new", k.ahead.String())
+	if err := os.Rename(k.file+".new", k.file); err != nil {
+		t.Fatal(err)
+	}
+}

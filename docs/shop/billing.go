@@ -1,0 +1,94 @@
+package main
+
+import (
+	"encoding/csv"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"sync"
+	"time"
+
+	sluice "sluice/deploy/clients/go"
+)
+
+const trialRequests = 100
+
+// cents is the price of one unit of each policy.
+var cents = map[string]int64{"forecasts": 5, "tokens": 1}
+
+// billing keeps the shop's customers in Sluice.
+type billing struct {
+	sluice        *sluice.Client
+	webhookSecret string
+	handled       sync.Map // the ids of events; a real shop stores them
+}
+
+// signUp starts a new customer's trial, and answers with the key. The customer's months begin on today's date.
+// If a step fails, a call that is repeated within a day makes no second key and no second grant.
+func (b *billing) signUp(w http.ResponseWriter, r *http.Request) error {
+	ctx, customer, today := r.Context(), r.FormValue("customer"), int64(time.Now().UTC().Day())
+	if _, err := b.sluice.UpdateOwner(ctx, customer, sluice.OwnerUpdate{Plan: sluice.Set("trial"), AnchorDay: sluice.Set(today)}); err != nil {
+		return err
+	}
+	key, err := b.sluice.CreateKey(ctx, sluice.KeyCreation{Name: "API", Owner: customer, Scopes: []string{"events:read"}, IdempotencyKey: "sign-up-" + customer})
+	if err != nil {
+		return err
+	}
+	balance, err := b.sluice.CreateBalance(ctx, sluice.BalanceRequest{Policy: "trial", KeyID: key.ID})
+	if err != nil {
+		return err
+	}
+	if _, err := b.sluice.CreateGrant(ctx, balance.ID, sluice.GrantRequest{Amount: trialRequests, Reference: "trial"}); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(w, key.Key)
+	return err
+}
+
+// payment gives a customer the plan that was paid for, and ends a suspension. A real shop first verifies its payment provider's signature.
+func (b *billing) payment(w http.ResponseWriter, r *http.Request) error {
+	owner, err := b.sluice.UpdateOwner(r.Context(), r.FormValue("customer"), sluice.OwnerUpdate{Plan: sluice.Set(r.FormValue("plan")), Enabled: new(true)})
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	for _, q := range owner.Quotas {
+		fmt.Fprintf(w, "%d of %d %s are left.\n", q.Remaining, q.Limit, q.Policy)
+	}
+	return nil
+}
+
+// event receives Sluice's webhook. It logs the mail that a real shop would send.
+func (b *billing) event(_ http.ResponseWriter, r *http.Request) error {
+	body, _ := io.ReadAll(io.LimitReader(r.Body, 1<<20)) // an incomplete body fails the verification
+	event, err := sluice.VerifyWebhook(b.webhookSecret, r.Header, body)
+	if err != nil {
+		return err
+	}
+	if _, repeated := b.handled.LoadOrStore(event.ID, true); !repeated && event.Type == "quota.reached" {
+		d := event.Data.Detail
+		log.Printf("mail to %s: You have used %s %% of your %s %s.", d["owner"], d["percent"], d["limit"], d["policy"])
+	}
+	return nil
+}
+
+// invoices answers with a line of CSV for each customer, product and month.
+func (b *billing) invoices(w http.ResponseWriter, r *http.Request) error {
+	periods, err := b.sluice.GetPeriods(r.Context(), sluice.PeriodFilter{})
+	if err != nil {
+		return err
+	}
+	for _, gap := range periods.Gaps {
+		log.Printf("invoices may be too low from %v to %v: %s", gap.From, gap.Until, gap.Reason)
+	}
+	lines := [][]string{{"customer", "product", "from", "until", "units", "cents", "final"}}
+	for _, p := range periods.Data {
+		lines = append(lines, []string{
+			p.Owner, p.Policy, p.From.Format(time.DateOnly), p.Until.Format(time.DateOnly),
+			fmt.Sprint(p.Spent), fmt.Sprint(p.Spent * cents[p.Policy]), fmt.Sprint(p.Closed),
+		})
+	}
+	w.Header().Set("Content-Type", "text/csv")
+	return csv.NewWriter(w).WriteAll(lines)
+}
