@@ -51,7 +51,7 @@ func TestLists(t *testing.T) {
 	}
 	brief := object{"amount": 5, "reference": "brief", "expires_at": s.Clock.Now().Add(time.Second)}
 	s.call("POST", b+"/grants", brief, 201)
-	s.Clock.Advance(time.Minute)
+	s.Clock.Advance(time.Second)
 	if got := fmt.Sprint(s.column(b+"/entries?", "kind")); got != "[expired granted granted]" {
 		t.Errorf("the entries are %s", got)
 	}

@@ -47,12 +47,12 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	t.Parallel()
 	type object = map[string]any
 	const verify = "/api/v1/auth/verify"
-	credits := nodetest.WithConfig(func(i int, cfg *node.Config) {
+	credits := func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.Limits.Allowance, cfg.Limits.APIKey.Limit = 0.1, 1_000_000
 		cfg.Limits.Policies = []node.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}, LowAt: 20}}
-	})
-	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, credits)}
+	}
+	s := &seller{t: t, keys: map[string]string{}, Cluster: nodetest.Start(t, 3, nodetest.WithConfig(credits))}
 	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(s.Members[0])+"/organizations/"+s.ada.Org+"/seller", "", object{"seller": true}, nil, 200)
 	s.buy("acme", verify, 3, 403)
@@ -87,7 +87,10 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	s.restore(backup) // a cluster keeps its own later spending
 	s.wantFigures(id, "1000 = 1000 spent + 0 held + 0 in doubt + 0, true")
 
-	s.Cluster = nodetest.Start(t, 3, credits)
+	s.Cluster = nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		credits(i, cfg)
+		cfg.Secrets.PreviousKey = s.Members[0].Config.Secrets.Key
+	}))
 	s.restore(backup)
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(s.Members[1])+path+"/grants", "", payment, nil, 200)
 	s.wantFigures(id, "1000 = 970 spent + 0 held + 0 in doubt + 30, true")
