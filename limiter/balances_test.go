@@ -103,6 +103,32 @@ func TestBalance_Reasons(t *testing.T) {
 	wantReason(t, b, ReasonDraw, BalanceCharge(credits, 50))
 }
 
+func TestBalance_IsNotHeldWhileARequestWaitsForASlot(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, func(c *Config) { c.DrawWait = 300 * time.Millisecond })
+	q.grant("first", 100)
+	l := q.followers[0]
+	wantReason(t, l, 0, SlotsCharge(parallel, 1), BalanceCharge(credits, 10))
+	waits := l.Quotas().Stats().Waits
+	var refused atomic.Bool
+	go func() {
+		defer refused.Store(true)
+		verdicts := make([]Verdict, 2)
+		if l.Take([]Charge{SlotsCharge(parallel, 1), BalanceCharge(credits, 90)}, verdicts); verdicts[0].Reason != ReasonInFlight {
+			t.Errorf("got %+v, want a refusal by the slots", verdicts)
+		}
+	}()
+	var most int64
+	for tick := time.Tick(time.Millisecond); !refused.Load(); <-tick {
+		if l.Quotas().Stats().Waits > waits {
+			most = max(most, q.statement().Held)
+		}
+	}
+	if most > 10 {
+		t.Errorf("%d units were held, want only the 10 of the running request", most)
+	}
+}
+
 func TestBalance_BusyOneAllocatesNothing(t *testing.T) {
 	q := openQuotaLog(t, 1, nil)
 	q.grant("first", 1e9)

@@ -49,7 +49,7 @@ func (l *Limiter) takeWithQuotas(charges []Charge, verdicts []Verdict, mayWait b
 	}
 	waited := outcome == Admitted && wouldWait && mayWait
 	if wouldWait = wouldWait && outcome == Admitted; waited {
-		outcome, wouldWait = s.wait(l), false
+		outcome, wouldWait = s.waitInTurn(l), false
 		t = l.instant()
 		for i := 0; outcome != Admitted && i < len(s.rates); i++ {
 			s.verdicts[i] = l.Peek(s.rates[i])
@@ -109,6 +109,31 @@ func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome,
 		}
 	}
 	return outcome, slices.Contains(s.waits, true)
+}
+
+// waitInTurn is wait, but a request that lacks a slot holds no balance until it has one. Otherwise the requests that wait for slots
+// could hold all of a balance, and those that get the slots would be refused.
+func (s *split) waitInTurn(l *Limiter) Outcome {
+	lacksSlot := false
+	for i := range s.quotas {
+		lacksSlot = lacksSlot || s.waits[i] && s.quotas[i].Charge.Rule.Algorithm == Slots
+	}
+	if !lacksSlot {
+		return s.wait(l)
+	}
+	for i := range s.quotas {
+		if r := &s.quotas[i]; r.Charge.Rule.Algorithm == Balance {
+			l.quotas.node.Release(l.instant(), r)
+			*r, s.waits[i] = allowance.Request{Charge: r.Charge, Total: r.Total, Wake: r.Wake}, false
+		}
+	}
+	if outcome := s.wait(l); outcome != Admitted {
+		return outcome
+	}
+	for i := range s.quotas {
+		s.waits[i] = s.quotas[i].Charge.Rule.Algorithm == Balance
+	}
+	return s.wait(l)
 }
 
 // wait draws for all quotas at once. It returns when all hold their units, or when one has not admitted the request.
