@@ -3,44 +3,34 @@ package systemtest
 import (
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-// siteLines is how long the way of an nginx site behind Sluice may be.
-const siteLines = 15
-
-// manualSite returns the nginx site of docs/proxies.md, and the nodes' settings that go with it.
-func manualSite(t *testing.T) (string, []string) {
+// manualSite returns the nginx site of docs/proxies.md. It includes the files of the checkout in place of the installed ones.
+func manualSite(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "proxies.md"))
+	examples, err := filepath.Abs(filepath.Join(repository, "deploy"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := regexp.MustCompile("(?s)```diff\n(.*?)```\n.*?```toml\n(.*?)```").FindStringSubmatch(string(text))
-	if m == nil {
-		t.Fatal("docs/proxies.md has no such site any more")
-	}
-	var site strings.Builder
-	settings := strings.Split(strings.TrimSpace(m[2]), "\n")
-	lines := len(settings)
-	for line := range strings.Lines(m[1]) {
-		switch line[0] {
-		case '+':
-			lines++
-		case ' ':
-		default:
-			t.Fatalf("neither an added line nor one that was there: %q", line)
+	site := regexp.MustCompile(`(?m)^\+`).ReplaceAllString(readPage(t, "docs/proxies.md").blocks("diff")[0].text, "")
+	return regexp.MustCompile(`/usr/share/sluice/examples([^;]+)`).ReplaceAllString(site, `"`+examples+`$1"`)
+}
+
+// TestManual_NginxIncludesAreComplete notices a header or a refusal that was added only to the full configuration.
+func TestManual_NginxIncludesAreComplete(t *testing.T) {
+	t.Parallel()
+	const prefix = "deploy/forward-auth/nginx"
+	includes := repositoryFile(t, prefix+"-server.conf") + repositoryFile(t, prefix+"-location.conf")
+	directives := regexp.MustCompile(`(?:auth_request_set |add_header |proxy_set_header X-|return \d).*;`)
+	for _, directive := range directives.FindAllString(repositoryFile(t, prefix+".conf"), -1) {
+		if !strings.Contains(includes, directive) {
+			t.Errorf("the include files lack: %s", directive)
 		}
-		site.WriteString(line[1:])
 	}
-	if lines > siteLines {
-		t.Errorf("%d lines, want at most %d", lines, siteLines)
-	}
-	return site.String(), settings
 }
 
 // startSite runs nginx with a site, and returns its URL.
@@ -64,20 +54,13 @@ func startSite(t *testing.T, p *protected, site string) string {
 // TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
 func TestManual_NginxSite_Long(t *testing.T) {
 	t.Parallel()
-	needProgram(t, "nginx")
-	site, settings := manualSite(t)
-	variables := []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}
-	for _, setting := range settings {
-		setting, _, _ = strings.Cut(setting, " #")
-		key, value, ok := strings.Cut(strings.TrimSpace(setting), " = ")
-		if !ok {
-			t.Fatalf("setting %q", setting)
-		}
-		variables = append(variables, "SLUICE_"+strings.ToUpper(key)+"="+strings.Trim(value, `"`))
+	for _, program := range []string{"nginx", "bash", "curl", "jq"} {
+		needProgram(t, program)
 	}
-	c := startCluster(t, options{variables: variables})
+	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}})
+	followPage(t, c, readPage(t, "docs/proxies.md"))
 	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
-	url := startSite(t, p, site)
+	url := startSite(t, p, manualSite(t))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
 		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",
@@ -117,6 +100,12 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	res, s, _ := f.get(t, "127.0.9.2", request{method: "POST", path: "/open/cart", key: key.secret, raw: "a body"})
 	if res.status != 200 || s.header.Get("X-Auth-Key") != key.id || s.header.Get("X-Auth-Organization") != p.owner.organization || s.body != 6 {
 		t.Errorf("with a key: %v, %+v", res, s)
+	}
+	if s.header.Get("X-API-Key") != "" {
+		t.Error("the application got the customer's key")
+	}
+	if id := res.header.Get("X-Request-Id"); id == "" || id != s.header.Get("X-Request-Id") || res.header.Get("X-RateLimit-Limit") != "3" {
+		t.Errorf("the client lacks the request id or its limit: %v", res.header)
 	}
 	if res, s, _ := f.get(t, "127.0.9.2", request{method: "GET", path: "/open", token: p.owner.token}); res.status != 200 || s.header.Get("X-Auth-User") != p.owner.userID {
 		t.Errorf("with a token: %v, %+v", res, s)

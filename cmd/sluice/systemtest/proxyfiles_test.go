@@ -21,9 +21,7 @@ func proxyFiles() []proxyKind {
 	files := slices.DeleteFunc(slices.Clone(proxyKinds), func(k proxyKind) bool { return k.program == "" })
 	return append(files,
 		proxyKind{name: manualsSite, program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
-			site, _ := manualSite(t)
-			// That site leaves credentials to the application, and this application wants none.
-			return startSite(t, p, strings.Replace(site, "auth_request /_sluice;", `auth_request /_sluice; proxy_set_header X-API-Key "";`, 1))
+			return startSite(t, p, manualSite(t))
 		}},
 		proxyKind{name: "gateway nginx", program: "nginx", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
 			return startProxy(t, p.cluster, "nginx.conf", nginxCommand(needProgram(t, "nginx")))
