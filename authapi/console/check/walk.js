@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { patience, startBalancer, startCluster, until } from './cluster.js';
+import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
 import { Visitor, launch } from './visitor.js';
 
@@ -93,7 +94,7 @@ const steps = {
     await operator.figure('May fail', '1 voter');
     assert.doesNotMatch(operator.page.url(), /link=/);
     await operator.inspect('overview-empty');
-    for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'No organizations yet'], ['People', 'No accounts yet']]) {
+    for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'No organizations yet'], ['Owners', 'No owners yet'], ['Users', 'No users yet']]) {
       await operator.visit(page);
       await operator.see(text);
     }
@@ -137,9 +138,9 @@ const steps = {
       return ada.page.getByText(/is used up. The next request passes in \d+/).isVisible();
     });
     refusedID = await until('a 429', () => use(key, 2).then((answer) => answer.status === 429 && answer.headers.get('X-Request-Id')));
-    await ada.figure('Left', '0');
-    await ada.row('Refusals', refusedID, 'node3', '429').waitFor();
-    await ada.row('Shares of api_key', 'node3').getByRole('img').waitFor();
+    await ada.figure('Remaining', '0');
+    await ada.row('Refusals', refusedID, '429').waitFor();
+    assert.doesNotMatch(await ada.front.innerText(), /node\d|Its share/);
     const when = ada.row('Refusals', refusedID).locator('time');
     assert((await when.textContent()).endsWith(new Date(await when.getAttribute('datetime')).toLocaleTimeString('en-GB', { timeZone: 'Asia/Kolkata' })));
     await ada.inspect('why');
@@ -152,8 +153,10 @@ const steps = {
     const imported = 'A-key-from-another-system';
     await ada.ask(imported);
     await ada.see('It was not sent');
+    await ada.press('My own limits');
+    await ada.see('Limit “user”');
     await ada.visit('Keys');
-    await ada.fill({ 'Key begins with': key });
+    await ada.fill({ Search: key });
     await ada.press('Filter');
     await ada.see('That looks like a secret');
     await ada.ask(`X-API-Key: ${key.slice(0, -1)}`);
@@ -175,14 +178,15 @@ const steps = {
     await operator.see('Limit “user”');
     for (const text of ['cus_1', '127.0.0.1', refusedID]) {
       await operator.ask(text);
-      await operator.row('Refusals', refusedID).waitFor();
+      await operator.row('Refusals', refusedID, 'node3').waitFor();
     }
+    await operator.row('Shares of api_key', 'node3').getByRole('img').waitFor();
     await operator.change('Reset: api_key');
     await operator.page.getByText('“api_key” is used up').waitFor({ state: 'detached' });
     await answers(key, 200);
   },
 
-  async 'the user sees its use, edits, rotates, switches off and revokes it'() {
+  async 'the user sees its use, edits, rotates, disables and revokes it'() {
     await ada.visit('Keys');
     await ada.press(markup);
     for (const span of ['Months', 'Days', 'Hours']) {
@@ -214,7 +218,7 @@ const steps = {
     await answers(next, 200);
     await answers(key, 200);
     await refusedCheck(next);
-    for (const [action, status] of [['Switch off', 401], ['Switch on', 200], ['Revoke', 401]]) {
+    for (const [action, status] of [['Disable', 401], ['Enable', 200], ['Revoke', 401]]) {
       await ada.change(action);
       await answers(next, status);
     }
@@ -245,10 +249,10 @@ const steps = {
   },
 
   async 'a viewer joins, and sees only what viewers may do'() {
-    await operator.visit('People');
-    await operator.change('New account', { 'User name': 'bob', 'E-mail': 'bob@example.com' }, 'Create');
+    await operator.visit('Users');
+    await operator.change('New user', { 'User name': 'bob', 'E-mail': 'bob@example.com' }, 'Create');
     const once = await takeSecret(operator, 'One-time password');
-    await operator.inspect('people');
+    await operator.inspect('users');
     await ada.change('New organization', { Name: markup }, 'Create');
     await ada.press(markup);
     await ada.change('Add member', { 'User name': 'bob', Role: 'viewer' }, 'Add');
@@ -264,7 +268,7 @@ const steps = {
     assert.equal(await bob.control(/^(Keys|Audit|Add member|Rename|Delete|Remove|Change role)/).count(), 0);
     await operator.press('bob');
     await operator.row('Organizations', markup).waitFor();
-    await operator.inspect('person');
+    await operator.inspect('user');
     await operator.change('Disable');
     await until('the end of the session', async () => {
       await bob.page.reload();
@@ -307,6 +311,8 @@ const steps = {
     await inForce('1000');
     await operator.row('Versions', 'restores 0', 'in force').waitFor();
   },
+
+  ...supportSteps(() => ({ cluster, operator, open })),
 
   async 'a node dies and comes back'() {
     const reader = await open(`${await startBalancer(cluster.operators)}/console/#/nodes`);

@@ -32,7 +32,7 @@ export class Failure extends Error {
 /** @param {number} status @param {string} code @param {number} wait */
 function adviceFor(status, code, wait) {
   if (code === 'csrf_failed') return 'Reload the page. If that does not help, open the console at the cluster’s public address.';
-  if (code === 'forbidden') return isOperator() ? 'Sign in with a token that may do this.' : 'Ask an owner of the organization.';
+  if (code === 'forbidden') return isOperator() ? 'Sign in with a token that may do this.' : 'Ask an admin of the organization.';
   if (status === 404) return 'Check the spelling.';
   if (status === 429 && wait) return `Try again in ${duration(wait)}.`;
   if (status >= 500) return isOperator() ? 'The overview shows what is wrong with the cluster.' : 'Try again in a moment.';
@@ -117,13 +117,13 @@ export function admin(route, input = {}) {
   return call(method, pattern, { body: method === 'POST' ? {} : undefined, ...input });
 }
 
-/** Reads a list to its end. @template T @param {(cursor?: string) => Call<Page<T>>} page */
+/** Yields the pages of a list. @template {Page<unknown>} P @param {(cursor?: string) => Call<P>} page */
 export async function* everything(page) {
   /** @type {string | undefined} */
   let cursor;
   do {
     const answer = await page(cursor).send();
-    yield answer.data;
+    yield answer;
     cursor = answer.next_cursor ?? undefined;
   } while (cursor);
 }

@@ -47,6 +47,7 @@ export function dates(options) {
 
 export const clock = dates({ timeStyle: 'medium' });
 export const day = dates({ dateStyle: 'medium' });
+export const minute = dates({ dateStyle: 'medium', timeStyle: 'short' });
 export const moment = dates({ dateStyle: 'medium', timeStyle: 'medium' });
 export const withZone = dates({ dateStyle: 'full', timeStyle: 'long' });
 
@@ -61,6 +62,8 @@ export const fromLocal = (value) => (isNaN(Date.parse(value)) ? undefined : new 
 
 /** @param {string} text */
 export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/[^.?!]$/, '$&.');
+
+export const pairs = (metadata = {}) => Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
 
 /** Splits at commas and spaces. */
 export const words = (text = '') => text.split(/[\s,]+/).filter(Boolean);

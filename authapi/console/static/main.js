@@ -13,19 +13,21 @@ import { key, keys } from './pages/keys.js';
 import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
 import { organization, organizations } from './pages/organizations.js';
 import { overview } from './pages/overview.js';
-import { people, person } from './pages/people.js';
+import { owner, owners } from './pages/owners.js';
 import { settings } from './pages/settings.js';
 import { arrive, redeemLink, signIn } from './pages/signin.js';
 import { organizationOverview } from './pages/usage.js';
+import { user, users } from './pages/users.js';
 import { why } from './pages/why.js';
 
 /** @returns {{path: string, name: string, all: (place: Place) => View, one?: (place: Place) => View, hidden?: boolean}[]} */
 const menu = () => [
   { path: '', name: 'Overview', all: isOperator() ? overview : organizationOverview, hidden: !mayInspect() },
   { path: 'why', name: 'Why?', all: why },
+  { path: 'owners', name: 'Owners', all: owners, one: owner, hidden: !mayInspect() },
   { path: 'keys', name: 'Keys', all: keys, one: key, hidden: !mayInspect() },
   { path: 'organizations', name: 'Organizations', all: organizations, one: organization },
-  { path: 'people', name: 'People', all: people, one: person, hidden: !isOperator() },
+  { path: 'users', name: 'Users', all: users, one: user, hidden: !isOperator() },
   { path: 'audit', name: 'Audit', all: audit, hidden: !mayInspect() },
   { path: 'nodes', name: 'Nodes', all: nodes, hidden: !isOperator() },
   { path: 'settings', name: 'Settings', all: settings, hidden: !isOperator() },
@@ -40,7 +42,7 @@ const content = component((/** @type {Place} */ at) => {
   const [crash] = useErrorBoundary((error) => console.error(error));
   const entry = entryOf(at);
   if (crash) return [heading('This page failed'), card('', empty(String(crash), 'Reload the page. The nodes may have been upgraded.'))];
-  if (!isOperator() && !roleIn()) return [heading('Not your organization'), card('', empty('You are not a member', 'Ask an owner to add you, or choose one of your organizations.'))];
+  if (!isOperator() && !roleIn()) return [heading('Not your organization'), card('', empty('You are not a member', 'Ask an admin to add you, or choose one of your organizations.'))];
   if (!entry) return [heading('No such page'), card('', empty('There is no such page for your role', 'Choose a page from the menu.'))];
   return ((at.id && entry.one) || entry.all)({ ...at });
 });

@@ -33,8 +33,9 @@ export function search(query) {
 
 /** @returns {Place} */
 function readPlace() {
-  const [, page = '', id = '', query] = /^#\/([\w-]*)\/?(\w*)[^?]*(.*)/.exec(location.hash) ?? [];
-  return { page, id, query: Object.fromEntries(new URLSearchParams(query)) };
+  const [, page = '', id = '', query] = /^#\/([\w-]*)\/?([^?]*)(.*)/.exec(location.hash) ?? [];
+  // Unlike decodeURIComponent, URLSearchParams takes a malformed escape.
+  return { page, id: new URLSearchParams(`id=${id}`).get('id') ?? '', query: Object.fromEntries(new URLSearchParams(query)) };
 }
 
 export const place = shared(readPlace());
@@ -46,10 +47,11 @@ export const href = (path, query = {}) => `#/${path}${search(query)}`;
 /** The address of this page with some parameters changed. @param {Query} query */
 export function here(query) {
   const now = place.get();
-  return href(now.id ? `${now.page}/${now.id}` : now.page, { ...now.query, ...query });
+  return href(now.id ? `${now.page}/${encodeURIComponent(now.id)}` : now.page, { ...now.query, ...query });
 }
 
-const generation = shared(0);
+/** Counts the reloads. */
+export const generation = shared(0);
 
 /** Loads everything on the page again. */
 export const reload = () => generation.set(generation.get() + 1);
@@ -116,13 +118,13 @@ export function useData(load, subject = '', every = 0) {
  * @param {unknown} subject
  * @returns {List<T>}
  */
-export function useList(load, subject = '') {
+export function useList(load, subject = '', enough = 20) {
   const key = JSON.stringify(subject);
   const [trail, setTrail] = useState({ key, cursors: /** @type {string[]} */ ([]) });
   const cursors = trail.key === key ? trail.cursors : [];
   const { data, error } = useData(async () => {
     const page = await load(cursors.at(-1));
-    for (let calls = 1; page.next_cursor && page.data.length < 20 && calls < 20; calls++) {
+    for (let calls = 1; page.next_cursor && page.data.length < enough && calls < 20; calls++) {
       const next = await load(page.next_cursor);
       page.data.push(...next.data);
       page.next_cursor = next.next_cursor;
@@ -133,6 +135,7 @@ export function useList(load, subject = '') {
   return {
     data: data?.data,
     error,
+    number: cursors.length,
     next: cursor ? () => setTrail({ key, cursors: [...cursors, cursor] }) : undefined,
     previous: cursors.length ? () => setTrail({ key, cursors: cursors.slice(0, -1) }) : undefined,
   };

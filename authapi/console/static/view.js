@@ -4,7 +4,7 @@
 import { h } from './lib/preact.js';
 import { useId, useLayoutEffect, useRef, useState } from './lib/hooks.js';
 import htm from './lib/htm.js';
-import { moment, sentence, withZone } from './format.js';
+import { moment, number, sentence, withZone } from './format.js';
 import { here } from './state.js';
 
 export const html = htm.bind(h);
@@ -43,6 +43,14 @@ export const row = (...parts) => html`<div class="row">${parts}</div>`;
 
 /** @param {string} text @param {Tone} [tone] */
 export const tag = (text, tone) => html`<span class="tag ${tone ?? ''}">${text}</span>`;
+
+/** @param {boolean} enabled */
+export const enabledTag = (enabled) => (enabled ? tag('enabled', 'good') : tag('disabled', 'warn'));
+
+/** A bar of used and remaining units. Its full width stands for `whole`. @param {number} used @param {number} remaining @param {number} whole */
+export const bar = (used, remaining, whole) => html`<div class="bar" role="img" aria-label="${number(used)} used, ${number(remaining)} remaining">
+  ${Object.entries({ used, left: remaining }).map(([name, units]) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / whole}%` }} />`)}
+</div>`;
 
 /** @param {View} text @param {Tone} [tone] */
 export const note = (text, tone) => html`<div class="note ${tone ?? ''}">${text}</div>`;
@@ -116,21 +124,25 @@ export function pages(name, list, ifEmpty, columns) {
 }
 
 /** A labelled input. It is a menu if it has options, and a text area if it has rows. Other properties become attributes. */
-export const field = component((/** @type {Field} */ { label, hint, options, value = '', ...rest }) => {
+export const field = component((/** @type {Field} */ { label, hint, options, suggestions, value = '', ...rest }) => {
   const id = useId();
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useLayoutEffect(() => {
     if (input.current && input.current.value !== value && (!options || value in options)) input.current.value = value;
   }, [value]);
-  const props = { id, ref: input, 'aria-describedby': hint && `${id}-hint`, autocomplete: 'off', ...rest };
+  const props = { id, ref: input, 'aria-describedby': hint && `${id}-hint`, list: suggestions && `${id}-list`, autocomplete: 'off', ...rest };
   return html`<div class="field">
     <label for=${id}>${label}</label>
     ${options
       ? html`<select ...${props}>${Object.entries(options).map(([name, text]) => html`<option key=${name} value=${name}>${text}</option>`)}</select>`
       : html`<${rest.rows ? 'textarea' : 'input'} spellcheck=${false} autocapitalize="off" ...${props} />`}
+    ${suggestions && html`<datalist id="${id}-list">${[...new Set(suggestions)].map((text) => html`<option value=${text} />`)}</datalist>`}
     ${hint && html`<small id="${id}-hint">${prose(hint)}</small>`}
   </div>`;
 });
+
+/** The filter for `enabled`. @param {string} value */
+export const stateField = (value) => field({ label: 'State', name: 'enabled', value, options: { '': 'any', true: 'enabled', false: 'disabled' } });
 
 /** @param {View[]} parts side by side */
 export const fields = (...parts) => html`<div class="fields">${parts}</div>`;
@@ -153,7 +165,7 @@ export function useAction() {
     setState({ busy: true });
     setState(await act().then(() => ({}), (error) => ({ error })));
   }
-  return { ...state, run };
+  return { ...state, run, forget: () => setState({}) };
 }
 
 export const copyable = component((/** @type {{label: string, text: string}} */ { label, text }) => {

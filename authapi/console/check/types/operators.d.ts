@@ -65,7 +65,7 @@ interface Figures {
   nodes: NodeFigures[];
 }
 
-type Person = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
+type User = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
 type OneTimePassword = { username: string; password: string; expires_at: string };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; problem?: string };
@@ -81,6 +81,7 @@ interface OtherCalls {
   'POST /v1/why': Explanation;
   'POST /v1/limits/reset': unknown;
   'GET /v1/usage': Usage;
+  'GET /v1/usage/periods': Schemas['Periods'];
   'GET /v1/usage/top': Top;
   'GET /v1/keys': Page<Key>;
   'POST /v1/keys': Schemas['NewAPIKey'];
@@ -92,9 +93,18 @@ interface OtherCalls {
   'GET /v1/organizations/{id}': Organization;
   'GET /v1/organizations/{id}/members': Page<Schemas['Member']>;
   'POST /v1/organizations/{id}/plan': unknown;
-  'GET /v1/users': Page<Person>;
+  'POST /v1/organizations/{id}/seller': unknown;
+  'GET /v1/organizations/{id}/owners': Schemas['OwnerPage'];
+  'GET /v1/organizations/{id}/owners/{owner}': Owner;
+  'POST /v1/organizations/{id}/owners/{owner}': Owner;
+  'GET /v1/balances': Page<Schemas['Balance']>;
+  'POST /v1/balances': Schemas['Balance'];
+  'GET /v1/balances/{id}': Schemas['Balance'];
+  'GET /v1/balances/{id}/entries': Page<Schemas['BalanceEntry']>;
+  'POST /v1/balances/{id}/grants': Schemas['Grant'];
+  'GET /v1/users': Page<User>;
   'POST /v1/users': OneTimePassword;
-  'GET /v1/users/{id}': Person;
+  'GET /v1/users/{id}': User;
   'POST /v1/users/{id}/password': OneTimePassword;
   'POST /v1/users/{id}/{action}': unknown;
   'GET /v1/audit': Page<Schemas['AuditEvent']>;

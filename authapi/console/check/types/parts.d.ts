@@ -8,9 +8,9 @@ type Place = { page: string; id: string; query: Values };
 type Failure = import('../../static/api.js').Failure;
 type Page<T> = { data: T[]; next_cursor: string | null };
 type Loaded<T> = { data?: T; error?: Failure };
-type List<T> = Loaded<T[]> & { next?: () => void; previous?: () => void };
+type List<T> = Loaded<T[]> & { number: number; next?: () => void; previous?: () => void };
 type Column<T> = false | [label: string, width: number, cell: (row: T) => View, look?: 'number' | 'wide'];
-type Field = { label: string; name: string; value?: string; hint?: string; options?: Values; rows?: number; [attribute: string]: unknown };
+type Field = { label: string; name: string; value?: string; hint?: string; options?: Values; suggestions?: string[]; rows?: number; [attribute: string]: unknown };
 
 /** A request that has not been sent yet. */
 interface Call<T> {

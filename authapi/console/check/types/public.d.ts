@@ -11,6 +11,7 @@ type Input<Operation> = Operation extends { parameters: infer P; requestBody?: i
 
 type Key = Schemas['APIKey'] & { revoked_at?: string | null };
 type Organization = Omit<Schemas['Organization'], 'role'> & { role?: string | null; deleted_at?: string | null };
+type Owner = Schemas['Owner'];
 type Role = Schemas['Member']['role'];
 type Explanation = Answer<Paths['/api/v1/organizations/{id}/why']['post']>;
 type Usage = Answer<Paths['/api/v1/organizations/{id}/usage']['get']>;

@@ -2,30 +2,18 @@
 
 import { admin, api, everything, isOperator } from '../api.js';
 import { fromLocal, toLocal } from '../format.js';
+import { named, organizationField, ownerLink } from '../names.js';
 import { filters } from '../secret.js';
-import { useData, useList } from '../state.js';
-import { button, card, component, download, empty, failure, field, heading, html, pages, small, tag, time, useAction } from '../view.js';
-import { named, organizationID } from '../viewer.js';
+import { useList } from '../state.js';
+import { button, card, component, download, empty, failure, field, heading, pages, small, tag, time, useAction } from '../view.js';
+import { organizationID } from '../viewer.js';
 
-/** @type {Map<string, Promise<string | undefined>>} */
-const usernames = new Map();
-
-/** A user's name, or the id if the viewer cannot learn the name. */
-const user = component((/** @type {{id: string}} */ { id }) => {
-  const { data } = useData(async () => {
-    const call = isOperator()
-      ? admin('GET /v1/users/{id}', { path: { id } })
-      : api('get', '/api/v1/organizations/{id}/members/{user_id}', { path: { id: organizationID(), user_id: id } });
-    if (!usernames.has(id)) usernames.set(id, call.send().then((found) => found.username, () => undefined));
-    return usernames.get(id);
-  }, id);
-  return named(id, data ? html`<span title=${id}>${data}</span>` : undefined);
-});
-
-/** @param {Schemas['Party']} party */
-function party({ type, id }) {
-  if (id && type === 'user') return user({ id });
-  return id && /^[a-z]{3}_\w{26}$/.test(id) ? named(id) : `${type.replaceAll('_', ' ')} ${id ?? ''}`;
+/** @param {Schemas['Party']} party @param {Schemas['AuditEvent']} e */
+function party({ type, id }, { organization_id: org, detail }) {
+  const ownerOf = (/** @type {unknown} */ owner) => org && typeof owner === 'string' && owner && ownerLink({ org, owner });
+  if (type === 'owner') return [ownerOf(id), small('owner')];
+  if (type === 'balance' && detail.policy) return [`balance “${detail.policy}”`, small(ownerOf(detail.owner) || id)];
+  return id && /^(key|org|usr)_/.test(id) ? named(id) : [type.replaceAll('_', ' '), small(id)];
 }
 
 export const audit = component((/** @type {Place} */ { query }) => {
@@ -40,7 +28,7 @@ export const audit = component((/** @type {Place} */ { query }) => {
   async function exportAll() {
     const parts = [];
     if (isOperator()) {
-      for await (const page of everything((cursor) => read({ cursor, limit: 200 }))) parts.push(new Blob(page.map((e) => `${JSON.stringify(e)}\n`)));
+      for await (const page of everything((cursor) => read({ cursor, limit: 200 }))) parts.push(new Blob(page.data.map((e) => `${JSON.stringify(e)}\n`)));
     } else {
       parts.push(await read({ format: 'ndjson' }).file());
     }
@@ -55,7 +43,7 @@ export const audit = component((/** @type {Place} */ { query }) => {
       field({ label: 'Actor id', name: 'actor', value: actor }),
       field({ label: 'Subject id', name: 'subject', value: subject }),
       field({ label: 'Request id', name: 'request_id', value: request_id }),
-      isOperator() && field({ label: 'Organization id', name: 'org', value: query.org }),
+      isOperator() && organizationField({ name: 'org', value: organizationID() }),
       field({ label: 'Result', name: 'result', value: result, options: { '': 'any', success: 'success', failure: 'failure', denied: 'denied' } }),
       field({ label: 'From', name: 'since', type: 'datetime-local', value: toLocal(since) }),
       field({ label: 'Until', name: 'until', type: 'datetime-local', value: toLocal(until) }),
@@ -66,8 +54,9 @@ export const audit = component((/** @type {Place} */ { query }) => {
         e.event, ' ', e.result !== 'success' && tag(e.result, 'bad'),
         small(Object.entries(e.detail).map(([name, value]) => `${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`).join(' · ')),
       ], 'wide'],
-      ['Actor', 5, (e) => [party(e.actor), small(e.ip)], 'wide'],
-      ['Subject', 5, (e) => party(e.subject), 'wide'],
+      ['Actor', 3, (e) => [party(e.actor, e), small(e.ip)]],
+      ['Subject', 5, (e) => party(e.subject, e)],
+      isOperator() && !query.org && ['Organization', 3, (e) => e.organization_id && named(e.organization_id)],
     ])),
   ];
 });

@@ -2,18 +2,21 @@
 
 import { admin, api, isOperator, publicURL, session } from '../api.js';
 import { change } from '../change.js';
-import { flag, fromLocal, moment, period, rate, shell, toLocal, words } from '../format.js';
+import { flag, fromLocal, minute, moment, pairs, period, rate, shell, toLocal, words } from '../format.js';
+import { loadKey, loadOrganization, named, organizationField, ownerLink, prefixOf } from '../names.js';
 import { filters } from '../secret.js';
-import { go, useData, useList } from '../state.js';
-import { button, card, code, component, copyable, empty, facts, field, fields, heading, html, link, loaded, note, pages, row, tag, time } from '../view.js';
-import { mayManage, named, organizationID, to } from '../viewer.js';
-import { loadKey, usage } from './usage.js';
+import { useSorted } from '../sorted.js';
+import { go, useData } from '../state.js';
+import { button, card, code, component, copyable, empty, enabledTag, facts, field, fields, heading, html, link, loaded, note, row, small, stateField, tag, time } from '../view.js';
+import { mayManage, organizationID, to } from '../viewer.js';
+import { balances } from './balances.js';
+import { usage } from './usage.js';
 
 /** @param {Key} k */
 function stateOf(k) {
   if (k.revoked_at) return tag('revoked', 'bad');
   if (k.expires_at && Date.parse(k.expires_at) < Date.now()) return tag('expired');
-  return k.enabled ? tag('on', 'good') : tag('off', 'warn');
+  return enabledTag(k.enabled);
 }
 
 /** @param {Schemas['EffectiveLimit']} limit */
@@ -38,52 +41,66 @@ const capWarning = (k) => isCapped(k) && note(`The limit is ${limitOf(k)}. ${isO
 /** Users' commands call the public API, after `sluice login`. @type {typeof shell} */
 const command = (action, ...rest) => shell('sluice', 'key', action, !isOperator() && flag('url', publicURL()), ...rest);
 
-export const keys = component((/** @type {Place} */ { query }) => {
-  const { name, prefix, owner, enabled } = query;
+export const keys = component((/** @type {Place} */ { query: { search, enabled } }) => {
   const org = organizationID();
-  const list = useList((cursor) => {
-    const filter = { organization_id: org, prefix, owner, enabled: enabled ? enabled === 'true' : undefined, cursor };
-    return (isOperator() ? admin('GET /v1/keys', { query: { ...filter, search: name } }) : api('get', '/api/v1/api-keys', { query: { ...filter, name } })).send();
-  }, query);
   return [
-    heading('Keys', mayManage() && button('New key', () => create(org), { look: 'primary' })),
+    heading('Keys', mayManage() && button('New key', () => createKey(org), { look: 'primary' })),
     filters([
-      field({ label: 'Name', name: 'name', value: name }),
-      field({ label: 'Key begins with', name: 'prefix', value: prefix }),
-      field({ label: 'Owner', name: 'owner', value: owner }),
-      isOperator() && field({ label: 'Organization id', name: 'org', value: org }),
-      field({ label: 'Switched', name: 'enabled', value: enabled, options: { '': 'on or off', true: 'on', false: 'off' } }),
+      field({ label: 'Search', name: 'search', value: search, placeholder: 'name, prefix, owner’s id or metadata' }),
+      isOperator() && organizationField({ name: 'org', value: org }),
+      stateField(enabled),
     ]),
-    card('', pages('Keys', list, name || prefix || owner || enabled
-      ? empty('No key matches', 'Clear a filter. If you have the whole key, paste it on the page “Why?”.')
-      : empty('No keys yet', `A key lets a program call your API. ${mayManage() ? 'Choose “New key” to make the first one.' : 'An organization’s owners and admins can make one.'}`), [
-      ['Name', 5, (k) => named(k.id, k.name)],
-      ['Key', 3, (k) => code(`${k.prefix}…`)],
-      ['State', 2, stateOf],
-      ['Owner', 3, (k) => k.owner],
-      ['Limit', 5, limitOf],
-      ['Last used', 4, (k) => time(k.last_used_at)],
-    ])),
+    keyList({ org, search, enabled }),
   ];
 });
+
+/** @param {{organization_id: string, owner?: string, search?: string, enabled?: boolean}} filter @returns {(cursor?: string) => Promise<Page<Key>>} */
+const loadKeys = (filter) => (cursor) => {
+  const query = { ...filter, limit: 200, cursor };
+  return (isOperator() ? admin('GET /v1/keys', { query }) : api('get', '/api/v1/api-keys', { query })).send();
+};
+
+/** The keys of an owner, of an organization, or of all. */
+export const keyList = component((/** @type {{org: string, owner?: string, search?: string, enabled?: string}} */ { org, owner, search, enabled }) => useSorted({
+  name: 'Keys', noun: 'key', subject: [org, owner, search, enabled],
+  load: loadKeys({ organization_id: org, owner, search: search?.replace(/…$/, ''), enabled: enabled ? enabled === 'true' : undefined }),
+  orders: {
+    created: { label: 'Newest', by: (k) => k.created_at, descending: true },
+    used: { label: 'Last used', by: (k) => k.last_used_at, descending: true },
+    name: { label: 'Name', by: (k) => k.name },
+    ...(!owner && { owner: { label: 'Owner’s id', by: (k) => k.owner } }),
+  },
+  ifEmpty: search || enabled
+    ? empty('No key matches', 'Clear a filter. If you have the whole key, paste it on the page “Why?”.')
+    : empty('No keys yet', `A key lets a program call your API. ${mayManage() ? 'Choose “New key” to make the first one.' : 'An organization’s admins can make one.'}`),
+  columns: [
+    ['Key', 4, (k) => [named(k.id, k.name), small(prefixOf(k))]],
+    !owner && ['Owner', 4, (k) => k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true })],
+    !org && ['Organization', 3, (k) => named(k.organization_id)],
+    ['State', 2, stateOf],
+    ['Limit', 6, limitOf],
+    ['Last used', 4, (k) => time(k.last_used_at, minute)],
+  ],
+}));
 
 export const key = component((/** @type {Place} */ { id }) => {
   const state = useData(() => loadKey(id), id);
   const k = state.data;
+  const seller = useData(async () => k && loadOrganization(k.organization_id), k?.organization_id).data?.seller;
   return [
     heading(k?.name ?? 'Key', link('Why?', to('why', { subject: id }), 'button'), link('Audit', to('audit', { subject: id }), 'button'),
       k && !k.revoked_at && mayManage(k.organization_id) && [
         isOperator() ? button('Set limit', () => setLimit(k)) : button('Edit', () => edit(k)),
         button('Rotate', () => rotate(k)),
-        (isOperator() || k.disabled_by !== 'operator') && button(k.enabled ? 'Switch off' : 'Switch on', () => toggle(k)),
+        (isOperator() || k.disabled_by !== 'operator') && button(k.enabled ? 'Disable' : 'Enable', () => toggle(k)),
         button('Revoke', () => revoke(k), { look: 'bad' }),
       ]),
     loaded(state, (k) => [
       card('', facts({
-        Key: row(code(`${k.prefix}…`), stateOf(k)),
+        Prefix: row(prefixOf(k), stateOf(k)),
         Id: code(k.id),
         Organization: isOperator() && named(k.organization_id),
-        Owner: k.owner && link(k.owner, to('keys', { org: k.organization_id, owner: k.owner })),
+        Owner: k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true }),
         Scopes: k.scopes.join(', '),
         Limit: limitOf(k),
         'Allowed networks': k.allowed_networks.join(', ') || 'all',
@@ -93,15 +110,17 @@ export const key = component((/** @type {Place} */ { id }) => {
         'Last address': k.last_used_ip,
         Rotated: k.rotated_at && time(k.rotated_at),
         'Previous secret ends': k.previous_key_valid_until && time(k.previous_key_valid_until),
-        'Switched off by': k.disabled_by,
+        'Disabled by': k.disabled_by && named(k.disabled_by),
         Metadata: pairs(k.metadata).join(', '),
       })),
+      balances({ org: k.organization_id, keyID: id, mayGrant: mayManage(k.organization_id) && (isOperator() || Boolean(seller)) }),
       usage({ org: k.organization_id, keyID: id }),
     ]),
   ];
 });
 
-const pairs = (metadata = {}) => Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
+/** Many keys have the same name, so a dialog says which one it changes. @param {Key} k */
+const quoted = (k) => `“${k.name}”${k.owner ? ` of ${k.owner}` : ''}${k.prefix && ` (${k.prefix}…)`}`;
 
 /** A key as the values of its form. @param {Key} k @returns {Values} */
 const formOf = (k) => ({
@@ -158,11 +177,11 @@ const secretOnce = ({ key, previous_key_valid_until: until }) => [
 ];
 
 /** @param {string} org */
-const create = (org) => change({
+export const createKey = (org, owner = '') => change({
   title: 'New key', action: 'Create key',
   body: [
-    isOperator() && field({ label: 'Organization id', name: 'organization_id', value: org, required: true, hint: 'The page “Organizations” lists them.' }),
-    form({ scopes: firstScope(), window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
+    isOperator() && organizationField({ name: 'organization_id', value: org, required: true }),
+    form({ scopes: firstScope(), owner, window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
   ],
   call(v) {
     const body = { ...bodyOf(v), organization_id: v.organization_id ?? org, environment: /** @type {Key['environment']} */ (v.environment) };
@@ -180,7 +199,7 @@ const create = (org) => change({
 
 /** Sends only the fields that were changed, because the form cannot hold every value exactly. @param {Key} k */
 const edit = (k) => change({
-  title: `Edit “${k.name}”`, action: 'Save', effect: `Its limit is ${limitOf(k)}.`, body: form(formOf(k)),
+  title: `Edit ${quoted(k)}`, action: 'Save', effect: `Its limit is ${limitOf(k)}.`, body: form(formOf(k)),
   call(v) {
     const before = new Map(Object.entries(bodyOf(formOf(k), k)));
     /** @type {Partial<ReturnType<typeof bodyOf>>} */
@@ -192,7 +211,7 @@ const edit = (k) => change({
 
 /** @param {Key} k */
 const setLimit = (k) => change({
-  title: `Set the limit of “${k.name}”`, action: 'Set limit',
+  title: `Set the limit of ${quoted(k)}`, action: 'Set limit',
   effect: `Its limit is ${limitOf(k)}. The limit that you set applies even if it is above the plan. Leave it empty to remove the key’s own limit.`,
   body: limitFields(formOf(k)),
   call: (v) => admin('POST /v1/keys/{id}/limit', { path: { id: k.id }, body: v.limit ? { rate_limit: limitBody(v, k) } : { none: true } }),
@@ -206,36 +225,37 @@ const setLimit = (k) => change({
 });
 
 /** @param {Key} k */
-const rotate = ({ id, name }) => change({
-  title: `Rotate “${name}”`, action: 'Rotate', effect: 'The key gets a new secret. Its id, scopes and limit stay.',
+const rotate = (k) => change({
+  title: `Rotate ${quoted(k)}`, action: 'Rotate', effect: 'The key gets a new secret. Its id, scopes and limit stay.',
   body: field({ label: 'The previous secret ends', name: 'grace', value: '1', options: { 0: 'at once', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
   call({ grace }) {
-    const input = { path: { id }, body: { grace_period_seconds: +grace * 3600 } };
+    const input = { path: { id: k.id }, body: { grace_period_seconds: +grace * 3600 } };
     return isOperator() ? admin('POST /v1/keys/{id}/rotate', input) : api('post', '/api/v1/api-keys/{id}/rotate', input);
   },
-  command: ({ grace }) => command('rotate', id, flag('grace', `${grace}h`)),
+  command: ({ grace }) => command('rotate', k.id, flag('grace', `${grace}h`)),
   done: secretOnce,
 });
 
 /** @param {Key} k */
-function toggle({ id, name, enabled }) {
-  const [action, word] = enabled ? ['disable', 'off'] : ['enable', 'on'];
+function toggle(k) {
+  const { id, enabled } = k;
+  const [action, label] = enabled ? ['disable', 'Disable'] : ['enable', 'Enable'];
   change({
-    title: `Switch ${word} “${name}”`, action: `Switch ${word}`,
-    effect: enabled ? 'Every node refuses the key, and the keys that it made, until you switch it on again.' : 'The key works again on every node.',
+    title: `${label} ${quoted(k)}`, action: label,
+    effect: enabled ? 'Every node refuses the key, and the keys that it made, until you enable it again.' : 'The key works again on every node.',
     call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action } }) : api('patch', '/api/v1/api-keys/{id}', { path: { id }, body: { enabled: !enabled } })),
     command: () => command(action, id),
-    done: () => `The key is switched ${word}.`,
+    done: () => `The key is ${action}d.`,
   });
 }
 
 /** @param {Key} k */
-const revoke = ({ id, name, owner }) => change({
-  title: `Revoke “${name}”`, action: 'Revoke', danger: true,
+const revoke = (k) => change({
+  title: `Revoke ${quoted(k)}`, action: 'Revoke', danger: true,
   effect: 'The key stops working on every node, and so do the keys that it made. You cannot undo this.'
-    + (owner ? '' : ' Keys that it made for owners are only switched off, so they can be switched on again.'),
-  call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id } })),
-  command: () => command('revoke', id),
+    + (k.owner ? '' : ' Keys that it made for owners are only disabled, so they can be enabled again.'),
+  call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id: k.id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id: k.id } })),
+  command: () => command('revoke', k.id),
   done() {
     go(to('keys'));
     return 'The key was revoked.';

@@ -3,27 +3,28 @@
 import { admin, api, isOperator, session } from '../api.js';
 import { change } from '../change.js';
 import { day, shell } from '../format.js';
+import { loadOrganization, named } from '../names.js';
 import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
 import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, pages, row, tag, time } from '../view.js';
-import { account, mayInspect, mayManage, mayOperate, named, roleIn } from '../viewer.js';
+import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js';
 import { usage } from './usage.js';
 
 export const organizations = component((/** @type {Place} */ { query: { search } }) => {
   /** @type {List<Organization>} */
   const list = useList((cursor) => (isOperator() ? admin('GET /v1/organizations', { query: { search, cursor } }) : api('get', '/api/v1/organizations', { query: { cursor } })).send(), search);
   const create = () => change({
-    title: 'New organization', action: 'Create', effect: 'You will be its owner.', body: field({ label: 'Name', name: 'name', required: true }),
+    title: 'New organization', action: 'Create', effect: 'You get the role owner in it.', body: field({ label: 'Name', name: 'name', required: true }),
     call: ({ name }) => api('post', '/api/v1/organizations', { body: { name } }),
     done: () => 'The organization was created.',
   });
   return [
     heading('Organizations', !isOperator() && button('New organization', create, { look: 'primary' })),
-    isOperator() && filters(field({ label: 'Part of a name or id', name: 'search', value: search })),
+    isOperator() && filters(field({ label: 'Search', placeholder: 'part of a name or id', name: 'search', value: search })),
     card('', pages('Organizations', list, search
       ? empty('No organization matches', 'Try a shorter part of the name.')
-      : empty('No organizations yet', 'Every account comes with one. Create an account on the page “People”.'), [
-      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.deleted_at ? tag('deleted', 'bad') : o.personal && tag('personal')]],
+      : empty('No organizations yet', 'Every user has one. Create a user on the page “Users”.'), [
+      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.deleted_at ? tag('deleted', 'bad') : o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good')]],
       ['Id', 5, (o) => code(o.id), 'wide'],
       !isOperator() && ['Your role', 2, (o) => o.role],
       ['Plan', 2, (o) => o.plan ?? 'none'],
@@ -56,8 +57,7 @@ const invitations = component((/** @type {{org: string}} */ { org }) => {
 
 export const organization = component((/** @type {Place} */ { id }) => {
   const path = { id };
-  /** @type {Loaded<Organization>} */
-  const state = useData(() => (isOperator() ? admin('GET /v1/organizations/{id}', { path }) : api('get', '/api/v1/organizations/{id}', { path })).send(), id);
+  const state = useData(() => loadOrganization(id), id);
   const members = useList((cursor) => {
     const input = { path, query: { cursor } };
     return (isOperator() ? admin('GET /v1/organizations/{id}/members', input) : api('get', '/api/v1/organizations/{id}/members', input)).send();
@@ -65,13 +65,14 @@ export const organization = component((/** @type {Place} */ { id }) => {
   const o = state.data;
   const manages = !isOperator() && mayManage(id);
   return [
-    heading(o?.name ?? 'Organization', mayInspect(id) && [link('Keys', href('keys', { org: id }), 'button'), link('Audit', href('audit', { org: id }), 'button')], o && !o.deleted_at && [
+    heading(o?.name ?? 'Organization', mayInspect(id) && ['Owners', 'Keys', 'Audit'].map((page) => link(page, href(page.toLowerCase(), { org: id }), 'button')), o && !o.deleted_at && [
       mayOperate() && button('Set plan', () => setPlan(o)),
+      mayOperate() && !o.seller && button('Make a seller', () => makeSeller(o)),
       manages && button('Rename', () => rename(o)),
       roleIn(id) === 'owner' && !o.personal && button('Delete', () => remove(o), { look: 'bad' }),
     ]),
     loaded(state, (o) => [
-      card('', facts({ Id: code(id), Plan: o.plan ?? 'none', 'Your role': o.role, Created: time(o.created_at), Deleted: o.deleted_at && time(o.deleted_at) })),
+      card('', facts({ Id: code(id), Plan: o.plan ?? 'none', Seller: o.seller ? 'yes' : 'no', 'Your role': o.role, Created: time(o.created_at), Deleted: o.deleted_at && time(o.deleted_at) })),
       isOperator() && usage({ org: id }),
       card('Members', pages('Members', members, empty('No members', 'The audit log shows when they left.'), [
         ['User', 4, (m) => named(m.user_id, m.username)],
@@ -92,7 +93,7 @@ const roleField = (o, value) => field({
 
 /** @param {Organization} o */
 const addMember = (o) => change({
-  title: 'Add a member', action: 'Add', effect: 'The person needs an account.',
+  title: 'Add a member', action: 'Add', effect: 'The user must have signed up.',
   body: fields(field({ label: 'User name', name: 'username', required: true }), roleField(o, 'member')),
   call: ({ username, role }) => api('post', '/api/v1/organizations/{id}/members', { path: { id: o.id }, body: { username, role: /** @type {Role} */ (role) } }),
   done: (m) => `${m.username} was ${session.get()?.invitations ? 'invited' : 'added'}.`,
@@ -137,6 +138,14 @@ const remove = ({ id, name }) => change({
     go(href('organizations'));
     return 'The organization was deleted.';
   },
+});
+
+/** @param {Organization} o */
+const makeSeller = ({ id, name }) => change({
+  title: `Make “${name}” a seller`, action: 'Make a seller', effect: 'Its admins can then give its owners any plan, override their limits, and grant them units.',
+  call: () => admin('POST /v1/organizations/{id}/seller', { path: { id }, body: { seller: true } }),
+  command: () => shell('sluice', 'org', 'set-seller', id),
+  done: () => 'The organization is a seller now.',
 });
 
 /** @param {Organization} o */

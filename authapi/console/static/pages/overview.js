@@ -16,7 +16,9 @@ const ranges = {
   day: { label: 'Day', ring: 'week', seconds: 86400, tick: minute },
   week: { label: 'Week', ring: 'week', seconds: 604800, tick: dates({ month: 'short', day: 'numeric' }) },
 };
-const outcomes = { requests_ok: 'Passed', requests_limited: 'Limited', requests_denied: 'Denied', requests_failed: 'Failed', requests_invalid: 'Invalid', grpc_calls: 'gRPC calls' };
+const outcomes = {
+  requests_ok: 'Admitted', requests_limited: 'Refused', requests_denied: 'Failed (access)', requests_failed: 'Failed (server)', requests_invalid: 'Failed (input)', grpc_calls: 'gRPC calls',
+};
 const latencies = { check_p99_seconds: 'Checks', gateway_p99_seconds: 'Gateway' };
 const colors = ['teal', 'amber', 'violet', 'red', 'grey', 'blue'];
 

@@ -1,54 +1,62 @@
 // Why a request was refused, on which node, and when the next one passes.
 
-import { useEffect, useRef, useState } from '../lib/hooks.js';
+import { useEffect, useLayoutEffect, useRef, useState } from '../lib/hooks.js';
 import { Failure, admin, api, isOperator } from '../api.js';
 import { change } from '../change.js';
 import { clock, count, duration, flag, moment, number, period, sentence, shell } from '../format.js';
+import { named, ownerLink, prefixOf } from '../names.js';
 import { credentialIn, sha256 } from '../secret.js';
-import { go, here, live, useData } from '../state.js';
-import { button, card, code, component, empty, failure, field, figures, heading, html, link, loaded, note, row, small, submit, table, tag, time, useAction } from '../view.js';
-import { account, mayOperate, named, organizationID, to } from '../viewer.js';
+import { go, live, useData } from '../state.js';
+import { bar, button, card, code, component, empty, failure, field, figures, heading, html, link, loaded, note, row, small, submit, table, tag, time, useAction } from '../view.js';
+import { account, mayOperate, organizationID, to } from '../viewer.js';
+import { balances } from './balances.js';
 import { byName } from './nodes.js';
 
 /** @typedef {Explanation['limits'][0]} Limit */
 
-/** @param {{subject?: string, key_sha256?: string, kind?: 'owner' | 'request'}} body */
-const explain = (body, org = organizationID()) => (isOperator()
+/** @param {{subject?: string, key_sha256?: string, subject_sha256?: string, kind?: string}} body */
+export const explain = (body, org = organizationID()) => (isOperator()
   ? admin('POST /v1/why', { body: { ...body, organization_id: org || undefined } })
   : api('post', '/api/v1/organizations/{id}/why', { path: { id: organizationID() }, body })).send();
 
 const id = /^(key|usr|org)_\w{26}$/;
-const noSecret = /^(.{1,15}|\S+@\S+\.\S+|[\da-f]*:[\da-f]*:[\da-f:./]*|[\da-hjkmnp-tv-z]{24})$/;
+const noSecret = /^(\S{1,15}( \S{1,15})*|\w+_(live|test)_[A-Za-z\d]{1,8}…?|\S+@\S+\.\S+|[\da-f]*:[\da-f]*:[\da-f:./]*|[\da-hjkmnp-tv-z]{24})$/;
+
+/** Returns the subject that a hash names, or null. @param {{key_sha256?: string, subject_sha256?: string}} question */
+const byHash = (question) => explain(question).then((e) => e.subject, (/** @type {Failure} */ error) => (error.passing ? Promise.reject(error) : null));
 
 /**
  * Returns what may stand for a text in requests and addresses, or null if only the user knows whether the text is a secret.
- * Imported keys have any form, so the hash is tried first.
+ * Imported keys have any form, so the hash is tried first. A long text is no secret if its hash is that of a name or a request id.
  * @param {string} text
  */
 async function subjectOf(text) {
   if (!text || id.test(text)) return text;
   const secret = credentialIn(text);
-  if (isSecureContext) {
-    try {
-      return (await explain({ key_sha256: await sha256(secret ?? text) })).subject.id;
-    } catch (error) {
-      if (/** @type {Failure} */ (error).passing) throw error;
-    }
-  }
-  if (!secret) return noSecret.test(text) ? text : null;
+  const hash = isSecureContext && await sha256(secret ?? text);
+  const key = hash && await byHash({ key_sha256: hash });
+  if (key) return key.id;
+  if (!secret && noSecret.test(text)) return text;
+  if (hash && (secret ?? text) === text && await byHash({ subject_sha256: hash })) return text;
+  if (!secret) return null;
   throw isSecureContext
     ? new Failure({ detail: 'no key that you may see has this secret' }, 'It may be mistyped or rotated, or it is a token. Try the id of the refused request.')
     : new Failure({ detail: 'without HTTPS, the browser cannot hash the key' }, 'Nothing was sent. Use the key’s id.');
 }
 
-export const why = component((/** @type {Place} */ { query: { subject, kind } }) => {
-  const { busy, error, run } = useAction();
+export const why = component((/** @type {Place} */ { query }) => {
+  const { subject, kind } = query;
+  const { busy, error, run, forget } = useAction();
   const [doubtful, setDoubtful] = useState('');
+  useLayoutEffect(() => {
+    setDoubtful('');
+    forget();
+  }, [query]);
   const me = account.get()?.user;
   /** @param {string} subject */
   function show(subject) {
     setDoubtful('');
-    go(here({ subject, kind: '', org: organizationID() }));
+    go(to('why', { subject }));
   }
   /** @param {string} text */
   async function ask(text) {
@@ -64,21 +72,27 @@ export const why = component((/** @type {Place} */ { query: { subject, kind } })
       <button class="primary" aria-disabled=${busy}>Explain</button>
     </form>`,
     failure(error)
-      || (doubtful && html`<div role="alert">${note(row('This is not a known key. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
-      || (subject ? answer({ key: `${organizationID()} ${subject}`, subject, kind: kind === 'owner' || kind === 'request' ? kind : undefined })
-        : card('', empty('Paste what you have', 'Every answer has its request’s id in the header `X-Request-Id`. An API key is hashed in this page and never sent. The key of a refused check works too.'))),
+      || (doubtful && html`<div role="alert">${note(row('No key, owner or refused request matches. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
+      || (subject ? answer({ key: `${organizationID()} ${kind} ${subject}`, subject, kind })
+        : card('', empty('Paste what you have', 'A name, an id, a key’s prefix, the `X-Request-Id` of an answer, or the key of a refused check. A whole API key is hashed in this page and never sent.'))),
   ];
 });
 
 /** When a limit lets the next request pass: 0 for now, Infinity if that is never or unknown. @param {Limit} limit @param {Explanation} e */
 const passesAt = ({ next_pass }, e) => (!next_pass ? Infinity : Date.parse(next_pass) > Date.parse(e.at) ? Date.parse(next_pass) : 0);
 
-const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request'}} */ question) => {
-  const org = useRef(organizationID());
+/** Asks about the same subject by its id, so that the node searches only once. @param {Explanation} e @param {string} text that found it */
+function explainAgain({ subject: s, request_id, refusals }, text) {
+  if (request_id) return explain({ subject: request_id, kind: 'request' });
+  if (s.id !== text && refusals.some(isCheck)) return explain({ subject: text }); // checks are found only by the text
+  return explain({ subject: s.id, kind: s.kind }, s.kind === 'owner' ? s.organization_id : undefined);
+}
+
+const answer = component((/** @type {{subject: string, kind?: string}} */ question) => {
+  const first = useRef(/** @type {Explanation | null} */ (null));
   const state = useData(async () => {
-    const e = await explain(question, org.current);
-    // The node searches for an owner's organization only once.
-    if (e.subject.kind === 'owner') org.current ||= e.subject.organization_id ?? '';
+    const e = await (first.current ? explainAgain(first.current, question.subject) : explain(question));
+    first.current ??= e;
     // The countdown goes by the node's clock, because the reader's may be wrong.
     return { e, skew: Date.parse(e.at) - Date.now() };
   }, question, live);
@@ -91,18 +105,51 @@ const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request
     const wait = (/** @type {number} */ at) => `in ${duration(Math.max(1, Math.ceil((at - skew - Date.now()) / 1000)))}`;
     return [
       verdict(e, wait),
+      otherMatches(first.current?.matches ?? [], question.subject),
+      e.refusals.some((r) => r.code.includes('balance')) && balancesOf(e.subject),
       e.limits.map((limit) => limitCard(limit, e, wait)),
-      card(e.request_id ? 'This request' : 'Last refusals', e.refusals.length ? table('Refusals', e.refusals, [
-        ['Time', 4, (r) => time(r.at)],
-        ['Node', 2, (r) => r.node],
-        ['From', 3, (r) => [r.address, sender(r, e)]],
-        ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route}</span>`], 'wide'],
-        ['Request', 5, (r) => r.request_id && code(r.request_id), 'wide'],
-      ]) : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
-      e.missing_nodes.length > 0 && note(`No answer from ${e.missing_nodes.join(', ')}. What happened there is missing.`, 'warn'),
+      card(e.request_id ? 'This request' : 'Last refusals', e.refusals.length ? refusalTable(e)
+        : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
+      missingNodes(e),
     ];
   });
 });
+
+/** The balances of a key and of its owner, or those of an owner. @param {Explanation['subject']} s */
+function balancesOf({ kind, id, organization_id: org, owner: keysOwner }) {
+  const owner = kind === 'owner' ? id : keysOwner;
+  return [kind === 'api_key' && balances({ org, keyID: id, mayGrant: false }), owner && balances({ org, owner, mayGrant: false })];
+}
+
+/** Says who a subject is. @param {Explanation['subject']} s */
+const who = (s) => [
+  s.kind === 'api_key' ? 'Key ' : `${s.kind[0].toUpperCase()}${s.kind.slice(1)} `,
+  s.kind === 'owner' ? ownerLink({ org: s.organization_id, owner: s.id }) : named(s.id, s.name),
+  s.prefix && [' (', prefixOf(s), ')'],
+  s.owner && [' of ', ownerLink({ org: s.organization_id, owner: s.owner })],
+  isOperator() && (s.kind === 'owner' || s.kind === 'api_key') && [' in ', named(s.organization_id)],
+];
+
+/** @param {Explanation['matches']} matches @param {string} text */
+const otherMatches = (matches, text) => matches.length > 1 && card(`“${text}” also matches`, [
+  table('Other matches', matches.slice(1), [
+    ['Subject', 8, (m) => html`<span>${who(m.subject)}</span>`, 'wide'],
+    ['Last refused', 3, (m) => (m.last_refused_at ? time(m.last_refused_at) : small('none remembered'))],
+    ['', 1, ({ subject: s }) => row(link('Why?', to('why', { subject: s.id, kind: s.kind, ...(s.kind === 'owner' && { org: s.organization_id }) })))],
+  ]),
+  matches.length >= 10 && small('There may be more. The pages “Keys” and “Owners” list all.'),
+]);
+
+/** @param {Explanation} e @param {number} [most] */
+export const refusalTable = (e, most) => table('Refusals', e.refusals.slice(0, most), [
+  ['Time', 4, (r) => [time(r.at), isOperator() && small(r.node)]],
+  ['From', 5, (r) => sender(r, e), 'wide'],
+  ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route}</span>`], 'wide'],
+  ['Request', 5, (r) => r.request_id && link(code(r.request_id), to('why', { subject: r.request_id, kind: 'request' })), 'wide'],
+]);
+
+/** @param {Explanation} e */
+export const missingNodes = (e) => e.missing_nodes.length > 0 && note(`No answer from ${isOperator() ? e.missing_nodes.join(', ') : 'a part of the service'}. What happened there is missing.`, 'warn');
 
 /** @param {Explanation['refusals'][0]} r */
 const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
@@ -110,10 +157,10 @@ const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.deta
 /** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
 const isCheck = (r) => r.status === 200;
 
-/** A link to the limits of whoever sent the request, unless the page shows them. @param {Explanation['refusals'][0]} r @param {Explanation} e */
-function sender({ key_id, user_id }, e) {
+/** The request's address, and its key or user unless the page is about that one. @param {Explanation['refusals'][0]} r @param {Explanation} e */
+function sender({ key_id, user_id, address }, e) {
   const subject = key_id || user_id;
-  return subject && subject !== e.subject.id && small(link(`${key_id ? 'key' : 'user'} …${subject.slice(-6)}`, to('why', { subject })));
+  return subject && subject !== e.subject.id ? [named(subject), small(address)] : address;
 }
 
 /** Says that a quota's last units are on nodes that do not answer. @param {Limit} l */
@@ -132,7 +179,7 @@ function exhaustion({ debt, hold, remaining, quota }) {
 
 /** @param {Explanation} e @param {(at: number) => string} wait */
 function verdict(e, wait) {
-  const { kind, id, name, note: remark } = e.subject;
+  const remark = e.subject.note;
   const [worst] = e.limits.filter((l) => !l.shadow && passesAt(l, e)).sort((a, b) => passesAt(b, e) - passesAt(a, e));
   const [last] = e.refusals;
   /** @returns {[string, Tone?]} */
@@ -140,6 +187,7 @@ function verdict(e, wait) {
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
+    if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
     if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
@@ -149,36 +197,40 @@ function verdict(e, wait) {
   const [text, tone] = headline();
   return html`<div class="note verdict ${tone ?? ''}">
     <strong>${text}</strong>
-    ${kind === 'api_key' ? 'Key' : kind[0].toUpperCase() + kind.slice(1)} ${named(id, name || undefined)}
-    ${last && [` was ${e.request_id ? '' : 'last '}refused by ${last.node} on `, time(last.at), '.']}
+    ${who(e.subject)}
+    ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at), '.']}
   </div>`;
 }
 
 /** @param {Limit} l @param {Explanation} e @param {(at: number) => string} wait */
 function limitCard(l, e, wait) {
   const next = passesAt(l, e);
-  const { rejected } = e.subject;
+  const { rejected, kind, id, organization_id } = e.subject;
+  const subject = kind === 'owner' ? `owner:${organization_id}:${id}` : id;
+  const keyID = /^the key (\w+)$/.exec(l.source)?.[1]; // of an owner
   const reset = () => change({
     title: `Reset “${l.policy}”`, action: 'Reset',
     effect: `The counters go back to zero on every node${l.shared ? ', for all who share this limit' : ''}.`,
-    call: () => admin('POST /v1/limits/reset', { body: { subject: e.subject.id, policy: l.policy, route: l.route } }),
-    command: () => shell('sluice', 'limits', 'reset', e.subject.id, flag('policy', l.policy), flag('route', l.route)),
+    call: () => admin('POST /v1/limits/reset', { body: { subject: keyID ?? subject, policy: l.policy, route: l.route } }),
+    command: () => shell('sluice', 'limits', 'reset', keyID ?? subject, flag('policy', l.policy), flag('route', l.route)),
     done: () => 'The limit was reset.',
   });
   return card(`Limit “${l.policy}”${l.route ? ` at ${l.route}` : ''}`, [
     figures([
       ['Limit', number(l.limit), `units per ${period(l)}`],
-      ['Used', number(l.used), l.complete ? 'units, on all nodes' : 'units, or more'],
-      ['Left', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, on the nodes that answer', next ? 'warn' : undefined],
+      ['Used', number(l.used), l.complete ? 'units' : 'units, or more'],
+      ['Remaining', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
         : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.hold, 'unit')}` : 'if it costs one unit'],
     ]),
-    l.quota ? allowances(l, l.quota) : shares(l),
-    l.rate?.missing.map((d) => note(`${d.detail}.`, 'warn')),
-    small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
-  ], small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
-  mayOperate() && e.subject.kind !== 'owner' && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
+    isOperator() ? [
+      l.quota ? allowances(l, l.quota) : shares(l),
+      l.rate?.missing.map((d) => note(`${d.detail}.`, 'warn')),
+      small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
+    ] : [bar(l.used, l.remaining, l.used + l.remaining), l.quota && l.quota.in_doubt > 0 && note(`${count(l.quota.in_doubt, 'unit')} in doubt after a fault of the service.`, 'warn')],
+  ], keyID ? named(keyID) : small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
+  mayOperate() && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
 }
 
 /** What the nodes hold of a quota, and what is in doubt. @param {Limit} l @param {NonNullable<Limit['quota']>} quota */
@@ -193,11 +245,10 @@ const allowances = (l, quota) => [
 /** What the nodes hold of a rate. @param {Limit} l */
 function shares(l) {
   const widest = Math.max(1, ...l.nodes.map((n) => Math.max(n.share, n.used + n.room)));
-  const part = (/** @type {string} */ name, /** @type {number} */ units) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / widest}%` }} />`;
   return table(`Shares of ${l.policy}`, l.nodes.toSorted(byName), [
     ['Node', 2, (n) => n.name],
-    ['Its share', 6, (n) => (n.answered ? html`<div class="bar" role="img" aria-label="${number(n.share)} units">${part('used', n.used)}${part('left', n.room)}</div>` : tag('no answer', 'bad'))],
+    ['Its share', 4, (n) => (n.answered ? bar(n.used, n.room, widest) : tag('no answer', 'bad'))],
     ['Used', 2, (n) => n.answered && html`${number(n.used)} <i class="dot used" />`, 'number'],
-    ['Left', 2, (n) => n.answered && html`${number(n.room)} <i class="dot left" />`, 'number'],
+    ['Remaining', 3, (n) => n.answered && html`${number(n.room)} <i class="dot left" />`, 'number'],
   ]);
 }

@@ -1,34 +1,35 @@
-// All accounts, for operators.
+// All users, for operators.
 
 import { admin, publicURL } from '../api.js';
 import { change } from '../change.js';
 import { day, flag, moment, shell } from '../format.js';
+import { named } from '../names.js';
 import { filters } from '../secret.js';
 import { href, useData, useList } from '../state.js';
-import { button, card, code, component, copyable, empty, facts, field, fields, heading, link, loaded, note, pages, table, tag, time } from '../view.js';
-import { mayOperate, named } from '../viewer.js';
+import { button, card, code, component, copyable, empty, enabledTag, facts, field, fields, heading, link, loaded, note, pages, table, tag, time } from '../view.js';
+import { mayOperate } from '../viewer.js';
 
-/** @param {Person} p */
-const stateOf = (p) => (p.deleted_at ? tag('deleted') : p.disabled_at ? tag('disabled', 'bad') : tag('active', 'good'));
+/** @param {User} p */
+const stateOf = (p) => (p.deleted_at ? tag('deleted') : enabledTag(!p.disabled_at));
 
-export const people = component((/** @type {Place} */ { query: { search } }) => [
-  heading('People', mayOperate() && button('New account', create, { look: 'primary' })),
-  filters(field({ label: 'Part of a name, e-mail address or id', name: 'search', value: search })),
-  card('', pages('People', useList((cursor) => admin('GET /v1/users', { query: { search, cursor } }).send(), search), search
-    ? empty('Nobody matches', 'Try a shorter part of the name.')
-    : empty('No accounts yet', `Create the first one, or let people sign up at \`${publicURL()}/console/\`.`), [
-    ['User', 4, (p) => named(p.id, p.username || undefined)],
+export const users = component((/** @type {Place} */ { query: { search } }) => [
+  heading('Users', mayOperate() && button('New user', create, { look: 'primary' })),
+  filters(field({ label: 'Search', placeholder: 'part of a name, e-mail address or id', name: 'search', value: search })),
+  card('', pages('Users', useList((cursor) => admin('GET /v1/users', { query: { search, cursor } }).send(), search), search
+    ? empty('No user matches', 'Try a shorter part of the name.')
+    : empty('No users yet', `Create the first one, or let users sign up at \`${publicURL()}/console/\`.`), [
+    ['User', 4, (p) => named(p.id, p.username || p.id)],
     ['E-mail', 5, (p) => p.email, 'wide'],
     ['State', 2, stateOf],
     ['Created', 2, (p) => time(p.created_at, day)],
   ])),
 ]);
 
-export const person = component((/** @type {Place} */ { id }) => {
+export const user = component((/** @type {Place} */ { id }) => {
   const state = useData(() => admin('GET /v1/users/{id}', { path: { id } }).send(), id);
   const p = state.data;
   return [
-    heading(p?.username || 'Account', link('Why?', href('why', { subject: id }), 'button'), link('Audit', href('audit', { actor: id }), 'button'),
+    heading(p?.username || 'User', link('Why?', href('why', { subject: id }), 'button'), link('Audit', href('audit', { actor: id }), 'button'),
       p && !p.deleted_at && mayOperate() && [
         button('Reset password', () => resetPassword(p)),
         p.disabled_at ? button('Enable', () => toggle(p)) : button('Disable', () => toggle(p), { look: 'bad' }),
@@ -47,14 +48,14 @@ const passwordOnce = ({ username, password, expires_at }) => [
 ];
 
 const create = () => change({
-  title: 'New account', action: 'Create',
+  title: 'New user', action: 'Create',
   body: fields(field({ label: 'User name', name: 'username', required: true }), field({ label: 'E-mail', name: 'email', type: 'email', required: true })),
   call: (body) => admin('POST /v1/users', { body }),
   command: (v) => shell('sluice', 'user', 'create', v.username || 'NAME', v.email || 'E-MAIL'),
   done: passwordOnce,
 });
 
-/** @param {Person} p */
+/** @param {User} p */
 const resetPassword = ({ id, username }) => change({
   title: `Reset the password of ${username}`, action: 'Reset password', danger: true, effect: 'The password and all sessions end. You get a one-time password to pass on.',
   call: () => admin('POST /v1/users/{id}/password', { path: { id } }),
@@ -62,7 +63,7 @@ const resetPassword = ({ id, username }) => change({
   done: passwordOnce,
 });
 
-/** @param {Person} p */
+/** @param {User} p */
 function toggle({ id, username, disabled_at }) {
   const label = disabled_at ? 'Enable' : 'Disable';
   const action = label.toLowerCase();

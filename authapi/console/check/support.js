@@ -1,0 +1,121 @@
+// The steps of the walk in which a seller's support and an operator look after a customer.
+
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { until } from './cluster.js';
+
+const password = 'nine kites over the dunes';
+const customer = 'cus_NffrFeUfNV2Hib/eu #1%'; // as long as a secret, and it needs escapes in an address
+const company = '<marquee>Acme</marquee>';
+const settings = `
+[plans.pro]
+limit = 1000
+
+[[limits.policies]]
+name = "yearly"
+by = ["owner"]
+window = "year"
+limit = 20
+plan_limits = { pro = 5000 }
+
+[[limits.policies]]
+name = "credits"
+algorithm = "balance"
+by = ["owner"]
+plans = ["pro"]
+`;
+
+/** Returns the steps. `walk` returns the cluster, the operator and the function that opens a page, as the earlier steps left them. */
+export function supportSteps(walk) {
+  let support, key, namesakesKey;
+
+  async function call(method, path, credential, body) {
+    const headers = { 'Content-Type': 'application/json', ...(credential && { Authorization: `Bearer ${credential}` }) };
+    const answer = await fetch(`${walk().cluster.users[0]}/api/v1/${path}`, { method, headers, body: JSON.stringify(body) });
+    return { ...JSON.parse((await answer.text()) || '{}'), status: answer.status };
+  }
+  const spend = (cost, status, { key: secret } = key) => until(`a ${status}`, async () => (await call('GET', `auth/verify?cost=${cost}`, secret)).status === status);
+
+  return {
+    async 'support finds a customer, and sees quota, usage, period and refusal'() {
+      const { cluster, operator, open } = walk();
+      writeFileSync(join(cluster.dir, 'plans.toml'), settings);
+      await cluster.shell('sluice settings apply plans.toml --yes');
+      const { token } = await call('POST', 'auth/register', '', { username: 'support', email: 'support@example.com', password });
+      const { id } = await call('POST', 'organizations', token, { name: 'Shop' });
+      const keyOf = (owner) => call('POST', 'api-keys', token, { name: 'Production', organization_id: id, owner, scopes: ['events:read'], metadata: { city: `Town of ${owner}` } });
+      [key, namesakesKey] = await Promise.all([customer, 'support'].map(keyOf));
+      await call('PATCH', `organizations/${id}/owners/${encodeURIComponent(customer)}`, token, { name: company });
+      await spend(20, 200);
+      await spend(1, 429);
+
+      support = await open(`${cluster.users[0]}/console/`);
+      await support.fill({ 'User name or e-mail': 'support', Password: password });
+      await support.send('Sign in');
+      await support.row('Busiest keys', 'Production', key.prefix, company).waitFor();
+      await operator.visit('Organizations');
+      await operator.press('Shop');
+      await operator.change('Make a seller');
+      for (const [page, search, count] of [['Keys', 'town of CUS_', '1 key'], ['Owners', 'acm', '1 owner']]) {
+        await support.visit(page);
+        await support.fill({ Search: search });
+        await support.press('Filter');
+        await support.see(count);
+      }
+      await support.inspect('owners');
+      await support.press(company);
+      await support.row('Quotas', 'yearly', '0 of 20').waitFor();
+      await support.row('Periods', 'yearly', '2020open').waitFor();
+      await support.row('Refusals', key.prefix, 'yearly').waitFor();
+      await support.press('Units');
+      await support.page.locator('.legend', { hasText: 'Units20' }).waitFor();
+      const [file] = await Promise.all([support.page.waitForEvent('download'), support.press('Export CSV')]);
+      assert.match(readFileSync(await file.path(), 'utf8'), new RegExp(`^hour,owner,key,.*units\\s+.*${key.id}.*,20\\s`));
+    },
+
+    async 'support overrides a limit, changes the plan, grants units and disables the customer'() {
+      await support.change('Add override', { Limit: '100', Expires: '2099-01-05T09:00' });
+      await support.row('Quotas', '80 of 100').waitFor();
+      await support.change('Set plan', { Plan: 'pro' });
+      await spend(1, 402);
+      await support.change('New balance', { Policy: 'credits' }, 'Create');
+      await support.change('Grant: credits', { Amount: '500', Reference: 'ticket-7' });
+      await spend(30, 200);
+      await support.change('Disable');
+      await spend(1, 403);
+      await support.figure('Remaining', '470');
+      await support.front.getByText('Entries', { exact: true }).press('Enter');
+      await support.row('Entries of credits', 'ticket-7', 'granted').waitFor();
+      await support.inspect('owner');
+      await support.page.close();
+    },
+
+    async 'the operator tells namesakes apart, finds the customer by prefix and id, and undoes that'() {
+      const { cluster, operator } = walk();
+      await spend(20, 200, namesakesKey);
+      await spend(1, 429, namesakesKey);
+      await operator.ask('support');
+      await operator.see('Owner support in Shop was last refused');
+      await operator.row('Other matches', 'User support').waitFor();
+      await operator.inspect('why-matches');
+      await operator.change('Reset: yearly');
+      await spend(1, 200, namesakesKey);
+      for (const text of [`${key.prefix}…`, customer]) {
+        await operator.ask(text);
+        await operator.see(`${company} in Shop`);
+      }
+      await operator.press(company);
+      await operator.change('Remove: yearly');
+      await operator.row('Quotas', '4,950 of 5,000').waitFor();
+      await operator.begin('Grant: credits', { Amount: '100', Reference: 'ticket 8', Expires: '2099-01-05T09:00' });
+      await cluster.shell(await operator.copy('The same in a shell'));
+      await operator.send('Grant'); // the same reference counts once
+      await operator.figure('Granted', '600');
+      await operator.begin('Enable');
+      await cluster.shell(await operator.copy('The same in a shell'));
+      await operator.press('Cancel');
+      await spend(1, 200);
+    },
+  };
+}

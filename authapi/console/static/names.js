@@ -1,0 +1,103 @@
+// Shows names in place of ids, and links them to their pages.
+
+import { admin, api, isOperator } from './api.js';
+import { generation, href, useData } from './state.js';
+import { code, component, field, html, link, small } from './view.js';
+import { mayInspect, organizationID, to } from './viewer.js';
+
+/** @param {string} id @returns {Promise<Key>} */
+export const loadKey = (id) => (isOperator() ? admin('GET /v1/keys/{id}', { path: { id } }) : api('get', '/api/v1/api-keys/{id}', { path: { id } })).send();
+
+/** @param {string} id @returns {Promise<Organization>} */
+export const loadOrganization = (id) =>
+  (isOperator() ? admin('GET /v1/organizations/{id}', { path: { id } }) : api('get', '/api/v1/organizations/{id}', { path: { id } })).send();
+
+/** @param {string} id of the organization @param {string} owner */
+export function loadOwner(id, owner) {
+  const input = { path: { id, owner } };
+  return (isOperator() ? admin('GET /v1/organizations/{id}/owners/{owner}', input) : api('get', '/api/v1/organizations/{id}/owners/{owner}', input)).send();
+}
+
+/** @param {string} id of the organization @param {{search?: string, plan?: string, enabled?: boolean, cursor?: string}} filter */
+export function loadOwners(id, filter = {}) {
+  const input = { path: { id }, query: { ...filter, limit: 200 } };
+  return (isOperator() ? admin('GET /v1/organizations/{id}/owners', input) : api('get', '/api/v1/organizations/{id}/owners', input)).send();
+}
+
+/** @param {string} id @returns {Promise<{username: string}>} */
+const loadUser = (id) => (isOperator()
+  ? admin('GET /v1/users/{id}', { path: { id } })
+  : api('get', '/api/v1/organizations/{id}/members/{user_id}', { path: { id: organizationID(), user_id: id } })).send();
+
+/** @type {Map<string, Promise<any>>} */
+const known = new Map();
+
+/** Shares one call among all rows, for a minute or until the next change. A failure gives null. @template T @param {string} what @param {() => Promise<T>} load @returns {Promise<T | null>} */
+function once(what, load) {
+  const key = `${generation.get()} ${organizationID()} ${what}`;
+  let answer = known.get(key);
+  if (!answer) {
+    answer = load().catch(() => null);
+    known.set(key, answer);
+    setTimeout(() => known.delete(key), 60000);
+  }
+  return answer;
+}
+
+/** The organization's first page of owners. @param {string} org */
+export const firstOwners = (org) => once(`owners ${org}`, () => loadOwners(org));
+
+/** @param {string} org @param {string} owner */
+export const ownerPage = (org, owner) => href(`owners/${encodeURIComponent(owner)}`, { org });
+
+/** A link to an owner, by its name if it has one. */
+export const ownerLink = component((/** @type {{org: string, owner: string, withID?: boolean}} */ { org, owner, withID }) => {
+  const name = useData(async () => {
+    const page = await firstOwners(org);
+    return page?.data.find((o) => o.owner === owner) ?? (page?.next_cursor ? once(`owner ${org} ${owner}`, () => loadOwner(org, owner)) : null);
+  }, [org, owner]).data?.name;
+  return [html`<a href=${ownerPage(org, owner)} title=${owner}>${name ?? owner}</a>`, withID && name && small(owner)];
+});
+
+/** @param {{prefix: string}} k */
+export const prefixOf = (k) => k.prefix && code(`${k.prefix}…`);
+
+/** @param {string} id */
+const kindOf = (id) => /^(key|org|usr)_\w{26}$/.exec(id)?.[1];
+
+/** @param {string} id @param {View} text */
+function linked(id, text) {
+  const kind = kindOf(id);
+  if (kind === 'key' && mayInspect()) return link(text, to(`keys/${id}`));
+  if (kind === 'org') return link(text, href(`organizations/${id}`));
+  return kind === 'usr' && isOperator() ? link(text, href(`users/${id}`)) : text;
+}
+
+const lookedUp = component((/** @type {{id: string}} */ { id }) => {
+  const { data } = useData(() => once(id, async () => {
+    const key = kindOf(id) === 'key' ? await loadKey(id) : null;
+    return { key, name: key?.name ?? (kindOf(id) === 'org' ? (await loadOrganization(id)).name : (await loadUser(id)).username) };
+  }), id);
+  const k = data?.key;
+  return [linked(id, data?.name || code(id)), k && small([prefixOf(k), k.owner && [' of ', ownerLink({ org: k.organization_id, owner: k.owner })]])];
+});
+
+/**
+ * A key, user or organization, as a link if the viewer has a page for it. Without a name, the name is looked up, and a key
+ * also shows its prefix and owner.
+ * @param {string} id @param {string} [name]
+ */
+export const named = (id, name) => (name ? linked(id, name) : kindOf(id) ? lookedUp({ id }) : code(id));
+
+/** The first page of all organizations, for operators. */
+export const useOrganizations = () => useData(() => admin('GET /v1/organizations', { query: { limit: 200 } }).send());
+
+/** Lets an operator choose an organization by its name. If there are too many for a menu, it takes the id. */
+export const organizationField = component((/** @type {{name: string, value: string, required?: boolean}} */ props) => {
+  const { data, error } = useOrganizations();
+  if (error || data?.next_cursor) return field({ ...props, key: 'id', label: 'Organization', placeholder: 'its id: org_…' });
+  const all = (data?.data ?? []).filter((o) => !o.deleted_at || o.id === props.value).sort((a, b) => a.name.localeCompare(b.name));
+  const names = all.map((o) => [o.id, all.some((other) => other !== o && other.name === o.name) ? `${o.name} (${o.id})` : o.name]);
+  const options = { '': props.required ? 'choose one' : 'all', ...(props.value && { [props.value]: props.value }), ...Object.fromEntries(names) };
+  return field({ ...props, label: 'Organization', options });
+});
