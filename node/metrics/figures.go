@@ -61,7 +61,7 @@ func (src *Sources) Figures() history.Reading {
 // outcomeOf returns the series that counts the requests with a status.
 func outcomeOf(status string) string {
 	switch {
-	case status == "429":
+	case status == "429", status == "402":
 		return "requests_limited"
 	case status == "401", status == "403":
 		return "requests_denied"
