@@ -29,7 +29,7 @@ const loadUser = (id) => (isOperator()
   ? admin('GET /v1/users/{id}', { path: { id } })
   : api('get', '/api/v1/organizations/{id}/members/{user_id}', { path: { id: organizationID(), user_id: id } })).send();
 
-/** @type {Map<string, Promise<any>>} */
+/** @type {Map<string, Promise<unknown>>} */
 const known = new Map();
 
 /** Shares one call among all rows, for a minute or until the next change. A failure gives null. @template T @param {string} what @param {() => Promise<T>} load @returns {Promise<T | null>} */
@@ -41,7 +41,7 @@ function once(what, load) {
     known.set(key, answer);
     setTimeout(() => known.delete(key), 60000);
   }
-  return answer;
+  return /** @type {Promise<T | null>} */ (answer);
 }
 
 /** The organization's first page of owners. @param {string} org */
@@ -60,7 +60,7 @@ export const ownerLink = component((/** @type {{org: string, owner: string, with
 });
 
 /** @param {{prefix: string}} k */
-export const prefixOf = (k) => k.prefix && code(`${k.prefix}…`);
+export const prefixOf = (k) => k.prefix && html`<code class="prefix">${k.prefix}…</code>`;
 
 /** @param {string} id */
 const kindOf = (id) => /^(key|org|usr)_\w{26}$/.exec(id)?.[1];
@@ -79,7 +79,7 @@ const lookedUp = component((/** @type {{id: string}} */ { id }) => {
     return { key, name: key?.name ?? (kindOf(id) === 'org' ? (await loadOrganization(id)).name : (await loadUser(id)).username) };
   }), id);
   const k = data?.key;
-  return [linked(id, data?.name || code(id)), k && small([prefixOf(k), k.owner && [' of ', ownerLink({ org: k.organization_id, owner: k.owner })]])];
+  return [linked(id, data?.name || code(id)), k && [' ', prefixOf(k), k.owner && small(ownerLink({ org: k.organization_id, owner: k.owner }))]];
 });
 
 /**

@@ -22,13 +22,14 @@ export function useSorted({ name, noun, subject, load, ifEmpty, columns, orders 
   const order = pick(orders, place.use().query.sort);
   const view = JSON.stringify([subject, order.label, list.number]);
   const [turned, setTurned] = useState({ view, first: 0 });
-  const rows = list.data?.toSorted((a, b) => compare(order.by(a) ?? '', order.by(b) ?? '') * (order.descending ? -1 : 1));
+  const rows = list.data?.toSorted((a, b) => compare(order.by(a) ?? '', order.by(b) ?? ''));
+  if (order.descending) rows?.reverse();
   const total = rows?.length ?? 0;
   const first = turned.view === view && turned.first < total ? turned.first : 0;
   const end = Math.min(first + shownRows, total);
   const partial = Boolean(list.next || list.previous);
-  return card(total ? count(total, noun) + (partial ? ' of more' : '') : '', [
-    partial && total > 0 && small('The order holds only among these. A search finds the others too.'),
+  return card(total ? (partial ? 'At least ' : '') + count(total, noun) : '', [
+    partial && total > 0 && small('The list is long, so it is sorted in parts. A search narrows it.'),
     pages(name, {
       ...list, data: rows?.slice(first, end),
       next: end < total ? () => setTurned({ view, first: end }) : list.next,

@@ -5,7 +5,7 @@ import { fromLocal, toLocal } from '../format.js';
 import { named, organizationField, ownerLink } from '../names.js';
 import { filters } from '../secret.js';
 import { useList } from '../state.js';
-import { button, card, component, download, empty, failure, field, heading, pages, small, tag, time, useAction } from '../view.js';
+import { button, card, component, download, empty, failure, field, heading, html, pages, small, tag, time, useAction } from '../view.js';
 import { organizationID } from '../viewer.js';
 
 /** @param {Schemas['Party']} party @param {Schemas['AuditEvent']} e */
@@ -13,7 +13,7 @@ function party({ type, id }, { organization_id: org, detail }) {
   const ownerOf = (/** @type {unknown} */ owner) => org && typeof owner === 'string' && owner && ownerLink({ org, owner });
   if (type === 'owner') return [ownerOf(id), small('owner')];
   if (type === 'balance' && detail.policy) return [`balance “${detail.policy}”`, small(ownerOf(detail.owner) || id)];
-  return id && /^(key|org|usr)_/.test(id) ? named(id) : [type.replaceAll('_', ' '), small(id)];
+  return id && /^(key|org|usr)_/.test(id) ? named(id) : html`<span title=${id}>${type.replaceAll('_', ' ')} ${id?.replace(/^[a-z]{3}_\w{20}(?=\w{6}$)/, '…')}</span>`;
 }
 
 export const audit = component((/** @type {Place} */ { query }) => {
@@ -49,10 +49,10 @@ export const audit = component((/** @type {Place} */ { query }) => {
       field({ label: 'Until', name: 'until', type: 'datetime-local', value: toLocal(until) }),
     ], (v) => ({ ...v, since: fromLocal(v.since), until: fromLocal(v.until) })),
     card('', pages('Events', useList((cursor) => read({ cursor }).send(), filter), empty('No events', 'Every change and every failed sign-in appears here. Clear a filter to see more.'), [
-      ['Time', 4, (e) => time(e.at)],
-      ['Event', 7, (e) => [
+      ['Time', 4.5, (e) => time(e.at)],
+      ['Event', 9, (e) => [
         e.event, ' ', e.result !== 'success' && tag(e.result, 'bad'),
-        small(Object.entries(e.detail).map(([name, value]) => `${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`).join(' · ')),
+        small(Object.entries(e.detail).filter(([, value]) => value !== e.subject.id).map(([name, value]) => `${name}: ${typeof value === 'string' ? value || 'none' : JSON.stringify(value)}`).join(' · ')),
       ], 'wide'],
       ['Actor', 3, (e) => [party(e.actor, e), small(e.ip)]],
       ['Subject', 5, (e) => party(e.subject, e)],

@@ -77,9 +77,9 @@ export const keyList = component((/** @type {{org: string, owner?: string, searc
     ['Key', 4, (k) => [named(k.id, k.name), small(prefixOf(k))]],
     !owner && ['Owner', 4, (k) => k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true })],
     !org && ['Organization', 3, (k) => named(k.organization_id)],
-    ['State', 2, stateOf],
-    ['Limit', 6, limitOf],
+    ['State', 2.5, stateOf],
     ['Last used', 4, (k) => time(k.last_used_at, minute)],
+    ['Limit', 7, limitOf, owner || !org ? 'wide' : undefined],
   ],
 }));
 

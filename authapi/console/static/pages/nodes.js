@@ -101,15 +101,15 @@ export const nodes = component(() => {
   return [heading('Nodes'), loaded(cluster, (c) => [
     card('', [table('Nodes', c.nodes, [
       ...nodeColumns,
-      ['Version', 4, (n) => [n.version, small(`settings ${n.settings_version ?? '–'}`)]],
-      ['Free disk', 4, ofFigures(({ disks }) => disks.toSorted((a, b) => a.free_bytes - b.free_bytes).slice(0, 1).map((disk) => [
+      ['Version', 3.5, (n) => [n.version, small(`settings ${n.settings_version ?? '–'}`)]],
+      ['Free disk', 3.5, ofFigures(({ disks }) => disks.toSorted((a, b) => a.free_bytes - b.free_bytes).slice(0, 1).map((disk) => [
         disk.level === 'enough' ? bytes(disk.free_bytes) : tag(`${disk.level}: ${bytes(disk.free_bytes)}`, 'bad'), small(`of ${bytes(disk.size_bytes)}`),
       ]))],
-      ['Certificates end', 4, ofFigures(({ certificates }) => certificates.length
+      ['Certificates end', 4.5, ofFigures(({ certificates }) => certificates.length
         ? certificates.map((c) => small([`${c.listener}: `, time(c.expires_at, day), isDue(c) && tag(c.failing ? 'cannot reload' : 'renew', 'bad')]))
         : small('none supplied'))],
       ['Newest backup', 4, ofFigures(({ backup }) => (backup ? [time(backup.newest_at), backup.failures > 0 && tag(`${backup.failures} failed`, 'warn')] : small('no schedule')))],
-      mayOperate() && ['', 5, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
+      mayOperate() && ['', 6, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
     ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
     troubles(c, data),
     c.warnings?.map((text) => note(prose(`Warning: ${text}.`), 'warn')),

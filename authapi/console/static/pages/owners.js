@@ -1,6 +1,6 @@
 // The list of an organization's owners, one owner, and the changes to it.
 
-import { admin, api, everything, isOperator, session } from '../api.js';
+import { admin, api, everything, isOperator, publicURL, session } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, pairs, shell } from '../format.js';
 import { firstOwners, loadOrganization, loadOwner, loadOwners, named, organizationField, ownerPage, useOrganizations } from '../names.js';
@@ -25,11 +25,14 @@ const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => lo
 
 const noOwners = () => empty('No owners yet', 'An owner is a customer of your API. Give a key your id of the customer as its owner, and the customer appears here.');
 
+/** Browsers hide a field's other suggestions once it has a value. @param {string[]} names */
+const suchAs = (names) => (names.length ? `Such as ${[...new Set(names)].sort().join(', ')}.` : undefined);
+
 /** Operators know all plans. Users know those that their owners have. */
-const planField = component((/** @type {{org: string, value: string, unset: string}} */ { org, value, unset }) => {
-  const used = useData(() => firstOwners(org), org).data?.data.flatMap((o) => o.plan ?? []);
+const planField = component((/** @type {{org: string, value: string, unset: string, hinted?: boolean}} */ { org, value, unset, hinted }) => {
+  const used = useData(() => firstOwners(org), org).data?.data.flatMap((o) => o.plan ?? []) ?? [];
   const plans = session.get()?.plans;
-  const choices = plans ? { options: Object.fromEntries(['', ...plans, value].map((p) => [p, p || unset])) } : { suggestions: used ?? [], placeholder: unset };
+  const choices = plans ? { options: Object.fromEntries(['', ...plans, value].map((p) => [p, p || unset])) } : { suggestions: used, placeholder: unset, hint: hinted ? suchAs(used) : undefined };
   return field({ label: 'Plan', name: 'plan', value, ...choices });
 });
 
@@ -134,7 +137,8 @@ function update({ owner }, body) {
 }
 
 /** @param {Owner} o @param {Parameters<typeof shell>} flags */
-const command = ({ owner }, ...flags) => isOperator() && shell('sluice', 'owner', 'set', ...flags, owner.startsWith('-') && '--', organizationID(), owner);
+const command = ({ owner }, ...flags) =>
+  shell('sluice', 'owner', 'set', !isOperator() && flag('url', publicURL()), ...flags, owner.startsWith('-') && '--', organizationID(), owner);
 
 /** @param {Owner} o */
 const quoted = (o) => `“${o.name ?? o.owner}”`;
@@ -150,7 +154,7 @@ const rename = (o) => change({
 /** @param {Owner} o */
 const setPlan = (o) => change({
   title: `Set the plan of ${quoted(o)}`, action: 'Set plan', effect: 'The plan applies at once. The keys stay the same, and what was spent stays spent.',
-  body: planField({ org: organizationID(), value: o.plan ?? '', unset: 'as the organization' }),
+  body: planField({ org: organizationID(), value: o.plan ?? '', unset: 'as the organization', hinted: true }),
   call: ({ plan }) => update(o, { plan: plan || null }),
   command: ({ plan }) => command(o, flag('plan', plan) || '--clear=plan'),
   done: () => 'The plan was set.',
@@ -182,7 +186,7 @@ const changeOverrides = (o, next) => ({
     const all = next(o, v);
     if (!all.length) return command(o, '--clear=overrides');
     const until = all[0].expires_at; // the command has one end for all
-    return all.every((e) => e.expires_at === until) && command(o, ...all.map((e) => flag('override', `${e.policy}=${e.limit}`)), flag('until', until));
+    return all.every((e) => e.expires_at === until) && command(o, ...all.map((e) => flag('override', `${e.policy}=${Number.isNaN(e.limit) ? 'LIMIT' : e.limit}`)), flag('until', until));
   },
 });
 
@@ -192,10 +196,10 @@ function addOverride(o, limits) {
   change({
     title: `Override a limit of ${quoted(o)}`, action: 'Add override', effect: 'The new limit replaces that of the plan. What was spent stays spent.',
     body: fields(
-      field({ label: 'Policy', name: 'policy', value: policies[0], suggestions: policies, required: true }),
+      field({ label: 'Policy', name: 'policy', value: policies[0], suggestions: policies, hint: suchAs(policies), required: true }),
       field({ label: 'Limit', name: 'limit', type: 'number', min: 0, required: true }),
       field({ label: 'Expires', name: 'expires_at', type: 'datetime-local', hint: 'Leave it empty for never.' })),
-    ...changeOverrides(o, (now, v) => [...without(now, v.policy), { policy: v.policy, limit: +v.limit, expires_at: fromLocal(v.expires_at) ?? null }]),
+    ...changeOverrides(o, (now, v) => [...without(now, v.policy), { policy: v.policy, limit: parseFloat(v.limit), expires_at: fromLocal(v.expires_at) ?? null }]),
     done: () => 'The override was added.',
   });
 }

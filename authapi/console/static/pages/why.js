@@ -144,7 +144,7 @@ const otherMatches = (matches, text) => matches.length > 1 && card(`“${text}�
 export const refusalTable = (e, most) => table('Refusals', e.refusals.slice(0, most), [
   ['Time', 4, (r) => [time(r.at), isOperator() && small(r.node)]],
   ['From', 5, (r) => sender(r, e), 'wide'],
-  ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route}</span>`], 'wide'],
+  ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 || r.status === 402 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route.replace(/^ANY /, '')}</span>`], 'wide'],
   ['Request', 5, (r) => r.request_id && link(code(r.request_id), to('why', { subject: r.request_id, kind: 'request' })), 'wide'],
 ]);
 
@@ -217,7 +217,7 @@ function limitCard(l, e, wait) {
   });
   return card(`Limit “${l.policy}”${l.route ? ` at ${l.route}` : ''}`, [
     figures([
-      ['Limit', number(l.limit), `units per ${period(l)}`],
+      ['Limit', number(l.limit), `per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units' : 'units, or more'],
       ['Remaining', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
       next && next < Infinity
