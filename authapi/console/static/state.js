@@ -94,7 +94,7 @@ export function useData(load, subject = '', every = 0) {
       } catch (thrown) {
         const error = /** @type {Failure} */ (thrown);
         if (!signal.aborted) setState((old) => ({ key, error, data: old.key === key && error.passing ? old.data : undefined }));
-        wait = error.passing ? Math.max(live, error.retryAfter * 1000) : error.status === 404 ? every : 0;
+        wait = error.passing ? Math.max(live, error.retryAfter * 1000) : error.status === 404 ? 5 * every : 0; // a search that finds nothing is costly
       }
       if (wait) setTimeout(() => (document.hidden ? document.addEventListener('visibilitychange', ask, { once: true, signal }) : ask()), wait);
     }
