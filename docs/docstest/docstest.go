@@ -4,8 +4,8 @@
 // [Check]. With the flag -update, Check writes the list into the page. `go generate ./docs/docstest` does that for all lists.
 package docstest
 
-// Two packages write to commands.md, so they must run one after the other.
-//go:generate go test -p 1 -count 1 ../../cmd/sluice ../../node/metrics ../../node/adminapi ../../node/config -run AsDocumented -update
+// The test of cmd/sluice writes codes.json, which others read, so they run one after the other.
+//go:generate go test -p 1 -count 1 ../../cmd/sluice ../../node/metrics ../../node/adminapi ../../node/config . -run AsDocumented -update
 
 import (
 	"flag"
@@ -78,12 +78,4 @@ func split(t testing.TB, path, name string) (before, list, after string) {
 func without(a, b string) string {
 	other := slices.Collect(strings.Lines(b))
 	return strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(a)), func(line string) bool { return slices.Contains(other, line) }), "")
-}
-
-// FirstSentence returns text up to its first full stop before a space, or all of it.
-func FirstSentence(text string) string {
-	if i := strings.Index(text, ". "); i >= 0 {
-		return text[:i+1]
-	}
-	return text
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/pprof"
@@ -19,6 +20,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.Raw(adminapi.Live, livez),
 		adminhttp.Raw(adminapi.Ready, a.readyz),
 		adminhttp.Raw(adminapi.Metrics, a.metrics),
+		adminhttp.Get(adminapi.GetOpenAPI, func(*http.Request) (json.RawMessage, error) { return adminapi.OpenAPI, nil }),
 		adminhttp.Raw(adminapi.Unknown, unknown),
 
 		adminhttp.Get(adminapi.GetCluster, a.cluster),

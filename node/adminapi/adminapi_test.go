@@ -1,58 +1,9 @@
 package adminapi
 
 import (
-	"cmp"
 	"encoding/json"
-	"fmt"
-	"reflect"
-	"slices"
-	"strings"
 	"testing"
-
-	"sluice/docs/docstest"
 )
-
-// inputs returns the names of a call's query parameters, or of the fields of its body.
-func (c Call[Request, Answer]) inputs() (names []string) {
-	body := reflect.TypeFor[Request]()
-	if body.Kind() != reflect.Struct {
-		return c.Query
-	}
-	for _, field := range reflect.VisibleFields(body) {
-		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" && name != "-" {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-func TestCalls_AsDocumented(t *testing.T) {
-	t.Parallel()
-	inputs := map[string][]string{}
-	for _, call := range declared {
-		inputs[call.endpoint().Pattern] = call.(interface{ inputs() []string }).inputs()
-	}
-	endpoints := Endpoints()
-	slices.SortFunc(endpoints, func(a, b Endpoint) int {
-		return cmp.Or(strings.Compare(a.Path(), b.Path()), strings.Compare(a.Method(), b.Method()))
-	})
-	lists := map[Role]string{}
-	for _, e := range endpoints {
-		if !strings.Contains(e.Pattern, " /v1/") {
-			continue
-		}
-		line := "- `" + e.Pattern + "`"
-		if names := inputs[e.Pattern]; len(names) > 0 {
-			line += ": " + strings.Join(names, ", ")
-		}
-		lists[e.Role] += line + "\n"
-	}
-	if open := lists[Open]; open != "" {
-		t.Errorf("calls that require no role:\n%s", open)
-	}
-	docstest.Check(t, "../../docs/commands.md", "calls",
-		fmt.Sprintf("### Role `read`\n\n%s\n### Role `operate`\n\n%s", lists[Read], lists[Operate]))
-}
 
 func TestCall_ForEscapesTheValue(t *testing.T) {
 	t.Parallel()

@@ -34,6 +34,8 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /readyz":  adminapi.Open,
 	"GET /metrics": adminapi.Open,
 
+	"GET /openapi.json": adminapi.Open,
+
 	"POST /v1/organizations/{organization}/seller":                adminapi.Operate,
 	"POST /v1/organizations/{organization}/overrides":             adminapi.Operate,
 	"GET /v1/organizations/{organization}/owners":                 adminapi.Read,

@@ -1,10 +1,11 @@
 package config
 
 import (
-	"fmt"
+	"cmp"
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,31 +15,16 @@ import (
 var (
 	referenceHeader  = regexp.MustCompile(`^\[\[?([a-z0-9_.]+)\]\]?$`)
 	referenceSetting = regexp.MustCompile(`^([a-z0-9_]+) = (.*)$`)
-	referencePage    = regexp.MustCompile(`docs/([a-z-]+)\.md`)
-	referenceDefault = regexp.MustCompile(` (Default|Left out:) [^.]{1,30}\.$`)
-	referenceOpening = regexp.MustCompile(`^([^A-Z]|Left out|The same|As in)`)
+	referenceColumn  = regexp.MustCompile(`^(Values|Default): (.*)\.$`)
+	referenceLiteral = regexp.MustCompile("`[^`]*`" + `|\[\[?[^\]]*\]\]?|"[^"]*"`)
+	referenceNames   = strings.NewReplacer("plans.pro", "plans.NAME", "providers.acme", "providers.NAME")
 )
 
-// isSetting reports whether the configuration has a setting of this name.
-func isSetting(key string) bool {
+// settingType returns the type of the named setting, or nil if the configuration has none of this name.
+func settingType(key string) reflect.Type {
 	typ := reflect.TypeFor[Config]()
-	var find func(typ reflect.Type, name string) (reflect.Type, bool)
-	find = func(typ reflect.Type, name string) (reflect.Type, bool) {
-		for i := range typ.NumField() {
-			f := typ.Field(i)
-			if f.Tag.Get("toml") == name {
-				return f.Type, true
-			}
-			if f.Anonymous {
-				if t, ok := find(f.Type, name); ok {
-					return t, true
-				}
-			}
-		}
-		return nil, false
-	}
 	for name := range strings.SplitSeq(key, ".") {
-		for typ.Kind() == reflect.Slice {
+		for typ.Kind() == reflect.Slice || typ.Kind() == reflect.Pointer {
 			typ = typ.Elem()
 		}
 		if typ.Kind() == reflect.Map {
@@ -46,81 +32,106 @@ func isSetting(key string) bool {
 			continue
 		}
 		if typ.Kind() != reflect.Struct {
-			return false
+			return nil
 		}
-		var ok bool
-		if typ, ok = find(typ, name); !ok {
-			return false
+		fields := reflect.VisibleFields(typ)
+		i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Tag.Get("toml") == name })
+		if i < 0 {
+			return nil
 		}
+		typ = fields[i].Type
 	}
-	return true
+	return typ
 }
 
-// summary returns the first sentence of a comment of the example, with its default and its mark, as Markdown.
-func summary(t *testing.T, comment []string) string {
+// typeInWords names a setting's type as a file has it.
+func typeInWords(typ reflect.Type, example string) string {
+	switch kind := typ.Kind(); {
+	case kind == reflect.Pointer:
+		return typeInWords(typ.Elem(), example)
+	case typ.Name() == "Duration":
+		return "duration"
+	case strings.HasPrefix(example, `"`):
+		return "string"
+	case kind == reflect.Bool:
+		return "boolean"
+	case kind == reflect.Float64:
+		return "number"
+	case strings.HasPrefix(example, "["):
+		return "list"
+	case strings.HasPrefix(example, "{"):
+		return "table"
+	}
+	return "integer"
+}
+
+// withCode sets the TOML values in a comment as code, and drops the mark that has its own column.
+func withCode(text string) string {
+	return referenceLiteral.ReplaceAllStringFunc(strings.TrimSuffix(text, " (live)"), func(s string) string { return "`" + strings.Trim(s, "`") + "`" })
+}
+
+// settingRow describes one setting. In a template, the value is an example and the comment has the default.
+func settingRow(t *testing.T, name, value string, comment []string, template bool) string {
 	t.Helper()
-	text := strings.Join(comment, " ")
-	first := docstest.FirstSentence(text)
-	if referenceOpening.MatchString(first) {
-		t.Errorf("the reference shows only %q: begin the comment with what the setting is for", first)
+	columns := map[string]string{}
+	var text []string
+	for _, line := range comment {
+		if m := referenceColumn.FindStringSubmatch(line); m != nil {
+			columns[m[1]] = withCode(m[2])
+		} else {
+			text = append(text, line)
+		}
 	}
-	if m := referenceDefault.FindString(text); m != "" {
-		first += m
+	if !template || slices.Contains([]string{`""`, "[]", "{}", "0", "false"}, value) {
+		columns["Default"] = cmp.Or(columns["Default"], "`"+value+"`")
 	}
-	if strings.HasSuffix(text, "(live)") {
-		first += " (live)"
+	if len(text) == 0 || columns["Default"] == "" {
+		t.Errorf("%s needs its own comment, and in a template a line `Default: ….`", name)
 	}
-	return referencePage.ReplaceAllString(first, "[$1.md]($1.md)")
+	live := "no"
+	if slices.ContainsFunc(liveKeys(), func(key string) bool { return strings.HasPrefix(name+".", key+".") }) {
+		live = "yes"
+	}
+	return docstest.Row("`"+referenceNames.Replace(name)+"`", typeInWords(settingType(name), value), columns["Values"], columns["Default"], live,
+		withCode(strings.Join(text, " ")))
 }
 
-// reference lists the example's settings, each once, with their values and the first sentences of their comments.
+// reference returns a table for each section of the example. A setting that the example repeats is listed once.
 func reference(t *testing.T, example string) string {
 	t.Helper()
-	var out strings.Builder
-	var comment, settings []string
+	var out, rows, section string
+	var comment []string
 	flush := func() {
-		if len(settings) > 0 {
-			fmt.Fprintln(&out, "-", strings.TrimSuffix(strings.Join(settings, ", ")+": "+summary(t, comment), ": "))
-			comment, settings = nil, nil
-		}
+		out, rows = out+docstest.Table(rows, "name", "type", "values", "default", "live", "description"), ""
 	}
-	section, seen := "", map[string]bool{}
-	template := false // in a section that is commented out as a whole
+	seen := map[string]bool{}
 	_, example, _ = strings.Cut(example, "\n\n")
 	for line := range strings.SplitSeq(example, "\n") {
 		bare := strings.TrimLeft(line, "# ")
 		header, setting := referenceHeader.FindStringSubmatch(bare), referenceSetting.FindStringSubmatch(bare)
 		switch {
 		case line == "":
-			flush()
 			comment = nil
 		case header != nil:
-			flush()
-			if section, template = header[1]+".", bare != line; !seen[section] {
-				fmt.Fprintf(&out, "\n## `%s`\n\n", bare)
-				if len(comment) > 0 {
-					fmt.Fprintf(&out, "%s\n\n", summary(t, comment))
-				}
+			if section = header[1] + "."; !seen[section] {
+				flush()
+				out += strings.TrimSpace("## `"+referenceNames.Replace(bare)+"`\n\n"+docstest.Prose(withCode(strings.Join(comment, " ")))) + "\n\n"
 			}
 			comment, seen[section] = nil, true
-		case setting != nil && isSetting(section+setting[1]):
-			name, value := section+setting[1], setting[2]
-			switch {
-			case seen[name]:
-			case template, value == `""`, value == "[]": // a template's values are examples
-				settings = append(settings, "`"+name+"`")
-			default:
-				settings = append(settings, "`"+name+"` (`"+value+"`)")
+		case setting != nil && settingType(section+setting[1]) != nil:
+			name := section + setting[1]
+			if !seen[name] {
+				rows += settingRow(t, name, setting[2], comment, bare != line)
 			}
-			seen[name] = true
+			comment, seen[name] = nil, true
 		case bare == line:
 			t.Errorf("%s%s is not a setting", section, line)
 		case bare != "":
-			flush()
 			comment = append(comment, bare)
 		}
 	}
-	return out.String()
+	flush()
+	return out
 }
 
 // Other tests check that the example has every setting, with its default.

@@ -22,6 +22,8 @@ type claim struct {
 
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
+	{"docs/admin-api.md", "http", "node/adminapi/openapi_test.go", 0},
+	{"docs/api.md", "http", "docs/docstest/apipage_test.go", 0},
 	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
 	{"docs/clients.md", "go", "deploy/clients/go/manual_test.go", 0},
 	{"docs/clients.md", "sh", "deploy/clients/go/manual_test.go", 1},
