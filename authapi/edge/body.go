@@ -31,7 +31,10 @@ func (c *Call) Decode(v any) error {
 	if err != nil {
 		return err
 	}
-	return c.decodeBytes(b, v)
+	if err := c.CheckBodyHeaders(); err != nil {
+		return err
+	}
+	return web.DecodeJSON(b, v)
 }
 
 // DecodeOptional is like Decode, but accepts an empty body and then leaves v unchanged.
@@ -40,14 +43,7 @@ func (c *Call) DecodeOptional(v any) error {
 	if err != nil || web.IsBlank(web.TrimBOM(b)) {
 		return err
 	}
-	return c.decodeBytes(b, v)
-}
-
-func (c *Call) decodeBytes(b []byte, v any) error {
-	if err := c.CheckBodyHeaders(); err != nil {
-		return err
-	}
-	return web.DecodeJSON(b, v)
+	return c.Decode(v)
 }
 
 // CheckBodyHeaders returns a problem if the headers declare anything but uncompressed JSON.
