@@ -60,12 +60,17 @@ func TestKeyVerify_BalancesAndHolds(t *testing.T) {
 
 	for field, checks := range map[string][]object{
 		"hold":        {{"hold": 0}, {"hold": -1}, {"hold": 1.5}, {"hold": 1e12 + 1}, {"hold": json.Number("1e30")}, {"hold": 1, "cost": 1}},
-		"ttl_seconds": {{"ttl_seconds": 1}, {"hold": 1, "ttl_seconds": 86401}},
+		"ttl_seconds": {{"ttl_seconds": 1}, {"hold": 1, "ttl_seconds": 86401}, {"hold": 1, "ttl_seconds": 0.5}},
+		"cost":        {{"cost": -1}, {"cost": 1.5}, {"cost": 1e12 + 1}, {"cost": 1e30}},
 	} {
 		for _, check := range checks {
 			check["credential"] = key
 			if a := e.Send("POST", "/api/v1/keys/verify", service, check); a.Status != 422 || !e.Fields(a)[field] {
 				t.Errorf("%v: got %s, want a mistake in %s", check, a.Body, field)
+			}
+			batch := object{"checks": []object{{"credential": key}, check}}
+			if a := e.Send("POST", "/api/v1/keys/verify-many", service, batch); a.Status != 422 || !e.Fields(a)["checks[1]."+field] {
+				t.Errorf("%v in a batch: got %s, want a mistake in %s", check, a.Body, field)
 			}
 		}
 	}

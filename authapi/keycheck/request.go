@@ -1,7 +1,6 @@
 package keycheck
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -92,7 +91,7 @@ func (x *exchange) decode(body []byte, many bool) error {
 		into = &all.Checks[0]
 	}
 	if err := web.DecodeJSON(body, into); err != nil {
-		return amountProblem(err)
+		return err
 	}
 	if len(all.Checks) == 0 || len(all.Checks) > maxChecks {
 		return web.Invalid("checks", fmt.Sprintf("must have 1 to %d entries", maxChecks))
@@ -102,16 +101,6 @@ func (x *exchange) decode(body []byte, many bool) error {
 		x.checks = append(x.checks, check{sent: all.Checks[i].sent()})
 	}
 	return nil
-}
-
-// amountProblem turns the decoder's 400 for a fractional or huge hold into the 422 that all amounts of balances get.
-func amountProblem(err error) error {
-	if p, ok := errors.AsType[*web.Problem](err); ok && len(p.Errors) == 1 {
-		if field := p.Errors[0].Field; field == "hold" || field == "checks.hold" {
-			return web.InvalidFields(p.Errors)
-		}
-	}
-	return err
 }
 
 // scan reads a usual body without allocating, and reports whether it could.

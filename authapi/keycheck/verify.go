@@ -28,15 +28,15 @@ import (
 type Request struct {
 	Credential *string `json:"credential"`
 	Scope      string  `json:"scope,omitempty"` // several are separated by spaces
-	Cost       *int64  `json:"cost,omitempty"`
+	Cost       *int64  `json:"cost,omitempty" web:"amount"`
 	DryRun     bool    `json:"dry_run,omitempty"`
 	IP         string  `json:"ip,omitempty"`    // of the service's client
 	Route      string  `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
 	Method     string  `json:"method,omitempty"`
 	Tag        string  `json:"tag,omitempty"` // for usage reports
 	// Hold is set aside in place of Cost, until the hold is settled or TTLSeconds have passed.
-	Hold       *int64 `json:"hold,omitempty"`
-	TTLSeconds *int64 `json:"ttl_seconds,omitempty"`
+	Hold       *int64 `json:"hold,omitempty" web:"amount"`
+	TTLSeconds *int64 `json:"ttl_seconds,omitempty" web:"amount"`
 }
 
 // Answer says who holds a credential and whether the request may pass. The identity is empty if the credential itself is invalid.

@@ -251,6 +251,8 @@ func TestCheck_Refuses(t *testing.T) {
 		{`{"key":"k","limit":5,"window_seconds":1,"burst":7}`, 422, "burst"},
 		{`{"key":"k","limit":5,"window_seconds":1,"cost":6}`, 422, "cost"},
 		{`{"key":"k","limit":5,"window_seconds":1,"cost":-1}`, 422, "cost"},
+		{`{"key":"k","limit":5,"window_seconds":1,"cost":1.5}`, 422, "cost"},
+		{`{"checks":[{"key":"k","cost":1e30}]}`, 422, "checks[0].cost"},
 		{`{"key":"k","policy":"logins","cost":3}`, 422, "cost"},
 		{`{"key":"k","policy":"logins","limit":1,"window_seconds":1,"algorithm":"fixed_window","burst":1}`, 422, "limit window_seconds algorithm burst"},
 		{`{"key":"k","policy":"nobody"}`, 422, "policy"},

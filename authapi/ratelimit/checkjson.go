@@ -304,6 +304,8 @@ func (r *checkReader) numberInto(to *int64, f checkField) *web.Problem {
 	switch {
 	case !ok:
 		return errNotJSON
+	case !whole && f == fieldCost:
+		return web.InvalidAmount(r.path(f.name()))
 	case !whole:
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}

@@ -29,8 +29,8 @@ type checkFields struct {
 	Charge    *string `json:"charge"`
 }
 
-// readChecks reads the body of a check. many says that it was refused for its number of entries.
-func readChecks(body []byte) (req checkRequest, many bool, err error) {
+// readChecks reads the body of a check. invalid says that it got a 422, for its number of entries or for a cost.
+func readChecks(body []byte) (req checkRequest, invalid bool, err error) {
 	r := checkReader{list: make([]check, maxChecks)}
 	var outer check
 	if bad := r.read(body, &outer); bad != nil {
@@ -84,13 +84,13 @@ func FuzzCheckBody(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		got, many, err := readChecks(b)
-		if p, ok := err.(*web.Problem); err != nil && (!ok || p.Status != 400 && !many) {
+		got, invalid, err := readChecks(b)
+		if p, ok := err.(*web.Problem); err != nil && (!ok || p.Status != 400 && !invalid) {
 			t.Fatalf("%q: %v is not a 400", b, err)
 		}
 		var want checkRequest
 		wantErr := web.DecodeJSON(b, &want)
-		if many {
+		if invalid {
 			return // whatever follows
 		}
 		if (err == nil) != (wantErr == nil) {

@@ -29,8 +29,18 @@ func InvalidJSONField(field, detail string) *Problem {
 	return p
 }
 
+// InvalidAmount returns the 422 for an amount that is a number, but not an int64. A negative amount gets the same status.
+func InvalidAmount(field string) *Problem {
+	return Invalid(field, "must be a whole number in range")
+}
+
+// amount stands for the type of a field with the tag `web:"amount"`.
+type amount int64
+
 // DecodeJSON reads b into v, a pointer to a struct. b must be exactly one JSON object in UTF-8. Every name must be known,
 // spelled exactly, and occur only once. Otherwise the error is a 400, which names the field if there is one.
+//
+// In a field with the tag `web:"amount"`, a fraction or an overflow is an [InvalidAmount].
 func DecodeJSON(b []byte, v any) error {
 	b = TrimBOM(b)
 	odd, bad := ReadJSON(b)
@@ -110,6 +120,11 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+	if n, ok := tok.(json.Number); ok && t == reflect.TypeFor[amount]() {
+		if _, err := n.Int64(); err != nil {
+			return InvalidAmount(at)
+		}
+	}
 	switch tok {
 	case json.Delim('{'):
 		seen := map[string]bool{}
@@ -146,9 +161,9 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 		if t != nil && (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) {
 			next = t.Elem()
 		}
-		for d.More() {
+		for i := 0; d.More(); i++ {
 			if err := checkNames(d, next, at); err != nil {
-				return err
+				return withIndex(err, at, i)
 			}
 		}
 		_, err = d.Token()
@@ -157,6 +172,14 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 		return InvalidJSON("the body is not valid JSON")
 	}
 	return nil
+}
+
+// withIndex adds an element's index to the field of an InvalidAmount, as every other 422 has it.
+func withIndex(err error, array string, i int) error {
+	if p, ok := errors.AsType[*Problem](err); ok && p.Status == http.StatusUnprocessableEntity {
+		return InvalidAmount(array + "[" + strconv.Itoa(i) + "]" + strings.TrimPrefix(p.Errors[0].Field, array))
+	}
+	return err
 }
 
 // fieldType is the type of the field with that JSON name, nil if there is none. Embedded structs are looked into.
@@ -170,6 +193,8 @@ func fieldType(t reflect.Type, name string) reflect.Type {
 				return found
 			}
 		case !f.IsExported() || tag == "-":
+		case tag == name && f.Tag.Get("web") == "amount":
+			return reflect.TypeFor[amount]()
 		case tag == name || tag == "" && f.Name == name:
 			return f.Type
 		}
