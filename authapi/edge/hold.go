@@ -2,10 +2,13 @@ package edge
 
 import (
 	"crypto/rand"
+	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/meter"
 	"sluice/authapi/policy"
+	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -26,6 +29,10 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		id := quota.NewHoldID(organization, random)
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
 		result, err := c.edge.cluster.Propose(ctx, state.ChangeHold{Change: quota.Encode(change)})
+		if cluster.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open
+			return false, web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
+				"the organization has the maximum number of balances, entries and holds; a hold counts until an hour after its end")
+		}
 		if err != nil || result.Outcome == string(quota.Short) {
 			return false, err
 		}

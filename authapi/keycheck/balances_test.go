@@ -75,3 +75,16 @@ func TestKeyVerify_BalancesAndHolds(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyVerify_HoldThatCannotBeKept(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
+	service, customer := e.PutKey(nil, "*"), e.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "*")
+	check := object{"credential": customer, "hold": 1}
+	if a := e.Send("POST", "/api/v1/keys/verify", customer, check); !e.Fields(a)["hold"] {
+		t.Errorf("a customer's own hold got %s, want a mistake in hold", a.Body)
+	}
+	e.Cluster.SetUnavailable(&state.Refusal{Code: string(quota.NoRoom)})
+	defer e.Cluster.SetUnavailable(nil)
+	apitest.WantFields(t, e.Send("POST", "/api/v1/keys/verify", service, check).Object(t), object{"code": "rate_limit_exceeded", "hold_id": nil})
+}

@@ -124,6 +124,8 @@ func (q *check) readHold(c *edge.Call) (field, detail string) {
 		return "ttl_seconds", "needs a hold"
 	case q.hold == nil:
 		return "", ""
+	case c.Principal.Owner != "":
+		return "hold", "needs a caller without an owner, because a key with an owner cannot settle holds"
 	case q.hasCost:
 		return "hold", "must not be given with cost: the settlement of the hold states the cost"
 	case *q.hold < 1 || *q.hold > policy.MaxCost:
