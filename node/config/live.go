@@ -363,7 +363,7 @@ func (c *Config) LiveNotes(sections []string) []string {
 }
 
 // BucketNotes returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity
-// depends on the policy's name, window, algorithm and dimensions.
+// depends on the policy's name, window, algorithm and dimensions. So does a balance's.
 func (c *Config) BucketNotes(next *Config) []string {
 	type identity struct{ window, algorithm, by string }
 	buckets := func(c *Config) map[string]identity {
@@ -381,6 +381,11 @@ func (c *Config) BucketNotes(next *Config) []string {
 	}
 	before, after := buckets(c), buckets(next)
 	var notes []string
+	for _, key := range slices.Sorted(maps.Keys(before)) {
+		if before[key].algorithm == "balance" && before[key] != after[key] {
+			notes = append(notes, "Requests no longer spend the balances of "+key+". They keep their units, which a policy with another name or dimension does not get.")
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		switch old, ok := before[key]; {
 		case old == after[key]:

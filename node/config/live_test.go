@@ -290,3 +290,25 @@ func TestScopes_RulesMayNameOwnResources(t *testing.T) {
 		}
 	}
 }
+
+func TestBucketNotes_BalancesThatAreLeftBehind(t *testing.T) {
+	t.Parallel()
+	const credits = "[[limits.policies]]\nname = 'credits'\nalgorithm = 'balance'\nby = ['owner']\n"
+	base, err := Load(write(t, minimal+credits), secretVariables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{
+		strings.Replace(credits, "credits", "coins", 1): true,
+		strings.Replace(credits, "owner", "key", 1):     true,
+		credits + "low_at = 5":                          false,
+	} {
+		next, err := base.WithSettings("new", text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := strings.Join(base.BucketNotes(&next.Config), "\n"); strings.Contains(notes, "the balances of limits.policies.credits") != want {
+			t.Errorf("%q: got the notes %q", text, notes)
+		}
+	}
+}
