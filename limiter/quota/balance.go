@@ -55,6 +55,8 @@ type Balance struct {
 	// LowAt is the amount at or below which the balance is low, or NeverLow. Above is true if it had more at its last change.
 	LowAt int64 `cbor:"7,keyasint,omitempty"`
 	Above bool  `cbor:"8,keyasint,omitempty"`
+	// Restored has Account.Granted and Account.Era as they were in the backup that the balance came from. It is nil without a restore.
+	Restored *balance.Claim `cbor:"9,keyasint,omitempty"`
 }
 
 // NeverLow is the Balance.LowAt of a balance that causes no notices.

@@ -170,6 +170,22 @@ func TestMerge_Balances(t *testing.T) {
 	used.grant(quota.Done, "later", 1000, 0)
 }
 
+func TestMerge_SecondRestoreKeepsLaterGrants(t *testing.T) {
+	from := newTill(t, 1, 100)
+	x := newTill(t, 2, 0).restore(from.history, from.last())
+	x.grant(quota.Done, "later", 1000, 0)
+	from.spend(20)
+	x = x.restore(from.history, from.last())
+	x.want(20, 0, 5, 1075)
+	x.grant(quota.Repeated, "later", 1000, 0)
+
+	// If both sides have new grants, the backup's count, and the cluster's can be sent again.
+	from.grant(quota.Done, "elsewhere", 10, 0)
+	x = x.restore(from.history, from.last())
+	x.grant(quota.Done, "later", 1000, 0)
+	x.want(20, 0, 5, 1085)
+}
+
 func FuzzParseIDs(f *testing.F) {
 	f.Add(quota.FormatBalanceID(credits))
 	f.Add("hld_")

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"sluice/limiter/balance"
 )
 
 // windowless merges a balance or slots. If both sides have a balance, the backup's takes the place of the cluster's, and is charged
-// what the cluster has spent.
+// what the cluster has spent. But if an earlier restore has brought all of the backup's grants, the cluster keeps its balance, and so
+// the grants that it has got since.
 func (m *Merge) windowless(id ID, r, from *Record) {
 	r.Since, r.Short, r.Limit = cmp.Or(r.Since, m.since), m.since, cmp.Or(r.Limit, from.Limit)
 	if from.Balance == nil {
@@ -19,18 +22,35 @@ func (m *Merge) windowless(id ID, r, from *Record) {
 			account.Lose(a.Out, a.Era)
 		}
 	}
-	if r.Balance != nil {
-		spent, inDoubt := r.Balance.Account.Spent, r.Balance.Account.InDoubt
-		if m.related {
-			spent, inDoubt = max(spent-account.Spent, 0), max(inDoubt-account.InDoubt, 0)
-		}
-		account.Spend(spent, account.Era)
-		account.Lose(inDoubt, account.Era)
+	if m.related && r.Balance.hasGrantsOf(from.Balance) {
+		m.addCosts(&r.Balance.Account, account)
+		r.Limit = r.Balance.Account.Left()
+		return
 	}
+	if r.Balance != nil {
+		m.addCosts(account, &r.Balance.Account)
+	}
+	from.Balance.Restored = &balance.Claim{Units: account.Granted, Era: account.Era}
 	for i := range r.Allowances {
 		r.Allowances[i].Era = account.Era
 	}
 	r.Balance, r.Limit, m.replaced[id] = from.Balance, account.Left(), true
+}
+
+// hasGrantsOf reports whether b was restored from other, and no grant of other has been added or has ended since. b may be nil.
+func (b *Balance) hasGrantsOf(other *Balance) bool {
+	return b != nil && b.Restored != nil && b.First == other.First && b.CreatedAt == other.CreatedAt &&
+		other.Account.Granted <= b.Restored.Units && other.Account.Era <= b.Restored.Era
+}
+
+// addCosts charges one side's account what the other side has spent or lost. If the sides are related, the higher figure counts.
+func (m *Merge) addCosts(to, from *balance.Account) {
+	spent, inDoubt := from.Spent, from.InDoubt
+	if m.related {
+		spent, inDoubt = max(spent-to.Spent, 0), max(inDoubt-to.InDoubt, 0)
+	}
+	to.Spend(spent, to.Era)
+	to.Lose(inDoubt, to.Era)
 }
 
 // belongings merges a key of a hold, or of a balance's history. A history comes from the same side as its balance. Holds come from
