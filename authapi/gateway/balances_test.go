@@ -172,6 +172,44 @@ func TestBalance_RunningStreams(t *testing.T) {
 	e.Want(post(key, 2), 200, "")
 }
 
+func TestBalance_ShutdownDuringAStream(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		inTime bool
+		cost   int64
+	}{"ends in time": {true, 30}, "is cut off": {false, 100}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			done := make(chan struct{})
+			var l *limiter.Limiter
+			e := apitest.StartGateway(t, streamUntil(done), func(c *authapi.Config, r *authapi.Route) {
+				l, r.IdleTimeout = apitest.UseLog(t, c), apitest.Timeout
+				priced := apitest.Balance("credits", authapi.ByOrganization)
+				priced.Routes, priced.Hold, priced.Cost = []string{"events"}, 100, authapi.CostSource{Fields: []string{"n"}}
+				c.Limit.Policies = []authapi.Policy{priced, apitest.Slots("parallel", 1, authapi.ByKey)}
+			})
+			key := e.PutKey(nil, "*")
+			e.Grant(credits, 1000)
+			running := beginPost(e, key, strings.NewReader("{}"))
+			l.Quotas().Drain()
+			wantBalance(e, credits, 0, 100)
+			ctx, cancel := context.WithTimeout(t.Context(), apitest.Timeout)
+			defer cancel()
+			if tt.inTime {
+				close(done)
+			} else {
+				cancel()
+			}
+			stopped := e.Server.Shutdown(ctx)
+			wantBalance(e, credits, tt.cost, 0)
+			if _, err := io.ReadAll(running.Body); (err == nil) != tt.inTime || (stopped == nil) != tt.inTime {
+				t.Errorf("the stream ended with %v, and the shutdown with %v", err, stopped)
+			}
+			wantBalance(e, credits, tt.cost, 0)
+		})
+	}
+}
+
 func TestBalance_ParallelRequestsNeverOverspend(t *testing.T) {
 	t.Parallel()
 	var served atomic.Int64
