@@ -63,6 +63,10 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A misspelled name would make every invoice 0.
+	if name := r.Query("policy"); name != "" && page.From == 0 && q.After == "" && page.Next == "" && s.cfg.InForce.Live().Configured(name) == nil {
+		return nil, web.Invalid("policy", "must name one of limits.policies, or a removed one that has periods")
+	}
 	for i := range page.Rows {
 		if err := s.updateLimit(&page.Rows[i], q.Now); err != nil {
 			return nil, err
