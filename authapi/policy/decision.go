@@ -16,8 +16,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// mostCharges is MaxCharges with room for a key's ceiling, and for a narrower limit of each further key in its chain of makers.
-const mostCharges = MaxCharges + state.MaxKeyChain
+// mostCharges is MaxCharges with room for a key's ceiling, for a narrower limit of each further key in its chain of makers, and for
+// the limit of guardDenied.
+const mostCharges = MaxCharges + state.MaxKeyChain + 1
 
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
 // policies, then the shadow policies that were charged.
@@ -79,6 +80,7 @@ type progress struct {
 	charged bool
 	reached bool // see Reached
 	unpaid  bool // its quotas were given back
+	guard   int  // the position of the limit of guardDenied, or 0
 
 	lease context.Context // nil unless it has taken slots
 }
@@ -191,7 +193,9 @@ func (d *Decision) GatherOwn(p *Payer, cost int64) {
 // GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.sold, d.cost = true, cost
-	d.GatherOwn(p, cost)
+	if d.GatherOwn(p, cost); d.Denied {
+		d.guardDenied(p)
+	}
 	d.gatherSet(p.group.routes[d.route.Slot()], cost)
 }
 
@@ -302,7 +306,7 @@ func (d *Decision) tightest() int {
 	}
 	best := 0
 	for i := 1; i < d.windows; i++ {
-		if d.tighter(i, best) {
+		if d.tighter(i, best) && (i != d.guard || d.verdicts[i].Outcome == limiter.Refused) {
 			best = i
 		}
 	}

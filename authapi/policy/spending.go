@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -21,6 +22,17 @@ func (d *Decision) free() bool { return d.sold && d.cost == 0 }
 // registrations by address are there to count failures too.
 func (d *Decision) isSold(i int) bool {
 	return (d.sold || d.payer != nil) && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
+}
+
+// guardDenied adds the limit for managing calls if all of the payer's own limits are quotas. Otherwise nothing would bound its denied
+// requests. The X-RateLimit headers show that limit only if it refuses.
+func (d *Decision) guardDenied(p *Payer) {
+	if slices.ContainsFunc(d.charges[:d.n], func(c limiter.Charge) bool { return c.Quota.IsZero() }) {
+		return
+	}
+	limit, ceiling := d.key.of(p, d.Now)
+	d.guard = d.n
+	d.addStandIn(limit, ceiling, p.shared, cmp.Or(p.self, p.user), p.tenant().Customer)
 }
 
 // peekAt fills in the i-th verdict without spending. A quota never refuses a free request. It refuses a denied one only if it is

@@ -81,14 +81,26 @@ func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	s.want("GET /geo", 200, "api_key=39 month=30")
 
 	s.key = s.PutKey(func(k *state.APIKey) { k.RateLimit, k.RateWindow = 10, 86400 })
-	s.want("PUT /geo", 403, "api_key=10")
-	s.want("GET /nowhere", 404, "api_key=10")
+	s.want("PUT /geo", 403, "api_key=10 api_key.managing=99")
+	s.want("GET /nowhere", 404, "api_key=10 api_key.managing=98")
 	s.want("GET /geo", 200, "api_key=0")
-	s.want("PUT /geo", 429, "api_key=0") // limits come before permissions
+	s.want("PUT /geo", 429, "api_key=0 api_key.managing=98") // limits come before permissions
 	s.want("DELETE /geo", 200, "api_key=0")
 	if n := s.Limits.Refunded(); n != 0 {
 		t.Errorf("%d units were taken and refunded, which a crash could interrupt", n)
 	}
+}
+
+func TestSpending_DeniedRequestsAreBoundedWithoutARate(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) { c.Limit.APIKey = apitest.Monthly(20) })
+	for range 100 {
+		if a := s.Send("PUT", "/geo", s.key, nil); a.Status != 403 || a.Header.Get("X-RateLimit-Remaining") != "20" {
+			t.Fatalf("%d %v", a.Status, a.Header)
+		}
+	}
+	s.want("PUT /geo", 429, "api_key=20 api_key.managing=0 month=40")
+	s.want("GET /geo", 200, "api_key=10 month=30")
 }
 
 func TestSpending_WrongCredentialsSpendAQuotaByAddress(t *testing.T) {
