@@ -143,7 +143,8 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 	case org != nil:
 		return m.addTerms(ctx, org, l)
 	case l.Type == "owner":
-		return errNoSuchOrganization()
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
+			"there is no such organization; an import makes only personal ones, so use `sluice org create` and put the new id into the file")
 	}
 	m.report.LeftOut++
 	return nil

@@ -3,6 +3,7 @@ package operator_test
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"testing"
 
 	"sluice/authapi"
@@ -64,4 +65,14 @@ func FuzzHashImportKey(f *testing.F) {
 			t.Errorf("%q is sent as %s", key, got)
 		}
 	})
+}
+
+func TestImport_AnOwnerOfAMissingTeamNamesTheCure(t *testing.T) {
+	t.Parallel()
+	org := web.NewID(web.IDOrganization, apitest.Epoch)
+	r := apitest.StartAccounts(t, func(*authapi.Config) {}).Import(
+		object{"type": "organization", "id": org, "name": "Shop", "seller": true}, object{"type": "owner", "organization_id": org, "owner": "acme"})
+	if r.LeftOut != 1 || r.Failed != 1 || !strings.Contains(r.Errors[0].Detail, "sluice org create") {
+		t.Errorf("%+v", r)
+	}
 }
