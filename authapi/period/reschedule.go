@@ -71,6 +71,7 @@ func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now 
 func (s *schedule) add(h *quota.History, mark uint64, now time.Time) {
 	s.cycle = s.cycle.Newer(h.Record.Cycle) // a restore takes back the owner, but not the quota
 	for _, p := range h.Statements {
+		s.cycle = s.cycle.Newer(p.Cycle) // periods outlast the record
 		if unreported, _ := h.Pending(p.Part, mark); p.Served+p.InDoubt+unreported > 0 {
 			_, until := p.Bounds()
 			s.usedUntil = max(s.usedUntil, until/1000)
