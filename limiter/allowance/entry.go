@@ -32,7 +32,8 @@ type entry struct {
 	carry int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
 	refunds []refund
-	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted, and is lost when the process ends.
+	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted. A new process finds only the part
+	// of it that is in the totals of a dropped allowance.
 	late []quota.Units
 
 	// The last item.
@@ -95,6 +96,10 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	if quota.IsBalance(e.id) && r.Balance == nil {
 		e.setCarry(0) // no allowance will ever take it
 	}
+	if a := e.dropped(); a != nil && !e.caughtUp { // the previous process could not report on it
+		e.addLate(a.Part, max(e.slot.get(wordSpent)-a.Spent, 0))
+		e.addLate(e.slot.get(wordRefundPart), min(a.Refunded-e.slot.get(wordRefunded), 0))
+	}
 	e.caughtUp = true
 	if mine.ID != e.mine.ID {
 		n.replaceAllowance(e, mine)
@@ -122,9 +127,20 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
 		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
 	}
+	if e.dropped() != nil {
+		return // the file keeps its totals until an item has reported them
+	}
 	e.slot.set(wordSpent, e.spent)
 	e.slot.set(wordRefunded, e.refunded)
 	e.slot.set(wordAllowance, int64(a.ID))
+}
+
+// dropped returns the allowance that the file names, if it is in Record.Dropped. Otherwise it returns nil.
+func (e *entry) dropped() *quota.Allowance {
+	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.slot[wordAllowance] }); i >= 0 {
+		return &e.record.Dropped[i]
+	}
+	return nil
 }
 
 // current reports whether the entry has an allowance whose part is still open, both at the log's time and at nowMillis.

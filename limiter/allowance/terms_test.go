@@ -189,6 +189,42 @@ func TestPeriods_ASilentNodeKeepsThePeriodOpen(t *testing.T) {
 	x.wantInvoice("03-01 04-01 1/1000, 04-01 05-01 0/1000")
 }
 
+func TestPeriods_AResetAndACrashLoseNothing(t *testing.T) {
+	for _, steps := range []string{
+		"reset kill", "reset see kill", "reset see kill kill", "reset reset kill", "reset see send kill", "reset send kill", "reset down",
+	} {
+		t.Run(steps, func(t *testing.T) {
+			x := newSold(t)
+			x.take("a", 5)
+			x.reportAll()
+			x.nodes["a"].Settle(x.now, x.take("a", 4), 3)
+			for step := range strings.FieldsSeq(steps) {
+				switch step {
+				case "reset":
+					x.commit(func(rules *quota.Rules) { rules.Reset(x.charge.Quota) })
+				case "see":
+					x.catchUp("a")
+				case "send":
+					x.now.Mono += scanEvery
+					x.send("a")
+				case "kill":
+					x.kill("a")
+				case "down":
+					file := x.nodes["a"].File
+					delete(x.nodes, "a")
+					x.pruneIdle()
+					if h := x.history(); !h.Silent(h.Record.Part, h.Book.Recount) {
+						t.Error("the node does not count as silent")
+					}
+					x.start("a", &file)
+				}
+			}
+			x.wantInvoice("03-01 04-01 8/1000")
+			x.wantLeft(1000, "04-01")
+		})
+	}
+}
+
 func TestRefund_SurvivesTheProcess(t *testing.T) {
 	t.Run("two parts", func(t *testing.T) {
 		x := newSold(t)

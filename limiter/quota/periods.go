@@ -91,7 +91,7 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 // Silent reports whether a silent node has an allowance for a period. Even an empty one may have unreported charges.
 func (h *History) Silent(part int64, mark uint64) bool {
 	return slices.ContainsFunc(h.Book.Holders, func(holder Holder) bool {
-		a := h.Record.AllowanceOf(holder.ID)
-		return holder.Counted <= mark && a != nil && a.Part == part
+		its := func(a Allowance) bool { return a.Holder == holder.ID && a.Part == part }
+		return holder.Counted <= mark && (slices.ContainsFunc(h.Record.Allowances, its) || slices.ContainsFunc(h.Record.Dropped, its))
 	})
 }

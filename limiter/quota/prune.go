@@ -64,6 +64,9 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	}
 	t := r.Tally(id, book, off)
 	t.Roll(part, r.Limit)
+	if slices.ContainsFunc(r.Dropped, func(a Allowance) bool { return t.inView(a.Part) }) {
+		return false
+	}
 	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts)) && !r.remembers(&t)
 }
 

@@ -212,6 +212,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.adopt(r, &t, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
+		r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.AllowanceOf(holder)
 	}
@@ -381,11 +382,13 @@ func (s *Rules) Reset(id ID) {
 	}
 	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the period
 	for _, a := range r.Allowances {
-		s.book.countAllowance(a.Holder, a.Out, 0)
+		if s.book.countAllowance(a.Holder, a.Out, 0); HasPeriods(id) {
+			r.Dropped = append(r.Dropped, a)
+		}
 	}
 	s.store.Put(RecordKey(id), Encode(Record{
 		Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period,
-		Cycle: r.Cycle, Label: r.Label, Notified: r.Notified, Imported: r.Imported, Holds: r.Holds,
+		Cycle: r.Cycle, Label: r.Label, Notified: r.Notified, Imported: r.Imported, Holds: r.Holds, Dropped: r.Dropped,
 	}))
 }
 

@@ -135,6 +135,9 @@ type Record struct {
 	Adoption Adoption `cbor:"15,keyasint,omitempty"`
 	// NoticesDue asks the nodes for another item, because the last command had no room for the record's notices.
 	NoticesDue bool `cbor:"59,keyasint,omitempty"`
+	// Dropped has the allowances of a calendar quota that a reset has deleted, each until its holder's next item. After a crash, a node
+	// compares their totals with its file, and so learns what the period lacks.
+	Dropped []Allowance `cbor:"60,keyasint,omitempty"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`
