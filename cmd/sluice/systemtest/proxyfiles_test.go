@@ -14,13 +14,11 @@ import (
 	"sluice/authapi/authtest/issuertest"
 )
 
-const manualsSite = "the manual's site"
-
 // proxyFiles are all shipped configurations that a real program runs.
 func proxyFiles() []proxyKind {
 	files := slices.DeleteFunc(slices.Clone(proxyKinds), func(k proxyKind) bool { return k.program == "" })
 	return append(files,
-		proxyKind{name: manualsSite, program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
+		proxyKind{name: "the manual's site", program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
 			return startSite(t, p, manualSite(t))
 		}},
 		proxyKind{name: "gateway nginx", program: "nginx", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
@@ -50,9 +48,7 @@ func TestProxyFiles_Long(t *testing.T) {
 			t.Run("two addresses", f.addresses)
 			t.Run("forged identity", f.forgedIdentity)
 			t.Run("the application answers 503", f.busyApplication)
-			if f.kind.name != manualsSite { // which shows only what every site needs
-				t.Run("metadata", f.resourceMetadata)
-			}
+			t.Run("metadata", f.resourceMetadata)
 		})
 	}
 	t.Run("a route is full", tr.fullRoute)
