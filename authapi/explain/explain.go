@@ -22,6 +22,7 @@ import (
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
+	"sluice/limiter/quota"
 )
 
 // Question names whose requests are meant. Exactly one of Subject, KeySHA256 and SubjectSHA256 is set.
@@ -289,6 +290,7 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 	}
 	for _, r := range refusals {
 		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
+		case quota.Windowless(r.Quota): // a balance has no window to show
 		case r.IsCheck():
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
 		case !t.counters || r.Policy == "":

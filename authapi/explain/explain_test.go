@@ -7,7 +7,18 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/limiter"
+	"sluice/limiter/quota"
 )
+
+func TestBuckets_LeaveBalancesOut(t *testing.T) {
+	checks := []refusal.Refusal{
+		{Status: 200, Policy: "credits", Bucket: limiter.BucketID{1}, Quota: quota.BalanceName{Policy: "credits", By: quota.ByCheck}.ID()},
+		{Status: 200, Policy: "rate", Bucket: limiter.BucketID{2}},
+	}
+	if shown, found := new(target).buckets(asker{}, checks), refusingBuckets(checks); len(shown) != 1 || shown[0].Policy != "rate" || len(found) != 1 {
+		t.Errorf("got %+v and %+v, want only the rate", shown, found)
+	}
+}
 
 func TestBuckets_NoCountersOfOtherOrganizations(t *testing.T) {
 	user := target{counters: true, Subject: policy.Subject{Kind: cluster.KindUser, Buckets: []policy.SubjectBucket{

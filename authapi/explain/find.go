@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
+	"sluice/limiter/quota"
 )
 
 // KindBucket is the kind of a subject of which only a bucket's name is known.
@@ -49,7 +50,7 @@ func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 func refusingBuckets(refusals []refusal.Refusal) (found []Found) {
 	for _, r := range refusals {
 		id := hex.EncodeToString(r.Bucket[:])
-		if r.Policy == "" || slices.ContainsFunc(found, func(f Found) bool { return f.Subject.ID == id }) {
+		if r.Policy == "" || quota.Windowless(r.Quota) || slices.ContainsFunc(found, func(f Found) bool { return f.Subject.ID == id }) {
 			continue
 		}
 		t := target{name: r.Policy, refusals: []refusal.Refusal{r}, Subject: policy.Subject{
