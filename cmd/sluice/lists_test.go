@@ -52,9 +52,10 @@ func errorCodes(t *testing.T) map[string][]string {
 	for status := 400; status < 600; status++ {
 		numbers[strings.ReplaceAll(http.StatusText(status), " ", "")] = strconv.Itoa(status)
 	}
-	text := sources(t, "authapi", "node", "raftfsm/state/result.go")
+	text := sources(t, "authapi", "node", "raftfsm/state/result.go", "limiter/internal/rule/explain.go")
 	codes := map[string][]string{}
-	for _, pattern := range []string{`Unclear\("([a-z_]+)"`, `\n\tCode[A-Z]\w+\s*=\s*"([a-z_]+)"`} {
+	const shortfalls = `Reason(?:Balance|Held|InFlight):\s*"([a-z_]+)"` // package shortfall uses these reasons as codes
+	for _, pattern := range []string{shortfalls, `Unclear\("([a-z_]+)"`, `\n\tCode[A-Z]\w+\s*=\s*"([a-z_]+)"`} {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			codes[m[1]] = nil
 		}
