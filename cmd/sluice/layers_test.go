@@ -16,7 +16,7 @@ import (
 var layers = []area{
 	{
 		folder:   "cmd/sluice",
-		uses:     "authapi/... bench bench/floor bench/scale node/...",
+		uses:     "authapi/... bench bench/balances bench/floor bench/scale node/...",
 		testsUse: "docs/docstest",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
@@ -104,7 +104,7 @@ var layers = []area{
 	{
 		folder: "bench", // it sees a cluster only through HTTP
 		rows: []string{
-			". floor scale",
+			". balances floor scale",
 			"internal/compare",
 			"internal/capacity",
 			"internal/accuracy internal/load internal/local",

@@ -123,20 +123,11 @@ func (m *maker) register(ctx context.Context) error {
 }
 
 // findOrganization is the token's own, unless one was named.
-func (m *maker) findOrganization(ctx context.Context) error {
-	if m.organization != "" {
-		return nil
+func (m *maker) findOrganization(ctx context.Context) (err error) {
+	if m.organization == "" {
+		m.organization, err = m.api.OrganizationOf(ctx, m.token)
 	}
-	var answer struct {
-		Auth struct {
-			OrganizationID string `json:"organization_id"`
-		}
-	}
-	if err := m.api.Do(ctx, http.MethodGet, "/api/v1/auth/me", m.token, nil, &answer); err != nil {
-		return fmt.Errorf("look up the token's organization: %w", err)
-	}
-	m.organization = answer.Auth.OrganizationID
-	return nil
+	return err
 }
 
 func (m *maker) limits(asked []int64) []int64 { return asked }

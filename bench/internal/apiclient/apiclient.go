@@ -124,6 +124,19 @@ func (c *Client) Do(ctx context.Context, method, path, token string, body, out a
 	}
 }
 
+// OrganizationOf returns the ID of a credential's organization.
+func (c *Client) OrganizationOf(ctx context.Context, credential string) (string, error) {
+	var answer struct {
+		Auth struct {
+			OrganizationID string `json:"organization_id"`
+		}
+	}
+	if err := c.Do(ctx, http.MethodGet, "/api/v1/auth/me", credential, nil, &answer); err != nil {
+		return "", fmt.Errorf("look up the credential's organization: %w", err)
+	}
+	return answer.Auth.OrganizationID, nil
+}
+
 func (c *Client) send(ctx context.Context, method, path, token, once string, body []byte) (status int, header http.Header, answer []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {

@@ -53,6 +53,20 @@ func (l *Load) usage(ctx context.Context) []reading {
 	return readings
 }
 
+// ReadMetric returns the value of a node's metric without labels.
+func ReadMetric(ctx context.Context, o Operator, name string) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
+	defer cancel()
+	text, err := o.Get(ctx, "/metrics")
+	if err != nil {
+		return 0, fmt.Errorf("read the metrics of %s: %w", o.Name, err)
+	}
+	if !bytes.Contains(text, []byte("\n"+name+" ")) {
+		return 0, fmt.Errorf("%s has no metric %s", o.Name, name)
+	}
+	return metric(text, name), nil
+}
+
 // metric is the value of a metric without labels in Prometheus' text format; 0 if there is none.
 func metric(text []byte, name string) float64 {
 	for line := range bytes.Lines(text) {

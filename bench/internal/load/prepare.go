@@ -152,17 +152,9 @@ func (p *preparer) accounts(ctx context.Context, n int) error {
 }
 
 // organizationOf is the credential's own.
-func (p *preparer) organizationOf(ctx context.Context, credential string) error {
-	var answer struct {
-		Auth struct {
-			OrganizationID string `json:"organization_id"`
-		}
-	}
-	if err := p.api.Do(ctx, http.MethodGet, "/api/v1/auth/me", credential, nil, &answer); err != nil {
-		return fmt.Errorf("look up the credential's organization: %w", err)
-	}
-	p.organization = answer.Auth.OrganizationID
-	return nil
+func (p *preparer) organizationOf(ctx context.Context, credential string) (err error) {
+	p.organization, err = p.api.OrganizationOf(ctx, credential)
+	return err
 }
 
 // makeKeys makes one key that makes the others: its own limit is not that of people.

@@ -21,6 +21,7 @@ import (
 // different requests, which are numbered from 0. Sending one allocates nothing.
 type Loop struct {
 	Targets []string // base URLs
+	Trust   apiclient.Trust
 	// Connections are divided among the targets. Each target gets at least one.
 	Connections int
 	// Request appends request i.
@@ -104,7 +105,7 @@ func (l *Loop) run(ctx context.Context, sequence func(target int) func() (int, b
 	endpoints := make([]*wire.Endpoint, len(l.Targets))
 	for i, target := range l.Targets {
 		var err error
-		if endpoints[i], err = wire.NewEndpoint(target, apiclient.Trust{}); err != nil {
+		if endpoints[i], err = wire.NewEndpoint(target, l.Trust); err != nil {
 			return Result{}, err
 		}
 	}

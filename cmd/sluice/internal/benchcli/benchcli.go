@@ -18,6 +18,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"sluice/bench"
+	"sluice/bench/balances"
 	"sluice/cmd/sluice/internal/shell"
 )
 
@@ -25,7 +26,7 @@ import (
 type Command struct {
 	Capacity benchCapacityCommand `cmd:"" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
 	Run      benchRunCommand      `cmd:"" help:"Measure the throughput and latency of a running cluster."`
-	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit, or wastes it."`
+	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit or a balance, or wastes it."`
 	Keys     benchKeysCommand     `cmd:"" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
 	Gateway  benchGatewayCommand  `cmd:"" help:"Start a node on this machine, and measure its gateway beside nginx."`
 	Quotas   benchQuotasCommand   `cmd:"" help:"Start clusters on this machine, and measure what a quota adds to a rate."`
@@ -42,7 +43,7 @@ type benchAccuracyCommand struct {
 	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
 	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`
 	Concurrency  int           `default:"${benchConcurrency}" help:"Requests in flight (1 to 4096)."`
-	Duration     time.Duration `default:"${benchDuration}" help:"Duration of a sustained attack (1s to 10m)."`
+	Duration     time.Duration `default:"${benchDuration}" help:"Duration of a sustained attack, and of the loads of the trials flood, busy and slots (1s to 10m)."`
 	After        time.Duration `default:"${benchAfter}" help:"How long a refused client keeps trying before unused limit counts as wasted (100ms to 1m)."`
 	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
 	ClockSkew    time.Duration `placeholder:"DURATION" default:"-1s" help:"How far the clocks of the nodes and of this program may differ (default: 0s on this machine, otherwise 1s)."`
@@ -51,6 +52,7 @@ type benchAccuracyCommand struct {
 	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"Create the keys with this access token, instead of a new account."`
 	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
 	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
+	benchTrialFlags
 	benchReportFlags
 }
 
@@ -65,7 +67,8 @@ func Variables() kong.Vars {
 		scenarios = append(scenarios, s.Name)
 	}
 	return kong.Vars{
-		"benchTargets":  strings.Join(benchDefaultTargets, ","),
+		"benchTargets": strings.Join(benchDefaultTargets, ","),
+		"benchTrials":  strings.Join(balances.Names(), ", "), "benchUpstream": benchDefaultUpstream,
 		"benchPatterns": strings.Join(names, ", "), "benchWindow": strconv.FormatInt(bench.DefaultWindow, 10),
 		"benchConcurrency": strconv.Itoa(bench.DefaultConcurrency), "benchDuration": bench.DefaultDuration.String(),
 		"benchScenarios": strings.Join(scenarios, ", "), "benchStep": bench.DefaultStep.String(), "benchWarmup": bench.DefaultWarmup.String(),
@@ -89,6 +92,9 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Key != "" && (c.Limit != nil || c.Window != nil) {
 		return shell.Usagef("--limit and --window: are for new keys; --key has its own limit")
 	}
+	if err := c.checkTrialFlags(); err != nil {
+		return err
+	}
 	if c.Limit == nil {
 		c.Limit = []int64{3, 10, 100, 1000}
 	}
@@ -106,6 +112,9 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Deadline, fmt.Errorf("not done within %v", c.Deadline))
 	defer cancel()
+	if c.Trials != nil {
+		return c.runTrials(ctx, env, trust, files)
+	}
 	measurement := bench.Accuracy{
 		Targets: c.Target, Trust: trust, Limits: c.Limit, Window: window, Fixed: c.Algorithm == "fixed_window", Tokens: c.Algorithm == "token_bucket", Patterns: c.Patterns,
 		Requests: c.Requests, Concurrency: c.Concurrency, Duration: c.Duration, After: c.After, Timeout: c.Timeout,

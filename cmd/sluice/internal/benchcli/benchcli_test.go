@@ -41,6 +41,12 @@ func TestBench_ExitCodes(t *testing.T) {
 		{[]string{"bench", "accuracy", "--patterns", "zigzag"}, cli.ExitUsage, "", "there is no \"zigzag\""},
 		{[]string{"bench", "accuracy", "--target", "nowhere"}, cli.ExitUsage, "", "targets: want http://HOST:PORT"},
 		{[]string{"bench", "accuracy", "--algorithm", "leaky"}, cli.ExitUsage, "", "--algorithm"},
+		{[]string{"bench", "accuracy", "--trials", "zigzag"}, cli.ExitUsage, "", "trials: there is no \"zigzag\""},
+		{[]string{"bench", "accuracy", "--trials", "power-cut"}, cli.ExitUsage, "", "power-cut needs a fault command"},
+		{[]string{"bench", "accuracy", "--trials", "flood"}, cli.ExitUsage, "", "flood needs the admin listener"},
+		{[]string{"bench", "accuracy", "--trials", "all", "--limit", "5"}, cli.ExitUsage, "", "cannot be used with --trials"},
+		{[]string{"bench", "accuracy", "--trials", "all", "--fault-command", bad}, cli.ExitUsage, "", "--fault-command: "},
+		{[]string{"bench", "accuracy", "--upstream", "127.0.0.1:0"}, cli.ExitUsage, "", "need --trials"},
 		{[]string{"bench", "accuracy", "--deadline", "1ms"}, cli.ExitUsage, "", "--deadline: want 1s to 24h"},
 		{[]string{"bench", "accuracy", "--target", "http://127.0.0.1:1"}, cli.ExitFailed, "", "register an account"},
 	} {
