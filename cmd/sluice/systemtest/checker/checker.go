@@ -26,6 +26,13 @@ type History struct {
 	Listings  []Listing
 	Reports   []Report
 	Removals  []Removal
+
+	Grants     []Grant
+	Payments   []Payment
+	Statements []Statement
+	PowerCuts  []time.Time
+	Slots      int // how many Streams may run at once
+	Streams    []Stream
 }
 
 // Clone returns a copy that later appends and updates of elements do not change.
@@ -33,6 +40,7 @@ func (h *History) Clone() *History {
 	return &History{
 		h.Staleness, slices.Clone(h.Limits), slices.Clone(h.Requests), slices.Clone(h.Restores), slices.Clone(h.KeyCalls),
 		slices.Clone(h.Writes), slices.Clone(h.Listings), slices.Clone(h.Reports), slices.Clone(h.Removals),
+		slices.Clone(h.Grants), slices.Clone(h.Payments), slices.Clone(h.Statements), slices.Clone(h.PowerCuts), h.Slots, slices.Clone(h.Streams),
 	}
 }
 
@@ -70,6 +78,9 @@ const (
 	NotLinearizable Kind = "key not linearizable"
 	WriteLost       Kind = "write lost"
 	UsageWrong      Kind = "usage wrong"
+	Overspent       Kind = "balance overspent"
+	StatementWrong  Kind = "statement wrong"
+	SlotsExceeded   Kind = "slots exceeded"
 )
 
 // Violation is one broken promise.
@@ -86,12 +97,12 @@ func violation(kind Kind, format string, args ...any) Violation {
 
 func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
 
-// Check returns the violations in the history. It skips the listings and reports from before since, which an earlier call has judged.
+// Check returns the violations in the history. It skips the listings, reports and statements from before since, which an earlier call has judged.
 func (h *History) Check(since time.Time) []Violation {
-	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since))
+	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since), h.checkPayments(), h.checkStatements(since), h.checkSlots())
 }
 
 // Unproven returns the promises that the history has not put to the test.
 func (h *History) Unproven() []string {
-	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage())
+	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage(), h.unprovenBalances(), h.unprovenSlots())
 }

@@ -175,7 +175,9 @@ func TestUnproven(t *testing.T) {
 			keyCall(Use, 0, 200, 1), keyCall(Rotate, 1, 200, 2), keyCall(Use, 0, 401, 3), keyCall(Use, 1, 200, 4), keyCall(Revoke, 0, 204, 5), keyCall(Use, 1, 401, 6),
 		},
 		Writes: []Write{{Span: span(1, 2), ID: "a"}}, Listings: []Listing{{Span: span(9, 9), IDs: []string{"a"}}},
-		Reports: []Report{{Span: span(9, 9), CompleteUntil: at(9), Keys: map[string]Counts{"k": {1, 1, 0}}}},
+		Reports:  []Report{{Span: span(9, 9), CompleteUntil: at(9), Keys: map[string]Counts{"k": {1, 1, 0}}}},
+		Payments: []Payment{{Effect: Done}, {Effect: Done, Held: true}}, Statements: []Statement{{Granted: 1, Spent: 1, Complete: true}},
+		Slots: 1, Streams: []Stream{{First: at(1), Last: at(2)}},
 	}
 	if missing := full.Unproven(); len(missing) > 0 {
 		t.Errorf("got %q, want nothing", missing)
@@ -192,6 +194,10 @@ func TestUnproven(t *testing.T) {
 		{"no write", func(h *History) { h.Writes = nil }},
 		{"not read back", func(h *History) { h.Listings[0].Span = span(1, 1) }},
 		{"is not complete", func(h *History) { h.Reports[0].CompleteUntil = at(2) }},
+		{"no check has spent", func(h *History) { h.Payments[0].Effect = Maybe }},
+		{"no hold", func(h *History) { h.Payments[1].Effect = None }},
+		{"spent to its end", func(h *History) { h.Statements[0].Remaining = 1 }},
+		{"slots", func(h *History) { h.Slots = 2 }},
 		{"no usage", func(h *History) { h.Reports = nil }},
 	} {
 		h := full.Clone()

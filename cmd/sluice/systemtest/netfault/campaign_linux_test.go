@@ -83,6 +83,8 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 		c.wantWholeLimit()
 	}
 	c.load.stop()
+	c.await("all slots have come back", c.load.useAllSlots)
+	c.await("all balances are spent to the last unit", c.load.spendRests)
 	// The last report and listings must owe everything.
 	owed := time.Now().Add(holdsAnywhere)
 	reportAll := func() error {
@@ -210,7 +212,7 @@ func (c *campaign) addNode(joinSettings string) {
 		replace("cluster = \"netfault\"\n", joinSettings)
 		replace("initial_members =", "# initial_members =")
 	}
-	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+"[membership]\nstabilization_time = \"2s\"\n"+limitTables()))
+	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+"[membership]\nstabilization_time = \"2s\"\n"+limitTables()+balanceTable+c.load.slotTables()))
 	c.members = append(c.members, m)
 	c.load.serveAt(c.members)
 	c.logf("%s starts on machine %d", m.name, machine)
@@ -246,7 +248,7 @@ func (c *campaign) restart(m *member) {
 	c.start(c.t, m.machine)
 }
 
-// readBack lists the acknowledged writes at every node, and reads the usage at one.
+// readBack lists the acknowledged writes at every node, and reads the usage and the balances at one.
 func (c *campaign) readBack() {
 	for _, m := range c.members {
 		c.await(m.name+" lists the organizations", func() error { return c.load.list(m) })
@@ -255,6 +257,7 @@ func (c *campaign) readBack() {
 		_, err := c.load.report(c.members[c.made%len(c.members)])
 		return err
 	})
+	c.await("a node shows the balances", func() error { return c.load.readStatements(c.load.target(c.made)) })
 }
 
 func (c *campaign) check() []checker.Violation {

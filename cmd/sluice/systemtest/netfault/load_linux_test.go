@@ -88,11 +88,15 @@ type load struct {
 	// seller has the keys whose usage is checked, and caller is its key for the check API. writer has all other keys and writes.
 	seller, writer account
 	caller         apiKey
+	// payer is the writer's key for balances and slots, and upstream is the URL of the server behind the slots.
+	payer    apiKey
+	upstream string
 
-	mu      sync.Mutex
-	history checker.History
-	targets []target
-	secrets []secret // of keys that are rotated and revoked, the oldest first
+	mu       sync.Mutex
+	history  checker.History
+	targets  []target
+	secrets  []secret // of keys that are rotated and revoked, the oldest first
+	balances []balance
 }
 
 // secret is one of the secrets that a key has had.
@@ -109,7 +113,7 @@ type loadBucket struct {
 }
 
 func newLoad(t *testing.T) *load {
-	l := &load{t: t, history: checker.History{Staleness: holdsAnywhere}}
+	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, Slots: slots}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for _, limit := range loadLimits {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous
@@ -154,6 +158,10 @@ func (l *load) start(seeds *rand.Rand) {
 		l.caller, err = l.makeKey(l.seller, l.target(0), "limits:check", nil)
 		return err
 	})
+	eventually(l.t, patience, "the payer has a key", func() (err error) {
+		l.payer, err = l.makeKey(l.writer, l.target(0), "limits:check balances:manage balances:read balances:spend", nil)
+		return err
+	})
 	run := func(client func(*rand.Rand)) {
 		rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
 		l.all.Go(func() { client(rng) })
@@ -166,6 +174,11 @@ func (l *load) start(seeds *rand.Rand) {
 	}
 	run(l.useKeys)
 	run(l.write)
+	run(l.topUp)
+	run(l.pay)
+	for range slots + 2 {
+		run(l.stream)
+	}
 }
 
 // register is patient, because a busy machine hashes passwords slowly.
@@ -215,8 +228,8 @@ func (l *load) call(to target, r request, out any) int {
 	return res.status
 }
 
-func (l *load) makeKey(a account, at target, scope string, rateLimit map[string]any) (apiKey, error) {
-	body := map[string]any{"name": unique("key"), "organization_id": a.organization, "scopes": []string{scope}}
+func (l *load) makeKey(a account, at target, scopes string, rateLimit map[string]any) (apiKey, error) {
+	body := map[string]any{"name": unique("key"), "organization_id": a.organization, "scopes": strings.Fields(scopes)}
 	if rateLimit != nil {
 		body["rate_limit"] = rateLimit
 	}
@@ -475,6 +488,6 @@ func (l *load) summary() string {
 	for _, c := range h.KeyCalls {
 		calls[c.Action]++
 	}
-	return fmt.Sprintf("%d requests under limits, %d admitted, by status (0: no answer, -1: not sent) %v; calls about keys %v; %d other writes; %d usage reports; %d restores",
-		len(h.Requests), admitted, statuses, calls, len(h.Writes), len(h.Reports), len(h.Restores))
+	return fmt.Sprintf("%d requests under limits, %d admitted, by status (0: no answer, -1: not sent) %v; calls about keys %v; %d other writes; %d usage reports; %d restores; %s",
+		len(h.Requests), admitted, statuses, calls, len(h.Writes), len(h.Reports), len(h.Restores), balanceSummary(h))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/cmd/sluice/systemtest/checker"
 )
 
 // faultKind is one way in which the campaign harms a cluster.
@@ -122,6 +123,7 @@ func cutBothWays(port string) func(*testing.T, int, int, int) {
 // cutPower kills a node, and gives its machine a new boot ID.
 func (c *campaign) cutPower(m *member) {
 	c.end(m)
+	c.load.record(func(h *checker.History) { h.PowerCuts = append(h.PowerCuts, time.Now()) })
 	c.bootIDs[m.machine] = c.path(m.machine, unique("boot"))
 	write(c.t, c.bootIDs[m.machine], fmt.Appendf(nil, "%08x-0000-4000-8000-%012x\n", rand.Uint32(), rand.Uint64()>>16))
 }
