@@ -225,9 +225,13 @@ func TestChart_Manual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := regexp.MustCompile("(?s)`helm install (.*?)`.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page))
+	changes, err := os.ReadFile("../../CHANGELOG.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := regexp.MustCompile("(?s)`helm install (.*?)`.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page) + string(changes))
 	if m == nil {
-		t.Fatal("the page does not say how to install the chart and how to take over")
+		t.Fatal("the page does not say how to install the chart, or the changelog how to take over")
 	}
 	helm := exec.Command("helm", strings.Fields("template "+m[1]+" "+m[2])...)
 	helm.Dir = "../.."
