@@ -142,6 +142,7 @@ func (c *Catalog) ScopesOfRole(role string) []string {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
 		case c.ForeignScope(every):
+		case resource == balances && !c.Shadowed(every): // only admins have a right to Sluice's balances
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
 		case RoleAllows(role, resource+":read"):

@@ -6,9 +6,11 @@ import (
 	"sluice/authapi/route"
 )
 
+const balances = "balances"
+
 var (
 	// builtInResources are those of Sluice's own API. They exist whatever the configuration lists.
-	builtInResources = append(slices.Clip(firstResources), "balances")
+	builtInResources = append(slices.Clip(firstResources), balances)
 	// firstResources are the built-in resources in the default list. That list is a live setting, so it must not differ between releases.
 	firstResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
 	// demoResources are those of the development cluster's routes.
