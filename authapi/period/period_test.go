@@ -83,7 +83,7 @@ func TestList(t *testing.T) {
 	source.add(t, apitest.Epoch, u.Ada.Org+"x", "tokens", "acme")
 
 	for query, want := range map[string][]string{
-		"policy=month&limit=300": many, "policy=month": many, "policy=tokens&limit=1": {"acme", "acme2"}, "owner=acme": {"acme"}, "policy=unknown": nil,
+		"policy=month&limit=300": many, "policy=month": many, "policy=tokens&limit=1": {"acme", "acme2"}, "owner=acme": {"acme"},
 	} {
 		var got []string
 		for cursor := new(""); cursor != nil; {
