@@ -177,7 +177,7 @@ func (e *entry) addLate(part, units int64) {
 func addUnits(list []quota.Units, part, units int64) []quota.Units {
 	i := slices.IndexFunc(list, func(u quota.Units) bool { return u.Part == part })
 	if i < 0 {
-		return append(list, quota.Units{part, units})
+		return append(list, quota.Units{Part: part, Units: units})
 	}
 	list[i].Units = min(list[i].Units+units, quota.MaxUnits)
 	return list

@@ -77,7 +77,7 @@ func (x *explained) commit(change func(*quota.Rules)) {
 func (x *explained) catchUp(name string) {
 	var changes []quota.Change
 	for key, value := range x.newest {
-		changes = append(changes, quota.Change{[]byte(key), value})
+		changes = append(changes, quota.Change{Key: []byte(key), Value: value})
 	}
 	x.applied[name] = x.newest
 	x.must(x.nodes[name].Applied(x.now, changes))
@@ -147,7 +147,7 @@ func TestSum_ExactAtDifferentPositions(t *testing.T) {
 	x.take("b", 1)
 	// Nothing is reported yet. a has not seen b's draw, and c has seen no record.
 	total := x.want(4, 996, 0, "c", "a", "b")
-	if want := map[string]quota.Holding{"a": {8, 3}, "b": {10, 1}, "c": {}}; !maps.Equal(total.Holdings, want) || total.Next != x.now.Millis || total.Reason != 0 {
+	if want := map[string]quota.Holding{"a": {Left: 8, Unreported: 3}, "b": {Left: 10, Unreported: 1}, "c": {}}; !maps.Equal(total.Holdings, want) || total.Next != x.now.Millis || total.Reason != 0 {
 		t.Errorf("got %+v, want the holdings %v and a request that passes now", total, want)
 	}
 
@@ -228,7 +228,10 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 	x.sync("b")
 	x.commit(func(rules *quota.Rules) { rules.Remove("c") })
 	x.catchUp("b")
-	lost := []quota.LostHolder{{3, "c", quota.CauseRemoved, x.now.Millis, 1}, {2, "b", quota.CauseFile, x.now.Millis, 1}}
+	lost := []quota.LostHolder{
+		{ID: 3, Node: "c", Cause: quota.CauseRemoved, At: x.now.Millis, Allowances: 1},
+		{ID: 2, Node: "b", Cause: quota.CauseFile, At: x.now.Millis, Allowances: 1},
+	}
 	if got := x.nodes["b"].Book().LostSince(before); !reflect.DeepEqual(got, lost) {
 		t.Errorf("lost: got %+v, want %+v", got, lost)
 	}
@@ -238,7 +241,7 @@ func TestSum_SilentAndLostNodes(t *testing.T) {
 			x.sync("a")
 		}
 		total = x.want(978, 0, 22, "a", "b")
-		if want := []quota.Doubt{{lost[1], 11}, {lost[0], 11}}; !reflect.DeepEqual(total.Doubts, want) || total.Reason != rule.ReasonUsedUp || total.Next != x.now.Millis+explainedDay {
+		if want := []quota.Doubt{{LostHolder: lost[1], Units: 11}, {LostHolder: lost[0], Units: 11}}; !reflect.DeepEqual(total.Doubts, want) || total.Reason != rule.ReasonUsedUp || total.Next != x.now.Millis+explainedDay {
 			t.Errorf("booked %t: got %+v, want it used up until tomorrow, with %+v", booked, total, want)
 		}
 	}

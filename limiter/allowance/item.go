@@ -168,7 +168,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		it.RefundPart = e.slot.get(wordRefundPart)
 	}
 	if rise := e.spent - e.mine.Spent; e.dirty() && quota.HasPeriods(e.id) {
-		it.Rise, it.RefundRise = quota.Units{e.mine.Part, rise}, e.refunded-e.mine.Refunded
+		it.Rise, it.RefundRise = quota.Units{Part: e.mine.Part, Units: rise}, e.refunded-e.mine.Refunded
 	}
 	if len(e.late) > 0 {
 		it.Late, e.late = e.late[0], e.late[1:]

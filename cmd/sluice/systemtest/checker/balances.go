@@ -101,7 +101,8 @@ func (h *History) checkStatements(since time.Time) (found []Violation) {
 		if s.Call.Before(since) {
 			continue
 		}
-		granted, paid, problem := h.granted(s.Balance, s.Span), h.paid(s.Balance, s.Span), ""
+		granted, paid := h.granted(s.Balance, s.Span), h.paid(s.Balance, s.Span)
+		var problem string
 		switch {
 		case s.Granted+s.Owed != s.Spent+s.Held+s.InDoubt+s.Expired+s.Withdrawn+s.Remaining:
 			problem = "does not add up"
