@@ -324,13 +324,13 @@ func (r *runbook) sound() {
 	}
 	r.do("sluice limits explain SUBJECT --config FILE", 0, "last refused")
 	r.do("sluice limits reset SUBJECT --config FILE", 0, "reset: anonymous")
-	r.do("sluice policy show --config FILE >live.toml", 0, "version 0")
+	r.do("sluice settings show --config FILE >live.toml", 0, "version 0")
 	r.write("live.toml", "[limits.anonymous]\nlimit = 20\n")
-	r.do("sluice policy diff live.toml --config FILE", 0, "10 → 20")
-	r.do("sluice policy apply live.toml --yes --config FILE", 0, "version 1 is in force")
-	r.do("sluice policy history --config FILE", 0, `(?m)^1 `)
+	r.do("sluice settings diff live.toml --config FILE", 0, "10 → 20")
+	r.do("sluice settings apply live.toml --yes --config FILE", 0, "version 1 is in force")
+	r.do("sluice settings history --config FILE", 0, `(?m)^1 `)
 	r.values["VERSION"] = "0"
-	r.do("sluice policy rollback VERSION --yes --config FILE", 0, "version 2 is in force")
+	r.do("sluice settings rollback VERSION --yes --config FILE", 0, "version 2 is in force")
 	r.do("sluice cluster transfer-leader --config FILE", 0, "leads")
 }
 
