@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/authtest/idp"
 )
 
 // TestOpenAPI_IsTheRouteTable compares the served document with the routes, both ways.
@@ -115,10 +116,32 @@ func TestDocuments_AreLimitedByThemselves(t *testing.T) {
 func TestProviderNames_AreNoEndpoints(t *testing.T) {
 	t.Parallel()
 	for _, r := range apitest.RouteRows(apitest.Start(t, nil).Server) {
-		if rest, ok := strings.CutPrefix(r.Pattern, "/api/v1/auth/"); ok {
+		if rest, ok := strings.CutPrefix(r.Pattern, "/api/v1/auth/"); ok && !slices.Contains(yieldToProviders, rest) {
 			if name, _, _ := strings.Cut(rest, "/"); authapi.CheckProviderName(name) == nil {
 				t.Errorf("a provider may be named %q, although there is the route %s", name, r.Pattern)
 			}
 		}
+	}
+}
+
+// yieldToProviders are the endpoints below /api/v1/auth whose names a provider could have in an earlier release.
+var yieldToProviders = []string{"usage", "balances"}
+
+func TestProviderNames_GoBeforeNewEndpoints(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil)
+	for _, name := range yieldToProviders {
+		if a := x.Do("GET", "/api/v1/auth/"+name, ""); a.Status != 401 {
+			t.Errorf("%s without such a provider: status %d, want the endpoint's 401", name, a.Status)
+		}
+		p := authapi.OAuthProvider{Name: name, Kind: "oidc", Issuer: x.IDP.URL, ClientID: idp.ClientID, ClientSecret: idp.ClientSecret}
+		if err := x.Server.SetOAuth(authapi.OAuthConfig{RedirectURIs: []string{apitest.ReturnTo}, Providers: []authapi.OAuthProvider{p}}); err != nil {
+			t.Fatal(err)
+		}
+		x.Ready(name)
+		x.IDP.Set(idp.User{Subject: name, Name: name, Email: name + "@example.com"})
+		b := x.Browser()
+		back := x.IDP.Authorize(t, b.Begin(name, apitest.SignInQuery(apitest.ReturnTo, "json")))
+		x.Want(b.Get(apitest.CallbackPath(t, back)), 200, "")
 	}
 }

@@ -75,6 +75,8 @@ type Route struct {
 	ConsoleRead bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	Yields bool
+	// Claims reports whether the first parameter of a GET route is a configured name. If it is not, a route with Yields may have the path.
+	Claims func(name string) bool
 	// EndsInText lets the last segment have escapes that other paths must not have, such as %2F. It needs Yields, and is set for all
 	// methods of a pattern. The handler decodes the segment.
 	EndsInText bool

@@ -26,7 +26,7 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 	canonical := web.CanonicalPath(plain)
 	if canonical {
 		if end = e.endpoint(&e.routes, uri.Host(), plain, params); end != nil {
-			return end, n
+			return e.claimant(end, plain, params), n
 		}
 	} else if end = e.textEndpoint(set, ctx, told, plain, params); end != nil {
 		return end, n
@@ -119,4 +119,18 @@ func (e *Edge) ping(path []byte) *Route {
 // Owns reports whether the API has an endpoint at this host and path.
 func (e *Edge) Owns(host, path []byte) bool {
 	return e.endpoint(&e.routes, host, path, new([router.MaxParams][]byte)) != nil
+}
+
+// claimant returns end, unless it does not claim the name in the path and a yielding endpoint has that path.
+func (e *Edge) claimant(end *endpoint, path []byte, params *[router.MaxParams][]byte) *endpoint {
+	r := end.Pick([]byte(http.MethodGet))
+	if r == nil || r.Claims == nil || r.Claims(string(params[0])) {
+		return end
+	}
+	var found [router.MaxParams][]byte
+	if other := e.yielding.Find(path, &found); other != nil {
+		*params = found
+		return other
+	}
+	return end
 }

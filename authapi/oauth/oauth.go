@@ -85,13 +85,18 @@ func New(cfg Config) *Service {
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery},
+		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery, Claims: s.hasProvider},
 		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery},
 		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},
 		{Method: "GET", Pattern: authPath + "/identities", Handle: s.handleListIdentities, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: authPath + "/identities/{provider}/link", Handle: s.handleBeginLink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "DELETE", Pattern: authPath + "/identities/{provider}", Handle: s.handleUnlink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 	}
+}
+
+func (s *Service) hasProvider(name string) bool {
+	_, ok := s.clients.Load().providers[name]
+	return ok
 }
 
 // Redirects holds the URIs that sign-ins may return to.
