@@ -37,7 +37,9 @@ func enqueue(b *Batch, webhook string, events []*state.AuditEvent) {
 	}
 	queue := LoadOrZero[state.WebhookQueue](b, record.Webhook.Key(webhook))
 	for _, event := range events {
-		if queue.Pending() >= state.MaxWebhookQueue || size >= maxEntrySize {
+		shareKey := record.WebhookShareKey(webhook, event.OrganizationID)
+		share := LoadOrZero[state.WebhookQueue](b, shareKey)
+		if share.Pending() >= state.MaxWebhookQueue || size >= maxEntrySize {
 			queue.Dropped++
 			queue.DroppedAt = b.At.Time
 			continue
@@ -45,7 +47,9 @@ func enqueue(b *Batch, webhook string, events []*state.AuditEvent) {
 		queue.Queued++
 		key := record.WebhookEventKey(webhook, queue.Queued)
 		b.Store(key, event)
-		size += entrySize(string(key), b.Get(key))
+		share.Queued++
+		b.Store(shareKey, share)
+		size += entrySize(string(key), b.Get(key)) + entrySize(string(shareKey), b.Get(shareKey))
 	}
 	b.Store(record.Webhook.Key(webhook), queue)
 }

@@ -14,6 +14,10 @@ func WebhookEventKey(name string, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(WebhookEvent.Pair(name, ""), number)
 }
 
+// WebhookShareKey returns the key of the [state.WebhookQueue] that counts one organization's events in a webhook's queue. The record
+// exists only while some are pending.
+func WebhookShareKey(name, organization string) []byte { return Webhook.Pair(name, organization) }
+
 // Webhooks lists the webhooks for which events are queued.
 func (v *View) Webhooks() ([]state.Webhook, error) {
 	list, err := one[[]state.Webhook](v, AtWebhooks)

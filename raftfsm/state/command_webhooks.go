@@ -4,7 +4,7 @@ package state
 const (
 	MaxWebhooks      = 8
 	MaxWebhookFilter = 100     // entries of Events, and of Organizations
-	MaxWebhookQueue  = 250_000 // undelivered events of one webhook
+	MaxWebhookQueue  = 250_000 // undelivered events of one organization for one webhook
 )
 
 // Webhook says which audit events are queued for a receiver. Its address and secret are not replicated.

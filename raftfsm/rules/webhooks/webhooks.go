@@ -77,7 +77,21 @@ func Ack(b *batch.Batch, c state.AckWebhook) state.Result {
 func advance(b *batch.Batch, name string, queue *state.WebhookQueue, n uint64) {
 	for range n {
 		queue.Done++
-		b.Delete(record.WebhookEventKey(name, queue.Done))
+		key := record.WebhookEventKey(name, queue.Done)
+		release(b, name, batch.LoadOrZero[state.AuditEvent](b, key).OrganizationID)
+		b.Delete(key)
 	}
 	b.Store(record.Webhook.Key(name), queue)
+}
+
+// release takes one event from an organization's count in a queue.
+func release(b *batch.Batch, name, organization string) {
+	key := record.WebhookShareKey(name, organization)
+	share := batch.LoadOrZero[state.WebhookQueue](b, key)
+	if share.Pending() <= 1 {
+		b.Delete(key)
+		return
+	}
+	share.Done++
+	b.Store(key, share)
 }

@@ -77,11 +77,13 @@ func TestQueue_TakesSellersAndCountsWhatItDrops(t *testing.T) {
 	store.Set(record.Org.Key("stranger"), state.Organization{ID: "stranger"})
 	store.Set(record.AtWebhooks, []state.Webhook{{Name: "full", Events: []string{"*"}}, {Name: "free", Events: []string{"*"}}})
 	store.Set(record.Webhook.Key("full"), state.WebhookQueue{Queued: state.MaxWebhookQueue - 1})
-	for i, org := range []string{"stranger", "seller", "missing", "seller"} {
+	store.Set(record.WebhookShareKey("full", "seller"), state.WebhookQueue{Queued: state.MaxWebhookQueue - 1})
+	store.Set(record.Org.Key("quiet"), state.Organization{ID: "quiet", Seller: true}) // loses nothing to the other seller
+	for i, org := range []string{"stranger", "seller", "missing", "seller", "quiet"} {
 		entry := fsmtest.LogOf(t, uint64(i+1), state.Envelope{ProposedAt: 7, Command: happened(fmt.Sprint(i), org, "a.b", 1)})
 		fsmtest.Get[state.Result](t)(store.Apply(entry.Index, entry.Data))
 	}
-	for name, want := range map[string]state.WebhookQueue{"free": {Queued: 2}, "full": {Queued: state.MaxWebhookQueue, Dropped: 1, DroppedAt: 7}} {
+	for name, want := range map[string]state.WebhookQueue{"free": {Queued: 3}, "full": {Queued: state.MaxWebhookQueue + 1, Dropped: 1, DroppedAt: 7}} {
 		if got, _, err := record.NewView(store).WebhookQueue(name); got != want {
 			t.Errorf("%s: got %+v, %v, want %+v", name, got, err, want)
 		}
@@ -158,5 +160,21 @@ func TestRestore_KeepsRunningQueuesOrTakesTheBackups(t *testing.T) {
 		}
 		f.Must(happened("next", "org_a", "a.b", 1))
 		wantQueue(t, f, "all", want)
+	}
+}
+
+func TestAck_GivesTheOrganizationRoomAgain(t *testing.T) {
+	t.Parallel()
+	store := recordtest.New()
+	store.Set(record.AtWebhooks, []state.Webhook{put("a", "*").Webhook})
+	store.Set(record.WebhookShareKey("a", "org_a"), state.WebhookQueue{Queued: state.MaxWebhookQueue - 1})
+	for i, c := range []state.Command{
+		happened("x", "org_a", "a.b", 1), state.AckWebhook{Name: "a", EventID: "evt_x"}, happened("y", "org_a", "a.b", 1), happened("z", "org_a", "a.b", 1),
+	} {
+		entry := fsmtest.LogOf(t, uint64(i+1), state.Envelope{ProposedAt: 7, Command: c})
+		fsmtest.Get[state.Result](t)(store.Apply(entry.Index, entry.Data))
+	}
+	if q, _, err := record.NewView(store).WebhookQueue("a"); q.Queued != 2 || q.Dropped != 1 {
+		t.Errorf("got %+v, %v, want 2 queued and 1 dropped", q, err)
 	}
 }
