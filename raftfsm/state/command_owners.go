@@ -19,6 +19,12 @@ type UpdateOwner struct {
 	OldBilling     string         `cbor:"13,keyasint,omitempty"` // that Billing was derived from
 }
 
+// onlyDisables reports whether c disables the owner and sets nothing else.
+func (c UpdateOwner) onlyDisables() bool {
+	return c.Enabled != nil && !*c.Enabled &&
+		c.Name == nil && c.Metadata == nil && c.MetadataPatch == nil && c.Plan == nil && c.Overrides == nil && c.Billing == nil
+}
+
 // ImportOwners applies each row whose owner has no record or is deleted. Result.Rows is as for ImportAccounts, but it ends
 // early if the entry has no room for the other rows.
 type ImportOwners struct {

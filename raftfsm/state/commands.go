@@ -153,7 +153,7 @@ var commands = table(
 
 	// Owners
 	define[SetOrgTerms](5, narrows|essential),
-	define[UpdateOwner](5, narrows|essential),
+	define[UpdateOwner](5, narrows), // essential if it only disables
 	define[DeleteOwner](5, narrows|essential),
 	define[ImportOwners](5, 0),
 
@@ -271,7 +271,12 @@ func LevelOf(command uint16) uint64 {
 
 // Essential reports whether the leader accepts a command while its disk is nearly full. Such commands are small. They end or
 // restrict a credential, keep the cluster running, or free space.
-func Essential(cmd Command) bool { return commands[cmd.CommandType()].traits&essential != 0 }
+func Essential(cmd Command) bool {
+	if c, ok := cmd.(interface{ onlyDisables() bool }); ok {
+		return c.onlyDisables()
+	}
+	return commands[cmd.CommandType()].traits&essential != 0
+}
 
 // Narrows reports whether a command with this result may end or restrict a credential, resets a limit, or changes the settings.
 // The answer to such a command should wait until the other nodes have applied it.

@@ -56,7 +56,7 @@ func TestEssential_IsWhateverEndsACredential(t *testing.T) {
 	for _, cmd := range samples {
 		switch cmd.CommandType() {
 		case state.TypeStartSession, state.TypeCreateSession, state.TypeSignInByIdentity, state.TypeRegisterIdentity,
-			state.TypeRegisterUser, state.TypeCreateKey, state.TypeImportAccounts, state.TypeAddUsage, state.TypeAddKeyUses:
+			state.TypeRegisterUser, state.TypeCreateKey, state.TypeImportAccounts, state.TypeAddUsage, state.TypeAddKeyUses, state.TypeUpdateOwner:
 			if state.Essential(cmd) {
 				t.Errorf("%T is essential, although it makes the state grow", cmd)
 			}
@@ -64,6 +64,19 @@ func TestEssential_IsWhateverEndsACredential(t *testing.T) {
 			if state.Narrows(cmd, ended) && !state.Essential(cmd) {
 				t.Errorf("%T can end or restrict a credential, and is not essential", cmd)
 			}
+		}
+	}
+}
+
+func TestEssential_OnlyDisablesAnOwner(t *testing.T) {
+	t.Parallel()
+	on, off, name := true, false, "Acme"
+	if !state.Essential(state.UpdateOwner{Enabled: &off}) {
+		t.Error("disabling an owner is not essential")
+	}
+	for i, c := range []state.UpdateOwner{{}, {Enabled: &on}, {Name: &name}, {Enabled: &off, Name: &name}, {Enabled: &off, Metadata: new(state.Metadata)}} {
+		if state.Essential(c) {
+			t.Errorf("change %d is essential", i)
 		}
 	}
 }
