@@ -84,6 +84,7 @@ func TestList(t *testing.T) {
 
 	for query, want := range map[string][]string{
 		"policy=month&limit=300": many, "policy=month": many, "policy=tokens&limit=1": {"acme", "acme2"}, "owner=acme": {"acme"},
+		"policy=api_key": nil,
 	} {
 		var got []string
 		for cursor := new(""); cursor != nil; {

@@ -233,3 +233,18 @@ func TestRefusal_SaysWhy(t *testing.T) {
 	e.WantLeft(ask("20"), 200, "api_key=50 sold=0")
 	refused(ask("1"), "api_key=50 sold=0", "the limit is used up")
 }
+
+// Only a quota with terms is in the list of periods.
+func TestCharge_AKeysCalendarLimitHasTerms(t *testing.T) {
+	t.Parallel()
+	own := *keyOne
+	own.RateLimit, own.RateWindow = 5, int64(calendar.Month)
+	for key, basic := range map[*state.APIKey]limiter.Rule{keyOne: apitest.Monthly(9), &own: apitest.Rule(9)} {
+		g := newGathering(t, policy.LimitConfig{APIKey: basic})
+		payer := g.set.KeyPayer(policy.KeyOf(key, policy.Account{Organization: orgOne}))
+		got := g.last(&payer, false).Terms
+		if got.Policy == nil || got.Policy.Name != "api_key" || got.Subject != (limiter.QuotaSubject{Organization: "org_1", Key: "key_1"}) {
+			t.Errorf("with the basic limit %v: got %+v", basic, got)
+		}
+	}
+}

@@ -180,13 +180,30 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
 	limit, ceiling := d.key.of(p, d.Now)
-	d.addID(limit, p.subject(), p.tenant(), max(cost, 1))
+	d.addOwn(limit, p.subject(), cost)
 	if ceiling != nil {
-		d.addID(ceiling, p.key, p.tenant(), max(cost, 1))
+		d.addOwn(ceiling, p.key, cost)
 	}
 	for i := range p.narrower {
 		child := d.key.child(d.live, p, i)
-		d.addID(child, p.narrower[i].KeyID, p.tenant(), max(cost, 1))
+		d.addOwn(child, p.narrower[i].KeyID, cost)
+	}
+}
+
+// KeyQuota is the policy under which the periods of a key's own, basic and plan limits are listed.
+const KeyQuota = policyAPIKey
+
+var keyQuota = &limiter.QuotaPolicy{Name: KeyQuota}
+
+// addOwn appends one of the payer's own limits. A key's calendar quota gets terms, so that its periods are listed. They name no owner,
+// because an owner's billing day does not move these periods.
+func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
+	p := d.payer
+	d.addID(limit, id, p.tenant(), max(cost, 1))
+	if c := &d.charges[d.n-1]; p.key != "" && !c.Quota.IsZero() {
+		if _, ok := c.Rule.Calendar(); ok {
+			c.Terms = limiter.Terms{Policy: keyQuota, Subject: limiter.QuotaSubject{Organization: p.organization, Key: id}}
+		}
 	}
 }
 

@@ -64,8 +64,8 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 		return nil, err
 	}
 	// A misspelled name would make every invoice 0.
-	if name := r.Query("policy"); name != "" && page.From == 0 && q.After == "" && page.Next == "" && s.cfg.InForce.Live().Configured(name) == nil {
-		return nil, web.Invalid("policy", "must name one of limits.policies, or a removed one that has periods")
+	if name := r.Query("policy"); name != "" && name != policy.KeyQuota && page.From == 0 && q.After == "" && page.Next == "" && s.cfg.InForce.Live().Configured(name) == nil {
+		return nil, web.Invalid("policy", "must name api_key, one of limits.policies, or a removed one that has periods")
 	}
 	for i := range page.Rows {
 		if err := s.updateLimit(&page.Rows[i], q.Now); err != nil {
