@@ -8,22 +8,31 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 func TestTerms_AllocateNothing(t *testing.T) {
+	t.Run("rate", func(t *testing.T) { wantNoAllocations(t, apitest.Rule(1e9)) })
+	t.Run("quota", func(t *testing.T) { wantNoAllocations(t, apitest.Monthly(1e9)) })
+}
+
+func wantNoAllocations(t *testing.T, basic limiter.Rule) {
 	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
 		planned := *month
 		planned.Name, planned.PlanLimits, planned.Methods = "planned", map[string]int64{"pro": 1e9}, []string{"GET"}
-		c.Limit.APIKey, c.Limit.Policies = apitest.Rule(1e9), []authapi.Policy{planned}
+		c.Limit.APIKey, c.Limit.Policies = basic, []authapi.Policy{planned}
 	})
 	s.setOwner(object{"plan": "pro", "anchor_day": 15, "time_zone": "Europe/Berlin", "overrides": []object{
 		{"policy": "month", "limit": 1e9}, {"policy": "api_key", "limit": 1e9},
 	}})
 	const check = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nX-Forwarded-Uri: /geo\r\nX-Forwarded-Method: %s\r\n\r\n"
+	planless := s.PutKey(func(*state.APIKey) {})
 	body := apitest.Encode(object{"credential": s.key, "route": "geo", "method": "GET", "tag": "small"})
 	for name, request := range map[string]string{
 		"paid":        fmt.Sprintf(check, s.key, "GET"),
 		"free":        fmt.Sprintf(check, s.key, "DELETE"),
+		"basic, free": fmt.Sprintf(check, planless, "DELETE"),
 		"keys/verify": fmt.Sprintf("POST /api/v1/keys/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nContent-Length: %d\r\n\r\n%s", s.backend, len(body), body),
 	} {
 		hot, status := apitest.NewHot(t, s.Server.Handler(), request), 0

@@ -17,7 +17,7 @@ import (
 )
 
 // mostCharges is MaxCharges with room for a key's ceiling, for a narrower limit of each further key in its chain of makers, and for
-// the limit of guardDenied.
+// the limit of guardUnpaid.
 const mostCharges = MaxCharges + state.MaxKeyChain + 1
 
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
@@ -80,7 +80,7 @@ type progress struct {
 	charged bool
 	reached bool // see Reached
 	unpaid  bool // its quotas were given back
-	guard   int  // the position of the limit of guardDenied, or 0
+	guard   int  // the position of the limit of guardUnpaid, or 0
 
 	lease context.Context // nil unless it has taken slots
 }
@@ -210,8 +210,8 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 // GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.sold, d.cost = true, cost
-	if d.GatherOwn(p, cost); d.Denied {
-		d.guardDenied(p)
+	if d.GatherOwn(p, cost); d.Denied || d.free() && d.Hold == nil {
+		d.guardUnpaid(p)
 	}
 	d.gatherSet(p.group.routes[d.route.Slot()], cost)
 }

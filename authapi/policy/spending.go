@@ -24,9 +24,9 @@ func (d *Decision) isSold(i int) bool {
 	return (d.sold || d.payer != nil) && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
 }
 
-// guardDenied adds the limit for managing calls if all of the payer's own limits are quotas. Otherwise nothing would bound its denied
-// requests. The X-RateLimit headers show that limit only if it refuses.
-func (d *Decision) guardDenied(p *Payer) {
+// guardUnpaid adds the limit for managing calls if all of the payer's own limits are quotas. Otherwise nothing would bound its denied
+// and free requests. The X-RateLimit headers show that limit only if it refuses.
+func (d *Decision) guardUnpaid(p *Payer) {
 	if slices.ContainsFunc(d.charges[:d.n], func(c limiter.Charge) bool { return c.Quota.IsZero() }) {
 		return
 	}

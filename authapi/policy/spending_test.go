@@ -85,7 +85,7 @@ func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	s.want("GET /nowhere", 404, "api_key=10 api_key.managing=98")
 	s.want("GET /geo", 200, "api_key=0")
 	s.want("PUT /geo", 429, "api_key=0 api_key.managing=98") // limits come before permissions
-	s.want("DELETE /geo", 200, "api_key=0")
+	s.want("DELETE /geo", 200, "api_key=0 api_key.managing=97")
 	if n := s.Limits.Refunded(); n != 0 {
 		t.Errorf("%d units were taken and refunded, which a crash could interrupt", n)
 	}
@@ -100,6 +100,7 @@ func TestSpending_DeniedRequestsAreBoundedWithoutARate(t *testing.T) {
 		}
 	}
 	s.want("PUT /geo", 429, "api_key=20 api_key.managing=0 month=40")
+	s.want("DELETE /geo", 429, "api_key=20 api_key.managing=0") // its cost is 0
 	s.want("GET /geo", 200, "api_key=10 month=30")
 }
 
