@@ -12,8 +12,8 @@ func TestPeriods_AnUnknownPolicyIsNoEmptyInvoice(t *testing.T) {
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("month", apitest.Monthly(9), authapi.ByOwner)}
 	})
-	u.Want(u.Get("/periods?policy=month"), 200, "")
-	for _, name := range []string{"monthly", "api_key"} {
-		u.Want(u.Get("/periods?policy="+name), 422, "invalid_input")
+	u.Want(u.Get("/periods?policy=monthly"), 422, "invalid_input")
+	for _, name := range []string{"month", "api_key"} {
+		u.Want(u.Get("/periods?policy="+name), 200, "")
 	}
 }
