@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/permission"
 	"sluice/node/logging"
 	"sluice/node/routes"
 )
@@ -38,25 +39,35 @@ func (c *Config) doorNotes() (notes []string) {
 	if c.Auth.Registration != "open" {
 		return notes
 	}
-	if len(c.Auth.Issuers) > 0 {
+	passes, writable := c.openToStrangers()
+	if passes && len(c.Auth.Issuers) > 0 {
 		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
 			"close the registration, or name a scope outside scopes.resources in each rule (docs/public.md)")
 	}
-	var open []string
-	for i, r := range c.Routes {
-		if slices.ContainsFunc(r.Rules, routes.Rule.LetsStrangersWrite) {
-			open = append(open, fmt.Sprintf("routes[%d] (%s%s)", i, r.Host, r.Path))
-		}
-	}
-	if len(open) > 0 {
+	if len(writable) > 0 {
 		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may write to %s: `+
-			`name plans in the rules, or close the registration (docs/public.md)`, strings.Join(open, ", ")))
+			`name plans in the rules, or close the registration (docs/public.md)`, strings.Join(writable, ", ")))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers make a key with any limit: "+
 			"use exempt_organizations if strangers can reach the cluster (docs/public.md)")
 	}
 	return notes
+}
+
+// openToStrangers reports whether a new account is enough for some request, and names the routes at which it may write.
+func (c *Config) openToStrangers() (passes bool, writable []string) {
+	scopes := permission.NewCatalog(c.Scopes.Resources, nil)
+	scopes.SetIssuers(len(c.Auth.Issuers) > 0)
+	admits := func(r routes.Rule) bool { return r.AdmitsStrangers(scopes.ForeignScope) }
+	passes = len(c.Routes) == 0 || c.RoutesDefault == "allow"
+	for i, entry := range c.Routes {
+		passes = passes || slices.ContainsFunc(entry.Rules, admits)
+		if slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return admits(r) && r.Writes() }) {
+			writable = append(writable, fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path))
+		}
+	}
+	return passes, writable
 }
 
 // DoorNotes returns what strangers can do after the change from c to next, if that is new.

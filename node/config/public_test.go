@@ -18,6 +18,12 @@ func TestNotes_OpenDoor(t *testing.T) {
 		{`methods = ["*"]`, "[auth]\nregistration = \"closed\"", ""},
 		{`methods = ["GET"]`, "[limits.key_ceiling]\nexempt_environments = [\"test\"]", "a key with any limit"},
 		{`methods = ["GET"]`, issuer, "beside auth.issuers"},
+		{`methods = ["GET"], scopes = ["orders:read"] }, { methods = ["*"], scopes = ["orders:write"]`, issuer, ""},
+		{`methods = ["GET"] }, { methods = ["*"], scopes = ["orders:write"]`, issuer, "beside auth.issuers"},
+		{`methods = ["*"], scopes = ["events:write", "Orders.Write"]`, issuer, ""},
+		{`methods = ["*"], plans = ["pro"]`, issuer, ""},
+		{`methods = ["*"], scopes = ["*"]`, issuer, writable},
+		{`methods = ["*"], scopes = ["orders:write"]`, "[scopes]\nresources = ['orders']\n" + issuer, writable},
 		{`methods = ["GET"]`, "[auth]\nregistration = 'closed'\n" + issuer, ""},
 	} {
 		cfg, err := Load(write(t, minimal+"[plans.pro]\nlimit = 7\n[[routes]]\npath = \"/orders\"\nrules = [{ "+tt.rule+" }]\n"+tt.more), secretVariables())

@@ -78,10 +78,15 @@ type Rule struct {
 	Cost         int64    `toml:"cost"`
 }
 
-// LetsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
-func (r Rule) LetsStrangersWrite() bool {
-	writes := slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })
-	return writes && !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone))
+// AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.
+// foreign reports whether only another issuer can grant a scope.
+func (r Rule) AdmitsStrangers(foreign func(scope string) bool) bool {
+	return !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, foreign)
+}
+
+// Writes reports whether the rule covers a method that changes something.
+func (r Rule) Writes() bool {
+	return slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })
 }
 
 // Defaults of an entry.
