@@ -13,6 +13,7 @@ import (
 )
 
 // Row is what one quota has served in one period. Owner, KeyID, UserID and Route are set if the policy counts by them.
+// [quota.Shown] says how the customers of another issuer are named.
 type Row struct {
 	OrganizationID string  `json:"organization_id"`
 	Owner          *string `json:"owner"`
@@ -84,7 +85,7 @@ func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
 			return nil, err
 		}
 		for _, x := range indexed[:min(len(indexed), stepQuotas)] {
-			if !q.Policy(x.Policy.Name) || q.Owner != "" && x.Subject.Owner != q.Owner {
+			if of, _ := quota.Shown(x.Subject); !q.Policy(x.Policy.Name) || q.Owner != "" && of.Owner != q.Owner {
 				continue
 			}
 			h, err := r.history(ctx, x.Quota)
@@ -123,7 +124,7 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 			p.Next = at
 			return
 		}
-		of := x.Subject
+		of, _ := quota.Shown(x.Subject)
 		p.Rows = append(p.Rows, Row{
 			OrganizationID: of.Organization, Owner: web.TextOrNull(of.Owner), KeyID: web.TextOrNull(of.Key), UserID: web.TextOrNull(of.User),
 			Route: web.TextOrNull(of.Route), Policy: x.Policy.Name,

@@ -110,3 +110,26 @@ func TestList(t *testing.T) {
 		}
 	}
 }
+
+func TestList_NamesIssuerAndCustomerApart(t *testing.T) {
+	t.Parallel()
+	const issuer = "https://a.example/"
+	source := &imported{values: map[string][]byte{}}
+	source.add(t, apitest.Epoch, issuer+quota.ForeignUser+"acme", "month", "")
+	source.add(t, apitest.Epoch, issuer+quota.ForeignOrganization+"acme", "month", "")
+	const user, organization = `["` + issuer + `",null,"acme"]`, `["` + issuer + `","acme",null]`
+	for owner, want := range map[string]string{"": user + organization, "acme": organization, "other": ""} {
+		page, err := period.List(t.Context(), source, period.Query{Owner: owner, Policy: func(string) bool { return true }, Now: apitest.Epoch, Limit: 9})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []byte
+		for _, row := range page.Rows {
+			names, _ := json.Marshal([]any{row.OrganizationID, row.Owner, row.UserID})
+			got = append(got, names...)
+		}
+		if string(got) != want {
+			t.Errorf("owner %q: got %s, want %s", owner, got, want)
+		}
+	}
+}

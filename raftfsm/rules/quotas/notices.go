@@ -32,13 +32,18 @@ func EventID(b *batch.Batch, n int, about []byte) string {
 // noticeEvents returns an audit event for each notice.
 func noticeEvents(b *batch.Batch, notices []quota.Notice) (events []state.AuditEvent) {
 	for i, n := range notices {
-		of := n.Subject
+		of, foreign := quota.Shown(n.Subject)
 		event := state.AuditEvent{
 			ID: EventID(b, i, n.Quota[:]), OrganizationID: of.Organization, Event: "quota.reached", ActorType: "system",
 			SubjectType: "organization", SubjectID: cmp.Or(of.Owner, of.Key, of.User, of.Organization), Result: "success", At: b.At.Time,
-			Detail: noticeDetail(&n),
+			Detail: noticeDetail(&n, of.Owner),
+		}
+		if foreign { // an issuer's URL can be too long for an organization's id
+			event.OrganizationID, event.Detail = "", append(event.Detail, state.Pair{Name: "issuer", Value: of.Organization})
 		}
 		switch {
+		case foreign && of.User != "":
+			event.SubjectType, event.SubjectID = "foreign_user", of.User
 		case of.Owner != "":
 			event.SubjectType = "owner"
 		case of.Key != "":
@@ -52,10 +57,10 @@ func noticeEvents(b *batch.Batch, notices []quota.Notice) (events []state.AuditE
 	return events
 }
 
-func noticeDetail(n *quota.Notice) []state.Pair {
+func noticeDetail(n *quota.Notice, owner string) []state.Pair {
 	date := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 	return slices.DeleteFunc([]state.Pair{
-		{Name: "owner", Value: n.Subject.Owner},
+		{Name: "owner", Value: owner},
 		{Name: "key_id", Value: n.Subject.Key},
 		{Name: "route", Value: n.Subject.Route},
 		{Name: "policy", Value: n.Policy.Name},
