@@ -182,8 +182,8 @@ func (c *clusterAddCommand) Run(ctx context.Context, env shell.Env) error {
 		if c.NonVoter {
 			then = "It serves once it has caught up, without a vote."
 		}
-		fmt.Fprintf(w, "# In the new node's configuration, in place of initial_members, with the same two secrets as everywhere and an\n")
-		fmt.Fprintf(w, "# empty data_dir; then start it. %s\n", then)
+		fmt.Fprintf(w, "# In the new node's configuration, in place of cluster and initial_members, with the same two secrets as\n")
+		fmt.Fprintf(w, "# everywhere and an empty data_dir; then start it. %s\n", then)
 		quoted := make([]string, len(advice.Join))
 		for i, address := range advice.Join {
 			quoted[i] = strconv.Quote(address)
