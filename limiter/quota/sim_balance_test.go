@@ -87,6 +87,9 @@ func runShop(w *world) {
 		}
 	}
 	s.checkCalm()
+	if w.one(3) {
+		s.checkRestore()
+	}
 }
 
 // fillDisk restarts a node with a file that often cannot grow.
