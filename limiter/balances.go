@@ -119,15 +119,15 @@ func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold)
 // openHold proposes the hold. If units are short, the nodes return what they can, and it proposes again once enough are free.
 func (q *QuotaLog) openHold(parts []allowance.Request, open OpenHold) (Outcome, error) {
 	var shortAt time.Time
-	for ; ; time.Sleep(holdPoll) {
+	for began := time.Now(); ; time.Sleep(holdPoll) {
 		h, outcome, final := q.planHold(parts)
-		tried, waited := !shortAt.IsZero(), time.Since(shortAt)
+		tried, late := !shortAt.IsZero(), time.Since(began) >= allowance.MaxWait
 		switch {
-		case final, tried && outcome != Admitted && waited >= q.node.Patience():
+		case final, tried && outcome != Admitted && (late || time.Since(shortAt) >= q.node.Patience()):
 			return outcome, nil
 		case tried && outcome != Admitted:
 			continue
-		case tried && waited > allowance.MaxWait+holdPoll:
+		case tried && late:
 			return Undecided, nil // other holds have taken the units each time
 		}
 		for i := range parts {
@@ -163,10 +163,22 @@ func (q *QuotaLog) planHold(parts []allowance.Request) (h *quota.Hold, outcome O
 }
 
 // refusal returns the verdict of a charge that no recall can help. Otherwise the verdict is Admitted. Take confirms a refusal, so
-// a flood of holds on an empty balance writes no more than a flood of requests.
+// a flood of holds on an empty balance writes no more than a flood of requests. Prepare applies the tenant's bounds on new records.
 func (q *QuotaLog) refusal(c Charge) Verdict {
-	charges, verdicts := []Charge{c}, []Verdict{q.limiter.Peek(c)}
-	if verdicts[0].Reason == ReasonBalance && q.limiter.Take(charges, verdicts) == Admitted {
+	switch v := q.limiter.Peek(c); {
+	case v.Reason == ReasonBalance:
+		return q.ask(c)
+	case v.Outcome == Admitted && c.Rule.Algorithm != Balance:
+		return q.limiter.Prepare(c)
+	default:
+		return v
+	}
+}
+
+// ask returns the verdict that Take gives a charge, and spends nothing.
+func (q *QuotaLog) ask(c Charge) Verdict {
+	charges, verdicts := []Charge{c}, make([]Verdict, 1)
+	if q.limiter.Take(charges, verdicts) == Admitted {
 		q.limiter.Refund(charges)
 	}
 	return verdicts[0]

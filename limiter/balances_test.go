@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/allowance"
 	"sluice/limiter/balance"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/quota"
@@ -193,6 +194,70 @@ func TestTakeHold_TakesAllOrNothingAndIsSettledOnce(t *testing.T) {
 		t.Errorf("the balance is %+v, and the quota %+v", s, v)
 	}
 	hold(4, 9700, [3]Reason{})
+}
+
+func TestTake_SlotAndBalanceShareOneWait(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, func(c *Config) { c.DrawWait = allowance.MaxWait })
+	q.grant("first", 100)
+	l := q.followers[0]
+	running := wantReason(t, l, 0, SlotsCharge(parallel, 1), BalanceCharge(credits, 100))
+	const slotWait = 1200 * time.Millisecond
+	began := time.Now()
+	defer time.AfterFunc(slotWait, func() { l.Refund(running[:1]) }).Stop()
+	outcome := l.Take([]Charge{SlotsCharge(parallel, 1), BalanceCharge(credits, 1)}, make([]Verdict, 2))
+	if took := time.Since(began); outcome == Admitted || took >= slotWait+allowance.MaxWait {
+		t.Errorf("got %v after %v, want a refusal after %v", outcome, took, allowance.MaxWait)
+	}
+}
+
+func TestPrepare_CatchesUpWithANewBalance(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, nil)
+	l, c := q.followers[0], BalanceCharge(credits, 30)
+	wantReason(t, l, ReasonBalance, c)
+	q.stops[0]()
+	ctx, cancel := context.WithCancel(t.Context())
+	var loop sync.WaitGroup
+	defer loop.Wait()
+	defer cancel()
+	loop.Go(func() {
+		l.quotas.Sync(ctx, func(ctx context.Context, data []byte) {
+			q.grant("first", 100) // the node learns of the balance only with its next Sync
+			q.apply(ctx, 0, data)
+		})
+	})
+	if v := l.Prepare(c); v.Outcome != Admitted {
+		t.Fatalf("got %+v", v)
+	}
+	if v := l.Spend(c); v.Remaining != 70 {
+		t.Errorf("got %+v, want 70 remaining", v)
+	}
+	q.down.Store(true)
+	other := creditsName
+	other.Subject = "b"
+	if v := l.Prepare(BalanceCharge(other.ID(), 1)); v.Outcome != Undecided {
+		t.Errorf("an unknown balance without the log: got %+v", v)
+	}
+}
+
+func TestTakeHold_KeepsTheBoundOnRecords(t *testing.T) {
+	t.Parallel()
+	q := openQuotaLog(t, 1, func(c *Config) { c.MaxQuotas = 1 })
+	l := q.followers[0]
+	known := monthly(l, "a", 10, 1)
+	for i, step := range []struct {
+		charge Charge
+		want   Reason
+	}{{known, 0}, {monthly(l, "b", 10, 1), ReasonRoom}, {SlotsCharge(parallel, 1), ReasonRoom}, {known, 0}} {
+		v := make([]Verdict, 1)
+		outcome, err := l.quotas.TakeHold([]Charge{step.charge}, v, func(h *quota.Hold) (bool, error) {
+			return q.changeHold(quota.HoldChange{ID: quota.HoldID{byte(i)}, Open: h, TTL: 1000}) == quota.Done, nil
+		})
+		if err != nil || v[0].Reason != step.want || (outcome == Admitted) != (step.want == 0) {
+			t.Errorf("hold %d: %v, %+v, %v", i, outcome, v, err)
+		}
+	}
 }
 
 func BenchmarkTake_WithABalance(b *testing.B) {

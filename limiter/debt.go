@@ -47,12 +47,17 @@ func (l *Limiter) Spend(c Charge) Verdict {
 // Prepare makes room for a later Spend of c, and spends nothing. If the outcome is not Admitted, Spend could not note the cost, for
 // example because the tenant has too many quotas (ReasonRoom) or debts (ReasonDebt). Spend cannot be undone, so prepare all charges
 // that must succeed together.
+//
+// A missing balance takes no cost. So if this node does not know a balance, Prepare waits like Take until it has caught up with the log.
 func (l *Limiter) Prepare(c Charge) Verdict {
 	v := Verdict{Outcome: Admitted, Limit: c.Rule.Limit}
 	switch {
 	case c.Rule.Limit <= 0 && c.Rule.Algorithm != Balance:
 	case l.quotas.keeps(&c):
 		v.Outcome, v.Reason = l.quotas.node.Prepare(l.instant(), &c)
+		if v.Outcome == Admitted && l.quotas.node.DoubtMissing(c.Quota) && l.quotas.ask(c).Outcome == Undecided {
+			v.Outcome, v.Reason = Undecided, ReasonDraw
+		}
 	case rule.ValidCharge(&c) && !l.collector.HasRoom(c):
 		v.Outcome, v.Reason = Refused, ReasonDebt
 	}

@@ -112,7 +112,7 @@ func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome,
 }
 
 // waitInTurn is wait, but a request that lacks a slot holds no balance until it has one. Otherwise the requests that wait for slots
-// could hold all of a balance, and those that get the slots would be refused.
+// could hold all of a balance, and those that get the slots would be refused. Both waits share allowance.MaxWait.
 func (s *split) waitInTurn(l *Limiter) Outcome {
 	lacksSlot := false
 	for i := range s.quotas {
@@ -127,11 +127,14 @@ func (s *split) waitInTurn(l *Limiter) Outcome {
 			*r, s.waits[i] = allowance.Request{Charge: r.Charge, Total: r.Total, Wake: r.Wake}, false
 		}
 	}
+	began := time.Now()
 	if outcome := s.wait(l); outcome != Admitted {
 		return outcome
 	}
 	for i := range s.quotas {
-		s.waits[i] = s.quotas[i].Charge.Rule.Algorithm == Balance
+		if r := &s.quotas[i]; r.Charge.Rule.Algorithm == Balance {
+			s.waits[i], r.Waited = true, time.Since(began)
+		}
 	}
 	return s.wait(l)
 }

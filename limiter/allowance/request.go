@@ -27,6 +27,8 @@ type Request struct {
 	Charge rule.Charge
 	// Total is the cost of all of the request's charges for this quota, if there are several.
 	Total int64
+	// Waited is how long the request has already waited for other limits. It counts towards MaxWait.
+	Waited time.Duration
 	// Wake gets a signal when Poll has news. It needs a capacity of 1.
 	Wake    chan struct{}
 	Verdict rule.Verdict
@@ -42,7 +44,7 @@ type Request struct {
 
 // Hold decides a request, or returns true if the request needs a draw. Such a request is queued only if mayWait is true.
 func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
-	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono}
+	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono - int64(r.Waited)}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{}
 	sh := n.shardOf(r.Charge.Quota)
 	sh.mu.Lock()

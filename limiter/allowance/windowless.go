@@ -138,6 +138,20 @@ func (n *Node) settleWindowless(t rule.Instant, sh *shard, e *entry, c *rule.Cha
 	n.review(t, sh, e)
 }
 
+// DoubtMissing reports whether the node's state lacks a balance for which Prepare has made room. If so, the next request for the
+// balance asks the log, even if one has just been refused.
+func (n *Node) DoubtMissing(id quota.ID) bool {
+	sh := n.shardOf(id)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e := sh.byID[id]
+	if e == nil || !quota.IsBalance(id) || e.record.Balance != nil {
+		return false
+	}
+	e.emptyUntil = 0
+	return true
+}
+
 // PlanHold returns a charge as the part of a quota.Hold. If the node's state has too few free units for it, busy is the refusal to
 // give once the caller has waited long enough. Otherwise busy is zero.
 func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.HoldPart, busy rule.Verdict) {
