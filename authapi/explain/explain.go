@@ -11,6 +11,7 @@ package explain
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
+	"sluice/limiter"
 	"sluice/limiter/quota"
 )
 
@@ -247,6 +249,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
 	t := targets[0]
+	t.Note = cmp.Or(t.Note, s.emptyBalance(t))
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
@@ -269,6 +272,22 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
 	out.At, out.Subject = s.Clock().UTC(), out.Matches[0].Subject
 	return out, nil
+}
+
+// emptyBalance returns a note about the subject's first balance that has nothing left, as far as this node knows, or "".
+func (s *Service) emptyBalance(t *target) string {
+	for _, b := range t.Windowless {
+		if !t.counters || !quota.IsBalance(b.Quota) {
+			continue
+		}
+		switch v := s.Limits.Peek(limiter.BalanceCharge(b.Quota, 1)); {
+		case v.Reason == limiter.ReasonBalance:
+			return fmt.Sprintf("the balance of the policy %s is empty or does not exist, so requests that spend it are refused", b.Policy)
+		case v.Outcome == limiter.Admitted && v.Remaining == 0:
+			return fmt.Sprintf("the whole balance of the policy %s is held, so requests that spend it are refused", b.Policy)
+		}
+	}
+	return ""
 }
 
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.

@@ -3,6 +3,7 @@ package prepaid_test
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,6 +33,28 @@ func TestBalance_FromCreationToDeletion(t *testing.T) {
 			t.Errorf("%d events balance.%s, want %d", got, event, want)
 		}
 	}
+}
+
+func TestWhy_NamesAnEmptyBalance(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, policy.ByOwner)
+	s.key(object{"owner": "acme", "name": "customer"})
+	wantNote := func(want string) {
+		t.Helper()
+		for _, subject := range []string{"acme", "customer"} {
+			answer := s.as(s.ada.Token, "POST", "/organizations/"+s.ada.Org+"/why", object{"subject": subject}, 200)
+			if note := answer["subject"].(object)["note"].(string); !strings.Contains(note, want) || want == "" && note != "" {
+				t.Errorf("the note about %s is %q, want %q", subject, note, want)
+			}
+		}
+	}
+	wantNote("credits is empty")
+	b, _ := s.funded("owner", "acme")
+	wantNote("")
+	s.hold(b, 100)
+	wantNote("credits is held")
+	s.call("POST", b+"/clear", nil, 200)
+	wantNote("credits is empty")
 }
 
 func TestLists(t *testing.T) {

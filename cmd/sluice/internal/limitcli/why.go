@@ -76,6 +76,8 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 		return "nodes that do not answer hold the last units"
 	case l.Quota != nil && l.Quota.Refusing == explain.NoRoom:
 		return l.Reason
+	case a.Subject.Note != "" && l.NextPass != nil && !l.NextPass.After(a.At): // something else may refuse, such as a balance
+		return "this limit has room"
 	}
 	return nextText(l.NextPass, a.At)
 }
