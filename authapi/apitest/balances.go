@@ -86,3 +86,16 @@ func (e *API) Statement(name quota.BalanceName) balance.Statement {
 	s, _ := view.Record.BalanceStatement(&view.Book, e.now().UnixMilli(), []quota.View{*view})
 	return s
 }
+
+// Advance moves the clock of a server with [UseLog]. After a jump, a real limiter decides no rate until it has raised its high-water
+// mark in the background, so Advance waits for that.
+func (e *API) Advance(d time.Duration) {
+	e.T.Helper()
+	e.Clock.Advance(d)
+	deadline := time.Now().Add(Timeout)
+	for tick := time.Tick(time.Millisecond); policy.LimiterOf(e.limits).Stats().Held; <-tick {
+		if time.Now().After(deadline) {
+			e.T.Fatal("the limiter has not followed the clock")
+		}
+	}
+}
