@@ -401,7 +401,7 @@ type KeyCheck struct {
 	// DryRun Spend nothing.
 	DryRun bool `json:"dry_run,omitzero"`
 
-	// Hold Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost.
+	// Hold Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
 	Hold int64 `json:"hold,omitzero"`
 
 	// IP The client's address. Required for keys with `allowed_networks`.

@@ -389,7 +389,7 @@ export interface components {
             tag?: string;
             /**
              * Format: int64
-             * @description Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost.
+             * @description Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
              */
             hold?: number;
             /**
