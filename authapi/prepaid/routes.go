@@ -3,10 +3,12 @@ package prepaid
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
+	"sluice/authapi/web"
 	"sluice/limiter/quota"
 )
 
@@ -135,6 +137,9 @@ func (s *Service) handleOwn(c *edge.Call) error {
 			continue
 		}
 		b, err := s.Get(ctx, name)
+		if p, ok := errors.AsType[*web.Problem](err); ok && p.Status == http.StatusNotFound { // it has just been deleted
+			continue
+		}
 		if err != nil {
 			return err
 		}
