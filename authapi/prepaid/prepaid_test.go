@@ -9,6 +9,8 @@ import (
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
 )
 
 func TestBalance_FromCreationToDeletion(t *testing.T) {
@@ -136,7 +138,20 @@ func TestBadFields_ChangeNothing(t *testing.T) {
 	refused("POST", "/balances", "owner", object{"policy": "credits"})
 	refused("POST", "/balances", "key", object{"policy": "credits", "owner": "a", "key": "a"})
 	s.wantFigures(b, before)
+}
+
+// TestConflicts checks the answers to an organization that has no room for records, and during an upgrade.
+func TestConflicts(t *testing.T) {
+	t.Parallel()
+	s := openShop(t, policy.ByOwner)
+	b, grant := s.funded("owner", "acme")
+	s.Cluster.SetUnavailable(&state.Refusal{Code: string(quota.NoRoom)})
+	apitest.WantFields(t, s.call("POST", b+"/holds", object{"amount": 1}, 409), object{"code": "balance_limit"})
+	s.Cluster.SetUnavailable(nil)
 	s.Cluster.SetLevel(4)
+	s.call("PATCH", b, object{"low_at": 1}, 409)
+	s.call("DELETE", grant, nil, 409)
+	s.call("POST", b+"/clear", nil, 409)
 	s.call("POST", "/balances", object{"policy": "credits", "owner": "bolt"}, 409)
 }
 

@@ -183,6 +183,7 @@ func (o operation) needsCredential() bool {
 // place is an organization with a member of each role, one more to do things to, and keys.
 type place struct {
 	id, key string
+	balance string // set by walk.seller
 	extra   account
 	keys    map[string]string // secrets by scope
 }
@@ -249,7 +250,7 @@ var organizationRows = []organizationRow{
 	{op: "DELETE /api/v1/organizations/{id}", roles: "o", good: 204, spends: true},
 	{op: "POST /api/v1/organizations/{id}/transfer", roles: "o", good: 200, spends: true,
 		body: func(p *place) any { return object{"user_id": p.extra.userID} }},
-	{op: "POST /api/v1/organizations/{id}/why", roles: "oamv", good: 200, body: func(*place) any { return object{"subject": "192.0.2.1"} }},
+	{op: "POST /api/v1/organizations/{id}/why", roles: "oamv", scope: "api-keys:manage", good: 200, body: func(*place) any { return object{"subject": "192.0.2.1"} }},
 	{op: "GET /api/v1/organizations/{id}/members", roles: "oamv", scope: "organizations:read", good: 200},
 	{op: "POST /api/v1/organizations/{id}/members", roles: "oa", scope: "organizations:manage", good: 409, // a member already
 		body: func(p *place) any { return object{"user_id": p.extra.userID, "role": "viewer"} }},
@@ -293,7 +294,7 @@ func (r organizationRow) call(p *place) call {
 func TestContract_Long(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{
-		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000",
+		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000", creditsPolicy,
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",
 		"SLUICE_PUBLIC_URL=http://sluice.example", "SLUICE_OAUTH__GITHUB__CLIENT_ID=client", "SLUICE_OAUTH__GITHUB__CLIENT_SECRET=secret",
 	}})
@@ -316,7 +317,9 @@ func TestContract_Long(t *testing.T) {
 	w.providers(who)
 	w.cookies(operations, at)
 	w.documents()
+	w.seller(who, at)
 	w.everywhere(operations, who, at)
+	w.blocked(operations, at)
 
 	// What takes a provider is walked where there is one (TestContract_Providers_Long). Whether a request meets its twin in flight is chance.
 	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
@@ -327,6 +330,12 @@ func TestContract_Long(t *testing.T) {
 		"GET /.well-known/oauth-authorization-server": {404}, "GET /.well-known/openid-configuration": {404}, opResource: {404}, opResource + "/{path}": {404},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
+		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
+		opSetOwner: {409}, opDeleteOwner: {409}, opNewBalance: {409}, opSetBalance: {409}, opRevokeGrant: {409}, opClear: {409},
+		// When the organization has its maximum of records (TestConflicts in authapi/prepaid).
+		opHold: {409},
+		// Only while a request with the same Idempotency-Key is in flight (TestIdempotencyKey_InFlight in authapi/account tests the shared store).
+		"POST /api/v1/limits/check": {409}, "POST /api/v1/limits/check-many": {409},
 	}
 	for _, op := range slices.Sorted(maps.Keys(operations)) {
 		for status := range operations[op].Responses {
@@ -424,6 +433,9 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 			continue
 		}
 		k := o.call(op, at.id, at.extra.userID, at.key)
+		if strings.Contains(op, "/balances/{id}") {
+			k.args[0] = at.balance
+		}
 		with := func(change func(k *call)) call {
 			k := k
 			k.header = maps.Clone(k.header)
@@ -436,7 +448,7 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 		caller := func(k *call) {
 			switch {
 			case op == "POST /oauth2/introspect", op == "POST /oauth2/token", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits",
-				strings.HasPrefix(op, "POST /api/v1/keys/verify"):
+				strings.HasPrefix(op, "POST /api/v1/keys/verify"), op == "GET /api/v1/auth/usage":
 				k.key = at.keys["*"]
 			case o.needsCredential():
 				k.token = owner

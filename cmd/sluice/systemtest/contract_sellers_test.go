@@ -1,0 +1,159 @@
+package systemtest
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+const (
+	opOwners      = "GET /api/v1/organizations/{id}/owners"
+	opOwner       = "GET /api/v1/organizations/{id}/owners/{owner}"
+	opSetOwner    = "PATCH /api/v1/organizations/{id}/owners/{owner}"
+	opDeleteOwner = "DELETE /api/v1/organizations/{id}/owners/{owner}"
+
+	opNewBalance    = "POST /api/v1/balances"
+	opBalance       = "GET /api/v1/balances/{id}"
+	opSetBalance    = "PATCH /api/v1/balances/{id}"
+	opDeleteBalance = "DELETE /api/v1/balances/{id}"
+	opGrant         = "POST /api/v1/balances/{id}/grants"
+	opRevokeGrant   = "DELETE /api/v1/balances/{id}/grants/{grant_id}"
+	opClear         = "POST /api/v1/balances/{id}/clear"
+	opHold          = "POST /api/v1/balances/{id}/holds"
+	opSettle        = "POST /api/v1/holds/{id}/settle"
+	opRenew         = "POST /api/v1/holds/{id}/renew"
+
+	// creditsPolicy selects only a route that the walk never asks for, so that callers without a balance are not refused.
+	creditsPolicy = `SLUICE_LIMITS__POLICIES=[{ name = "credits", algorithm = "balance", by = ["owner"], routes = ["triggers"] }]`
+)
+
+// sellerWalk walks the calls of an organization that sells to the customer "acme".
+type sellerWalk struct {
+	*walk
+	who      people
+	at       *place
+	customer string // the secret of the customer's key
+}
+
+// seller makes the place a seller, and leaves it with a balance.
+func (w *walk) seller(who people, at *place) {
+	w.c.operate(w.t, 1, "org", "set-seller", at.id)
+	key := w.do(call{op: "POST /api/v1/api-keys", key: at.keys["*"], body: object{
+		"name": "acme", "organization_id": at.id, "owner": "acme", "scopes": []string{"events:read"},
+	}}, 201)
+	s := sellerWalk{w, who, at, key.field(w.t, "key")}
+	s.ifMatch("/api/v1/api-keys/{id}", key.field(w.t, "id"))
+	s.ownUsage()
+	s.balances()
+	s.grantLimit()
+	s.owners()
+}
+
+// manage makes a call as the seller's backend, after a stranger, a member and the customer have been refused.
+func (w sellerWalk) manage(k call, status int) response {
+	w.t.Helper()
+	refused := k
+	refused.token, refused.code = w.who.stranger.token, "not_found"
+	w.do(refused, 404)
+	refused.token, refused.code = w.who.byRole["member"].token, "forbidden"
+	w.do(refused, 403)
+	refused.token, refused.key, refused.code = "", w.customer, ""
+	w.do(refused, 403)
+	k.key = w.at.keys["*"]
+	return w.do(k, status)
+}
+
+// ifMatch changes a resource with the ETag of another node. It returns the header, which all nodes then refuse.
+func (w sellerWalk) ifMatch(path string, args ...string) (stale map[string]string) {
+	stale = map[string]string{"If-Match": w.manage(call{op: "GET " + path, args: args}, 200).header.Get("ETag")}
+	k := call{op: "PATCH " + path, args: args, key: w.at.keys["*"], header: stale, body: object{"name": "First"}}
+	w.do(k, 200)
+	k.body = object{"name": "Second"}
+	for range w.c.urls {
+		w.do(k, 412)
+	}
+	return stale
+}
+
+func (w sellerWalk) ownUsage() {
+	const op = "GET /api/v1/auth/usage"
+	for range w.c.urls {
+		w.has(w.do(call{op: op, key: w.customer}, 200), "data", "quotas", "gaps")
+	}
+	w.do(call{op: op, key: w.customer, query: "?owner=bolt", code: "not_found"}, 404)
+}
+
+func (w sellerWalk) owners() {
+	args := []string{w.at.id, "acme"}
+	w.manage(call{op: opSetOwner, args: args, body: object{"anchor_day": 15}}, 200)
+	w.lists(w.manage(call{op: opOwners, args: args}, 200), "acme")
+	stale := w.ifMatch(strings.TrimPrefix(opOwner, "GET "), args...)
+	w.manage(call{op: opDeleteOwner, args: args, header: stale}, 412)
+	w.manage(call{op: opDeleteOwner, args: args}, 204)
+}
+
+// balances creates, fills, spends, empties and deletes balances.
+func (w sellerWalk) balances() {
+	create := call{op: opNewBalance, body: object{"organization_id": w.at.id, "policy": "credits", "owner": "acme"}}
+	id := w.manage(create, 201).field(w.t, "id")
+	args := []string{id}
+	w.manage(create, 200)
+	w.manage(call{op: opSetBalance, args: args, body: object{"low_at": 10}}, 200)
+	pay := call{op: opGrant, args: args, body: object{"amount": 1000, "reference": "pay_1"}}
+	grant := w.manage(pay, 201).field(w.t, "id")
+	w.manage(pay, 200)
+	w.lists(w.manage(call{op: "GET /api/v1/balances", query: "?organization_id=" + w.at.id}, 200), id)
+	w.lists(w.manage(call{op: opBalance + "/entries", args: args}, 200), grant)
+	for range w.c.urls {
+		w.lists(w.do(call{op: "GET /api/v1/auth/balances", key: w.customer}, 200), id)
+	}
+	w.holds(id)
+	w.manage(call{op: opDeleteBalance, args: args, code: "conflict"}, 409)
+	w.manage(call{op: opRevokeGrant, args: []string{id, grant}}, 204)
+	w.manage(call{op: opClear, args: args, raw: "all", header: map[string]string{"Content-Type": "text/plain"}, code: "unsupported_media_type"}, 415)
+	w.do(call{op: opClear, args: args, key: w.at.keys["*"], body: object{"a": strings.Repeat("x", 65<<10)}, code: "body_too_large"}, 413)
+	w.manage(call{op: opClear, args: args}, 200)
+
+	// A balance of which no node has reserved units can be deleted at once.
+	w.manage(call{op: opDeleteBalance, args: []string{w.newBalance("unused")}}, 204)
+}
+
+func (w sellerWalk) newBalance(owner string) (id string) {
+	return w.do(call{op: opNewBalance, key: w.at.keys["*"], body: object{"policy": "credits", "owner": owner}}, 201).field(w.t, "id")
+}
+
+// holds opens, renews and settles a hold, each at another node. The balance has 1,000 units.
+func (w sellerWalk) holds(balance string) {
+	args := []string{balance}
+	w.manage(call{op: opHold, args: args, body: object{"amount": 5000}, code: "insufficient_balance"}, 402)
+	hold := []string{w.manage(call{op: opHold, args: args, body: object{"amount": 300}}, 201).field(w.t, "id")}
+	w.manage(call{op: opRenew, args: hold, body: object{"ttl_seconds": 600}}, 200)
+	w.manage(call{op: opSettle, args: hold, body: object{"cost": 120}}, 200)
+	w.manage(call{op: opSettle, args: hold, body: object{"cost": 1}, code: "hold_settled"}, 409)
+	w.manage(call{op: opRenew, args: hold, code: "hold_settled"}, 409)
+	for range w.c.urls {
+		res := w.manage(call{op: opBalance, args: args}, 200)
+		var got struct{ Granted, Spent, Held int }
+		if err := json.Unmarshal(res.body, &got); err != nil || got.Granted != 1000 || got.Spent != 120 || got.Held != 0 {
+			w.t.Errorf("%v, want 1000 granted, 120 spent and none held", res)
+		}
+	}
+}
+
+func (w sellerWalk) grantLimit() {
+	w.at.balance = w.newBalance("bolt")
+	k := call{op: opGrant, args: []string{w.at.balance}, key: w.at.keys["*"]}
+	for range 32 {
+		k.body = object{"amount": 1, "reference": unique("pay_")}
+		w.do(k, 201)
+	}
+	k.body, k.code = object{"amount": 1, "reference": unique("pay_")}, "grant_limit"
+	w.do(k, 409)
+}
+
+// lists checks that a page names an id.
+func (w *walk) lists(page response, id string) {
+	w.t.Helper()
+	if !strings.Contains(string(page.body), `"`+id+`"`) {
+		w.t.Errorf("no %s in %v", id, page)
+	}
+}
