@@ -111,7 +111,8 @@ func (n *Node) keepHold(t rule.Instant, sh *shard, e *entry, r *Request) bool {
 	if quota.IsSlots(e.id) {
 		return n.Available || n.leased(t, e) && r.allowance == e.mine.ID
 	}
-	if e.low = e.low || 2*e.room() < e.target; e.low {
+	if 2*e.room() < e.target {
+		e.low = true
 		n.review(t, sh, e)
 	}
 	return true
