@@ -321,3 +321,12 @@ func BenchmarkFailedCredential(b *testing.B) {
 		}
 	}
 }
+
+func TestBalance_BusyOneAllocatesNothing(t *testing.T) {
+	for name, h := range busyRequests(t, apitest.Balance("credits", authapi.ByOwner)) {
+		for range 5000 { // until the allowance has grown
+			h.Run()
+		}
+		wantNoAllocations(t, name, h)
+	}
+}

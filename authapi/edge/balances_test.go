@@ -85,15 +85,6 @@ func busyRequests(tb testing.TB, p authapi.Policy) map[string]*apitest.Hot {
 	}
 }
 
-func TestBalance_BusyOneAllocatesNothing(t *testing.T) {
-	for name, h := range busyRequests(t, apitest.Balance("credits", authapi.ByOwner)) {
-		for range 5000 { // until the allowance has grown
-			h.Run()
-		}
-		wantNoAllocations(t, name, h)
-	}
-}
-
 // BenchmarkBalance compares a balance with a further rate, and with the key's rate alone.
 func BenchmarkBalance(b *testing.B) {
 	for _, p := range []authapi.Policy{
