@@ -89,7 +89,7 @@ func (s *Service) organizationsOf(by asker) ([]state.Organization, error) {
 	return all[:min(len(all), maxOrganizations)], err
 }
 
-// possibleOwners returns where an owner with this id may be, first where one was refused.
+// possibleOwners returns the candidates for an owner with this id. Those with a refused request come first.
 func (s *Service) possibleOwners(ctx context.Context, by asker, organizations []state.Organization, id string) (list []candidate) {
 	f := by.filter()
 	f.Owner = id

@@ -62,6 +62,6 @@ func TestWhy_ListsNamesakesTheRefusedOneFirst(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 	if a := e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, object{"subject": namesake.Name}); strings.Contains(a.Body, "usr_") {
-		t.Errorf("an organization finds a user who is no member: %s", a.Body)
+		t.Errorf("an organization finds a user who is not a member: %s", a.Body)
 	}
 }

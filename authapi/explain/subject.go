@@ -82,7 +82,7 @@ func readHash(field, text string) ([sha256.Size]byte, error) {
 	return [sha256.Size]byte(hash), nil
 }
 
-// targets returns what a valid question names, with the refusals, and the one that was refused last first. If there is no target,
+// targets returns what a valid question names, with the refusals. The most recently refused target comes first. If there is no target,
 // missing has the nodes that did not answer.
 func (s *Service) targets(ctx context.Context, by asker, q Question) (found []*target, missing []string, err error) {
 	if q.SubjectSHA256 != "" {
