@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -188,5 +189,21 @@ func TestOpen_StateAheadOfTheLog(t *testing.T) {
 	copyFile(older, log)
 	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, node.ErrLogLost) {
 		t.Errorf("node with an older log than its state: %v, want ErrLogLost", err)
+	}
+}
+
+// Raft's own retries would reach this follower only 20 seconds after it stopped.
+func TestFollow_SoonAfterAnOutage_Long(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	leader, late := c.Members[c.Leader()].Node, c.Followers()[0]
+	c.Stop(late)
+	nodetest.MustRegister(t, leader, "missed")
+	<-time.After(11 * time.Second) // the outage
+	n := c.Start(late)
+	started := time.Now()
+	nodetest.WaitCaughtUp(t, n, leader)
+	if took := time.Since(started); took > 6*time.Second {
+		t.Errorf("the follower caught up %v after its start, want at most 6s", took)
 	}
 }

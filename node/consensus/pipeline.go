@@ -13,7 +13,7 @@ import (
 const maxAppendBytes = 256 << 10
 
 // raftTransport wraps Raft's network transport. It bounds the size of appends, sends snapshots only to nodes with enough space,
-// closes blocked pipelines, and lets an idle leader rest.
+// closes blocked pipelines, lets an idle leader rest, and resumes replication as soon as a silent follower answers.
 //
 // Raft stops reading a pipeline at the first unsuccessful answer, for example from a follower with a full disk. A sender that
 // is active at that moment would block forever, and the follower would get no more entries from this leader.
@@ -22,6 +22,8 @@ type raftTransport struct {
 	timeout  time.Duration // the heartbeat time-out
 	pacer    *idlePacer
 	answered func(raft.ServerID) // is told of each heartbeat that got an answer
+	// awaitAnswer blocks while a follower answers no heartbeat of the given term.
+	awaitAnswer func(id string, term uint64)
 	// room returns an error if a node has no room for a snapshot of so many bytes.
 	room func(id string, size int64) error
 }
@@ -42,12 +44,15 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 	return len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 }
 
-// AppendEntries implements raft.Transport.
+// AppendEntries implements raft.Transport. If a follower is silent, a failed append returns only when the follower answers again.
+// Raft doubles its pause after each failed append, up to ten seconds, and a restarted node would wait that long for the log.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	if err == nil && isHeartbeat(args) {
 		t.answered(id)
+	} else if err != nil && !isHeartbeat(args) {
+		t.awaitAnswer(string(id), args.Term)
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -182,13 +183,14 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	}
 	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end}
 	c.NotifyCh = k.notify
-	trans := raftTransport{timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	trans := raftTransport{timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer}
+	trans.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
 		MaxPool:               3,
 		Timeout:               raftTimeout,
-	})}
+	})
 	defer func() {
 		if err != nil {
 			trans.Close()
@@ -254,6 +256,23 @@ func (k *Raft) noteAnswer(peer raft.ServerID) {
 	k.contactMu.Lock()
 	defer k.contactMu.Unlock()
 	delete(k.contactLost, string(peer))
+}
+
+// answerPoll is how often awaitAnswer checks. Raft signals neither its shutdown nor a follower's removal to the transport.
+const answerPoll = 50 * time.Millisecond
+
+// awaitAnswer blocks while a peer is a silent member and this node leads in the given term.
+func (k *Raft) awaitAnswer(peer string, term uint64) {
+	for {
+		if _, silent := k.SilentSince(peer); !silent || k.Role() != raft.Leader || k.Term() != term {
+			return
+		}
+		servers, err := k.Servers()
+		if err != nil || !slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == peer }) {
+			return
+		}
+		time.Sleep(answerPoll)
+	}
 }
 
 // neverAnswered is the time after an election in which a reported contact may not be real: Raft counts the start of replication
