@@ -32,7 +32,8 @@ const (
 	// standInTimeout is the most that finding a stand-in adds to a stop, and askTimeout is the time for one member's consent.
 	standInTimeout = 4 * time.Second
 	askTimeout     = 500 * time.Millisecond
-	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them.
+	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them. The time in
+	// which it catches up with a leader's log does not count.
 	takeBackTimeout = 5 * time.Second
 	takeBackPause   = 20 * time.Millisecond
 	// emptyTimeout is how long the log may name this node as a stand-in although it does not have the shares.
@@ -180,33 +181,46 @@ func (d *Departure) KeepStandIns(ctx context.Context, lim *limiter.Limiter) {
 
 // takeBack lets the limiter decide again, with the shares that its stand-in has held if that node can be reached.
 func (d *Departure) takeBack(ctx context.Context, s *limiter.StandIns) {
-	try, cancel := context.WithTimeout(ctx, takeBackTimeout)
-	defer cancel()
 	var data []byte
 	var err error
-	for !s.Kept() {
-		limits := d.fsm.Limiter()
-		holder := shares.StandInFor(&limits, d.self).Holder
-		// The stand-in goes on until this node can take its place, with a horizon and with gossip.
-		if limits.Horizon > d.clock().UnixMilli() && d.replica.LeaderID() != "" && (holder == "" || d.gossip.IsAlive(holder)) {
-			if holder != "" {
-				data, err = peer.Call[[]byte](try, d.network.Client(), holder, pathStandInRelease, struct{}{}, maxShares)
-			}
-			if err == nil || holder == "" {
-				break
-			}
-		}
-		if !wait.Pause(try, takeBackPause) {
-			break
-		}
+	kept := s.Kept()
+	if !kept {
+		data, err = d.fetchShares(ctx)
 	}
 	if data == nil && ctx.Err() != nil {
 		return // the next process may still get them
 	}
-	kept := s.Kept()
 	if err = errors.Join(err, s.TakeBack(data)); err != nil || data == nil && !kept {
 		d.log.Info("this node's shares of windows of up to a minute did not come back from a stand-in", "error", err)
 	}
+}
+
+// fetchShares asks this node's stand-in to release the shares. It returns nil if no stand-in has them, or none answers in time.
+func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
+	for deadline := time.Now().Add(takeBackTimeout); time.Now().Before(deadline); {
+		_, caughtUp := d.replica.Freshness().Age(time.Now())
+		limits := d.fsm.Limiter()
+		holder := shares.StandInFor(&limits, d.self).Holder
+		// The stand-in goes on until this node can take its place: with a leader, the current state, a horizon and gossip.
+		switch {
+		case d.replica.LeaderID() == "":
+		case !caughtUp:
+			deadline = time.Now().Add(takeBackTimeout)
+		case limits.Horizon <= d.clock().UnixMilli():
+		case holder == "":
+			return nil, nil
+		case d.gossip.IsAlive(holder):
+			try, cancel := context.WithTimeout(ctx, takeBackTimeout)
+			data, err = peer.Call[[]byte](try, d.network.Client(), holder, pathStandInRelease, struct{}{}, maxShares)
+			if cancel(); err == nil {
+				return data, nil
+			}
+		}
+		if !wait.Pause(ctx, takeBackPause) {
+			break
+		}
+	}
+	return nil, err
 }
 
 func (d *Departure) registerStandIn(s *peer.Server) {

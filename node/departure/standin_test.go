@@ -101,3 +101,26 @@ func TestStandIn_PassesSharesOn_Long(t *testing.T) {
 		t.Errorf("%d more admitted after their return, want 0", got)
 	}
 }
+
+// A node that is slow to catch up with the log leaves its shares in use at the stand-in, and gets them back afterwards.
+func TestStandIn_LendsWhileTheNodeCatchesUp_Long(t *testing.T) {
+	t.Parallel()
+	disks := make(nodetest.Disks, 3)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(perMinute), nodetest.WithOptions(disks.Options))
+	waitLevel(t, c)
+	slow := c.Followers()[0]
+	drain(t, c, slow)
+	unblock := disks.Block(slow)
+	defer unblock()
+	<-time.After(time.Duration(c.Members[slow].Config.Limits.Lease)) // the node is down until its horizon has passed
+	c.Start(slow)
+	<-time.After(7 * time.Second) // catching up takes longer than a node waits for a leader or a stand-in
+	if got := nodetest.Spend(t, c, "203.0.113.1", 14, (slow+1)%3, (slow+2)%3); got != 12 {
+		t.Errorf("%d admitted while the node catches up, want 12", got)
+	}
+	unblock()
+	c.WaitReady()
+	if got := nodetest.Spend(t, c, "203.0.113.2", 14, 0, 1, 2); got != 12 {
+		t.Errorf("%d admitted after it has caught up, want 12", got)
+	}
+}

@@ -44,7 +44,7 @@ func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
 	}
 }
 
-// TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/upgrade.md says. Each is down for ten seconds.
+// TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/upgrade.md says. They are down for 4, 8 and 12 seconds.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	t.Parallel()
 	s := startSeller(t, 3)
@@ -99,7 +99,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		if node == 1 {
 			begin() // these clients are new to the stopped node
 		}
-		<-time.After(10 * time.Second) // the time for which the node is down
+		<-time.After(time.Duration(node) * 4 * time.Second) // the time for which the node is down
 		starting := time.Now()
 		s.start(node)
 		down.Store(0)
