@@ -19,6 +19,9 @@ import (
 // knows more peers than this, an answer wakes them only if it brings a loan or was expected to bring one.
 const wakePeers = 32
 
+// smallLoans is how many small loans make up the limit of a fixed window (see expectedDemand).
+const smallLoans = 1000
+
 // MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
 // node lacks. The parameter cost is in milliunits.
 //
@@ -129,18 +132,19 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 }
 
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
-// to what it lacks. In a fixed window the estimate is generous, because the node can lend unused units to another peer. In a
-// window with pledges it is small, because a borrower's power loss would waste the unused rest of the loan.
+// to what it lacks. The estimate follows the node's own spending, because a borrower's power loss wastes the unused rest of a loan.
+// In a fixed window each loan doubles what the node has spent, so few loans are needed. In a window with pledges all loans are small.
 func expectedDemand(b *table.Bucket, n int64) int64 {
+	small := b.Limit / smallLoans * rule.Unit
 	if b.Span.Pledged() {
-		return b.Limit / pledgedLoans * rule.Unit
-	}
-	if b.Alg != rule.SlidingWindow {
-		return b.Limit * rule.Unit
+		return small
 	}
 	var now, before int64
 	if w := b.Find(n); w != nil {
 		now = w.Used
+	}
+	if b.Alg != rule.SlidingWindow {
+		return max(rule.FloorToUnit(now), small)
 	}
 	if w := b.Find(n - 1); w != nil {
 		before = w.Used

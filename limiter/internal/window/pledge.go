@@ -30,8 +30,6 @@ const (
 	// pledgeHurry is a duration in nanoseconds. If a node needs a new pledge within this time after the last one, it doubles the
 	// step by which it pledges ahead.
 	pledgeHurry = int64(100e6)
-	// pledgedLoans sets how much a node borrows beyond its need in a window with pledges: 1/pledgedLoans of the limit.
-	pledgedLoans = 1000
 	// pledgeTimeout is the longest time, in nanoseconds, that requests wait for a pledge to be committed. After this time, their
 	// outcome is Undecided.
 	pledgeTimeout = int64(400e6)
