@@ -22,6 +22,10 @@ const wakePeers = 32
 // smallLoans is how many small loans make up the limit of a fixed window (see expectedDemand).
 const smallLoans = 1000
 
+// minExtra is the least that a node asks for in advance in a long fixed window, in milliunits. Without it, each of the first
+// requests under a small limit would wait for a loan.
+const minExtra = 16 * rule.Unit
+
 // MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
 // node lacks. The parameter cost is in milliunits.
 //
@@ -133,7 +137,8 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
 // to what it lacks. The estimate follows the node's own spending, because a borrower's power loss wastes the unused rest of a loan.
-// In a fixed window each loan doubles what the node has spent, so few loans are needed. In a window with pledges all loans are small.
+// In a long fixed window each loan doubles what the node has spent, so few loans are needed. In a short one a loss ends soon, so
+// the node takes all that the peer offers. In a window with pledges all loans are small.
 func expectedDemand(b *table.Bucket, n int64) int64 {
 	small := b.Limit / smallLoans * rule.Unit
 	if b.Span.Pledged() {
@@ -144,7 +149,10 @@ func expectedDemand(b *table.Bucket, n int64) int64 {
 		now = w.Used
 	}
 	if b.Alg != rule.SlidingWindow {
-		return max(rule.FloorToUnit(now), small)
+		if b.Span.Short() {
+			return b.Limit * rule.Unit
+		}
+		return max(rule.FloorToUnit(now), small, minExtra)
 	}
 	if w := b.Find(n - 1); w != nil {
 		before = w.Used
