@@ -13,7 +13,7 @@ import (
 const maxAppendBytes = 256 << 10
 
 // raftTransport wraps Raft's network transport. It bounds the size of appends, sends snapshots only to nodes with enough space,
-// closes blocked pipelines, lets an idle leader rest, and resumes replication as soon as a silent follower answers.
+// closes blocked pipelines, lets an idle leader rest, and resumes appends as soon as a silent follower answers.
 //
 // Raft stops reading a pipeline at the first unsuccessful answer, for example from a follower with a full disk. A sender that
 // is active at that moment would block forever, and the follower would get no more entries from this leader.

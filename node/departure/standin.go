@@ -32,8 +32,8 @@ const (
 	// standInTimeout is the most that finding a stand-in adds to a stop, and askTimeout is the time for one member's consent.
 	standInTimeout = 4 * time.Second
 	askTimeout     = 500 * time.Millisecond
-	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them. The time in
-	// which it catches up with a leader's log does not count.
+	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them. The time
+	// starts again while the node catches up with a leader's log. It also bounds each call to the stand-in.
 	takeBackTimeout = 5 * time.Second
 	takeBackPause   = 20 * time.Millisecond
 	// emptyTimeout is how long the log may name this node as a stand-in although it does not have the shares.
