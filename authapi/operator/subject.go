@@ -247,7 +247,11 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		}
 		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
 			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}
-		if _, err := s.cluster.Propose(ctx, cmd); err != nil {
+		result, err := s.cluster.Propose(ctx, cmd)
+		if err == nil && result.Outcome == state.OutcomeNoRoom {
+			err = &state.Refusal{Code: state.CodeTooManyResets}
+		}
+		if err != nil {
 			return fmt.Errorf("reset limits: %w", err)
 		}
 	}

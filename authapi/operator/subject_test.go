@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -211,5 +212,25 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 	e.Cluster.SetUnavailable(authapi.ErrUnavailable)
 	if err := e.Server.ResetLimits(context.Background(), s); !errors.Is(err, authapi.ErrUnavailable) {
 		t.Errorf("without a leader: %v", err)
+	}
+}
+
+func TestResetLimits_FailsWhileRoomIsBeingMade(t *testing.T) {
+	t.Parallel()
+	e := subjectEdge(t)
+	var buckets []authapi.SubjectBucket
+	for i := range 4097 {
+		buckets = append(buckets, authapi.SubjectBucket{Policy: "api_key", Bucket: limiter.BucketID{1, byte(i), byte(i >> 8)}, Rule: apitest.Window(5, 60)})
+	}
+	s := authapi.Subject{Kind: "api_key", ID: "key_1", Buckets: buckets[1:]}
+	if err := e.Server.ResetLimits(t.Context(), s); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := e.Cluster.Propose(t.Context(), [16]byte{1}, state.Horizon{Until: apitest.Epoch.AddDate(0, 0, 2).UnixMilli()}); err != nil {
+		t.Fatal(err)
+	}
+	s.Buckets = buckets[:1]
+	if err := e.Server.ResetLimits(t.Context(), s); !cluster.RefusedWith(err, state.CodeTooManyResets) {
+		t.Errorf("got %v, want too many resets", err)
 	}
 }

@@ -74,7 +74,7 @@ func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
 // It is dropped once no window before those can count. The horizon is the clock here: the proposer's may be wrong.
 //
 // A customer without room gets an outcome and not a refusal. A refusal would undo the handing back, so the customer would never
-// get room again.
+// get room again. From level 5 on, the same holds if the cluster has no room.
 func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 	now := loadLimiter(b).Horizon
 	at := c.At
@@ -119,6 +119,10 @@ func newGenerations(b *batch.Batch, c state.ResetBucket) state.Result {
 	}
 	total := len(kept) + len(c.Buckets)
 	if total > maxResets {
+		if b.Level() >= 5 && handBack(b, kept, total-manyResets, now) > 0 {
+			b.Note(batch.ChangedCluster | batch.ChangedResets)
+			return state.Result{Outcome: state.OutcomeNoRoom}
+		}
 		return batch.Refuse(state.CodeTooManyResets)
 	}
 	if c.Owner != "" && !ownedRoom(b, c.Owner, kept, len(c.Buckets), now) && more > 0 {
@@ -175,14 +179,15 @@ func ownedRoom(b *batch.Batch, owner string, resets []*state.Reset, count int, n
 
 // handBack ends up to count of the resets that no window from before them needs any more, the oldest first, at the horizon
 // now. Below level 3 only buckets that count by windows have an end: algorithms 1 and 2. Customers' resets end by ownedRoom.
-func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) {
+// It returns how many resets it has ended.
+func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) (ended int) {
 	if count <= 0 {
-		return
+		return 0
 	}
 	slices.SortStableFunc(resets, func(x, y *state.Reset) int { return cmp.Compare(x.Generation, y.Generation) })
 	for _, r := range resets {
-		if count == 0 {
-			return
+		if ended == count {
+			break
 		}
 		ends := r.Algorithm == 1 || r.Algorithm == 2 || r.Algorithm == 3 && b.Level() >= 3
 		if r.Until != 0 || r.Owner != "" || r.At+counts(r) >= now || !ends {
@@ -190,6 +195,7 @@ func handBack(b *batch.Batch, resets []*state.Reset, count int, now int64) {
 		}
 		r.Until = now
 		b.Store(record.Reset.Key(string(r.Bucket)), r)
-		count--
+		ended++
 	}
+	return ended
 }

@@ -143,6 +143,33 @@ func TestResetBucket_HandsBackAndForgets(t *testing.T) {
 	}
 }
 
+// If all resets were young when the table filled up, only a command that finds no room can hand them back.
+func TestResetBucket_FullTableEmptiesFromLevel5On(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint64{4, 5} {
+		f := fsmtest.Fresh(t)
+		at := f.Now
+		f.Must(state.RaiseLevel{Level: level})
+		f.Must(state.Horizon{Until: at})
+		for i := 0; i < 4096; i += 64 {
+			f.Must(fsmtest.ResetOf(at, 1, 60, numbers(i, i+64)...))
+		}
+		for day, want := range []state.Result{{Outcome: state.OutcomeNoRoom}, {Count: 1}} {
+			if level < 5 {
+				want = state.Result{Refused: state.CodeTooManyResets}
+			}
+			at += 25 * 60 * 60 * 1000
+			f.Must(state.Horizon{Until: at})
+			if got := f.Do(fsmtest.ResetOf(at, 1, 60, 5000)); got.Refused != want.Refused || got.Outcome != want.Outcome || got.Count != want.Count {
+				t.Errorf("level %d, day %d: got %+v, want %+v", level, day, got, want)
+			}
+			if oldest := resetNumbers(f)[0]; day == 0 && (oldest.Until == at) != (level == 5) {
+				t.Errorf("level %d: the oldest reset is %+v", level, oldest)
+			}
+		}
+	}
+}
+
 // owned is a reset of some buckets for a customer.
 func owned(customer string, at int64, algorithm uint8, window, fill int64, buckets ...int) state.ResetBucket {
 	c := fsmtest.ResetOf(at, algorithm, window, buckets...)

@@ -50,7 +50,8 @@ const (
 	OutcomeReused   = "reused"
 )
 
-// OutcomeNoRoom means that ResetBucket reset nothing, because the customer has used up its quota of resets.
+// OutcomeNoRoom means that ResetBucket reset nothing, because the customer has used up its quota of resets. From level 5 on,
+// it also replaces CodeTooManyResets if the command has handed back old resets, because a refusal would undo that.
 const OutcomeNoRoom = "no_room"
 
 // Result is the outcome of a command. A refused command has changed nothing, unless its comment says otherwise.
