@@ -19,12 +19,13 @@ import (
 
 // BalanceCommand is `sluice balance`.
 type BalanceCommand struct {
-	Create balanceCreateCommand `cmd:"" help:"Create a balance. One that exists stays as it is."`
-	List   balanceListCommand   `cmd:"" help:"List balances, by id."`
-	Show   balanceShowCommand   `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
-	Grant  balanceGrantCommand  `cmd:"" help:"Add an amount to a balance, once for each reference."`
-	Revoke balanceRevokeCommand `cmd:"" help:"End what is left of a grant."`
-	Clear  balanceClearCommand  `cmd:"" help:"End all grants of a balance."`
+	Create  balanceCreateCommand  `cmd:"" help:"Create a balance. One that exists stays as it is."`
+	List    balanceListCommand    `cmd:"" help:"List balances, by id."`
+	Show    balanceShowCommand    `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
+	Entries balanceEntriesCommand `cmd:"" help:"List the history of a balance's grants, newest first."`
+	Grant   balanceGrantCommand   `cmd:"" help:"Add an amount to a balance, once for each reference."`
+	Revoke  balanceRevokeCommand  `cmd:"" help:"End what is left of a grant."`
+	Clear   balanceClearCommand   `cmd:"" help:"End all grants of a balance."`
 }
 
 // subjectFlags say whose balance is meant.
@@ -156,6 +157,31 @@ type balanceShowCommand struct {
 // Run prints the balance.
 func (c *balanceShowCommand) Run(ctx context.Context, env shell.Env) error {
 	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.GetBalance.For(c.Balance), nil, writeBalance)
+}
+
+type balanceEntriesCommand struct {
+	balanceArgument
+	adminclient.ListFlags
+}
+
+// Run prints the entries.
+func (c *balanceEntriesCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := checkID(c.Balance, "balance", "bal_"); err != nil {
+		return err
+	}
+	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListBalanceEntries.For(c.Balance), url.Values{}, writeBalanceEntry)
+}
+
+func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
+	line := fmt.Sprintf("%s %s %d", e.CreatedAt, e.Kind, e.Amount)
+	if e.GrantID != nil {
+		line += ", " + *e.GrantID
+	}
+	if e.Reference != nil {
+		line += fmt.Sprintf(", reference %q", *e.Reference)
+	}
+	_, err := fmt.Fprintln(w, line)
+	return err
 }
 
 type balanceGrantCommand struct {
