@@ -107,7 +107,6 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			node.AppliedIndex, node.Lag = &applied, &lag
 			level := membership.LevelOf(h.Reply.Level)
 			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
-			node.Version = adminapi.ReleaseOf(node.Version, level)
 			if lag > membership.MaxLag {
 				problem("is %d entries behind", lag)
 			}
@@ -135,6 +134,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() && len(members) > 1 {
 			problem("has no base share until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
 		}
+		node.Version = node.Release(s.Level)
 		s.Nodes = append(s.Nodes, node)
 	}
 	slices.SortFunc(s.Nodes, func(a, b adminapi.NodeStatus) int { return strings.Compare(a.ID, b.ID) })

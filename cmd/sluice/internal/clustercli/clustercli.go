@@ -49,9 +49,7 @@ func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	for i, n := range status.Nodes {
-		if n.Level != nil { // the node that answers may be an older one itself
-			status.Nodes[i].Version = adminapi.ReleaseOf(n.Version, *n.Level)
-		}
+		status.Nodes[i].Version = n.Release(status.Level) // the node that answers may be an older one itself
 	}
 	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
 		return err

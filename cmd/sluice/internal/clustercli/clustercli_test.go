@@ -158,6 +158,16 @@ func TestStatus_NamesReleases(t *testing.T) {
 	}
 }
 
+func TestStatus_NamesReleasesOfNodesThatAreDown(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ level, version, want string }{
+		{"4", "0.1.0-dev", "0.4.0"}, {"4", "0.1.0-dev+abc", "0.4.0+abc"}, {"3", "0.1.0-dev", "0.3.0..0.4.0"}, {"3", "0.5.0", "0.5.0"},
+	} {
+		clitest.CheckExchanges(t, []clitest.Exchange{{Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ",
+			Answer: fmt.Sprintf(`{"level":%s,"nodes":[{"version":%q}]}`, tt.level, tt.version), Stdout: " " + tt.want + "\n"}})
+	}
+}
+
 func TestFigures_LeaveOutEmptySteps(t *testing.T) {
 	t.Parallel()
 	clitest.CheckExchanges(t, []clitest.Exchange{{Args: []string{"cluster", "figures", "--range", "week"}, Call: "GET /v1/figures?range=week ",
