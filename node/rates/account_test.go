@@ -123,3 +123,12 @@ func TestAccount_RestoredLossIsReportedAgain(t *testing.T) {
 		t.Errorf("after another loss, a restore announces %+v, want 50 %% and a refill", out)
 	}
 }
+
+func TestAccount_NamesWindowsAsSettingsDo(t *testing.T) {
+	t.Parallel()
+	var a Account
+	a.use(limiter.Rule{Limit: 9, Window: 86400, Algorithm: limiter.SlidingWindow})
+	if got, want := a.rates[0].name, "other limits (sliding_window, 24h)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -25,6 +25,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/settings"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -174,7 +175,7 @@ func (a *Account) use(rule limiter.Rule) {
 	if slices.ContainsFunc(a.rates, func(r rate) bool { return r.rule.Window == rule.Window && r.rule.Algorithm == rule.Algorithm }) {
 		return
 	}
-	window := (time.Duration(rule.Window) * time.Second).String()
+	window := tomlfile.Duration(time.Duration(rule.Window) * time.Second).String()
 	if c, ok := rule.Calendar(); ok {
 		window = "a " + c.String()
 	}

@@ -17,6 +17,7 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/tomlfile"
 )
 
 // LimitsCommand is `sluice limits`.
@@ -122,7 +123,7 @@ func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) str
 	if calendar != "" {
 		return fmt.Sprintf("%d a %s", limit, calendar)
 	}
-	text := fmt.Sprintf("%d in %v, %s", limit, time.Duration(seconds)*time.Second, algorithm)
+	text := fmt.Sprintf("%d in %v, %s", limit, tomlfile.Duration(time.Duration(seconds)*time.Second), algorithm)
 	if burst > 0 {
 		text += fmt.Sprintf(" of %d", burst)
 	}

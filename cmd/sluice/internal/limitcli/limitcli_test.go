@@ -54,7 +54,7 @@ func TestLimitsExplain_Text(t *testing.T) {
 	want := `api_key key_1 of org_1
 ! the key has expired
 
-policy api_key: 10 in 1m0s, sliding_window (plan gold)
+policy api_key: 10 in 1m, sliding_window (plan gold)
 bucket 0a0b, reset at log entry 7
 window 03:04:00 to 03:05:00: 9.5 used, 0 left (3 used in the window before), on the nodes that answered
 the next request passes at 03:04:26.000, in 21s
@@ -71,7 +71,7 @@ one asked two 3 ms ago; 2 requests wait for 2
 two lent 1 to one
 ! nod_c does not answer: connection refused
 
-policy day on route orders: 5 in 24h0m0s, fixed_window; shadow, never enforced; shared with other callers
+policy day on route orders: 5 in 24h, fixed_window; shadow, never enforced; shared with other callers
 bucket 0c
 window 2030-01-02 00:00:00 to 2030-01-03 00:00:00: 0 used, 0 left
 the next request passes now
