@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/permission"
 	"sluice/node/adminapi"
 	"sluice/node/routes"
 	"sluice/node/tomlfile"
@@ -360,6 +361,21 @@ func (c *Config) LiveNotes(sections []string) []string {
 		}
 	}
 	return notes
+}
+
+// ResourceNotes returns a note if next no longer lists some of Sluice's own resources, because the change looks as if it removed them.
+func (c *Config) ResourceNotes(next *Config) []string {
+	unlisted := slices.DeleteFunc(permission.FirstResources(), func(r string) bool {
+		return !slices.Contains(c.Scopes.Resources, r) || slices.Contains(next.Scopes.Resources, r)
+	})
+	if len(unlisted) == 0 {
+		return nil
+	}
+	note := fmt.Sprintf("Sluice's own resources (%s) still exist without an entry in scopes.resources.", strings.Join(unlisted, ", "))
+	if len(next.Auth.Issuers) > 0 && len(next.Scopes.Resources) > 0 { // an empty list stands for Sluice's own resources
+		note += " If a route's rule requires one of their scopes, only another issuer can now grant it."
+	}
+	return []string{note}
 }
 
 // BucketNotes returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity

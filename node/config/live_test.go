@@ -312,3 +312,26 @@ func TestBucketNotes_BalancesThatAreLeftBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestResourceNotes(t *testing.T) {
+	t.Parallel()
+	const issuer = "\nauth.issuers = [{ issuer = 'https://login.example.com', audience = 'api' }]"
+	base := liveBase(t, "")
+	for text, ending := range map[string]string{
+		"": "",
+		"scopes.resources = ['orders', 'limits']": "(organizations, api-keys, audit-logs, tokens) still exist without an entry in scopes.resources.",
+		"scopes.resources = []" + issuer:          "in scopes.resources.",
+		"scopes.resources = ['orders']" + issuer:  "only another issuer can now grant it.",
+	} {
+		next, err := base.WithSettings("s.toml", text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(base.ResourceNotes(&next.Config), "\n"); !strings.HasSuffix(got, ending) || (got == "") != (ending == "") {
+			t.Errorf("%q: got %q, want the ending %q", text, got, ending)
+		}
+		if again := next.Config.ResourceNotes(&next.Config); again != nil {
+			t.Errorf("%q: got %q without a change", text, again)
+		}
+	}
+}
