@@ -95,16 +95,22 @@ func TestManual_Commands_Long(t *testing.T) {
 // followPage runs the page's commands, and fails at the first difference from what the page shows.
 func followPage(t *testing.T, c *cluster, page manualPage) {
 	t.Helper()
-	home := t.TempDir()
-	fileName := regexp.MustCompile(`^# ([\w-]+\.toml)\n`)
-	for _, f := range page.blocks("toml") {
-		if m := fileName.FindStringSubmatch(f.text); m != nil {
-			writeExample(t, filepath.Join(home, m[1]), c.localize(f.text))
-		}
-	}
 	commands := page.commands(t)
 	if page.name != "README.md" && page.name != firstStepsPage {
 		commands = append(firstSteps(t), commands...)
+	}
+	runCommands(t, c, page.blocks("toml"), commands)
+}
+
+// runCommands runs the commands in one shell. They can read each of the files whose first line names it.
+func runCommands(t *testing.T, c *cluster, files []fence, commands []shownCommand) {
+	t.Helper()
+	home := t.TempDir()
+	fileName := regexp.MustCompile(`^# ([\w-]+\.toml)\n`)
+	for _, f := range files {
+		if m := fileName.FindStringSubmatch(f.text); m != nil {
+			writeExample(t, filepath.Join(home, m[1]), c.localize(f.text))
+		}
 	}
 	var script strings.Builder
 	for _, s := range commands {
