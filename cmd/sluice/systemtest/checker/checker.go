@@ -18,6 +18,9 @@ import (
 type History struct {
 	// Staleness is how long a node may answer from an old state.
 	Staleness time.Duration
+	// RefillDelay is how long after a restore a node may fill its token buckets.
+	RefillDelay time.Duration
+
 	Limits    []Limit
 	Requests  []Request
 	Restores  []Restore // the oldest first
@@ -38,7 +41,7 @@ type History struct {
 // Clone returns a copy that later appends and updates of elements do not change.
 func (h *History) Clone() *History {
 	return &History{
-		h.Staleness, slices.Clone(h.Limits), slices.Clone(h.Requests), slices.Clone(h.Restores), slices.Clone(h.KeyCalls),
+		h.Staleness, h.RefillDelay, slices.Clone(h.Limits), slices.Clone(h.Requests), slices.Clone(h.Restores), slices.Clone(h.KeyCalls),
 		slices.Clone(h.Writes), slices.Clone(h.Listings), slices.Clone(h.Reports), slices.Clone(h.Removals),
 		slices.Clone(h.Grants), slices.Clone(h.Payments), slices.Clone(h.Statements), slices.Clone(h.PowerCuts), h.Slots, slices.Clone(h.Streams),
 	}

@@ -17,7 +17,7 @@ func span(call, answer float64) Span { return Span{at(call), at(answer)} }
 // wantViolation fails unless h has violations of the kind if wrong is set, and none otherwise.
 func wantViolation(t *testing.T, name string, h History, kind Kind, wrong bool) {
 	t.Helper()
-	h.Staleness = 3 * time.Second
+	h.Staleness, h.RefillDelay = 3*time.Second, 8*time.Second
 	found := h.Check(time.Time{})
 	if len(found) > 0 != wrong || wrong && found[0].Kind != kind {
 		t.Errorf("%s: got %q, want %q: %v", name, found, kind, wrong)
@@ -69,6 +69,10 @@ func TestCheck_Limits(t *testing.T) {
 		{"a restore gives a quota nothing", month, []Request{one(60, 5), one(1, 10)}, []Restore{third}, true},
 		{"a refilled bucket", tokens, []Request{one(5, 8), one(6, 9)}, []Restore{third}, false},
 		{"no refill was announced", tokens, []Request{one(5, 8), one(2, 9)}, []Restore{listed}, true},
+		{"a late refill", tokens, []Request{one(1, 1), one(5, 16), one(6, 17)}, []Restore{third}, false},
+		{"a late refill of a new bucket", tokens, []Request{one(5, 10), one(6, 11)}, []Restore{third}, false},
+		{"more than one late refill", tokens, []Request{one(5, 10), one(7, 11)}, []Restore{third}, true},
+		{"a refill that is too late", tokens, []Request{one(5, 17.1), one(2, 18.1)}, []Restore{third}, true},
 		{"long after the refill", tokens, []Request{one(5, 8), one(6, 30)}, []Restore{third}, true},
 	} {
 		c.limit.Name = "l"

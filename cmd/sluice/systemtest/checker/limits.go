@@ -122,11 +122,11 @@ type period struct {
 
 // fullest returns the period that is closest to its bound, or furthest beyond it.
 func (h *History) fullest(b *bucket) period {
+	if b.limit.Algorithm == TokenBucket {
+		return b.fullestOfTokens(h.Restores, h.RefillDelay)
+	}
 	// A bucket that is first used after a restore has no spending that the restore could forget.
 	restores := slices.DeleteFunc(slices.Clone(h.Restores), func(r Restore) bool { return r.Return.Before(b.first) })
-	if b.limit.Algorithm == TokenBucket {
-		return b.fullestOfTokens(restores, h.Staleness)
-	}
 	return b.fullestWindow(restores)
 }
 
@@ -182,8 +182,9 @@ func (b *bucket) fullestWindow(restores []Restore) period {
 	return fullest
 }
 
-// fullestOfTokens tries every period from a call to a return. A node may learn of a restore as late as staleness after its return.
-func (b *bucket) fullestOfTokens(restores []Restore, staleness time.Duration) period {
+// fullestOfTokens tries every period from a call to a return. A restore may fill the bucket as late as delay after its own return,
+// even if the bucket was first used in between.
+func (b *bucket) fullestOfTokens(restores []Restore, delay time.Duration) period {
 	l := b.limit
 	calls, returns := make([]int64, len(b.admitted)), make([]int64, len(b.admitted)) // Unix microseconds
 	for i, r := range b.admitted {
@@ -192,7 +193,7 @@ func (b *bucket) fullestOfTokens(restores []Restore, staleness time.Duration) pe
 	fullest, window := period{bound: l.Burst}, l.Window.Microseconds()
 	for start, from := range calls {
 		units, capacity, coming := int64(0), l.Burst, restores
-		for len(coming) > 0 && coming[0].Return.Add(staleness).UnixMicro() < from {
+		for len(coming) > 0 && coming[0].Return.Add(delay).UnixMicro() < from {
 			coming = coming[1:]
 		}
 		begin, _ := slices.BinarySearch(returns, from)

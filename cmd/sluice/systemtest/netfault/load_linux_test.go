@@ -37,6 +37,10 @@ type loadLimit struct {
 
 const day = 24 * time.Hour
 
+// refillDelay is how long nodes may put off filling their token buckets after a restore, because a removed node may still be spending.
+// That node's last roster ends within limits.lease. The change of rosters then takes twice limits.max_clock_skew, plus 2.25 seconds.
+const refillDelay = 4*time.Second + 2*time.Second + 2250*time.Millisecond
+
 // loadLimits are multiples of 60 where a restore announces per cents, so that three to six nodes have equal shares.
 var loadLimits = []loadLimit{
 	{checker.Limit{Name: "day", Algorithm: checker.Fixed, Units: 60, Window: day, Greedy: true}, namedCheck, 4},
@@ -113,7 +117,7 @@ type loadBucket struct {
 }
 
 func newLoad(t *testing.T) *load {
-	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, Slots: slots}}
+	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, RefillDelay: refillDelay, Slots: slots}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for _, limit := range loadLimits {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous

@@ -17,7 +17,7 @@ import (
 const (
 	slots = 3
 	// frozenAfter is the silence after which a client hangs up, because a paused node cannot end its streams in time. The leader
-	// frees a node's slots two seconds after the end of its lease.
+	// frees a node's slots three seconds after the node has last renewed its lease.
 	frozenAfter = 1500 * time.Millisecond
 )
 
