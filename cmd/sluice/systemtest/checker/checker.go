@@ -21,14 +21,14 @@ type History struct {
 	// RefillDelay is how long after a restore a node may fill its token buckets.
 	RefillDelay time.Duration
 
-	Limits    []Limit
-	Requests  []Request
-	Restores  []Restore // the oldest first
-	KeyCalls  []KeyCall
-	Writes    []Write
-	Listings  []Listing
-	Reports   []Report
-	Removals  []Removal
+	Limits   []Limit
+	Requests []Request
+	Restores []Restore // the oldest first
+	KeyCalls []KeyCall
+	Writes   []Write
+	Listings []Listing
+	Reports  []Report
+	Removals []Removal
 
 	Grants     []Grant
 	Payments   []Payment
