@@ -1,6 +1,11 @@
 package raftfsm
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+
+	"sluice/raftfsm/state"
+)
 
 var (
 	// ErrClosed means that the FSM was closed. A retry on this FSM does not help.
@@ -11,3 +16,7 @@ var (
 	// unchanged.
 	ErrSnapshot = errors.New("unusable snapshot")
 )
+
+// errReadClosed is ErrClosed for a read. A request that outlasts its node's shutdown then gets a 503. Its outcome is
+// unknown, because it may have made a change before the read.
+var errReadClosed = fmt.Errorf("%w: %w", ErrClosed, state.ErrUnknown)

@@ -261,7 +261,7 @@ func TestWaitApplied(t *testing.T) {
 	if err := <-done; !errors.Is(err, raftfsm.ErrClosed) {
 		t.Errorf("got %v, want ErrClosed", err)
 	}
-	if _, err := f.View.User("x"); !errors.Is(err, raftfsm.ErrClosed) {
+	if _, err := f.View.User("x"); !errors.Is(err, raftfsm.ErrClosed) || !errors.Is(err, state.ErrUnknown) {
 		t.Errorf("view of a closed state: %v", err)
 	}
 	if answer := f.FSM.Apply(fsmtest.LogOf(t, 4, state.Envelope{Command: state.Barrier{}})); !errors.Is(answer.(error), raftfsm.ErrClosed) {

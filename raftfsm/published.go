@@ -12,7 +12,7 @@ import (
 // leave names them. Wait-free; what is returned is shared and must not be changed. Errors: ErrClosed.
 func (f *FSM) Nodes() ([]state.NodeInfo, error) {
 	if f.current.Load() == nil {
-		return nil, ErrClosed
+		return nil, errReadClosed
 	}
 	return *f.nodes.Load(), nil
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"sluice/raftfsm/record"
@@ -79,6 +80,9 @@ func (v viewed) Epochs() *record.Epochs { return &v.epochs }
 
 func (v viewed) Begin() (record.Reading, error) {
 	h, err := v.acquire()
+	if errors.Is(err, ErrClosed) {
+		err = errReadClosed
+	}
 	if err != nil {
 		return nil, err
 	}
