@@ -85,6 +85,7 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	c.load.stop()
 	c.await("all slots have come back", c.load.useAllSlots)
 	c.await("all balances are spent to the last unit", c.load.spendRests)
+	c.await("a client has reached the limit of a token bucket", c.load.useWholeBurst)
 	// The last report and listings must owe everything.
 	owed := time.Now().Add(holdsAnywhere)
 	reportAll := func() error {

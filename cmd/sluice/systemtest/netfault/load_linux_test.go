@@ -346,6 +346,22 @@ func (l *load) useWholeDay() error {
 	return nil
 }
 
+// useWholeBurst empties a new token bucket, and fails if the checker still finds that limit untested. The other clients may never
+// reach it: each of their buckets may begin while a share is missing, or while a restore allows another burst.
+func (l *load) useWholeBurst() error {
+	limit := &loadLimits[slices.IndexFunc(loadLimits, func(l loadLimit) bool { return l.Greedy && l.Burst > 0 })]
+	b := loadBucket{number: int(names.Add(1)), key: l.caller}
+	for i := range int(2 * limit.Burst) {
+		l.ask(limit, b, 1, l.target(i))
+	}
+	for _, missing := range l.snapshot().Unproven() {
+		if strings.Contains(missing, fmt.Sprintf("%q", limit.Name)) {
+			return errors.New(missing)
+		}
+	}
+	return nil
+}
+
 // keyCall sends a call about a key, and returns its status.
 func (l *load) keyCall(to target, action checker.Action, s secret, r request, out any) int {
 	seen, index := checker.KeyCall{Node: to.name, Key: s.id, Action: action, Secret: s.number}, 0
