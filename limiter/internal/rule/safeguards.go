@@ -147,6 +147,8 @@ const (
 	EndInheritedLoans
 	// WaiveListedOnly: a restore gives an heir no share in a window whose counters the departed node had dropped as too old.
 	WaiveListedOnly
+	// EndLostGrants: a restore does not give a node its grants again. It may have spent them before it lost its counters.
+	EndLostGrants
 
 	// SafeguardsEnd is the first unused bit.
 	SafeguardsEnd

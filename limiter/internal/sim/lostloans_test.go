@@ -45,3 +45,47 @@ func TestLedger_LostLoansSpareALightClient(t *testing.T) {
 		}
 	}
 }
+
+// grantSchedule lets a node get a grant after a roster change, and then lose power. The giver sends the grant again during a search.
+// It returns the failure, or "".
+func grantSchedule(seed uint64, off rule.Safeguards) string {
+	rng := rand.New(rand.NewPCG(seed, 22))
+	s := ClockSim(3, rule.Rule{Limit: 60, Window: 60, Algorithm: rule.SlidingWindow})
+	s.opt.Unsafely = SwitchOff(off)
+	spend := func(node, units int) {
+		for range units {
+			s.await(s.Nodes[node], 1)
+			live(s, 50)
+		}
+	}
+	live(s, 60_000) // past the first horizon
+	s.Do(Step{Op: OpJoin, Node: 3})
+	s.Do(Step{Op: OpJoin, Node: 4})
+	for _, members := range [][]int{{0, 2, 3, 4}, {0, 1, 2, 3, 4}} {
+		spend(0, rng.IntN(25))
+		live(s, 4000)
+		s.Members = members
+		s.CommitRoster()
+	}
+	live(s, 1000*rng.Int64N(8))
+	spend(rng.IntN(5), 60)
+	s.Kill(s.Nodes[0])
+	s.Start(s.Nodes[0], StartReboot)
+	live(s, 8000)
+	spend(0, 1)
+	s.RestoreShares()
+	for range 10 {
+		spend(rng.IntN(5), 6)
+	}
+	return s.Failure
+}
+
+// A restore announces only a node's share, so the node's grants must not count twice.
+func TestLedger_RestoreRepeatsNoGrant(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(10) {
+		if failure := grantSchedule(seed, 0); failure != "" {
+			t.Errorf("seed %d: %s", seed, failure)
+		}
+	}
+}

@@ -70,6 +70,7 @@ var without = map[rule.Safeguards]string{
 	rule.ForgetMovedLoans:      "moved loans spent twice",
 	rule.EndInheritedLoans:     "inherited loans restored",
 	rule.WaiveListedOnly:       "dropped counters restored",
+	rule.EndLostGrants:         "grants restored",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -128,6 +129,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == rule.CountOverdrawn {
 				wantFailure(t, "ideal", func(seed uint64) string { return idealSchedule(seed, s) })
+				return
+			}
+			if s == rule.EndLostGrants {
+				wantFailure(t, "I1", func(seed uint64) string { return grantSchedule(seed, s) })
 				return
 			}
 			if s == rule.MoveOvertaken {

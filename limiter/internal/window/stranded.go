@@ -231,7 +231,7 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 		gain := more(after, before, pos)
 		x := min(to, gain) - max(from, 0)
 		from, to = from-gain, to-gain
-		key := wire.TransferCounter{Peer: after.Peers[pos], Kind: wire.TransferGrant, Out: true, After: uint8(n - w.N)}
+		key := ws.grantKey(w, after.Peers[pos], n)
 		if x = min(x-w.Transferred(key), spare); x > 0 && ws.transfer(sh, b, w, key, x, t, out) {
 			spare -= x
 			if ws.Disabled&rule.DebitGrants != 0 {
@@ -239,6 +239,18 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 			}
 		}
 	}
+}
+
+// grantKey identifies the total that w has granted to a peer, for a further grant in subwindow n. The total outlasts the peer's
+// restarts. It names the peer's process at the first grant, because no earlier process can have spent from it.
+func (ws *Windows) grantKey(w *table.Subwindow, peer uint16, n int64) wire.TransferCounter {
+	key := wire.TransferCounter{Peer: peer, Inc: ws.Peers.At(peer).Inc.Load(), Kind: wire.TransferGrant, Out: true, After: uint8(n - w.N)}
+	for _, c := range w.Transfers {
+		if c.Peer == peer && c.Kind == wire.TransferGrant && c.Out {
+			key.Inc = c.Inc
+		}
+	}
+	return key
 }
 
 // transfer debits amount milliunits from subwindow w, and sends them to the peer to.Peer, which has not asked for them. It gives
@@ -307,8 +319,9 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 	for _, x := range m.Transfers {
 		// Accept a loan only if it was made to this process (x.Inc numbers the node's starts). Otherwise this node may have spent
 		// the loan before it restarted. A grant after a roster change is part of the node's share, so it stays valid after a
-		// restart.
-		if x.Kind == wire.TransferGrant || x.Inc == ws.Inc {
+		// restart. But it ends if the counters that show its use are missing, because a restore announces only the roster's share.
+		if x.Inc == ws.Inc || x.Kind == wire.TransferGrant &&
+			(!ws.LacksCounters(b, x.N+1, b.Grid().Last(x.N)) || ws.Disabled&rule.EndLostGrants != 0) {
 			x.Peer, x.Inc = from, h.Inc
 			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
 		}
