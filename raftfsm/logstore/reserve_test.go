@@ -141,3 +141,39 @@ func TestStore_SizeBounded(t *testing.T) {
 		}
 	}
 }
+
+// Raft replaces conflicting entries by a deletion and an append. If only the deletion happened, it would never take an entry again.
+func TestStoreLogs_ReplacesTheEndWithoutSpace(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		from, to, next uint64
+		want           error
+	}{
+		"the end":       {8, 10, 8, nil},
+		"the whole log": {1, 10, 1, nil},
+		"the beginning": {1, 3, 11, logstore.ErrNoSpace},
+	} {
+		var full error
+		s, err := logstore.Open(logstore.Config{
+			Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet(), Room: func() error { return full },
+			Fatal: func(err error) { t.Errorf("fatal: %v", err) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		if err := s.StoreLogs(entries(1, 10)); err != nil {
+			t.Fatal(err)
+		}
+		full = errors.New("the volume is full")
+		if err := s.DeleteRange(test.from, test.to); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.StoreLog(entry(test.next)); !errors.Is(err, test.want) {
+			t.Errorf("the first append after deleting %s: %v, want %v", name, err, test.want)
+		}
+		if err := s.StoreLog(entry(test.next + 1)); !errors.Is(err, logstore.ErrNoSpace) {
+			t.Errorf("the second append after deleting %s: %v, want %v", name, err, logstore.ErrNoSpace)
+		}
+	}
+}

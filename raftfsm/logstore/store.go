@@ -71,7 +71,8 @@ type Config struct {
 	// Fatal ends the process after the first failed write. It is called once. The default logs the error and calls os.Exit(3).
 	// If it returns (in a test), the store refuses everything with ErrPoisoned.
 	Fatal func(error)
-	// Room is called before each append. If it returns an error, the append fails with ErrNoSpace. It may be nil.
+	// Room is called before each append. If it returns an error, the append fails with ErrNoSpace, unless it replaces the log's
+	// end. Room may be nil.
 	Room func() error
 
 	reserve  func(*os.File, int64) error                      // reserveBlocks, except in tests
@@ -87,6 +88,8 @@ type Store struct {
 
 	touched  atomic.Int64 // bytes of entries, since the mapping's pages were let go of
 	reserved reservation  // bbolt lets one writer in at a time; it guards this
+	// truncated is true from the removal of the log's end until the next append. It is guarded like reserved.
+	truncated bool
 
 	poison   atomic.Pointer[error]
 	failOnce sync.Once
@@ -438,9 +441,12 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	size := 0
 	err := s.write("append to raft log", func(tx *bbolt.Tx) error {
-		if err := s.makeRoom(tx.Size(), logs); err != nil {
+		// After a truncation, the append uses the reserve if space is short. Raft remembers the removed entries until an append
+		// succeeds. After a refusal it would look for them in vain, and reject every append until it restarts.
+		if err := s.makeRoom(tx.Size(), logs); err != nil && !(s.truncated && errors.Is(err, ErrNoSpace)) {
 			return err
 		}
+		s.truncated = false
 		last := lastIndex(tx)
 		if last != 0 && logs[0].Index > last+1 {
 			s.config.Logger.Warn("raft log superseded by a snapshot", "last_index", last, "next_index", logs[0].Index)

@@ -18,6 +18,7 @@ func (s *Store) DeleteRange(min, max uint64) error {
 	for {
 		more := false
 		err := s.write("delete from raft log", func(tx *bbolt.Tx) (err error) {
+			s.truncated = s.truncated || max >= lastIndex(tx)
 			step := trimStep
 			if first, _ := tx.Bucket(bucketLog).Cursor().First(); first == nil || binary.BigEndian.Uint64(first) < min || max >= lastIndex(tx) {
 				step = math.MaxInt
