@@ -70,8 +70,11 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	leader := s.Leader()
 	s.Stop(leader)
 	s.post((leader+1)%3, settle, object{"cost": 940}, 200)
-	if got := s.figures((leader+1)%3, id); got != "1000 = 970 spent + 0 held + 0 in doubt + 30, false" {
-		t.Errorf("without one member the statement is %s", got)
+	// The stopped member has served 10 requests, and may not have reported them yet.
+	var partial prepaid.Balance
+	nodetest.Exchange(t, "GET", nodetest.AdminURL(s.Members[(leader+1)%3])+path, "", nil, &partial, 200)
+	if partial.Complete || partial.Spent < 960 || partial.Spent > 970 || partial.Spent+partial.Remaining != 1000 {
+		t.Errorf("without one member the statement is %+v", partial)
 	}
 	s.Start(leader)
 	s.WaitReady()
