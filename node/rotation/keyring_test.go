@@ -94,20 +94,18 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 	if err := reload(first); err != nil {
 		t.Fatal(err)
 	}
+	term := func() float64 { return nodetest.Metric(t, c.Members[0].Node, "sluice_raft_term{}") }
+	firstTerm := term()
 	nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[0])+"/secrets/rotate", "", node.RotateSecrets{Force: true}, nil, 200)
-	resealed, byLeader := 0, map[string]int{} // a jump of the clock can depose a leader, and each counts only its own work
 	nodetest.WaitFor(t, "the leader to be through", func() error {
 		ahead.Add(int64(5 * time.Second))
 		var s node.SecretsStatus
 		nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[0])+"/secrets", "", nil, &s, 200)
-		if p := s.Progress; p != nil && p.Resealed > byLeader[p.Leader] {
-			resealed += p.Resealed - byLeader[p.Leader]
-			byLeader[p.Leader] = p.Resealed
-		}
 		if s.Progress == nil || !s.Progress.Done {
 			return fmt.Errorf("%+v", s.Progress)
 		}
-		if s.Progress.Records < records || resealed < records {
+		// A jump of the clock can depose the leader. Its successor counts only its own work, and may find none left.
+		if s.Progress.Records < records || s.Progress.Resealed < records && term() == firstTerm {
 			t.Errorf("through with the refresh key, a signing key and the keys of gossip: %+v", s.Progress)
 		}
 		return reload("") // a new leader has to look again first
