@@ -147,7 +147,7 @@ func (u userArgument) setState(ctx context.Context, f *adminclient.Flags, env sh
 type userPasswordCommand struct {
 	userArgument
 	UnlinkIdentities bool `help:"Unlink all identities at providers, such as Google, in the same step."`
-	RevokeKeys       bool `help:"Revoke all API keys that the user made, in the same step."`
+	RevokeKeys       bool `help:"Also revoke, permanently, the API keys that the user made and all keys made with them."`
 	adminclient.Flags
 }
 
