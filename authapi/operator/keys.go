@@ -150,45 +150,70 @@ func (s *Service) FindKey(name string) (Key, error) {
 	return s.operatorKey(key)
 }
 
-// RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyBySecret says.
+// RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyAndSuspend says.
+// Below level 5, it revokes them all.
 // note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
 		return Key{}, err
 	}
-	// Its secret may change meanwhile: look again, once.
-	for attempt := 0; ; attempt++ {
-		key, err := s.lookUpKey(name)
-		if err != nil {
-			return Key{}, operatorError(err)
-		}
-		if key.RevokedAt != 0 {
-			return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
-		}
-		err = s.revokeForOperator(ctx, by, key, note)
-		if cluster.RefusedWith(err, state.CodeConflict) && attempt == 0 {
-			continue
-		}
-		if err != nil {
-			return Key{}, operatorError(err)
-		}
-		return s.FindKey(key.ID)
+	key, err := s.lookUpKey(name)
+	if err != nil {
+		return Key{}, operatorError(err)
 	}
+	if key.RevokedAt != 0 {
+		return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
+	}
+	if err := s.revokeForOperator(ctx, by, key, note); err != nil {
+		return Key{}, operatorError(err)
+	}
+	return s.FindKey(key.ID)
 }
 
-// revokeForOperator revokes a key by its stored hash. That command needs no permission in the key's organization.
+// revokeForOperator revokes a key by its id, so that a thief cannot escape by rotating the key.
+// It is refused with state.CodeNotFound only if the key is revoked already.
 func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
-	at := now.UnixMilli()
-	if key.ExpiresAt != 0 {
-		at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
-	}
-	_, err := s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: []state.AuditEvent{
+	revoke := state.RevokeKey{KeyID: key.ID, Actor: state.Actor{Operator: true}, At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, noted(note, "name", key.Name)...),
-	}})
+	}}
+	var cmd state.Command = revoke
+	switch level := s.state.Level(); {
+	case level >= state.KeyFamilyLevel:
+		cmd = state.RevokeKeyAndSuspend(revoke)
+	case level < 4:
+		return revokeByHash(ctx, s, key, revoke)
+	}
+	_, err := s.cluster.Propose(ctx, cmd)
+	if cluster.RefusedWith(err, state.CodeForbidden) {
+		return revokeByHash(ctx, s, key, revoke)
+	}
 	return err
+}
+
+// revokeByHash revokes a key without an actor. An operator cannot be the actor below level 4, or in a deleted organization.
+// If a rotation comes first, revokeByHash retries once.
+func revokeByHash(ctx context.Context, s *Service, key *state.APIKey, revoke state.RevokeKey) error {
+	for range 2 {
+		at := revoke.At
+		if key.ExpiresAt != 0 {
+			at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
+		}
+		_, refusal := s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: revoke.Audit})
+		if !cluster.RefusedWith(refusal, state.CodeNotFound) && !cluster.RefusedWith(refusal, state.CodeConflict) {
+			return refusal
+		}
+		var err error
+		if key, err = s.lookUpKey(key.ID); err != nil {
+			return err
+		}
+		if key.RevokedAt != 0 {
+			return refusal
+		}
+	}
+	return web.NewProblem(http.StatusConflict, "conflict", "the API key "+key.ID+" was rotated meanwhile and is not revoked; try again")
 }
 
 // revokesAtOnce is how many keys are revoked at the same time.

@@ -124,7 +124,7 @@ type Actor struct {
 	KeyID  string   `cbor:"2,keyasint"`
 	Roles  []string `cbor:"3,keyasint"` // a user needs one of them
 	Scopes []string `cbor:"4,keyasint"` // a key needs all of them
-	// Operator stands in place of all other fields. It may create, change and rotate the keys of any organization.
+	// Operator stands in place of all other fields. It may create, change, rotate and revoke the keys of any organization.
 	Operator bool `cbor:"5,keyasint,omitempty" level:"4"`
 }
 
