@@ -650,7 +650,7 @@ type LimitAnswer struct {
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
 
-	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is there again.
+	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is there again. For a balance, it is always the present time.
 	ResetAt time.Time `json:"reset_at"`
 
 	// RetryAfter Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0.
@@ -671,7 +671,7 @@ type LimitCheck struct {
 	// IdempotencyKey makes a charge after the answer safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
 	IdempotencyKey string `json:"-"`
 
-	// Algorithm One of sliding_window, fixed_window, token_bucket. `sliding_window` unless given.
+	// Algorithm One of sliding_window, fixed_window, token_bucket. The default is `sliding_window`. With `window`, the algorithm is always `fixed_window`.
 	Algorithm string `json:"algorithm,omitzero"`
 
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
@@ -680,10 +680,10 @@ type LimitCheck struct {
 	// Burst Units that a token bucket holds when it is full; the limit unless given. Means nothing to the other algorithms, and must be left out there.
 	Burst int64 `json:"burst,omitzero"`
 
-	// Charge `after` for a cost that has been incurred: it is always spent and may exceed the limit. `before` unless given.
+	// Charge `after` for a cost that has been incurred: it is always spent and may exceed the limit. The cost is spent even if `allowed` is false. An atomic batch cannot contain such a charge. The default is `before`.
 	Charge string `json:"charge,omitzero"`
 
-	// Cost Units to spend, 1 unless given, at most the limit; 0 spends nothing and tells whether one would pass.
+	// Cost The units to spend. The default is 1. Unless `charge` is `after`, the cost must not exceed a window's limit or a token bucket's burst. A cost of 0 spends nothing and tells whether one unit would pass.
 	Cost *int64 `json:"cost,omitzero"`
 
 	// Key Whatever is limited, in the caller's own words; 1 to 256 bytes of UTF-8. Every organization's keys are its own.
@@ -1264,7 +1264,7 @@ type UsageRow struct {
 	// Owner Your id of the customer who holds the key; null if there is none.
 	Owner string `json:"owner,omitzero"`
 
-	// Refused Answered with 429 by Sluice.
+	// Refused Refused by a limit (429) or by a prepaid balance (402).
 	Refused int64 `json:"refused"`
 
 	// Route The name of the route; null for requests without one.

@@ -575,7 +575,7 @@ export interface components {
             remaining: number;
             /**
              * Format: date-time
-             * @description In a refusal, when the request passes; otherwise when the whole limit is there again.
+             * @description In a refusal, when the request passes; otherwise when the whole limit is there again. For a balance, it is always the present time.
              */
             reset_at: string;
             /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0. */
@@ -603,7 +603,7 @@ export interface components {
             /** @description The length of the window in seconds. */
             window_seconds?: number | null;
             /**
-             * @description `sliding_window` unless given.
+             * @description The default is `sliding_window`. With `window`, the algorithm is always `fixed_window`.
              * @enum {string|null}
              */
             algorithm?: "sliding_window" | "fixed_window" | "token_bucket" | null;
@@ -611,9 +611,9 @@ export interface components {
             burst?: number | null;
             /** @description The name of an entry of limits.policies with `by = ["check"]`, in place of limit, window_seconds and algorithm. */
             policy?: string | null;
-            /** @description Units to spend, 1 unless given, at most the limit; 0 spends nothing and tells whether one would pass. */
+            /** @description The units to spend. The default is 1. Unless `charge` is `after`, the cost must not exceed a window's limit or a token bucket's burst. A cost of 0 spends nothing and tells whether one unit would pass. */
             cost?: number | null;
-            /** @description `after` for a cost that has been incurred: it is always spent and may exceed the limit. `before` unless given. */
+            /** @description `after` for a cost that has been incurred: it is always spent and may exceed the limit. The cost is spent even if `allowed` is false. An atomic batch cannot contain such a charge. The default is `before`. */
             charge?: string | null;
         };
         LimitChecks: {
@@ -1122,7 +1122,7 @@ export interface components {
             admitted: number;
             /**
              * Format: int64
-             * @description Answered with 429 by Sluice.
+             * @description Refused by a limit (429) or by a prepaid balance (402).
              */
             refused: number;
             /**
