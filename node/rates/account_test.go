@@ -56,7 +56,34 @@ func accountAt(now time.Time, shares state.LimiterState) *Account {
 	cfg := config.Default()
 	a := NewAccount(shares, &cfg, state.LevelOf(state.TypeRestoreShares), now)
 	a.Members = shares.Rosters[len(shares.Rosters)-1].Nodes
+	a.addAdopted()
 	return a
+}
+
+// The dead node c was removed and has an heir. Its share is lost even before the heir's report is in the log.
+func TestAccount_LossBeforeTheHeirReports(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)
+	started, left := now.UnixMilli()-5000, now.UnixMilli()+10_000
+	for name, test := range map[string]struct {
+		logged        state.Loss
+		lost, pending bool
+	}{
+		"c never restarted":     {state.Loss{Node: "b"}, true, true},
+		"c had restarted":       {state.Loss{Node: "c", Short: started, Marks: []state.LossMark{{Millis: started}}}, true, true},
+		"c was restored before": {state.Loss{Node: "c", Marks: []state.LossMark{{Millis: started, Restored: true}}}, true, true},
+		"the heir has reported": {state.Loss{Node: "c", Recorded: left, Short: left, Marks: []state.LossMark{{Millis: left + 1}}}, true, false},
+		"the share is restored": {state.Loss{Node: "c", Marks: []state.LossMark{{Millis: left + 1, Restored: true}}}, false, false},
+	} {
+		a := accountAt(now, state.LimiterState{
+			Rosters: []state.Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}, {Index: 2, From: left, Nodes: []string{"a", "b"}}},
+			Leaves:  []state.LeaveInfo{{Leaver: "c", Heir: "a", Mark: left, List: make([]byte, 32)}},
+			Losses:  []state.Loss{test.logged},
+		})
+		if lost := a.Lost(); len(lost) > 0 != test.lost || a.pending() != test.pending {
+			t.Errorf("%s: lost %+v, pending %t; want a loss %t, pending %t", name, lost, a.pending(), test.lost, test.pending)
+		}
+	}
 }
 
 // A sliding week reaches into two rosters. One node of each has left without a handoff.

@@ -118,6 +118,7 @@ func (s *Service) account(reports ...report) *Account {
 	if len(a.Members) == 0 { // the node is starting, and would treat all others as removed
 		a.State.Rosters = nil
 	}
+	a.addAdopted()
 	for _, r := range reports {
 		for _, rule := range r.Rules {
 			a.use(rule)
@@ -127,6 +128,21 @@ func (s *Service) account(reports ...report) *Account {
 		}
 	}
 	return a
+}
+
+// addAdopted adds the loss of each node that was removed without a handoff, if its heir has not reported that loss yet. Until then
+// the log has no loss of the node, or only what the node itself reported after its last start.
+func (a *Account) addAdopted() {
+	for _, l := range a.State.Leaves {
+		if l.List != [32]byte{} || !slices.Contains(a.Members, l.Heir) {
+			continue
+		}
+		ms, mark := l.MarkMillis, l.MarkMillis+1 // as an heir without a list reports them
+		logged := a.State.LossOf(l.Leaver)
+		if logged == nil || !slices.ContainsFunc(logged.Marks, func(m limiter.Mark) bool { return m.Millis == mark }) {
+			a.addUnreported(limiter.Loss{Node: l.Leaver, RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []limiter.Mark{{Millis: mark}}})
+		}
+	}
 }
 
 // addUnreported adds a loss that its node has not seen in the log yet.

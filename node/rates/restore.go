@@ -50,9 +50,7 @@ func (s *Service) Settled(ctx context.Context, removed string) *Account {
 
 // pending reports whether a share is lost that the log does not show as lost yet.
 func (a *Account) pending() bool {
-	return a.unreported || slices.ContainsFunc(a.State.Leaves, func(l limiter.Leave) bool {
-		return l.List == [32]byte{} && a.State.LossOf(l.Leaver) == nil && slices.Contains(a.Members, l.Heir)
-	}) || slices.ContainsFunc(a.rates, func(r rate) bool {
+	return a.unreported || slices.ContainsFunc(a.rates, func(r rate) bool {
 		return slices.ContainsFunc(a.Of(r.rule), func(f limiter.Shortfall) bool { return !slices.Contains(a.Members, f.Holder) })
 	})
 }
