@@ -244,7 +244,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	checks, silent := s.checks(ctx, by, q)
 	if len(targets) == 0 {
 		if len(checks) == 0 {
-			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address", missing)
+			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address; a customer of another issuer is found only after a refusal", missing)
 		}
 		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
@@ -318,6 +318,8 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
 		case t.Kind == kindOwner:
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "the key " + r.KeyID})
+		case t.Kind == cluster.KindOrganization && r.ForeignOrganization != "":
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "a request of " + r.UserID})
 		case t.Kind == cluster.KindKey || t.Kind == cluster.KindUser:
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota})
 		}

@@ -193,10 +193,12 @@ func (s *Service) textOf(ctx context.Context, by asker, hash [sha256.Size]byte) 
 		}
 	}
 	f := by.filter()
-	f.RequestSHA256 = hash
+	f.NameSHA256 = hash
 	refusals, _ := s.Nodes.Refusals(ctx, f)
 	for _, r := range refusals { // an older node ignores the filter
-		try(r.RequestID, candidate{})
+		for _, name := range []string{r.RequestID, r.UserID, r.ForeignOrganization} {
+			try(name, candidate{})
+		}
 	}
 	if text != "" {
 		return text, nil

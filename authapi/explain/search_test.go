@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/authtest/issuertest"
 	"sluice/authapi/explain"
 )
 
@@ -63,5 +64,31 @@ func TestWhy_ListsNamesakesTheRefusedOneFirst(t *testing.T) {
 	}
 	if a := e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, object{"subject": namesake.Name}); strings.Contains(a.Body, "usr_") {
 		t.Errorf("an organization finds a user who is not a member: %s", a.Body)
+	}
+}
+
+func TestWhy_FindsCustomersOfAnotherIssuer(t *testing.T) {
+	t.Parallel()
+	const user, team = "auth0|5f7c8ec7c33c6c004bbafe82", "org_W30tkcYqnQbDrF2x"
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		c.Limit.Policies = []authapi.Policy{{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: apitest.Rule(0)}}
+	})
+	stranger := e.Register()
+	request := e.VerifyBearer(i.Token(issuertest.M{"sub": user, "org": team})).Header.Get("X-Request-Id")
+	e.Want(e.VerifyBearer(i.Token(issuertest.M{"sub": "bob", "org": "other"})), 429, "")
+	for name, kind := range map[string]string{user: "user", team: "organization"} {
+		hash := fmt.Sprintf("%x", sha256.Sum256([]byte(name)))
+		for _, q := range []explain.Question{{Subject: name}, {Subject: name, Kind: kind}, {SubjectSHA256: hash}} {
+			a, err := e.Server.Why(t.Context(), q, "")
+			if a.Subject.ID != name || a.Subject.Kind != kind || len(a.Refusals) != 1 || a.Refusals[0].RequestID != request {
+				t.Errorf("%+v: got %+v, %+v, %v; want the %s and its refusal", q, a.Subject, a.Refusals, err, kind)
+			}
+			e.Want(e.Send("POST", apitest.OrganizationsPath+stranger.Org+"/why", stranger.Token, q), 404, "not_found")
+		}
+		if found, err := e.Server.FindSubjects(t.Context(), name); len(found) != 1 || found[0].Subject.Buckets[0].Policy != "team" {
+			t.Errorf("%s: found %+v, %v; want the bucket that has refused", name, found, err)
+		}
 	}
 }

@@ -207,12 +207,15 @@ func (s *Service) describe(t *target) error {
 	return nil
 }
 
-// remembered is like targets for what only the nodes' refusals name: a request, or a user of another issuer.
+// remembered is like targets for what only the nodes' refusals name: a request, or a user or organization of another issuer.
 func (s *Service) remembered(ctx context.Context, by asker, q Question) (found []*target, missing []string, err error) {
 	var refusals []refusal.Refusal
 	finds := func(kind string, f refusal.Filter) bool {
 		if q.Kind == "" || q.Kind == kind {
 			refusals, missing = s.Nodes.Refusals(ctx, f)
+			refusals = slices.DeleteFunc(refusals, func(r refusal.Refusal) bool { // an older node ignores this part of the filter
+				return f.ForeignOrganization != "" && r.ForeignOrganization != f.ForeignOrganization
+			})
 		}
 		return len(refusals) > 0
 	}
@@ -224,7 +227,9 @@ func (s *Service) remembered(ctx context.Context, by asker, q Question) (found [
 		t, err = s.sender(by, &refusals[0])
 		t.requestID = q.Subject
 	case by.organization == "" && finds(cluster.KindUser, refusal.Filter{User: q.Subject}):
-		t = foreignUser(q.Subject)
+		t = foreign(cluster.KindUser, q.Subject)
+	case by.organization == "" && finds(cluster.KindOrganization, refusal.Filter{ForeignOrganization: q.Subject}):
+		t = foreign(cluster.KindOrganization, q.Subject)
 	default:
 		return nil, missing, nil
 	}
@@ -238,14 +243,15 @@ func (s *Service) sender(by asker, r *refusal.Refusal) (*target, error) {
 		return &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}, nil
 	}
 	if r.UserID != "" && r.OrganizationID == "" {
-		return foreignUser(r.UserID), nil
+		return foreign(cluster.KindUser, r.UserID), nil
 	}
 	t, err := s.byID(by, cmp.Or(r.KeyID, r.UserID, r.Address))
 	return cmp.Or(t, &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}), err
 }
 
-func foreignUser(subject string) *target {
-	return &target{Subject: policy.Subject{Kind: cluster.KindUser, ID: subject, Note: "this is a user of another issuer"}, counters: true}
+// foreign returns a user or organization of another issuer. Only its refusals name its buckets, because its plan is in its tokens.
+func foreign(kind, id string) *target {
+	return &target{Subject: policy.Subject{Kind: kind, ID: id, Note: "this " + kind + " belongs to another issuer"}, counters: true}
 }
 
 // notFound returns the 404. It does not depend on whether the subject exists elsewhere.

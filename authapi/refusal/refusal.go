@@ -147,8 +147,10 @@ type Filter struct {
 	Address      string `cbor:"6,keyasint,omitempty"` // an address or a prefix
 	// Checked is a key of a check. Checks are found only by this field or by Request.
 	Checked string `cbor:"7,keyasint,omitempty"`
-	// RequestSHA256 is like Request, for a caller that has only the hash of the id.
-	RequestSHA256 [sha256.Size]byte `cbor:"8,keyasint,omitzero"`
+	// NameSHA256 is the hash of a request's id, or of the user or organization in another issuer's token.
+	NameSHA256 [sha256.Size]byte `cbor:"8,keyasint,omitzero"`
+	// ForeignOrganization is the organization in another issuer's token. It never matches an organization of this cluster.
+	ForeignOrganization string `cbor:"9,keyasint,omitempty"`
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -172,6 +174,21 @@ func (n *Note) owner() string {
 	return n.Principal.Owner
 }
 
+// foreignOrganization returns the organization in the request's token if another issuer made that token, and otherwise "".
+func (n *Note) foreignOrganization() string {
+	if t := n.Principal.Foreign; t != nil {
+		return t.Organization
+	}
+	return ""
+}
+
+// hasName reports whether the note matches Filter.NameSHA256.
+func (n *Note) hasName(hash [sha256.Size]byte) bool {
+	t := n.Principal.Foreign
+	return hash == sha256.Sum256(n.ID[:n.IDLen]) ||
+		t != nil && (hash == sha256.Sum256([]byte(t.Subject)) || hash == sha256.Sum256([]byte(t.Organization)))
+}
+
 // newest returns the newest MaxFound notes that f selects, the newest first.
 func (m *Memory) newest(f Filter) []Note {
 	network, _ := netip.ParsePrefix(f.Address) // an invalid prefix contains nothing
@@ -181,7 +198,7 @@ func (m *Memory) newest(f Filter) []Note {
 	fits := func(want, have string) bool { return want == "" || want == have }
 	list := make([]Note, 0, MaxFound+1)
 	rings, checked := m.rings[:], m.KeyOf(f.Checked)
-	hashed := f.RequestSHA256 != [sha256.Size]byte{}
+	hashed := f.NameSHA256 != [sha256.Size]byte{}
 	if f.Checked != "" {
 		rings = rings[requestRings:]
 	} else if f.Request == "" && !hashed {
@@ -195,7 +212,7 @@ func (m *Memory) newest(f Filter) []Note {
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
 			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
-			case hashed && f.RequestSHA256 != sha256.Sum256(n.ID[:n.IDLen]):
+			case !fits(f.ForeignOrganization, n.foreignOrganization()), hashed && !n.hasName(f.NameSHA256):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)
@@ -224,6 +241,8 @@ type Refusal struct {
 	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
 	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
 	Quota  limiter.QuotaID  `json:"-" cbor:"quota,omitzero"` // of Policy; zero if it is a rate
+
+	ForeignOrganization string `json:"-" cbor:"foreign_organization,omitempty"` // as in Filter
 }
 
 // Find returns the newest refusals that f selects, the newest first.
@@ -232,7 +251,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 	for _, n := range m.newest(f) {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
-			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota,
+			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, ForeignOrganization: n.foreignOrganization(),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {
