@@ -12,6 +12,7 @@ import (
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/window"
+	"sluice/limiter/internal/wire"
 )
 
 // Depart permanently stops this node from spending and lending. After Depart has returned, the counters of the node's shares no
@@ -68,17 +69,33 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 		}
 		for i := range b.Subwindows {
 			w := &b.Subwindows[i]
-			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 {
+			granted, after := l.grantsToHandOff(b, w)
+			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 && granted == 0 {
 				continue
 			}
 			lost := w.Lost && l.LostFor(l.View.Load(), b, w.N) > 0
 			out = append(out, roster.HandoffEntry{
 				ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: lost,
+				Granted: granted, GrantedAfter: after,
 			})
 		}
 	}
 	sh.All(add) // The order does not matter, because the heir sorts the entries.
 	return out
+}
+
+// grantsToHandOff returns the fields Granted and GrantedAfter for the entry of subwindow w. They are 0 below level 5, because an
+// heir of an earlier release would reject the handoff.
+func (l *Ledger) grantsToHandOff(b *table.Bucket, w *table.Subwindow) (granted int64, after uint8) {
+	if !l.View.Load().State.Quotas || b.Alg != rule.SlidingWindow || b.Overflow {
+		return 0, 0
+	}
+	for _, c := range w.Transfers {
+		if c.Kind == wire.TransferGrant && !c.Out && c.Value > 0 {
+			granted, after = min(granted+c.Value, rule.MaxWireUnit), max(after, c.After)
+		}
+	}
+	return granted, after
 }
 
 // AddHandoff stores a leaving node's handoff under sum, its SHA-256. The handoff takes effect only when the replicated state

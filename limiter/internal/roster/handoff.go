@@ -24,7 +24,7 @@ import (
 //
 // A sliding window is listed by subwindows. To use the share in subwindow 20, the heir needs a complete list for every window
 // that contains subwindow 20. These windows span the subwindows 5 to 35. Windows shorter than a minute are not listed, because
-// they end before the list arrives.
+// they end before the list arrives. The list also has the grants that the leaver received, because their givers stay debited.
 
 // HandoffList is the heir's copy of what one removed node (the leaver) has spent. All fields but Entries are immutable. Times are
 // Unix milliseconds.
@@ -64,6 +64,10 @@ type HandoffEntry struct {
 	// WholeWindow is true if the entry has one count for a whole sliding window. The field N is then the number of a window, not
 	// of a subwindow. Only old releases wrote such entries: those below compatibility level 4 (see docs/upgrade.md).
 	WholeWindow bool
+	// Granted is the milliunits that peers granted to the leaver in this subwindow, after a roster change. They are part of its
+	// share from subwindow N+GrantedAfter on. Both fields are 0 if there is no grant.
+	GrantedAfter uint8
+	Granted      int64
 }
 
 // Grid returns the grid on which e.N counts: whole windows, or the subwindows of a sliding window.

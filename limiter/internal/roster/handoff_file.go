@@ -20,14 +20,14 @@ import (
 //	list     length of the node's ID (1) · the node's ID · LostThrough (8) · Ended (8) · Slack (8) · blocks
 //	block    number of entries (4) · entries; an empty block ends the list
 //	entry    bucket ID (16) · subwindow number (8) · Used (8) · Net (8) · Limit (8) · window length in seconds (4) ·
-//	         algorithm (1) · flags (1) · zero (2)
+//	         algorithm (1) · flags (1) · GrantedAfter (1) · zero (1) · Granted (8), only if GrantedAfter is not 0
 //
 // A handoff is identified by the SHA-256 of all its bytes. The log entry that hands the shares to the heir contains that hash.
 
 const (
 	// HandoffMagic is the first eight bytes of a handoff.
 	HandoffMagic = "SLLEAVE1"
-	// entryLen is the size of an entry in bytes.
+	// entryLen is the size of an entry in bytes, without a grant.
 	entryLen = 56
 	// MaxLists is the maximum number of lists in one handoff. Each list holds the spending of one removed node.
 	MaxLists = 256
@@ -104,7 +104,10 @@ func (o *ListWriter) Entries(list []HandoffEntry) {
 			if e.Grid().Subwindows > 1 {
 				flags |= entrySubwindow
 			}
-			b = append(b, byte(e.Alg), flags, 0, 0)
+			b = append(b, byte(e.Alg), flags, e.GrantedAfter, 0)
+			if e.GrantedAfter != 0 {
+				b = binary.LittleEndian.AppendUint64(b, uint64(e.Granted))
+			}
 		}
 		o.Bytes(b)
 		o.buf, list = b, list[n:]
@@ -217,8 +220,12 @@ func (in *listReader) entry() (e HandoffEntry, ok bool) {
 	e.Overflow, e.Lost = b[53]&entryOverflow != 0, b[53]&entryLost != 0
 	e.WholeWindow = e.Alg == rule.SlidingWindow && b[53]&entrySubwindow == 0
 	rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-	return e, in.err == nil && rule.ValidRule(&rl) &&
-		b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[54] == 0 && b[55] == 0 &&
+	ok = b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[55] == 0
+	if e.GrantedAfter = b[54]; e.GrantedAfter != 0 {
+		e.Granted = in.int64()
+		ok = ok && e.Alg == rule.SlidingWindow && !e.WholeWindow && !e.Overflow && e.Granted > 0 && e.Granted <= rule.MaxWireUnit
+	}
+	return e, ok && in.err == nil && rule.ValidRule(&rl) &&
 		e.Used >= 0 && e.Used <= rule.MaxWireUnit && e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit &&
 		e.N > -(int64(1)<<60)/e.Span.Length() && e.N < (int64(1)<<60)/e.Span.Length()
 }

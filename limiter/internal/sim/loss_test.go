@@ -266,7 +266,13 @@ func lossSchedule(seed uint64) *schedule {
 
 // inheritSchedule lets nodes without a share borrow, leave and inherit. Few of its losses concern a share, so a restore announces
 // little, and any other excess shows.
-func inheritSchedule(seed uint64) *schedule {
+func inheritSchedule(seed uint64) *schedule { return inheritAfter(seed, 1) }
+
+// inheritGrantsSchedule is like inheritSchedule, but a subwindow passes after each join. So the new nodes get grants, and pass them on.
+func inheritGrantsSchedule(seed uint64) *schedule { return inheritAfter(seed, 240_000) }
+
+// inheritAfter returns the schedule of inheritSchedule, with a pause after each join.
+func inheritAfter(seed uint64, pauseMillis int64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 15)), p: schedule{Seed: seed}}
 	rl := rule.Rule{Limit: int64(g.pick(30, 100)), Window: 3600, Algorithm: rule.FixedWindow}
 	if g.chance(500) {
@@ -289,7 +295,7 @@ func inheritSchedule(seed uint64) *schedule {
 	join := func() int {
 		g.add(Step{Op: OpJoin, Node: g.total})
 		g.total++
-		pass(1)
+		pass(pauseMillis)
 		return g.total - 1
 	}
 	pass(1)
@@ -390,7 +396,9 @@ func TestLedger_RareLosses(t *testing.T) {
 // A restore lets a limit be exceeded only by what the account has announced, and every refusal tells the truth.
 func TestLedger_NeverOverWithLosses(t *testing.T) {
 	t.Parallel()
-	for name, plan := range map[string]func(uint64) *schedule{"random": restoreSchedule, "scenes": lossSchedule, "heirs": inheritSchedule} {
+	for name, plan := range map[string]func(uint64) *schedule{
+		"random": restoreSchedule, "scenes": lossSchedule, "heirs": inheritSchedule, "grants": inheritGrantsSchedule,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if p, failure, _ := RunSchedules(*SimSchedules/(10+40*Btoi(RaceEnabled)), plan, nil); p != nil {

@@ -193,6 +193,7 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 			}
 		}
 	}
+	addInheritedGrants(ws.Table, &free, v, b, n)
 	return free
 }
 

@@ -96,6 +96,25 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 	}
 }
 
+// addInheritedGrants adds the grants that removed nodes had received to free, which has an element for each window that contains
+// subwindow n. A later restore ends them: an heir may have spent them before it lost its counters.
+func addInheritedGrants(tb *table.Table, free *[rule.SlidingSubwindows]int64, v *roster.View, b *table.Bucket, n int64) {
+	if b.Alg != rule.SlidingWindow {
+		return
+	}
+	for k := range v.InheritedLeaves {
+		if leave := &v.InheritedLeaves[k]; !leave.LoansEnded && inherits(tb, v, k, b, n) {
+			eachInherited(leave, b, n, func(sub int64, e *roster.HandoffEntry) {
+				if e.Granted > 0 && n >= sub+int64(e.GrantedAfter) {
+					for i := range sub - b.Grid().First(n) + 1 {
+						free[i] += e.Granted
+					}
+				}
+			})
+		}
+	}
+}
+
 // inheritedShare returns the sum of the shares that this node has inherited under the roster r, in milliunits. It counts only
 // what the node may use in subwindow n.
 func inheritedShare(tb *table.Table, v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {

@@ -169,3 +169,40 @@ func TestHeir_LeaverAhead(t *testing.T) {
 		}
 	}
 }
+
+// A cluster grows from one node to three, and the new nodes get grants. Then they leave, the second as the heir of the third.
+func TestHeir_KeepsGrants(t *testing.T) {
+	t.Parallel()
+	const limit, subwindow = 60, 225_000
+	rl := rule.Rule{Limit: limit, Window: 3600, Algorithm: rule.SlidingWindow}
+	for _, test := range []struct {
+		name   string
+		level4 bool // an heir of the previous release cannot read grants, so the handoff has none
+		want   int
+	}{{"level 5", false, limit}, {"level 4", true, limit / 3}} {
+		s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 64, Delay: 1, Pledges: test.level4,
+			Buckets: []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), Rule: rl}}})
+		for range 2 {
+			n := s.AddNode()
+			s.Start(n, sim.StartKeep)
+			s.Members = append(s.Members, n.Index)
+		}
+		s.CommitRoster()
+		s.HorizonAt(s.Now + 3*subwindow)
+		s.Advance(2 * subwindow)
+		s.Heartbeats()
+		s.Spend(9)
+		for i := 2; i > 0; i-- {
+			n := s.Nodes[i]
+			sim.Depart(s, n)
+			sim.HandOff(s, n, s.Nodes[i-1], false)
+			sim.CommitLeave(s, n, 0)
+			sim.Tick(s, 2)
+			n.Up = false
+			s.Do(sim.Step{Op: sim.OpRemove, Node: i})
+		}
+		if s.Spend(2 * limit); s.Admitted != test.want || s.Failure != "" {
+			t.Errorf("%s: %d admitted, want %d; %s", test.name, s.Admitted, test.want, s.Failure)
+		}
+	}
+}
