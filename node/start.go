@@ -429,7 +429,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
 			n.settings.TellLimiter()
 			n.wg.Go(func() { n.departure.KeepShares(ctx, l) })
-			n.wg.Go(func() { n.departure.KeepLosses(ctx, l) })
+			n.wg.Go(func() { n.departure.KeepLosses(ctx, l, n.settings.TellLimiter) })
 			n.wg.Go(func() { n.departure.KeepStandIns(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
 			n.wg.Go(func() { quotas.Sync(ctx, n.data.NodeID, l, n.replica, n.log.With("component", "limiter")) })

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// lossPause is the shortest time between two checks for losses. It lets the limiter receive the new state before each check.
+	// lossPause is the shortest time between two checks for losses.
 	lossPause = 20 * time.Millisecond
 	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
 	longestRate = 2 * 31 * 24 * time.Hour
@@ -22,11 +22,14 @@ const (
 
 // KeepLosses keeps the log's account of lost shares complete, until ctx ends. It reports the counters that this node's limiter
 // lacks. It also gives an heir to each node that was removed without a handoff, so that its share can be restored.
-func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter) {
+//
+// tellLimiter must pass the current state to lim. A limiter that lags would hide a loss until the state changes again.
+func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLimiter func()) {
 	changed, cancel := d.changes()
 	defer cancel()
 	for failing := false; wait.Pause(ctx, lossPause); {
 		if d.fsm.Level() >= state.LevelOf(state.TypeReportLosses) && !lim.Leaving() {
+			tellLimiter()
 			err := errors.Join(d.adoptRemoved(ctx), d.reportLosses(ctx, lim.Losses()))
 			if err != nil && !failing && ctx.Err() == nil {
 				d.log.Info("lost shares are not reported yet", "error", err)
@@ -40,7 +43,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter) {
 	}
 }
 
-// changes returns a channel that signals changes of the cluster's state. The horizon changes every second.
+// changes returns a channel that signals changes of the cluster's state.
 func (d *Departure) changes() (_ <-chan struct{}, cancel func()) {
 	changed := make(chan struct{}, 1)
 	return changed, d.fsm.Subscribe(func() {
