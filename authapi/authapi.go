@@ -62,6 +62,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/identity"
+	"sluice/authapi/importfile"
 	"sluice/authapi/issuer"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
@@ -409,8 +410,8 @@ type (
 	Resealing = operator.Resealing
 )
 
-// ImportHead is [operator.ImportHead].
-const ImportHead = operator.ImportHead
+// ImportHead is [importfile.HeadSize].
+const ImportHead = importfile.HeadSize
 
 // Errors of package [operator].
 var (
@@ -421,8 +422,8 @@ var (
 // WriteExport calls [operator.WriteExport].
 func WriteExport(w io.Writer, from Export) error { return operator.WriteExport(w, from) }
 
-// ImportProblem calls [operator.ImportProblem].
-func ImportProblem(head []byte) string { return operator.ImportProblem(head) }
+// ImportProblem calls [importfile.Problem].
+func ImportProblem(head []byte) string { return importfile.Problem(head) }
 
 // GossipKeyPurpose calls [state.GossipKeyPurpose].
 func GossipKeyPurpose(id string) string { return state.GossipKeyPurpose(id) }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/importfile"
 	"sluice/authapi/organization"
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
@@ -169,8 +170,8 @@ func (r *ImportReport) fail(line int, code, detail string) {
 func (s *Service) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxImportLine)
 	if firstLine == 1 {
-		head, _ := lines.Peek(ImportHead) // a read error shows again at the first line
-		if problem := ImportProblem(head); problem != "" {
+		head, _ := lines.Peek(importfile.HeadSize) // a read error shows again at the first line
+		if problem := importfile.Problem(head); problem != "" {
 			return each(importedRow{line: 1}, problem)
 		}
 	}
@@ -217,7 +218,7 @@ func ownID(id, kind string) bool {
 // importRow makes a row of a line; detail says what is wrong with it.
 func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	var l importLine
-	if detail = decodeLine(text, &l); detail != "" {
+	if detail = importfile.DecodeLine(text, &l); detail != "" {
 		return row, detail
 	}
 	switch {
@@ -231,7 +232,7 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	now := s.clock()
 	created := now.UnixMilli()
 	if l.CreatedAt != "" {
-		if created, detail = importTime(l.CreatedAt); detail != "" {
+		if created, detail = importfile.ParseTime(l.CreatedAt); detail != "" {
 			return row, "created_at: " + detail
 		}
 	}
@@ -288,7 +289,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	}
 	var ok bool
 	if l.ExpiresAt != "" {
-		if key.ExpiresAt, wrong = importTime(l.ExpiresAt); wrong != "" {
+		if key.ExpiresAt, wrong = importfile.ParseTime(l.ExpiresAt); wrong != "" {
 			return row, "expires_at: " + wrong
 		}
 	}

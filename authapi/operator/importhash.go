@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 
+	"sluice/authapi/importfile"
 	"sluice/authapi/web"
 )
 
@@ -41,7 +42,7 @@ func (l *importLine) keyHash() (hash []byte, wrong string) {
 // invalid key becomes an empty one, which the node reports. A line that has no key, or is not JSON, is returned as it is.
 func HashImportKey(line []byte) []byte {
 	var fields map[string]json.RawMessage
-	if !bytes.Contains(line, []byte(`"key"`)) || decodeLine(line, &fields) != "" || fields["key"] == nil || string(fields["key"]) == "null" {
+	if !bytes.Contains(line, []byte(`"key"`)) || importfile.DecodeLine(line, &fields) != "" || fields["key"] == nil || string(fields["key"]) == "null" {
 		return line
 	}
 	var l importLine

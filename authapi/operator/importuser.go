@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"sluice/authapi/account"
+	"sluice/authapi/importfile"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -71,7 +72,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		s.passwords.Learn(user.PasswordHash)
 	}
 	if l.DisabledAt != "" {
-		if user.DisabledAt, detail = importTime(l.DisabledAt); detail != "" {
+		if user.DisabledAt, detail = importfile.ParseTime(l.DisabledAt); detail != "" {
 			return line, "disabled_at: " + detail
 		}
 	}

@@ -68,7 +68,7 @@ var layers = []area{
 			"conn credential period",
 			"apiconfig policy",
 			"descriptor permission shortfall",
-			"cluster identity issuer password route traffic",
+			"cluster identity importfile issuer password route traffic",
 			"console console/renew gubernatorpb hashworker histogram meter price queue router textfile tick web",
 		},
 	},

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"time"
 
+	"sluice/authapi/importfile"
 	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
@@ -98,8 +99,8 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	defer from.Close()
 	lines := bufio.NewReaderSize(from, 1<<20)
-	head, _ := lines.Peek(operator.ImportHead) // an error of reading comes again with the first line
-	if problem := operator.ImportProblem(head); problem != "" {
+	head, _ := lines.Peek(importfile.HeadSize) // an error of reading comes again with the first line
+	if problem := importfile.Problem(head); problem != "" {
 		return shell.Usagef("%s: %s", c.File, problem)
 	}
 	p := shell.NewProgress(env, "import", size, shell.ByteCount)

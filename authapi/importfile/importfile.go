@@ -1,4 +1,5 @@
-package operator
+// Package importfile reads the JSON lines of an import. If the text is malformed, it names the mistake and the cure.
+package importfile
 
 import (
 	"bytes"
@@ -15,12 +16,12 @@ import (
 	"sluice/authapi/web"
 )
 
-// ImportHead is how many bytes of an import ImportProblem looks at.
-const ImportHead = 4 << 10
+// HeadSize is how many bytes of an import Problem looks at.
+const HeadSize = 4 << 10
 
-// ImportProblem returns why a file that begins with head cannot be imported at all, and how to convert it. It returns "" for
+// Problem returns why a file that begins with head cannot be imported at all, and how to convert it. It returns "" for
 // NDJSON, because a mistake in one line does not affect the others.
-func ImportProblem(head []byte) string {
+func Problem(head []byte) string {
 	const wanted = "lines of JSON are required, one object per line"
 	if bytes.HasPrefix(head, []byte("\x1f\x8b")) {
 		return "it is compressed, and " + wanted + ": gunzip it"
@@ -56,8 +57,8 @@ const timeWanted = `want a time as in "2020-01-02T03:04:05Z"`
 // and the hours and minutes of an offset.
 var dumpedTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d?:\d\d:\d\d(?:[.,]\d+)?) ?([Zz]|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)?$`)
 
-// importTime reads a time into Unix milliseconds, or returns what is wrong with it.
-func importTime(text string) (millis int64, wrong string) {
+// ParseTime reads a time into Unix milliseconds, or returns what is wrong with it.
+func ParseTime(text string) (millis int64, wrong string) {
 	m := dumpedTime.FindStringSubmatch(text)
 	switch {
 	case m == nil:
@@ -72,8 +73,8 @@ func importTime(text string) (millis int64, wrong string) {
 	return millis, ""
 }
 
-// decodeLine reads the JSON object of a line into v, a pointer to a struct. It returns what is wrong with the line, "" for nothing.
-func decodeLine(text []byte, v any) string {
+// DecodeLine reads the JSON object of a line into v, a pointer to a struct. It returns what is wrong with the line, "" for nothing.
+func DecodeLine(text []byte, v any) string {
 	text, err := textfile.Decode(text)
 	var encoding *textfile.Error
 	if errors.As(err, &encoding) {
