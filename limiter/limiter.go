@@ -302,8 +302,8 @@ func (l *Limiter) Refund(charges []Charge) {
 	l.wakeGossip()
 }
 
-// SetState passes the replicated state to the limiter. Call it after each change of the state. SetState ignores a state that is
-// older than the current one.
+// SetState passes the replicated state to the limiter. Call it after each change of the state. SetState ignores a state whose
+// horizon, roster, leave or reset is older than the current one. It cannot order other changes, so pass states in the log's order.
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.View.Load().Newest()
 	l.ledger.SetState(s)

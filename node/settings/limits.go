@@ -157,7 +157,12 @@ func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 func (lv *Live) Peek(charge limiter.Charge) limiter.Verdict { return lv.limits.Peek(charge) }
 
 // TellLimiter passes the replicated shares and resets to the limiter, if it is open.
+//
+// Concurrent calls take turns, so that the states arrive in the order of the log. The limiter cannot tell which of two states is
+// older if they differ only in losses, stand-ins or the level.
 func (lv *Live) TellLimiter() {
+	lv.tellMu.Lock()
+	defer lv.tellMu.Unlock()
 	if l := lv.limits.Limiter(); l != nil {
 		l.SetState(lv.LimiterNow())
 	}

@@ -74,6 +74,8 @@ type Live struct {
 	mu   sync.Mutex    // guards base and writes to now
 	base config.Config // this node's own configuration; redirect targets are reloaded
 	now  atomic.Pointer[runningSettings]
+
+	tellMu sync.Mutex // serializes TellLimiter; locked before mu
 }
 
 // New returns a Live that starts with the newest stored settings that fit the configuration.
