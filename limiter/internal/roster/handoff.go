@@ -141,7 +141,7 @@ type InheritedLeave struct {
 	List         *HandoffList // what the leaver spent, or nil if this node does not have the list
 	// Loss is what the replicated state says about the leaver's missing counters, or nil.
 	Loss *rule.Loss
-	// LoansEnded is true if the unused loans in List may count as spent. An heir may have spent them and lost its counters, and a
+	// LoansEnded is true if the grants and unused loans in List may count as spent. An heir may have spent them and lost its counters. A
 	// restore has since waived those counters. A restore gives back only shares, because it announces no more.
 	LoansEnded bool
 	// Next is -1 if the leaver handed its shares directly to this node. Otherwise they went to another heir that has left too,

@@ -21,6 +21,8 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 		leave.LoansEnded = witness != nil && slices.ContainsFunc(v.State.Leaves, func(l rule.Leave) bool {
 			return l.Leaver == id && slices.ContainsFunc(witness.Marks, func(m rule.Mark) bool { return m.Restored && m.Index > l.Index })
 		})
+		// If the leaver's clock was once ahead, it may have reported that mark itself. The mark's index is then before the leave.
+		leave.LoansEnded = leave.LoansEnded || leave.Next >= 0 && leave.Loss.Waives(leave.Mark(), 0)
 		v.InheritedUntil = max(v.InheritedUntil, leave.LatestWindow+1)
 	}
 	for i := range v.Rosters {

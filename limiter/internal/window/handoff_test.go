@@ -170,39 +170,102 @@ func TestHeir_LeaverAhead(t *testing.T) {
 	}
 }
 
-// A cluster grows from one node to three, and the new nodes get grants. Then they leave, the second as the heir of the third.
+// grownToThree returns a cluster that has grown from one node to three within a sliding window. The first requests cause grants.
+func grownToThree(limit int64, level4 bool) *sim.Sim {
+	const subwindow = 225_000
+	rl := rule.Rule{Limit: limit, Window: 3600, Algorithm: rule.SlidingWindow}
+	s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 64, Delay: 1, Pledges: level4,
+		Buckets: []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), Rule: rl}}})
+	for range 2 {
+		n := s.AddNode()
+		s.Start(n, sim.StartKeep)
+		s.Members = append(s.Members, n.Index)
+	}
+	s.CommitRoster()
+	s.HorizonAt(s.Now + 3*subwindow)
+	s.Advance(2 * subwindow)
+	s.Heartbeats()
+	return s
+}
+
+// leave removes n from the cluster, with a handoff to heir.
+func leave(s *sim.Sim, n, heir *sim.SimNode) {
+	sim.Depart(s, n)
+	sim.HandOff(s, n, heir, false)
+	sim.CommitLeave(s, n, 0)
+	sim.Tick(s, 2)
+	n.Up = false
+	s.Do(sim.Step{Op: sim.OpRemove, Node: n.Index})
+}
+
+// cutPowerAndRestore restarts n without its counters, and restores the lost shares.
+func cutPowerAndRestore(s *sim.Sim, n *sim.SimNode) {
+	s.Kill(n)
+	s.Start(n, sim.StartReboot)
+	s.Advance(10_000)
+	s.Heartbeats()
+	s.ReportLosses()
+	s.RestoreShares()
+}
+
+// Two new nodes get grants. Then they leave, one as the heir of the other.
 func TestHeir_KeepsGrants(t *testing.T) {
 	t.Parallel()
-	const limit, subwindow = 60, 225_000
-	rl := rule.Rule{Limit: limit, Window: 3600, Algorithm: rule.SlidingWindow}
+	const limit = 60
 	for _, test := range []struct {
 		name   string
 		level4 bool // an heir of the previous release cannot read grants, so the handoff has none
 		want   int
 	}{{"level 5", false, limit}, {"level 4", true, limit / 3}} {
-		s := sim.New(1, sim.SimOptions{Nodes: 1, Slots: 64, Delay: 1, Pledges: test.level4,
-			Buckets: []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), Rule: rl}}})
-		for range 2 {
-			n := s.AddNode()
-			s.Start(n, sim.StartKeep)
-			s.Members = append(s.Members, n.Index)
-		}
-		s.CommitRoster()
-		s.HorizonAt(s.Now + 3*subwindow)
-		s.Advance(2 * subwindow)
-		s.Heartbeats()
+		s := grownToThree(limit, test.level4)
 		s.Spend(9)
-		for i := 2; i > 0; i-- {
-			n := s.Nodes[i]
-			sim.Depart(s, n)
-			sim.HandOff(s, n, s.Nodes[i-1], false)
-			sim.CommitLeave(s, n, 0)
-			sim.Tick(s, 2)
-			n.Up = false
-			s.Do(sim.Step{Op: sim.OpRemove, Node: i})
-		}
+		leave(s, s.Nodes[2], s.Nodes[1])
+		leave(s, s.Nodes[1], s.Nodes[0])
 		if s.Spend(2 * limit); s.Admitted != test.want || s.Failure != "" {
 			t.Errorf("%s: %d admitted, want %d; %s", test.name, s.Admitted, test.want, s.Failure)
 		}
+	}
+}
+
+// An heir spends an inherited grant and loses power. A restore gives the grant neither to that heir again, nor to the next one.
+func TestHeir_RestoreRepeatsNoGrant(t *testing.T) {
+	t.Parallel()
+	const limit = 60
+	for _, heirLeaves := range []bool{false, true} {
+		s := grownToThree(limit, false)
+		s.Spend(9)
+		heir := s.Nodes[1]
+		leave(s, s.Nodes[2], heir)
+		if s.Spend(2 * limit); s.Admitted != limit {
+			t.Fatalf("%d admitted before the power cut, want %d", s.Admitted, limit)
+		}
+		cutPowerAndRestore(s, heir)
+		if heirLeaves {
+			leave(s, heir, s.Nodes[0])
+		}
+		// The window began when the first node held the whole limit, so the heir has no share in it to get back.
+		if got := s.Spend(limit); got != 0 || s.Failure != "" {
+			t.Errorf("heir leaves %t: %d more admitted, want 0; %s", heirLeaves, got, s.Failure)
+		}
+	}
+}
+
+// A node's clock was ahead before a power cut. So its leave has the same mark as that earlier loss, which is restored already.
+func TestHeir_RestoreRepeatsNoGrantAfterAClockAhead(t *testing.T) {
+	t.Parallel()
+	const limit = 60
+	s := grownToThree(limit, false)
+	leaver, heir := s.Nodes[2], s.Nodes[1]
+	leaver.Offset = 100_000
+	sim.Tick(s, 1)
+	leaver.Offset = 0
+	cutPowerAndRestore(s, leaver)
+	s.Spend(9)
+	leave(s, leaver, heir)
+	s.Spend(2 * limit)
+	cutPowerAndRestore(s, heir)
+	leave(s, heir, s.Nodes[0])
+	if s.Spend(limit); s.Admitted != limit || s.Failure != "" {
+		t.Errorf("%d admitted, want %d; %s", s.Admitted, limit, s.Failure)
 	}
 }
