@@ -28,7 +28,6 @@ package gossip
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -64,9 +63,6 @@ const (
 	packetHeader = 1 + 16
 	// packetQueue bounds the packets that wait for the limiter. A later packet makes up for a dropped one.
 	packetQueue = 4096
-	// RejoinInterval is how often gossip tries to reach a lost member. If it sees no other node, it tries twice a second.
-	RejoinInterval = 10 * time.Second
-	rejoinLook     = 500 * time.Millisecond
 	// gossipEvery is how often memberlist passes on news of members. Counters have their own pace.
 	gossipEvery  = 250 * time.Millisecond
 	leaveTimeout = 4 * gossipEvery // memberlist repeats the news four times
@@ -277,68 +273,6 @@ func (g *Gossip) refused(what, line string) {
 	}
 	g.log.Warn("gossip "+what+" refused", "address", from, "reason", reason, "error", logging.Clip(strings.ToValidUTF8(why, "?"), 200),
 		"hint", "if a node of this cluster is at that address, compare its cluster, its secrets.cluster and `sluice cluster keyring list`; if none is, close the gossip port to it")
-}
-
-// announce tells every node that gossip sees that this one is back. The others hold a restarted node for dead, and send it no
-// shares. It learns and refutes that in its first exchange, but memberlist would spread the word only in its next rounds.
-func (g *Gossip) announce() {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	for id, node := range g.alive {
-		if id == g.self {
-			continue
-		}
-		g.wg.Go(func() {
-			if _, err := g.list.Join([]string{id + "/" + node.Address()}); err != nil {
-				g.log.Debug("member not reached by gossip", "peer", id, "error", err)
-			}
-		})
-	}
-}
-
-// rejoin looks up members that gossip does not see. memberlist forgets the dead, so that two halves of a cluster would
-// never find each other again by themselves.
-func (g *Gossip) rejoin(members func() []peer.Addr) {
-	tried := make(map[string]time.Time)
-	announce := sync.OnceFunc(g.announce)
-	for {
-		for _, m := range members() {
-			if m.ID == g.self {
-				continue
-			}
-			if g.IsAlive(m.ID) {
-				g.locate(m)
-				continue
-			}
-			g.misses(m.ID)
-			if m.Gossip == "" {
-				continue
-			}
-			if at, ok := tried[m.ID]; ok && time.Since(at) < RejoinInterval && g.seen() > 1 {
-				continue
-			}
-			// Join one node at a time, so that each failure is reported separately.
-			address, err := g.discovery.Numeric(g.ctx, m.Gossip)
-			g.tries(m.ID, cmp.Or(address, m.Gossip))
-			if err == nil {
-				_, err = g.list.Join([]string{address})
-			}
-			if err != nil {
-				g.log.Debug("member not reached by gossip", "peer", m.ID, "error", err)
-			} else {
-				announce()
-			}
-			tried[m.ID] = time.Now()
-			if g.ctx.Err() != nil {
-				return
-			}
-		}
-		select {
-		case <-tick.Next(rejoinLook):
-		case <-g.ctx.Done():
-			return
-		}
-	}
 }
 
 // deliver hands packets to the limiter, one at a time.

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -45,7 +46,8 @@ type gossipTransport struct {
 	replays replayFilter
 	members gossipPlaces
 	label   atomic.Pointer[[]byte] // what packets and streams of the cluster begin with; nil before it is known
-	closing chan struct{}
+	ctx     context.Context        // ends at the shutdown
+	stop    context.CancelFunc
 	once    sync.Once
 	wg      sync.WaitGroup
 
@@ -73,9 +75,10 @@ func openGossipTransport(ip net.IP, port int) (*gossipTransport, error) {
 			t := &gossipTransport{
 				tcp: tcp, udp: udp,
 				packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-				places: make(chan struct{}, maxGossipStreams), closing: make(chan struct{}),
+				places:  make(chan struct{}, maxGossipStreams),
 				replays: replayFilter{seed: maphash.MakeSeed()},
 			}
+			t.ctx, t.stop = context.WithCancel(context.Background())
 			// The kernel gives what it allows; less only means that bursts are lost sooner.
 			for size := gossipReadBuffer; size >= 64<<10; size /= 2 {
 				if udp.SetReadBuffer(size) == nil {
@@ -127,7 +130,7 @@ func (t *gossipTransport) readPackets() {
 			}
 			select { // out of memory, mostly: wait rather than spin
 			case <-time.After(5 * time.Millisecond):
-			case <-t.closing:
+			case <-t.ctx.Done():
 				return
 			}
 			continue
@@ -149,7 +152,7 @@ func (t *gossipTransport) readPackets() {
 		}
 		select {
 		case t.packets <- packet:
-		case <-t.closing:
+		case <-t.ctx.Done():
 			return
 		}
 	}
@@ -160,7 +163,7 @@ func (t *gossipTransport) accept() {
 	for {
 		select {
 		case t.places <- struct{}{}:
-		case <-t.closing:
+		case <-t.ctx.Done():
 			return
 		}
 		conn, err := t.tcp.Accept()
@@ -171,18 +174,24 @@ func (t *gossipTransport) accept() {
 			}
 			select {
 			case <-time.After(50 * time.Millisecond):
-			case <-t.closing:
+			case <-t.ctx.Done():
 				return
 			}
 			continue
 		}
-		stream := &gossipStream{Conn: conn, transport: t, left: maxGossipStream, cipher: streamCipherAt, gone: func() { <-t.places }}
+		stream := &gossipStream{Conn: conn, transport: t, left: maxGossipStream, cipher: streamCipherAt}
+		stream.gone = func() {
+			if stream.left < maxGossipStream && !stream.answered {
+				t.unanswered.Add(1)
+			}
+			<-t.places
+		}
 		if label := t.label.Load(); label != nil {
 			stream.cipher += len(*label)
 		}
 		select {
 		case t.streams <- stream:
-		case <-t.closing:
+		case <-t.ctx.Done():
 			stream.Close()
 			return
 		}
@@ -199,7 +208,7 @@ type gossipStream struct {
 	left      int // bytes still allowed; only the stream's goroutine uses left and answered
 	cipher    int // how many bytes come before the cipher's version
 	answered  bool
-	gone      func() // releases the slot; nil for a dialled stream
+	gone      func() // runs at the first Close
 	once      sync.Once
 }
 
@@ -225,14 +234,7 @@ func (s *gossipStream) Write(p []byte) (int, error) {
 var errOtherCipher = fmt.Errorf("%w: not sealed by the nodes' cipher", io.ErrUnexpectedEOF)
 
 func (s *gossipStream) Close() error {
-	if s.gone != nil {
-		s.once.Do(func() {
-			if s.left < maxGossipStream && !s.answered {
-				s.transport.unanswered.Add(1)
-			}
-			s.gone()
-		})
-	}
+	s.once.Do(s.gone)
 	return s.Conn.Close()
 }
 
@@ -265,13 +267,16 @@ func (t *gossipTransport) WriteTo(b []byte, address string) (time.Time, error) {
 // PacketCh implements memberlist.Transport.
 func (t *gossipTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// DialTimeout implements memberlist.Transport.
+// DialTimeout implements memberlist.Transport. The shutdown ends the dial and the stream, so that a silent member cannot delay it.
 func (t *gossipTransport) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	conn, err := net.DialTimeout("tcp", address, timeout)
+	dialer := net.Dialer{Timeout: timeout}
+	conn, err := dialer.DialContext(t.ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	return &gossipStream{Conn: conn, transport: t, left: maxGossipStream, cipher: streamCipherAt}, nil // answers have no label
+	release := context.AfterFunc(t.ctx, func() { conn.Close() })
+	// Answers have no label before the cipher.
+	return &gossipStream{Conn: conn, transport: t, left: maxGossipStream, cipher: streamCipherAt, gone: func() { release() }}, nil
 }
 
 // StreamCh implements memberlist.Transport.
@@ -281,7 +286,7 @@ func (t *gossipTransport) StreamCh() <-chan net.Conn { return t.streams }
 func (t *gossipTransport) Shutdown() error {
 	var err error
 	t.once.Do(func() {
-		close(t.closing)
+		t.stop()
 		err = errors.Join(t.tcp.Close(), t.udp.Close())
 	})
 	t.wg.Wait()

@@ -10,7 +10,6 @@ import (
 	"sluice/authapi/tick"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -83,7 +82,7 @@ func (ms *Membership) rediscover(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if time.Since(told) >= gossip.RejoinInterval {
+		if time.Since(told) >= tellLostInterval {
 			ms.tellLost()
 			told = time.Now()
 		}
@@ -125,6 +124,9 @@ func (ms *Membership) missesSomebody() bool {
 		return silent || !ms.gossip.IsAlive(m.ID)
 	})
 }
+
+// tellLostInterval is how often the lost nodes are called after a recovery.
+const tellLostInterval = 10 * time.Second
 
 // lostCalled is how long the lost nodes are called after a recovery.
 const lostCalled = 30 * 24 * time.Hour
