@@ -81,6 +81,7 @@ type Raft struct {
 	maxHandover  time.Duration // how long Raft can take to end a hand-over
 	once         logging.Throttle
 	leadership   wait.Broadcast // leader or state changed; re-read, never count
+	silenceEnded wait.Broadcast
 	leaderMoves  atomic.Int64
 	lastLeader   atomic.Pointer[string]
 	notify       chan bool
@@ -255,8 +256,14 @@ func (k *Raft) watch() {
 func (k *Raft) noteAnswer(peer raft.ServerID) {
 	k.contactMu.Lock()
 	defer k.contactMu.Unlock()
-	delete(k.contactLost, string(peer))
+	if _, silent := k.contactLost[string(peer)]; silent {
+		delete(k.contactLost, string(peer))
+		k.silenceEnded.Signal()
+	}
 }
+
+// SilenceEnded returns a channel that is closed when a silent peer answers again. Take it before calling SilentSince.
+func (k *Raft) SilenceEnded() <-chan struct{} { return k.silenceEnded.Wait() }
 
 // answerPoll is how often awaitAnswer checks. Raft signals neither its shutdown nor a follower's removal to the transport.
 const answerPoll = 50 * time.Millisecond

@@ -86,10 +86,20 @@ func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
 	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), answered: k.noteAnswer}
 	for _, failure := range []error{errors.New("shutting down"), nil} {
 		follower.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(new(raft.AppendEntriesResponse), failure) })
+		ended := k.SilenceEnded()
 		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("leader")}, Term: 2}
 		err := leader.AppendEntries("f", follower.LocalAddr(), beat, new(raft.AppendEntriesResponse))
 		if _, silent := k.SilentSince("f"); silent != (failure != nil) {
 			t.Errorf("after a heartbeat with the error %v: silent is %t", err, silent)
+		}
+		signalled := false
+		select {
+		case <-ended:
+			signalled = true
+		default:
+		}
+		if signalled != (failure == nil) {
+			t.Errorf("after a heartbeat with the error %v: signalled is %t", err, signalled)
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 	}()
 	interval := min(horizonInterval, ll.lease/6)
 	for {
-		events, changed := ll.gossip.Changed(), ll.k.LeaderChanged()
+		events, answered, changed := ll.gossip.Changed(), ll.k.SilenceEnded(), ll.k.LeaderChanged()
 		if !ll.k.Leads() {
 			return nil
 		}
@@ -107,6 +107,7 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		select {
 		case <-tick.Next(interval):
 		case <-events:
+		case <-answered:
 		case <-changed:
 		case <-ctx.Done():
 			return nil
