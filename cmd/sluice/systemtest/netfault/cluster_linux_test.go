@@ -21,6 +21,7 @@ import (
 // become too old, the horizon passes, the lost node's share goes to the others, windows begin and end.
 const (
 	maxStaleness    = 3 * time.Second
+	lease           = 4 * time.Second
 	deadAfter       = 3 * time.Second
 	anonymousLimit  = 12
 	anonymousWindow = 5 * time.Second
@@ -49,7 +50,7 @@ key_file = "key.secret"
 format = "text"
 [limits]
 on_isolation = "%[4]s"
-lease = "4s"
+lease = "%[9]s"
 dead_after = "%[5]s"
 max_clock_skew = "1s"
 [limits.anonymous]
@@ -120,7 +121,7 @@ func (c *cluster) makeSecrets(t *testing.T) {
 
 // nodeConfig returns the configuration of an initial member.
 func nodeConfig(node int, isolation string) string {
-	return fmt.Sprintf(nodeTemplate, node, node, nodeAddress(node), isolation, deadAfter, anonymousLimit, anonymousWindow, maxStaleness)
+	return fmt.Sprintf(nodeTemplate, node, node, nodeAddress(node), isolation, deadAfter, anonymousLimit, anonymousWindow, maxStaleness, lease)
 }
 
 func (c *cluster) startAll(t *testing.T) {

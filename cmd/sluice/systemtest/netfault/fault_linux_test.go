@@ -19,9 +19,9 @@ const (
 	holdsConnected = 200 * time.Millisecond // a revocation, on connected nodes
 	holdsAnywhere  = maxStaleness + 500*time.Millisecond
 	recoversWithin = 2 * time.Second // a node that was cut off or paused honours credentials again
-	// The use of a limit, after a fault. The node has to find the others again (gossip looks every 10 s for those that it lost
-	// sight of), and what was lost with a process is lost for the window under way and, by its weight, for the next one.
-	completeWithin = 10*time.Second + 2*anonymousWindow + time.Second
+	// The use of a limit, after a fault. The node returns to the roster, which governs one lease later. What was lost with a
+	// process is lost for the window under way and, by its weight, for the next one.
+	completeWithin = recoversWithin + lease + 2*anonymousWindow + time.Second
 )
 
 // fault is one kind of harm.
@@ -181,8 +181,9 @@ func checkRevoked(t *testing.T, answers []answer, r *revocation, within func(nod
 }
 
 // checkFresh follows a good key at a node that was cut off or stopped: it is refused with 503 once the node cannot know any
-// more that the key is good, and honoured again soon after the end of the fault.
-func checkFresh(t *testing.T, answers []answer, good *bucket, node int, f fault, faulty, healed time.Time) {
+// more that the key is good, and honoured again soon after the end of the fault. The fault ends between healing and healed,
+// because each machine's firewall is opened by its own command.
+func checkFresh(t *testing.T, answers []answer, good *bucket, node int, f fault, faulty, healing, healed time.Time) {
 	t.Helper()
 	refused, again := 0, time.Duration(-1)
 	for _, a := range answers {
@@ -190,7 +191,7 @@ func checkFresh(t *testing.T, answers []answer, good *bucket, node int, f fault,
 			continue
 		}
 		switch {
-		case f.alone && a.sent.After(faulty.Add(holdsAnywhere)) && a.got.Before(healed):
+		case f.alone && a.sent.After(faulty.Add(holdsAnywhere)) && a.got.Before(healing):
 			if a.status != http.StatusServiceUnavailable {
 				t.Errorf("node%d answers %d to a key %v after it was cut off", node, a.status, a.sent.Sub(faulty))
 				return
@@ -246,6 +247,7 @@ func suffer(t *testing.T, c *cluster, a account, f fault) {
 	took := revoke(t, a, sound[len(sound)-1], during, within)
 	t.Logf("a write during the fault after %v", took.Round(time.Millisecond))
 	<-over
+	healing := time.Now()
 	f.heal(t, c)
 	healed := time.Now()
 	writeEverywhere(t, a, healed)
@@ -276,7 +278,7 @@ func suffer(t *testing.T, c *cluster, a account, f fault) {
 	checkRevoked(t, answers, after, func(int) time.Duration { return holdsConnected }, paused)
 	for node := range hurt {
 		if f.alone || f.pause {
-			checkFresh(t, answers, good, node, f, faulty, healed)
+			checkFresh(t, answers, good, node, f, faulty, healing, healed)
 		}
 	}
 	c.audited(t, false)
