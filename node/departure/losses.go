@@ -25,6 +25,12 @@ const (
 //
 // tellLimiter must pass the current state to lim. A limiter that lags would hide a loss until the state changes again.
 func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLimiter func()) {
+	// After a power cut, the state may lack a leave that made this node an heir. See reportLosses for why that matters.
+	for d.replica.UpToDate(ctx) != nil {
+		if !wait.Pause(ctx, lossPause) {
+			return
+		}
+	}
 	changed, cancel := d.changes()
 	defer cancel()
 	for failing := false; wait.Pause(ctx, lossPause); {
@@ -54,6 +60,8 @@ func (d *Departure) changes() (_ <-chan struct{}, cancel func()) {
 	})
 }
 
+// reportLosses commits all losses in one entry. A restore must not waive an heir's loss without the leaver's mark, because only that
+// mark tells the next heir that the leaver's grants may be spent already.
 func (d *Departure) reportLosses(ctx context.Context, losses []limiter.Loss) error {
 	var cmd state.ReportLosses
 	for _, l := range losses {
