@@ -9,7 +9,7 @@ import (
 	"sluice/node/peer"
 )
 
-// rejoinInterval is how often gossip tries to reach each lost member. There is no backoff, because a node that has left the roster
+// rejoinInterval is how often gossip tries to reach each lost member. It stays short, because a node outside the roster
 // answers 503 until the leader's gossip sees it again.
 const rejoinInterval = 500 * time.Millisecond
 
@@ -17,6 +17,7 @@ const rejoinInterval = 500 * time.Millisecond
 // find each other again by themselves.
 //
 // An attempt does not wait for earlier ones, which may hang until their time-out. That time-out bounds their number.
+// However, Go merges concurrent look-ups of one name, so a lost DNS query delays all attempts for that member.
 func (g *Gossip) rejoin(members func() []peer.Addr) {
 	announce := sync.OnceFunc(g.announce)
 	for {

@@ -20,12 +20,12 @@ func mutePort(t *testing.T) *net.TCPListener {
 	return port
 }
 
-// After a one-way partition, a lost member may still see the others, so it searches for nobody. They must find it, even if an
+// After a one-way partition, a lost member may still see the others, so it does not search for them. They must find it, even if an
 // attempt has just failed and other lost members keep them waiting.
 func TestRejoin_FindsAMemberThatDoesNotSearch(t *testing.T) {
 	t.Parallel()
-	nobody := func() []peer.Addr { return nil }
-	seen, lost := gossiper(t, "clu_1", 1, nobody), gossiper(t, "", 1, nobody)
+	noMembers := func() []peer.Addr { return nil }
+	seen, lost := gossiper(t, "clu_1", 1, noMembers), gossiper(t, "", 1, noMembers)
 	members := []peer.Addr{{ID: seen.self, Gossip: seen.address}, {ID: lost.self, Gossip: lost.address}}
 	for range 3 {
 		members = append(members, peer.Addr{ID: newNodeID(), Gossip: mutePort(t).Addr().String()})
@@ -33,7 +33,7 @@ func TestRejoin_FindsAMemberThatDoesNotSearch(t *testing.T) {
 	g := gossiper(t, "clu_1", 1, func() []peer.Addr { return members })
 	eventually(t, "the first attempt", func() bool { return g.IsAlive(seen.self) && g.LastTriedAddress(lost.self) != "" })
 
-	if err := lost.start("clu_1", [][]byte{testGossipKey(1)}, nobody, secret.ValidNodeID); err != nil {
+	if err := lost.start("clu_1", [][]byte{testGossipKey(1)}, noMembers, secret.ValidNodeID); err != nil {
 		t.Fatal(err)
 	}
 	back := time.Now()
