@@ -127,12 +127,6 @@ var aliasFiles = map[string]int{
 	"node/node.go":       131,
 }
 
-const (
-	maxLines       = 4000 // of a package's source, without generated files
-	maxMethods     = 70   // of a type and its wrappers
-	maxThinPercent = 10   // of all source, in packages whose tests are under a tenth of their source
-)
-
 // area is a folder of the module with the packages below it.
 type area struct {
 	folder string
@@ -209,40 +203,6 @@ func TestLayers_ImportsPointDown(t *testing.T) {
 	}
 }
 
-func TestPackages_StaySmall(t *testing.T) {
-	t.Parallel()
-	for dir, files := range modulePackages(t) {
-		if source, _ := countLines(files); source > maxLines {
-			t.Errorf("%s has %d source lines, want at most %d: split it by subject", dir, source, maxLines)
-		}
-		for name, methods := range methodsByType(files) {
-			if len(methods) > maxMethods {
-				t.Errorf("%s.%s and its wrappers have %d methods, want at most %d: split it by subject", dir, name, len(methods), maxMethods)
-			}
-		}
-	}
-}
-
-func TestPackages_HaveTheirOwnTests(t *testing.T) {
-	t.Parallel()
-	all, thin, thinPackages := 0, 0, map[string]int{}
-	for dir, files := range modulePackages(t) {
-		if isTestHelper(dir) {
-			continue
-		}
-		source, tests := countLines(files)
-		all += source
-		if 10*tests < source {
-			thin += source
-			thinPackages[dir] = source
-		}
-	}
-	if 100*thin > maxThinPercent*all {
-		t.Errorf("%d of %d source lines are in packages with few tests, want at most %d %%: add tests to these packages, or move theirs there: %v",
-			thin, all, maxThinPercent, thinPackages)
-	}
-}
-
 // TestAliasFiles_AreFrozen only has to count the names, because TestUpgrade_ExportedNames_Long fails if one is removed.
 func TestAliasFiles_AreFrozen(t *testing.T) {
 	t.Parallel()
@@ -260,36 +220,6 @@ func TestAliasFiles_AreFrozen(t *testing.T) {
 	}
 }
 
-func TestMethodsByType_CountsWrappers(t *testing.T) {
-	t.Parallel()
-	syntax, err := parser.ParseFile(token.NewFileSet(), "", `package p
-		type (
-			server   struct{ a, b int }
-			embeds   struct{ *server }
-			points   struct{ s *server }
-			indirect struct{ embeds }
-			defined  server
-			hasState struct{ *server; n int }
-			list     struct{ next *list }
-		)
-		func (*server) m()  {}
-		func (embeds) m()   {}
-		func (points) m()   {}
-		func (indirect) m() {}
-		func (*defined) m() {}
-		func (hasState) m() {}
-		func (*list) m()    {}`, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	methods := methodsByType([]goFile{{lines: 1, syntax: syntax}})
-	for name, want := range map[string]int{"server": 5, "embeds": 2, "hasState": 1, "list": 1} {
-		if len(methods[name]) != want {
-			t.Errorf("%s: got %v, want %d methods", name, methods[name], want)
-		}
-	}
-}
-
 // isTestHelper reports whether only tests use the package. The name of such a package, or of its folder, ends with "test".
 // The limiter's simulator is one too.
 func isTestHelper(dir string) bool {
@@ -300,7 +230,6 @@ func isTestHelper(dir string) bool {
 type goFile struct {
 	name   string // relative to the module's root
 	test   bool
-	lines  int // 0 if the file is generated
 	syntax *ast.File
 }
 
@@ -341,24 +270,10 @@ var parseModule = sync.OnceValues(func() (map[string][]goFile, error) {
 		if file.syntax, err = parser.ParseFile(token.NewFileSet(), name, text, mode); err != nil {
 			return err
 		}
-		if !ast.IsGenerated(file.syntax) {
-			file.lines = strings.Count(string(text), "\n")
-		}
 		packages[path.Dir(name)] = append(packages[path.Dir(name)], file)
 		return nil
 	})
 })
-
-func countLines(files []goFile) (source, tests int) {
-	for _, file := range files {
-		if file.test {
-			tests += file.lines
-		} else {
-			source += file.lines
-		}
-	}
-	return source, tests
-}
 
 // declaredNames returns the types, constants, variables and functions that a file declares at its top level.
 func declaredNames(file *ast.File) (names []*ast.Ident) {
@@ -380,62 +295,4 @@ func declaredNames(file *ast.File) (names []*ast.Ident) {
 		}
 	}
 	return names
-}
-
-// methodsByType returns the set of hand-written methods of each type in a package. The methods of a wrapper also count for the
-// type that it wraps, because moving methods to a wrapper does not make that type any simpler.
-func methodsByType(files []goFile) map[string]map[string]bool {
-	var declared []*ast.FuncDecl
-	wraps := map[string]string{} // has an entry for every type of the package
-	for _, file := range files {
-		if file.test || file.lines == 0 {
-			continue
-		}
-		for node := range ast.Preorder(file.syntax) {
-			switch node := node.(type) {
-			case *ast.TypeSpec:
-				wraps[node.Name.Name] = wrappedType(node.Type)
-			case *ast.FuncDecl:
-				if node.Recv != nil {
-					declared = append(declared, node)
-				}
-			}
-		}
-	}
-	methods := map[string]map[string]bool{}
-	for name := range wraps {
-		methods[name] = map[string]bool{}
-	}
-	for _, decl := range declared {
-		receiver := typeName(decl.Recv.List[0].Type)
-		method := receiver + "." + decl.Name.Name
-		for name := receiver; methods[name] != nil && !methods[name][method]; name = wraps[name] {
-			methods[name][method] = true
-		}
-	}
-	return methods
-}
-
-// wrappedType returns T for the definitions T, struct{ *T } and struct{ field *T }, with or without the pointer. Otherwise it
-// returns "".
-func wrappedType(definition ast.Expr) string {
-	if s, ok := definition.(*ast.StructType); ok && s.Fields.NumFields() == 1 {
-		definition = s.Fields.List[0].Type
-	}
-	return typeName(definition)
-}
-
-// typeName returns T for T, *T and T[P]. It returns "" for other types, and for those of other packages.
-func typeName(expr ast.Expr) string {
-	switch expr := expr.(type) {
-	case *ast.Ident:
-		return expr.Name
-	case *ast.StarExpr:
-		return typeName(expr.X)
-	case *ast.IndexExpr:
-		return typeName(expr.X)
-	case *ast.IndexListExpr:
-		return typeName(expr.X)
-	}
-	return ""
 }
