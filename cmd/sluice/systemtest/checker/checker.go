@@ -14,12 +14,20 @@ import (
 	"time"
 )
 
-// History is what the clients saw, and what the command line announced to the operator.
+// History is what the clients saw, which faults were made, and what the command line announced to the operator.
 type History struct {
+	// Serve is true if the nodes have on_failure = "serve".
+	Serve bool
+	// Grace is how long requests may fail after a fault begins or is repaired.
+	Grace time.Duration
 	// Staleness is how long a node may answer from an old state.
 	Staleness time.Duration
 	// RefillDelay is how long after a restore a node may fill its token buckets.
 	RefillDelay time.Duration
+
+	Members []Member
+	Faults  []Fault
+	Probes  []Probe
 
 	Limits   []Limit
 	Requests []Request
@@ -40,11 +48,24 @@ type History struct {
 
 // Clone returns a copy that later appends and updates of elements do not change.
 func (h *History) Clone() *History {
-	return &History{
-		h.Staleness, h.RefillDelay, slices.Clone(h.Limits), slices.Clone(h.Requests), slices.Clone(h.Restores), slices.Clone(h.KeyCalls),
-		slices.Clone(h.Writes), slices.Clone(h.Listings), slices.Clone(h.Reports), slices.Clone(h.Removals),
-		slices.Clone(h.Grants), slices.Clone(h.Payments), slices.Clone(h.Statements), slices.Clone(h.PowerCuts), h.Slots, slices.Clone(h.Streams),
-	}
+	c := *h
+	c.Members = slices.Clone(h.Members)
+	c.Faults = slices.Clone(h.Faults)
+	c.Probes = slices.Clone(h.Probes)
+	c.Limits = slices.Clone(h.Limits)
+	c.Requests = slices.Clone(h.Requests)
+	c.Restores = slices.Clone(h.Restores)
+	c.KeyCalls = slices.Clone(h.KeyCalls)
+	c.Writes = slices.Clone(h.Writes)
+	c.Listings = slices.Clone(h.Listings)
+	c.Reports = slices.Clone(h.Reports)
+	c.Removals = slices.Clone(h.Removals)
+	c.Grants = slices.Clone(h.Grants)
+	c.Payments = slices.Clone(h.Payments)
+	c.Statements = slices.Clone(h.Statements)
+	c.PowerCuts = slices.Clone(h.PowerCuts)
+	c.Streams = slices.Clone(h.Streams)
+	return &c
 }
 
 // Span is the time from just before a call until just after its answer. Return is zero while the call runs.
@@ -84,6 +105,7 @@ const (
 	Overspent       Kind = "balance overspent"
 	StatementWrong  Kind = "statement wrong"
 	SlotsExceeded   Kind = "slots exceeded"
+	Unanswered      Kind = "requests not answered"
 )
 
 // Violation is one broken promise.
@@ -102,10 +124,12 @@ func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
 
 // Check returns the violations in the history. It skips the listings, reports and statements from before since, which an earlier call has judged.
 func (h *History) Check(since time.Time) []Violation {
-	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since), h.checkPayments(), h.checkStatements(since), h.checkSlots())
+	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since),
+		h.checkPayments(), h.checkStatements(since), h.checkSlots(), h.checkAnswers())
 }
 
 // Unproven returns the promises that the history has not put to the test.
 func (h *History) Unproven() []string {
-	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage(), h.unprovenBalances(), h.unprovenSlots())
+	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage(),
+		h.unprovenBalances(), h.unprovenSlots(), h.unprovenAnswers())
 }

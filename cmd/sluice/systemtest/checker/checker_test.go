@@ -183,6 +183,8 @@ func TestUnproven(t *testing.T) {
 		Payments: []Payment{{Effect: Done}, {Effect: Done, Held: true}}, Statements: []Statement{{Granted: 1, Spent: 1, Complete: true}},
 		Slots: 1, Streams: []Stream{{First: at(1), Last: at(2)}},
 	}
+	full.Members, full.Faults = three, []Fault{fault(Down, "a", 100, 200)}
+	full.Probes = slices.Concat(probes(enoughProbes, time.Second, 200, 150), probes(enoughProbes, 0, 200, 150))
 	if missing := full.Unproven(); len(missing) > 0 {
 		t.Errorf("got %q, want nothing", missing)
 	}
@@ -202,6 +204,10 @@ func TestUnproven(t *testing.T) {
 		{"no hold", func(h *History) { h.Payments[1].Effect = None }},
 		{"spent to its end", func(h *History) { h.Statements[0].Remaining = 1 }},
 		{"slots", func(h *History) { h.Slots = 2 }},
+		{"during a fault", func(h *History) { h.Faults = nil }},
+		{"during a fault", func(h *History) { h.Grace = time.Minute }},
+		{"0 under quotas", func(h *History) { h.Probes = h.Probes[:enoughProbes] }},
+		{"without a majority", func(h *History) { h.Serve = true }},
 		{"no usage", func(h *History) { h.Reports = nil }},
 	} {
 		h := full.Clone()

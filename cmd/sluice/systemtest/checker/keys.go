@@ -72,7 +72,7 @@ var keyModel = porcupine.Model{
 
 // relevant returns the calls that decide whether a key's history is linearizable, by key. Porcupine's time grows exponentially with
 // the number of overlapping calls, and staleness makes many uses overlap. But each secret is valid for a single period. So if the
-// use that returned first and the use that was called last fit, all other uses of the secret with that status fit too.
+// use that returned first and the use that needs the newest state fit, all other uses of the secret with that status fit too.
 func (h *History) relevant() map[string][]*KeyCall {
 	type group struct {
 		key            string
@@ -89,7 +89,7 @@ func (h *History) relevant() map[string][]*KeyCall {
 			if e[0] == nil || c.Return.Before(e[0].Return) {
 				e[0] = c
 			}
-			if e[1] == nil || c.Call.After(e[1].Call) {
+			if e[1] == nil || h.knownSince(c).After(h.knownSince(e[1])) {
 				e[1] = c
 			}
 			ends[g] = e
@@ -101,7 +101,7 @@ func (h *History) relevant() map[string][]*KeyCall {
 	return byKey
 }
 
-// checkKeys accepts a successful use of a secret that was valid at most History.Staleness earlier. Nothing else may be stale: a new
+// checkKeys accepts a successful use of a secret that was valid at knownSince or later. Nothing else may be stale: a new
 // secret works at once.
 func (h *History) checkKeys() (found []Violation) {
 	byKey := h.relevant()
@@ -109,11 +109,9 @@ func (h *History) checkKeys() (found []Violation) {
 		calls := byKey[key]
 		operations := make([]porcupine.Operation, len(calls))
 		for i, c := range calls {
-			operations[i] = porcupine.Operation{Input: c, Call: c.Call.UnixMicro(), Return: c.Return.UnixMicro()}
+			operations[i] = porcupine.Operation{Input: c, Call: h.knownSince(c).UnixMicro(), Return: c.Return.UnixMicro()}
 			if !c.decided() {
 				operations[i].Return = math.MaxInt64
-			} else if c.Action == Use && c.Status == http.StatusOK {
-				operations[i].Call -= h.Staleness.Microseconds()
 			}
 		}
 		if result := porcupine.CheckOperationsTimeout(keyModel, operations, time.Minute); result != porcupine.Ok {

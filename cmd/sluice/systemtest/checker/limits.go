@@ -117,17 +117,29 @@ func (h *History) buckets() []*bucket {
 // period is a time in which a bucket has certainly admitted the given number of units.
 type period struct {
 	Span
-	units, bound int64 // the bound includes the announced excess
+	units, bound int64 // the bound includes the allowed excess
 }
 
 // fullest returns the period that is closest to its bound, or furthest beyond it.
 func (h *History) fullest(b *bucket) period {
 	if b.limit.Algorithm == TokenBucket {
-		return b.fullestOfTokens(h.Restores, h.RefillDelay)
+		return h.fullestOfTokens(b)
 	}
 	// A bucket that is first used after a restore has no spending that the restore could forget.
 	restores := slices.DeleteFunc(slices.Clone(h.Restores), func(r Restore) bool { return r.Return.Before(b.first) })
-	return b.fullestWindow(restores)
+	return h.fullestWindow(b, restores)
+}
+
+// fuller returns the fuller of two periods, after it has added to the bound of next what the faults allow.
+func (h *History) fuller(best, next period, l *Limit, admitted []*Request) period {
+	if next.units-next.bound <= best.units-best.bound {
+		return best
+	}
+	next.bound += h.excess(l, admitted, next.Span)
+	if next.units-next.bound <= best.units-best.bound {
+		return best
+	}
+	return next
 }
 
 // part returns the number of the window, or of the sliding window's subwindow, that holds t.
@@ -147,7 +159,7 @@ func (l *Limit) parts() int64 {
 }
 
 // fullestWindow charges each window with the admissions whose whole span lies in it. A sliding window is 16 consecutive subwindows.
-func (b *bucket) fullestWindow(restores []Restore) period {
+func (h *History) fullestWindow(b *bucket, restores []Restore) period {
 	l, margin := b.limit, rateMargin
 	if l.Quota {
 		margin = quotaMargin
@@ -161,13 +173,18 @@ func (b *bucket) fullestWindow(restores []Restore) period {
 	}
 	for i, newest := range b.admitted {
 		last := lastPart(newest)
-		if i+1 < len(b.admitted) && lastPart(b.admitted[i+1]) == last && len(begun(b.admitted[i+1])) == len(begun(newest)) {
+		if !h.Serve && i+1 < len(b.admitted) && lastPart(b.admitted[i+1]) == last && len(begun(b.admitted[i+1])) == len(begun(newest)) {
 			continue // the next admission gives a fuller period with the same bound
 		}
 		first, p := last-l.parts()+1, period{Span: newest.Span, bound: l.Units}
+		var admitted []*Request
 		for j := i; j >= 0 && lastPart(b.admitted[j]) >= first; j-- {
 			if r := b.admitted[j]; l.part(r.Call.Add(-margin)) >= first {
-				p.units, p.Call = p.units+r.Cost, r.Call
+				admitted = append(admitted, r)
+				p.units += r.Cost
+				if r.Call.Before(p.Call) {
+					p.Call = r.Call
+				}
 			}
 		}
 		for _, r := range begun(newest) {
@@ -175,16 +192,14 @@ func (b *bucket) fullestWindow(restores []Restore) period {
 				p.bound += r.excess(l)
 			}
 		}
-		if p.units-p.bound > fullest.units-fullest.bound {
-			fullest = p
-		}
+		fullest = h.fuller(fullest, p, l, admitted)
 	}
 	return fullest
 }
 
-// fullestOfTokens tries every period from a call to a return. A restore may fill the bucket as late as delay after its own return,
+// fullestOfTokens tries every period from a call to a return. A restore may fill the bucket as late as RefillDelay after its own return,
 // even if the bucket was first used in between.
-func (b *bucket) fullestOfTokens(restores []Restore, delay time.Duration) period {
+func (h *History) fullestOfTokens(b *bucket) period {
 	l := b.limit
 	calls, returns := make([]int64, len(b.admitted)), make([]int64, len(b.admitted)) // Unix microseconds
 	for i, r := range b.admitted {
@@ -192,8 +207,8 @@ func (b *bucket) fullestOfTokens(restores []Restore, delay time.Duration) period
 	}
 	fullest, window := period{bound: l.Burst}, l.Window.Microseconds()
 	for start, from := range calls {
-		units, capacity, coming := int64(0), l.Burst, restores
-		for len(coming) > 0 && coming[0].Return.Add(delay).UnixMicro() < from {
+		units, capacity, coming := int64(0), l.Burst, h.Restores
+		for len(coming) > 0 && coming[0].Return.Add(h.RefillDelay).UnixMicro() < from {
 			coming = coming[1:]
 		}
 		begin, _ := slices.BinarySearch(returns, from)
@@ -205,9 +220,8 @@ func (b *bucket) fullestOfTokens(restores []Restore, delay time.Duration) period
 				capacity += coming[0].excess(l)
 			}
 			units += b.admitted[i].Cost
-			if bound := capacity + (returns[i]-from)*l.Units/window; units-bound > fullest.units-fullest.bound {
-				fullest = period{Span{b.admitted[start].Call, b.admitted[i].Return}, units, bound}
-			}
+			p := period{Span{b.admitted[start].Call, b.admitted[i].Return}, units, capacity + (returns[i]-from)*l.Units/window}
+			fullest = h.fuller(fullest, p, l, b.admitted[begin:i+1])
 		}
 	}
 	return fullest
@@ -229,7 +243,7 @@ func (h *History) unprovenLimits() (missing []string) {
 	proven := map[string]bool{}
 	for _, b := range h.buckets() {
 		l := b.limit
-		if p := h.fullest(b); l.Greedy && b.refusals > 0 && p.bound-p.units <= cmp.Or(l.Burst/4, l.Units/10) || !l.Greedy && p.units > 0 {
+		if p := h.fullest(b); l.Greedy && b.refusals > 0 && p.bound-p.units <= cmp.Or(l.Burst/4, l.Units/10) || !l.Greedy && len(b.admitted) > 0 {
 			proven[l.Name] = true
 		}
 	}

@@ -1,0 +1,158 @@
+package checker
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// Balancer is the Node of a call that was sent to the load balancer.
+const Balancer = "the balancer"
+
+const (
+	// answerWithin is when the shipped files for forward auth give up.
+	answerWithin = 2 * time.Second
+	// slowDiskGrace is how long a slow disk may fail requests under a quota.
+	slowDiskGrace = 15 * time.Second
+	// enoughProbes is how many probes it takes to prove a promise.
+	enoughProbes = 10
+)
+
+// Probe is a request through the load balancer, from a client that stays within 60 % of its limit.
+type Probe struct {
+	Span
+	Limit  string
+	Window time.Duration // of a rate; 0 for a quota
+	Server string        // the balancer's name for the machine that answered
+	Status int
+	Detail string // the body of a refusal
+}
+
+// duty is what the cluster owes to a probe.
+type duty int
+
+const (
+	nothing   duty = iota
+	decision       // 200 or 429, within answerWithin
+	admission      // 200, within answerWithin
+)
+
+// owed states the promise. Nothing is owed for History.Grace after a fault begins or is repaired. After that:
+//
+//   - With "serve", a probe is admitted if any member runs and has a working disk.
+//   - With "refuse", a probe is decided if a majority of the members is healthy and connected. It is admitted, unless more than a
+//     third of the shares of its rate may be missing.
+//
+// Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace.
+func (h *History) owed(p *Probe) duty {
+	// A later fault does not excuse a probe that was already late.
+	waited := Span{p.Call, p.Call.Add(min(p.Return.Sub(p.Call), answerWithin))}
+	faults := h.faultsAt(p.Call)
+	slowLog := slices.ContainsFunc(faults, func(f Fault) bool {
+		return f.Harm == SlowDisks || f.Harm == SlowDisk && p.Call.Sub(f.From) < slowDiskGrace
+	})
+	if !h.steady(waited) || p.Window == 0 && slowLog {
+		return nothing
+	}
+	faults = without(faults, SlowDisks)
+	if h.Serve {
+		if _, running := h.count(waited, without(faults, CutOff, Delayed)); running == 0 {
+			return nothing
+		}
+		return admission
+	}
+	if !h.hasMajority(p.Call, faults) {
+		return nothing
+	}
+	// The other nodes take over a share of a sliding window after two windows.
+	recent := Span{p.Call.Add(-2 * p.Window), p.Call}
+	members, healthy := h.count(recent, without(h.faultsIn(recent), SlowDisks, Delayed))
+	if p.Window > 0 && 3*healthy < 2*members {
+		return decision
+	}
+	return admission
+}
+
+func (p *Probe) got(d duty) bool {
+	decided := p.Status == http.StatusOK || d == decision && p.Status == http.StatusTooManyRequests
+	return decided && p.Return.Sub(p.Call) <= answerWithin
+}
+
+// Answers returns how many probes were owed an answer, and how many of them did not get it.
+func (h *History) Answers() (owed, failed int) {
+	for _, t := range h.tallies() {
+		owed += t.owed
+		failed += len(t.failed)
+	}
+	return owed, failed
+}
+
+// tally is the probes between two changes of the faults.
+type tally struct {
+	owed   int
+	failed []Probe
+}
+
+// tallies returns the tallies by the time of the change before them.
+func (h *History) tallies() map[time.Time]tally {
+	all := map[time.Time]tally{}
+	for _, p := range h.Probes {
+		if d := h.owed(&p); d != nothing {
+			since := h.lastChange(p.Call)
+			t := all[since]
+			t.owed++
+			if !p.got(d) {
+				t.failed = append(t.failed, p)
+			}
+			all[since] = t
+		}
+	}
+	return all
+}
+
+// checkAnswers lets 1 % of the probes fail, rounded up, because a loan may come too late even in a healthy cluster. It judges each
+// time between two changes by itself, so that a long run cannot hide a short outage.
+func (h *History) checkAnswers() (found []Violation) {
+	all := h.tallies()
+	for _, since := range slices.SortedFunc(maps.Keys(all), time.Time.Compare) {
+		t := all[since]
+		if len(t.failed) <= (t.owed+99)/100 {
+			continue
+		}
+		var lines string
+		for _, f := range h.faultsAt(t.failed[0].Call) {
+			lines += fmt.Sprintf("\n\tsince %s: %s %s", clock(f.From), f.Harm, f.Node)
+		}
+		for _, p := range t.failed[:min(len(t.failed), 5)] {
+			lines += fmt.Sprintf("\n\t%s to %s, %q at %q: %d %s", clock(p.Call), clock(p.Return), p.Limit, p.Server, p.Status, p.Detail)
+		}
+		found = append(found, violation(Unanswered, "%d of %d requests through the balancer failed after %s:%s", len(t.failed), t.owed, clock(since), lines))
+	}
+	return found
+}
+
+// unprovenAnswers requires owed admissions under rates and under quotas, during faults. With "serve", those faults must have left
+// no majority.
+func (h *History) unprovenAnswers() (missing []string) {
+	var rates, quotas int
+	for _, p := range h.Probes {
+		faults := without(h.faultsAt(p.Call), Joining, Leaving, Delayed, SlowDisks)
+		switch {
+		case len(faults) == 0, h.owed(&p) != admission, h.Serve && h.hasMajority(p.Call, faults):
+		case p.Window == 0:
+			quotas++
+		default:
+			rates++
+		}
+	}
+	if min(rates, quotas) >= enoughProbes {
+		return nil
+	}
+	when := "during a fault"
+	if h.Serve {
+		when = "without a majority"
+	}
+	return []string{fmt.Sprintf("only %d requests under rates and %d under quotas were owed an admission %s", rates, quotas, when)}
+}
