@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/checker"
 )
 
@@ -20,15 +21,19 @@ var (
 	campaignSeed     = flag.Uint64("seed", 1, "the campaign's seed, which decides the faults and their times")
 	campaignDuration = flag.Duration("duration", 5*time.Minute, "for how long the campaign begins new faults")
 	campaignFaults   = flag.Int("faults", len(deck()), "the campaign goes on until it has made this many faults; the default covers every kind")
+	onFailure        = flag.String("on-failure", "refuse", "the setting on_failure of the campaign's nodes: refuse or serve")
 )
 
-// patience bounds each wait of the campaign. It is generous, because the campaign promises no times.
+func serves() bool { return *onFailure == "serve" }
+
+// patience bounds each wait of the campaign. It is generous, because only the checker judges times.
 const patience = 2 * time.Minute
 
 // member is one node, from its first start until its removal. A new node on the same machine has a new name.
 type member struct {
-	name    string
-	machine int
+	name         string
+	machine      int
+	leavesOnStop bool // it has membership.leave_on_stop
 	// These describe what the campaign has done to the node since the last clean status.
 	down     bool // it was killed or told to stop, and not started again
 	paused   bool
@@ -49,7 +54,7 @@ type campaign struct {
 	members []*member
 	named   int      // how many nodes there have been
 	leader  string   // at the last clean status
-	undo    []func() // of full disks
+	undo    []func() // of full and slow disks
 	faults  map[string]int
 	made    int       // the sum of faults
 	checked time.Time // when the checker last ran
@@ -67,8 +72,9 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	c := startCampaign(t, program)
 	begun, faults := time.Now(), newSchedule(*campaignSeed)
 	defer func() {
-		c.logf("seed %d, %v, %d faults: %v", *campaignSeed, time.Since(begun).Round(time.Second), c.made, c.faults)
+		c.logf("%q, seed %d, %v, %d faults: %v", *onFailure, *campaignSeed, time.Since(begun).Round(time.Second), c.made, c.faults)
 		c.logf("%s", c.load.summary())
+		c.logf("%s", probeSummary(c.load.snapshot()))
 	}()
 	for time.Since(begun) < *campaignDuration || c.made < *campaignFaults {
 		c.suffer(faults.next())
@@ -116,8 +122,10 @@ func startCampaign(t *testing.T, program string) *campaign {
 	c.logf("seed %d; the nodes' files are in %s", *campaignSeed, dir)
 	t.Cleanup(c.keepEvidence) // after the disks are unmounted
 	c.makeSecrets(t)
+	startBalancer(t, dir)
 	for machine := 1; machine <= machines; machine++ {
 		c.mountDisk(t, machine)
+		c.disks[machine] = new(sluicetest.Disk)
 	}
 	t.Cleanup(func() {
 		c.load.stop()
@@ -198,6 +206,9 @@ func (c *campaign) addNode(joinSettings string) {
 	}
 	c.named++
 	m := &member{name: fmt.Sprint("n", c.named), machine: machine, joining: true}
+	// About half of the nodes have leave_on_stop.
+	staying := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.leavesOnStop })
+	m.leavesOnStop = 2*len(staying) > len(c.members)
 	config := nodeConfig(machine, "strict")
 	replace := func(old, new string) {
 		if !strings.Contains(config, old) {
@@ -209,11 +220,20 @@ func (c *campaign) addNode(joinSettings string) {
 	replace(nodeAddress(machine)+":7102", "127.0.0.1:7102") // commands run on the node's machine
 	replace("[limits]\n", "[limits]\nallowance = 0.1\n")    // nodes also draw ahead of small quotas
 	replace("[auth]\n", "[auth]\ntoken_ttl = \"24h\"\n")
+	replace("on_isolation = \"strict\"\n", "")
+	replace("[http]\n", fmt.Sprintf("on_failure = %q\n[http]\n", *onFailure))
 	if joinSettings != "" {
 		replace("cluster = \"netfault\"\n", joinSettings)
 		replace("initial_members =", "# initial_members =")
 	}
-	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+"[membership]\nstabilization_time = \"2s\"\n"+limitTables()+balanceTable+c.load.slotTables()))
+	config += fmt.Sprintf("[membership]\nstabilization_time = \"2s\"\nleave_on_stop = %v\n", m.leavesOnStop)
+	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+limitTables()+balanceTable+c.load.slotTables()+c.load.probeTables()))
+	c.load.record(func(h *checker.History) {
+		h.Members = append(h.Members, checker.Member{Name: m.name, From: time.Now()})
+	})
+	if joinSettings != "" {
+		c.load.noteFault(m.name, checker.Joining)
+	}
 	c.members = append(c.members, m)
 	c.load.serveAt(c.members)
 	c.logf("%s starts on machine %d", m.name, machine)
@@ -223,6 +243,7 @@ func (c *campaign) addNode(joinSettings string) {
 // dropNode ends a node that is no longer a member, and frees its machine.
 func (c *campaign) dropNode(m *member) {
 	c.end(m)
+	c.load.noteRemoval(m.name)
 	c.members = slices.DeleteFunc(c.members, func(other *member) bool { return other == m })
 	c.load.serveAt(c.members)
 }
@@ -238,15 +259,27 @@ func (c *campaign) runs(m *member) bool {
 
 // end kills a node if it runs.
 func (c *campaign) end(m *member) {
+	c.load.noteFault(m.name, checker.Down)
 	m.down, m.paused = true, false
 	c.running[m.machine].cmd.Process.Kill()
 	<-c.running[m.machine].done
+}
+
+// terminate tells a node to stop, and does not wait.
+func (c *campaign) terminate(m *member) {
+	c.load.noteFault(m.name, checker.Down)
+	if m.leavesOnStop && len(c.members) > nodes {
+		c.load.noteFault(m.name, checker.Leaving)
+	}
+	m.down = true
+	c.running[m.machine].cmd.Process.Signal(syscall.SIGTERM)
 }
 
 func (c *campaign) restart(m *member) {
 	c.logf("%s starts again", m.name)
 	m.down = false
 	c.start(c.t, m.machine)
+	c.load.noteRepair(m.name, checker.Down, checker.DataLost)
 }
 
 // readBack lists the acknowledged writes at every node, and reads the usage and the balances at one.
@@ -269,5 +302,9 @@ func (c *campaign) check() []checker.Violation {
 
 // wantWholeLimit holds the clean status to its word: no share is missing, so a new client gets all of a day's rate.
 func (c *campaign) wantWholeLimit() {
-	c.await("a new client gets its whole limit, as the clean status says", c.load.useWholeDay)
+	use := c.load.useWholeDay
+	if serves() {
+		use = c.load.exhaustLimits
+	}
+	c.await("a new client gets its whole limit, as the clean status says", use)
 }

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/cmd/sluice/sluicetest"
 )
 
 // The cluster's settings. They are short, so that a fault of seconds goes through all that a long one would: credentials
@@ -70,7 +72,8 @@ type cluster struct {
 	program string
 	shifts  bool // the program reads its clock's offset from node<i>.clock
 	running [machines + 1]*process
-	bootIDs [machines + 1]string // files that a node reads in place of the kernel's boot ID; "" for none
+	disks   [machines + 1]*sluicetest.Disk // nil for a disk that cannot be slowed down
+	bootIDs [machines + 1]string           // files that a node reads in place of the kernel's boot ID; "" for none
 }
 
 type process struct {
@@ -173,7 +176,11 @@ func (c *cluster) start(t *testing.T, node int) {
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
+	start := (*exec.Cmd).Start
+	if disk := c.disks[node]; disk != nil {
+		start = disk.Start
+	}
+	if err := start(cmd); err != nil {
 		t.Fatal(err)
 	}
 	p := &process{cmd, make(chan struct{})}

@@ -6,9 +6,9 @@
 // arrive twice; a build with another time.Now moves clocks. After each fault the nodes' own auditors are asked too.
 //
 // The campaign draws overlapping faults from a seed, including power cuts and membership changes. After each group of faults it
-// follows the advice of `sluice cluster status`. Package checker judges what its clients saw.
+// follows the advice of `sluice cluster status`. Some clients go through HAProxy. Package checker judges what all clients saw.
 //
 // Everything lies in namespaces named after the run: a hub with a bridge, where the test process itself lives, and one for
-// each node. The machine's own network is not touched, and no packet leaves it. The tests require root, `ip` and `iptables`.
-// Without these they are skipped, or fail if CI=true.
+// each node. The machine's own network is not touched, and no packet leaves it. The tests require root, `ip` and `iptables`,
+// and the campaign `haproxy`. Without these they are skipped, or fail if CI=true.
 package netfault

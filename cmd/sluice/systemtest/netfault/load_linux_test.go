@@ -118,6 +118,7 @@ type loadBucket struct {
 
 func newLoad(t *testing.T) *load {
 	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, RefillDelay: refillDelay, Slots: slots}}
+	l.history.Serve, l.history.Grace = serves(), grace
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for _, limit := range loadLimits {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous
@@ -176,6 +177,8 @@ func (l *load) start(seeds *rand.Rand) {
 	for range 3 {
 		run(l.changeKeys)
 	}
+	l.startProbes(run)
+	l.all.Go(l.watchStalls)
 	run(l.useKeys)
 	run(l.write)
 	run(l.topUp)
@@ -346,6 +349,33 @@ func (l *load) useWholeDay() error {
 	return nil
 }
 
+// exhaustLimits asks all nodes in turn for more than each limit, in new buckets. With "serve", few other buckets are used up between
+// two faults, which is when limits must be exact. It fails if a client does not get its day's rate. Nodes do not lend their parts of
+// a lost share, so each may keep a fraction of a unit.
+func (l *load) exhaustLimits() error {
+	for i := range loadLimits {
+		limit := &loadLimits[i]
+		if !limit.Greedy {
+			continue
+		}
+		b, err := l.newBucket(limit, l.target(i))
+		if err != nil {
+			return err
+		}
+		var admitted int64
+		for turn, refusals := 0, 0; refusals < machines && admitted < 2*limit.Units; turn++ {
+			refusals++
+			if l.ask(limit, b, 1, l.target(turn)) {
+				admitted, refusals = admitted+1, 0
+			}
+		}
+		if limit.Window == day && !limit.Quota && admitted <= limit.Units-machines {
+			return fmt.Errorf("%q has admitted %d of %d units", limit.Name, admitted, limit.Units)
+		}
+	}
+	return nil
+}
+
 // useWholeBurst empties a new token bucket, and fails if the checker still finds that limit untested. The other clients may never
 // reach it: each of their buckets may begin while a share is missing, or while a restore allows another burst.
 func (l *load) useWholeBurst() error {
@@ -409,14 +439,17 @@ func (l *load) changeKeys(rng *rand.Rand) {
 	}
 }
 
-// useKeys tries valid and ended secrets at all nodes.
+// useKeys tries valid and ended secrets at all nodes, and through the balancer.
 func (l *load) useKeys(rng *rand.Rand) {
-	for l.pause(time.Second / 15) {
+	for l.pause(time.Second / 20) {
 		l.mu.Lock()
 		secrets := l.secrets
 		l.mu.Unlock()
 		if len(secrets) > 0 {
 			s, to := secrets[recent(rng, len(secrets), 5)], l.target(rng.Int())
+			if rng.IntN(4) == 0 {
+				to = balancer
+			}
 			l.all.Go(func() { l.use(s, to) })
 		}
 	}

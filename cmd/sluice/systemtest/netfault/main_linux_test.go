@@ -46,8 +46,14 @@ const (
 )
 
 func nodeAddress(node int) string { return fmt.Sprintf("10.77.0.%d", node) }
-func nodeURL(node int) string     { return "http://" + net.JoinHostPort(nodeAddress(node), "8080") }
 func namespace(node int) string   { return fmt.Sprintf("%s-%d", prefix, node) }
+
+func nodeURL(node int) string {
+	if node == balancer.machine {
+		return "http://" + balancerAddress
+	}
+	return "http://" + net.JoinHostPort(nodeAddress(node), "8080")
+}
 
 func TestMain(m *testing.M) { os.Exit(runTests(m)) }
 

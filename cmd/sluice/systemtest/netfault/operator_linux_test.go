@@ -88,6 +88,7 @@ func (c *campaign) recover() (found []checker.Violation) {
 			turn++
 			s := c.status(askable[turn%len(askable)])
 			if !s.clean(c.members) {
+				c.startLeft(s)
 				for _, advice := range s.advice {
 					c.follow(s, advice)
 				}
@@ -106,8 +107,9 @@ func (c *campaign) recover() (found []checker.Violation) {
 	}
 	c.wantNoCrash()
 	for _, m := range c.members {
-		*m = member{name: m.name, machine: m.machine}
+		*m = member{name: m.name, machine: m.machine, leavesOnStop: m.leavesOnStop}
 	}
+	c.load.noteRecovery()
 	c.logf("the status is clean after %v", time.Since(begun).Round(100*time.Millisecond))
 	return nil
 }
@@ -157,6 +159,15 @@ func (c *campaign) startStopped() {
 	}
 }
 
+// startLeft ends the restart of nodes that have left the cluster at their stop. The status has no advice for them.
+func (c *campaign) startLeft(s status) {
+	for _, m := range c.members {
+		if m.leavesOnStop && s.roles[m.name] == "" && !c.runs(m) && !m.lost && !m.leaving {
+			c.restart(m)
+		}
+	}
+}
+
 func (c *campaign) startOrReplace(s status, match []string) {
 	id := match[1]
 	i := slices.IndexFunc(c.members, func(m *member) bool { return m.name == s.names[id] })
@@ -186,6 +197,9 @@ func (c *campaign) remove(at, m *member, name string) bool {
 }
 
 func (c *campaign) removedWithoutHandover(m *member) {
+	if !m.lost {
+		c.load.noteFault(m.name, checker.DataLost)
+	}
 	c.load.record(func(h *checker.History) {
 		h.Removals = append(h.Removals, checker.Removal{Node: m.name, At: time.Now()})
 	})
@@ -235,6 +249,9 @@ func (c *campaign) joinIfEven() {
 // restoreLimits gives lost shares back, and notes the announced excess. If the command fails, it may still have had the effect that
 // it announces without --yes.
 func (c *campaign) restoreLimits(s status, _ []string) {
+	if serves() {
+		c.t.Fatalf("with \"serve\", nobody must have to restore limits, but %s says:\n%s", s.at.name, s.text)
+	}
 	var announced checker.Restore
 	for _, args := range [][]string{{}, {"--yes"}} {
 		call := time.Now()

@@ -17,7 +17,9 @@ import (
 type faultKind struct {
 	name string
 	// whole says that the fault concerns the cluster as a whole. A group has at most one such fault.
-	whole  bool
+	whole bool
+	// last says that the fault ends its group, because it leaves no victim for another one.
+	last   bool
 	inject func(c *campaign, victim *member, f plannedFault)
 }
 
@@ -32,7 +34,6 @@ type plannedFault struct {
 const (
 	growth    = "growth"
 	shrinking = "shrinking"
-	blackout  = "power cut of all"
 )
 
 // deck returns each kind of fault once.
@@ -46,16 +47,30 @@ func deck() []*faultKind {
 			c.cutPower(m)
 			c.supervise(m, f)
 		}},
-		{name: blackout, whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
+		{name: "power cut of all", whole: true, last: true, inject: func(c *campaign, _ *member, f plannedFault) {
 			for _, m := range c.members {
 				c.cutPower(m)
 			}
+			c.heal()
+			c.load.pause(time.Duration(f.choice%8) * time.Second)
+			c.startStopped()
+		}},
+		{name: "lost majority", whole: true, last: true, inject: func(c *campaign, survivor *member, _ plannedFault) {
+			for _, m := range c.members {
+				if m != survivor {
+					c.end(m)
+				}
+			}
+			c.heal()
+			c.load.pause(grace + 2*time.Second)
+			c.end(survivor)
+			c.restart(survivor)
 		}},
 		{name: "orderly restart", inject: func(c *campaign, m *member, _ plannedFault) {
-			m.down = true
-			c.running[m.machine].cmd.Process.Signal(syscall.SIGTERM)
+			c.terminate(m)
 		}},
 		{name: "pause", inject: func(c *campaign, m *member, _ plannedFault) {
+			c.load.noteFault(m.name, checker.Paused)
 			m.paused = true
 			if err := sluicetest.Pause(c.running[m.machine].cmd.Process.Pid); err != nil && c.runs(m) {
 				c.t.Fatal(err)
@@ -74,20 +89,45 @@ func deck() []*faultKind {
 		partition("partition of gossip", cutBothWays("7101")),
 		partition("partition of Raft", cutBothWays("7100")),
 		{name: "delay", inject: func(c *campaign, _ *member, f plannedFault) {
+			c.load.noteFault("", checker.Delayed)
 			most := time.Duration(20+f.choice%100) * time.Millisecond
 			c.relay.divert(c.t, true)
 			c.relay.change(weather{least: most / 3, most: most, late: 0.03, lateBy: 400 * time.Millisecond, twice: 0.1, lost: 0.02})
 		}},
 		{name: "full disk", inject: func(c *campaign, m *member, _ plannedFault) {
+			c.load.noteFault(m.name, checker.FullDisk)
 			m.starved = true
 			c.undo = append(c.undo, fillDisk(c.t, c.disk(m.machine)))
 		}},
+		{name: "slow disk", inject: func(c *campaign, m *member, f plannedFault) {
+			c.load.noteFault(m.name, checker.SlowDisk)
+			c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond)
+		}},
+		{name: "slow disks of all", whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
+			c.load.noteFault("", checker.SlowDisks)
+			for _, m := range c.members {
+				c.slowDown(m, 500*time.Millisecond)
+			}
+		}},
 		{name: "lost machine", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
 			c.end(m)
-			m.lost = true
+			c.loseMachine(m)
+		}},
+		{name: "autoscaler kills", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
+			c.scaleUp()
+			c.end(m)
+			c.loseMachine(m)
+		}},
+		{name: "autoscaler stops", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
+			c.scaleUp()
+			c.scaleDown(m, false)
+		}},
+		{name: "autoscaler stops with leave_on_stop", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
+			c.scaleUp()
+			c.scaleDown(m, true)
 		}},
 		{name: "replaced machine", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
-			m.leaving = true
+			c.planRemoval(m)
 			c.join()
 		}},
 		{name: growth, whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
@@ -95,8 +135,8 @@ func deck() []*faultKind {
 			c.join()
 		}},
 		{name: shrinking, whole: true, inject: func(c *campaign, m *member, f plannedFault) {
-			m.leaving = true
-			c.victim(f).leaving = true
+			c.planRemoval(m)
+			c.planRemoval(c.victim(f))
 		}},
 	}
 }
@@ -104,6 +144,7 @@ func deck() []*faultKind {
 // partition returns a fault that applies sever to the links between the victim's machine and each other machine.
 func partition(name string, sever func(t *testing.T, victim, other, choice int)) *faultKind {
 	return &faultKind{name: name, inject: func(c *campaign, m *member, f plannedFault) {
+		c.load.noteFault(m.name, checker.CutOff)
 		m.cutOff = true
 		for _, other := range c.members {
 			if other != m {
@@ -122,10 +163,30 @@ func cutBothWays(port string) func(*testing.T, int, int, int) {
 
 // cutPower kills a node, and gives its machine a new boot ID.
 func (c *campaign) cutPower(m *member) {
+	c.load.noteFault(m.name, checker.DataLost)
 	c.end(m)
 	c.load.record(func(h *checker.History) { h.PowerCuts = append(h.PowerCuts, time.Now()) })
 	c.bootIDs[m.machine] = c.path(m.machine, unique("boot"))
 	write(c.t, c.bootIDs[m.machine], fmt.Appendf(nil, "%08x-0000-4000-8000-%012x\n", rand.Uint32(), rand.Uint64()>>16))
+}
+
+// slowDown makes each sync on a node's machine take this long.
+func (c *campaign) slowDown(m *member, delay time.Duration) {
+	c.logf("a sync of %s takes %v", m.name, delay)
+	disk := c.disks[m.machine]
+	disk.SetDelay(delay)
+	c.undo = append(c.undo, func() { disk.SetDelay(0) })
+}
+
+// loseMachine notes that a node which has ended will never return.
+func (c *campaign) loseMachine(m *member) {
+	c.load.noteFault(m.name, checker.DataLost)
+	m.lost = true
+}
+
+func (c *campaign) planRemoval(m *member) {
+	c.load.noteFault(m.name, checker.Leaving)
+	m.leaving = true
 }
 
 // supervise starts every other killed node at once, as systemd does. The rest stay down until the status says to start them.
@@ -161,16 +222,16 @@ func (s *schedule) next() (group []plannedFault) {
 			break
 		}
 		switch {
-		case f.name == blackout:
-			group, size = append(group, f), 0 // it leaves no victim for another fault
+		case f.last:
+			group, size = append(group, f), 0
 		case f.whole:
 			group = slices.Insert(group, 0, f) // a change of members begins while the cluster is healthy
 		default:
 			group = append(group, f)
 		}
 	}
-	// The last fault outlasts the staleness of credentials, and often the horizon and the next roster.
-	group[len(group)-1].lasts += holdsAnywhere + time.Duration(2000+s.rng.IntN(4000))*time.Millisecond
+	// The last fault outlasts the staleness of credentials and the grace time, and often the horizon and the next roster.
+	group[len(group)-1].lasts += holdsAnywhere + time.Duration(3000+s.rng.IntN(3000))*time.Millisecond
 	return group
 }
 
@@ -220,6 +281,12 @@ func (c *campaign) heal() {
 		}
 		m.paused, m.cutOff = false, false
 	}
+	for _, m := range c.members {
+		if m.starved && !c.runs(m) {
+			c.load.noteFault(m.name, checker.Down)
+		}
+	}
+	c.load.noteRepair("", checker.Paused, checker.CutOff, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
 	c.logf("healed")
 }
 
@@ -229,7 +296,7 @@ func TestSchedule_DealsEveryKindFromTheSeed(t *testing.T) {
 		for dealt := 0; dealt < len(deck()); {
 			group, whole := s.next(), 0
 			for i, f := range group {
-				if f.name == shrinking && !seen[growth] || f.name == blackout && i < len(group)-1 {
+				if f.name == shrinking && !seen[growth] || f.last && i < len(group)-1 {
 					t.Errorf("seed %d: %s comes too early", seed, f.name)
 				}
 				if f.whole {

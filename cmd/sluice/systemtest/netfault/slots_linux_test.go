@@ -36,13 +36,16 @@ limit = %d
 `, l.upstream, slots)
 }
 
-// startUpstream serves endless streams of the time, and returns its URL.
+// startUpstream returns the URL of a server that streams the time at /stream, and answers other paths at once.
 func startUpstream(t *testing.T) string {
 	listener, err := net.Listen("tcp", hubAddress+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/stream" {
+			return
+		}
 		w.Header().Set("Content-Type", "text/event-stream")
 		for tick := time.Tick(200 * time.Millisecond); r.Context().Err() == nil; <-tick {
 			fmt.Fprintf(w, "data: %d;\n\n", time.Now().UnixNano())
