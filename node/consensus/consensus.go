@@ -86,6 +86,8 @@ type Replica struct {
 	barriers  *Barriers
 	current   atomic.Pointer[Raft] // nil before Raft runs
 	standBack atomic.Bool          // set while this node may not lead; see Raft.retire
+
+	leaderless atomic.Bool
 }
 
 // New returns a replica whose Raft does not run yet.
