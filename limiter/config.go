@@ -46,6 +46,8 @@ type Config struct {
 	Pledges bool
 	// Isolation says what the node does while it is cut off from the cluster's log. The default is Strict.
 	Isolation Isolation
+	// ServeInDoubt lets the node spend shares of a rate once more if they are lost or out of reach. Set it with Available.
+	ServeInDoubt bool
 	// MaxClockSkew is the most that the nodes' clocks are assumed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
 	// MaxBuckets is the maximum number of buckets. One tenant can use half of them, and one policy without tenants a quarter.

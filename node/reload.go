@@ -45,6 +45,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	next, err := load()
 	if err == nil {
 		next.RaiseSignIn()
+		next.ApplyOnFailure()
 		err = n.takeOver(next)
 	}
 	r.mu.Lock()

@@ -146,6 +146,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		opt(&o)
 	}
 	cfg.RaiseSignIn()
+	cfg.ApplyOnFailure()
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
@@ -367,6 +368,7 @@ func (n *Node) form(ctx context.Context) error {
 		}
 	}
 	n.membership.RefreshBook()
+	n.wg.Go(func() { n.replica.WatchLeaderless(k, n.cfg.Raft) })
 	n.wg.Go(func() { n.followState(ctx) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })

@@ -51,6 +51,7 @@ var readInPlace = []string{
 // keeps its name within its section needs no entry.
 var renamed = map[string]string{
 	"":                               ".API",
+	".OnFailure":                     ".Limiter.ServeInDoubt",
 	".HTTP":                          ".API",
 	".GRPC":                          ".GRPC",
 	".Tracing":                       ".Tracing",
@@ -164,6 +165,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"trusted_proxies":         {"10.0.0.0/8", ".TrustedProxies", "[10.0.0.0/8]"},
 		"nat64_prefixes":          {"2001:db8::/96", ".NAT64", "[2001:db8::/96]"},
 		"forwarded_header":        {"forwarded", ".Forwarded", true},
+		"on_failure":              {"serve", ".OnFailure", true},
 		"routes_default":          {"allow", ".RoutesDefaultAllow", true},
 		"identity_headers.preset": {"remote", ".IdentityHeaders.User", remote.User},
 		"usage.time_zone":         {"Europe/Berlin", ".Usage.Zone", "Europe/Berlin"},
@@ -233,7 +235,7 @@ func translate(t *testing.T, path string, environ ...string) map[string]string {
 	}
 	cfg, err := LoadUnchecked(path, environ)
 	check(err)
-	out := translation{Limiter: cfg.Limits.Limiter()}
+	out := translation{Limiter: cfg.Limiter()}
 	out.API, err = cfg.API(&cfg)
 	check(err)
 	out.GRPC, err = cfg.GRPC.Load()

@@ -60,6 +60,8 @@ type Config struct {
 	// ForwardedHeader is where trusted proxies name the client: "x-forwarded-for" (default) or "forwarded" (RFC 7239).
 	ForwardedHeader string `toml:"forwarded_header"`
 	RoutesDefault   string `toml:"routes_default"` // "deny" (default) or "allow"
+	// OnFailure is what the node does if it has no leader, or if counts are lost: "refuse" (default) or "serve".
+	OnFailure string `toml:"on_failure"`
 	// APIHosts are the only hosts on which Sluice serves its own API. Empty means all hosts.
 	APIHosts []string `toml:"api_hosts"`
 	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. Used on an
@@ -112,6 +114,7 @@ func Default() Config {
 		NAT64Prefixes:   []string{},
 		ForwardedHeader: "x-forwarded-for",
 		RoutesDefault:   "deny",
+		OnFailure:       "refuse",
 		APIHosts:        []string{},
 		InitialMembers:  []string{},
 		Join:            []string{},

@@ -114,6 +114,7 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Problem, erro
 	problems = append(problems, cfg.override(environ)...)
 	problems = append(problems, cfg.pathProblems()...)
 	cfg.fillEntries()
+	cfg.ApplyOnFailure()
 	return cfg, problems, nil
 }
 

@@ -98,6 +98,11 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
+	notes = append(notes, c.failureNotes()...)
+	if c.OnFailure == "serve" {
+		return append(notes, `on_failure = "serve": after a failure, rates, quotas and slots may be exceeded, and a node that is cut off `+
+			"accepts revoked credentials; docs/availability.md has the bounds")
+	}
 	if c.Limits.OnIsolation != "available" {
 		return notes
 	}

@@ -31,6 +31,11 @@ func (c Config) Show(w io.Writer) error {
 			c.Webhooks[i].URL = shown + "?" + secret.Secret(e.URL).String()
 		}
 	}
+	for _, s := range c.impliedSettings() {
+		if c.OnFailure == "refuse" && *s.value == s.serve {
+			c.OnFailure = "" // an explicit "refuse" would conflict
+		}
+	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)
 	if err := encoder.Encode(c); err != nil {

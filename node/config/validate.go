@@ -26,6 +26,7 @@ func (c Config) Validate() error {
 func (c *Config) problems() []tomlfile.Problem {
 	v := validator{c: c}
 	v.general()
+	v.onFailure()
 	v.cors()
 	v.log()
 	v.members()
