@@ -77,6 +77,14 @@ func (l *Limiter) Quotas() *allowance.Node {
 	return l.quotas.node
 }
 
+// AdmittedInDoubt returns the units that quotas have admitted without an allowance since Open, because the log did not answer.
+func (q *QuotaLog) AdmittedInDoubt() uint64 {
+	if q.node == nil {
+		return 0
+	}
+	return q.node.AdmittedInDoubt()
+}
+
 // keeps reports whether the log keeps the charge's limit.
 func (q *QuotaLog) keeps(c *Charge) bool {
 	if c.Quota.IsZero() || !q.active.Load() {

@@ -73,6 +73,7 @@ type Node struct {
 	syncer
 
 	waits, syncs, items atomic.Uint64
+	inDoubt             atomic.Uint64
 	refusals            [rule.ReasonDraw + 1]atomic.Uint64
 }
 
@@ -210,6 +211,9 @@ func (n *Node) Patience() time.Duration { return time.Duration(n.patience()) }
 
 // CommitTime returns the usual time that a Sync takes.
 func (n *Node) CommitTime() time.Duration { return time.Duration(n.commit.Load()) }
+
+// AdmittedInDoubt returns the units of quotas that this process has admitted without an allowance.
+func (n *Node) AdmittedInDoubt() uint64 { return n.inDoubt.Load() }
 
 // Stats are a node's statistics since its start.
 type Stats struct {

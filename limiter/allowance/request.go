@@ -274,6 +274,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	case cost == 0:
 		*ticket = rule.Ticket{}
 	case ticket.Isolated:
+		n.inDoubt.Add(uint64(cost))
 		e.setCarry(e.carry + cost)
 	case ticket.Since != e.record.Since || e.mine.ID == 0:
 		e.addLate(ticket.Charged-1, cost)
