@@ -83,6 +83,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return reportLedger(b, c)
 	case state.ReportLosses:
 		return reportLosses(b, c)
+	case state.SetStandby:
+		return setStandby(b, c)
 	case state.SetStandIn:
 		return setStandIn(b, c)
 	case state.RestoreShares:

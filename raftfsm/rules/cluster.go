@@ -135,7 +135,9 @@ func putNode(b *batch.Batch, c state.PutNode) state.Result {
 	if b.Has(record.Gone.Key(node.ID)) {
 		return state.Result{} // it was removed long ago
 	}
+	node.Standby = false
 	if old := batch.Load[state.NodeInfo](b, key); old != nil {
+		node.Standby = old.Standby
 		if node.JoinedAt == 0 {
 			node.JoinedAt = old.JoinedAt
 		}
@@ -153,6 +155,21 @@ func putNode(b *batch.Batch, c state.PutNode) state.Result {
 	if node.RemovedAt != 0 && b.Level() >= 3 && !shares.Named(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}
+	b.Note(batch.ChangedCluster)
+	return state.Result{}
+}
+
+func setStandby(b *batch.Batch, c state.SetStandby) state.Result {
+	if !batch.ValidID(c.Node) {
+		return batch.Refuse(state.CodeNotFound)
+	}
+	key := record.Node.Key(c.Node)
+	node := batch.Load[state.NodeInfo](b, key)
+	if node == nil {
+		return batch.Refuse(state.CodeNotFound)
+	}
+	node.Standby = c.Standby
+	b.Store(key, *node)
 	b.Note(batch.ChangedCluster)
 	return state.Result{}
 }

@@ -42,7 +42,7 @@ var samples = []state.Command{
 	&state.StartSession{},
 	&state.PutSettings{},
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
-	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{},
+	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{}, &state.SetStandby{},
 	&state.PutGossipKeyring{},
 	&state.ChangeBalance{}, &state.ChangeHold{}, &state.SweepBalances{},
 	&state.RotateSecretsKey{}, &state.Reseal{},

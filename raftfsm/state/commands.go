@@ -102,6 +102,7 @@ const (
 	TypeReportLosses  uint16 = 160
 	TypeRestoreShares uint16 = 161
 	TypeSetStandIn    uint16 = 165
+	TypeSetStandby    uint16 = 166
 
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
@@ -188,6 +189,7 @@ var commands = table(
 	define[NoteUsage](5, essential),
 
 	// The cluster
+	define[SetStandby](6, essential),
 	define[PutNode](1, essential),
 	define[PutSettings](1, narrows|essential),
 	define[RaiseLevel](2, essential),

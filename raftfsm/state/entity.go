@@ -261,6 +261,9 @@ type NodeInfo struct {
 	Version       string `cbor:"5,keyasint"`
 	JoinedAt      int64  `cbor:"6,keyasint"`
 	RemovedAt     int64  `cbor:"7,keyasint"`
+	// Standby means that the leader may give the node a vote by itself. A non-voter without it waits for an operator. Only
+	// [SetStandby] changes it.
+	Standby bool `cbor:"8,keyasint,omitempty" level:"6"`
 }
 
 // Roster is one version of the ordered list of nodes that hold shares. It governs the windows that begin at or after
