@@ -28,5 +28,8 @@ func NeedsOperator(err error) bool {
 // ErrSuperseded means that the cluster was recovered without this node, so this data directory is obsolete.
 var ErrSuperseded = errors.New("the cluster was recovered without this node")
 
+// ErrRejoin means that the node has finished leaving, which its last stop had begun under leave_on_stop. Open it again, and it joins.
+var ErrRejoin = errors.New("this node has finished leaving the cluster: start it again, and it joins as a new node")
+
 // errLeft is the cause with which a node ends after it left the cluster. It is not a failure.
 var errLeft = errors.New("this node left the cluster")

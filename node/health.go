@@ -132,7 +132,7 @@ func checkRoster(rosters []state.Roster, self string) authapi.HealthCheck {
 func checkLimiter(lim *limiter.Limiter, maxBuckets int) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "limiter"}
 	if lim == nil {
-		c.Err = errors.New("not open yet")
+		c.Err = errors.New(peer.ProblemNotOpen)
 		return c
 	}
 	stats := lim.Stats()
@@ -214,7 +214,7 @@ func (n *Node) unheard() (silent []string, all bool) {
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
-		// A node that joins is in the roster before its limiter runs, which is when it has the whole log and votes. Gossip sees it already.
+		// An initial member is in the roster before its limiter runs. So is a node that joins a leader of 0.5.0. Gossip sees it already.
 		// A link that has been cut from the start looks the same, because other members vouch for the peer.
 		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node) && p.Unheard <= joinerUnheard
 		if member && !joins && p.Unheard > peerUnheard {
@@ -240,7 +240,7 @@ func (n *Node) problems() []string {
 		}
 	}
 	if n.draining.Load() {
-		list = append(list, "draining: going down")
+		list = append(list, peer.ProblemStopping)
 	}
 	return list
 }

@@ -16,7 +16,8 @@
 //
 // # What is defined here
 //
-//   - Life: [Open], [Node.Run], [Node.Drain], [Node.Close], [Node.Done], [Node.Err], [NeedsOperator], [ErrOtherKey], [ErrSuperseded].
+//   - Life: [Open], [Node.Run], [Node.Drain], [Node.Close], [Node.Done], [Node.Err], [NeedsOperator], [ErrOtherKey], [ErrSuperseded],
+//     [ErrRejoin].
 //   - Options: [Option] and the functions whose names begin with With; [NewLogger].
 //   - Health: [Node.Ready], [Node.Health].
 //   - Reloading: [Node.Reload], [Node.ReloadCertificate], [Node.ReloadOAuth], [Node.ReloadSecretsKeys], [Node.ReloadTokens].

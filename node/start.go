@@ -56,8 +56,8 @@ import (
 //
 //  1. The node turns unready, so that load balancers look elsewhere; drain_delay lets them notice.
 //  2. The listeners for clients close and requests in flight are finished; all of the node still works for them.
-//  3. Leadership is handed over, before Raft stops, so that writes elsewhere do not wait for an election.
-//  4. Gossip says goodbye. The node stays in the Raft configuration: it is expected back.
+//  3. The vote is given up and leadership is handed over, before Raft stops, so that writes elsewhere do not wait for an election.
+//  4. Gossip says goodbye. Without leave_on_stop, the node stays in the Raft configuration: it is expected back.
 //  5. The probes stop and the peers' connections are cut: Raft must not wait for a peer that does not answer. Then Raft
 //     and the loops around it.
 //  6. Gossip before the limiter that takes its packets, the state, and last the lock of the data directory.
@@ -424,6 +424,11 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			l, err := n.openLimiter(secrets)
 			if err != nil {
 				return err
+			}
+			if !l.Leaving() && !n.draining.Load() {
+				if err := n.data.ClearRejoin(); err != nil {
+					return errors.Join(err, l.Close())
+				}
 			}
 			l.SetState(n.settings.LimiterNow())
 			n.gossip.SetReceiver(l.Receive)

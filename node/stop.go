@@ -23,12 +23,21 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Drain makes the node unready, waits drain_delay, finishes the requests in flight within drain_timeout, and hands its
-// shares of short windows and the leadership over. The node stays in the Raft configuration. The caller must still call Close. The
-// error says what did not finish in time. If ctx ends, Drain stops waiting.
+// shares of short windows and the leadership over. If enough voters remain, the node gives up its vote, and with leave_on_stop it
+// leaves the cluster. The caller must still call Close. The error says what did not finish in time. If ctx ends, Drain stops waiting.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
-		errs := []error{n.stopServing(ctx)}
+		n.drainErr = n.stopServing(ctx)
 		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
+		if n.cfg.LeaveOnStop {
+			if n.departure.LeaveOnStop(ctx, n.limits.RulesSeen()) {
+				return
+			}
+		} else if n.membership.Votes() {
+			if err := n.membership.GiveUpVote(ctx); err != nil {
+				n.log.Info("this node keeps its vote", "reason", err)
+			}
+		}
 		n.departure.FindStandIn(ctx) // before an election can delay its entry
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -38,7 +47,6 @@ func (n *Node) Drain(ctx context.Context) error {
 		if err := n.gossip.Leave(); err != nil {
 			n.log.Info("gossip not left", "error", err)
 		}
-		n.drainErr = errors.Join(errs...)
 	})
 	return n.drainErr
 }
@@ -170,6 +178,10 @@ func (n *Node) endAfterLeaving(ctx context.Context) {
 		if err := n.admin.Shutdown(ctx); err != nil {
 			n.log.Debug("admin listener closed with calls under way", "error", err)
 		}
+	}
+	if rejoin, err := n.data.Rejoin(); err == nil && rejoin != nil {
+		n.fail(ErrRejoin)
+		return
 	}
 	n.fail(errLeft)
 }

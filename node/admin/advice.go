@@ -86,12 +86,6 @@ func (v survey) countSpare() {
 	v.MayFail = max(0, len(connected)-(v.Voters/2+1))
 }
 
-// replaced reports whether another node runs, or has asked to join, at the address of a silent member.
-func (v survey) replaced(n *adminapi.NodeStatus) bool {
-	return errors.Is(v.seen[n.ID].Err, peer.ErrOtherNode) ||
-		slices.ContainsFunc(v.Nodes, func(o adminapi.NodeStatus) bool { return slices.Contains(v.seen[o.ID].Links.Replaced, n.ID) })
-}
-
 // reachedByOthers reports whether a node has just answered another member.
 func (v survey) reachedByOthers(n *adminapi.NodeStatus) bool {
 	return slices.ContainsFunc(v.Nodes, func(o adminapi.NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
@@ -149,6 +143,7 @@ func (v survey) advise() {
 	v.adviseLost()
 	switch {
 	case v.VotersAnswering < majority:
+	case slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.Standby }): // the number of voters will change
 	case v.Voters == 2:
 		v.add("two voters cannot survive the loss of either: let a third node join")
 	case v.Voters > 2 && v.Voters%2 == 0:
@@ -176,9 +171,9 @@ func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
 	case hint != "":
 		v.add("%s: the connection to %s is not trusted: %s", title(n), n.PeerAddress, hint)
 	case v.reachedByOthers(n): // adviseLink names both ends
-	case v.replaced(n):
+	case errors.Is(v.seen[n.ID].Err, peer.ErrOtherNode):
 		if majority {
-			v.add("%s: a node with a new data directory has its address, %s; first run `sluice cluster remove %s`, then start that node again", title(n), n.PeerAddress, n.ID)
+			v.add("%s: another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", title(n), n.PeerAddress, n.ID)
 		}
 	case v.seen[n.ID].heard:
 		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", title(n), n.PeerAddress)

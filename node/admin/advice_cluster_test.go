@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -102,11 +101,12 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
-		cfg.Limits.DeadAfter = node.Duration(3 * time.Second)
+		cfg.Limits.DeadAfter = node.Duration(4 * time.Second)
 		cfg.Limits.Anonymous = node.RuleConfig{Limit: 3000, Window: node.WindowMonth, Algorithm: "fixed_window"}
 	}))
 	followers := c.Followers()
 	asked, lost := c.Members[followers[0]], c.Members[followers[1]]
+	id := lost.Node.ID()
 	nodetest.Spend(t, c, "203.0.113.4", 3, 0, 1, 2)
 	c.Stop(followers[1])
 	if s, err := nodetest.ClusterStatus(asked); err != nil || !strings.Contains(strings.Join(s.Advice, "\n"), "start it again") {
@@ -118,21 +118,10 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	lost.Config.Join = lost.Config.InitialMembers
-	stranger := c.Start(followers[1])
-	select {
-	case <-stranger.Done():
-	case <-time.After(nodetest.Timeout):
-		t.Fatal("the new node was not refused")
-	}
-	c.Stop(followers[1])
-	line := advised(t, asked, 0, "a node with a new data directory", "then start that node again")
-	id := regexp.MustCompile("`sluice cluster remove (.*)`").FindStringSubmatch(line)[1]
-	var removed node.RemovedNode
-	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: id}, &removed); err != nil || removed.LostAllowances != 1 {
-		t.Fatalf("%+v, %v", removed, err)
-	}
 	c.Start(followers[1])
+	advised(t, asked, 1, "another node has its address", "`sluice cluster remove "+id)
 	c.WaitReady()
+	nodetest.WaitRoles(t, asked, 3, 0) // the leader removes the old member by itself
 	advised(t, asked, 1, "`sluice limits restore --yes`")
 	if err := nodetest.AdminPost(asked, "/v1/limits/restore", adminapi.LimitsRestore{Confirm: true}, new(adminapi.LimitsRestored)); err != nil {
 		t.Fatal(err)

@@ -92,6 +92,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		for _, info := range infos {
 			if info.ID == m.ID {
 				node.Name, node.Version, node.PeerAddress, node.GossipAddress = info.Name, info.Version, info.PeerAddress, info.GossipAddress
+				node.Standby = info.Standby && !m.Voter
 			}
 		}
 		problem := func(format string, args ...any) { node.Problems = append(node.Problems, fmt.Sprintf(format, args...)) }

@@ -83,6 +83,8 @@ type NodeStatus struct {
 	Version     string `json:"version"`
 	Role        string `json:"role"`  // "leader", "voter" or "nonvoter"
 	Alive       bool   `json:"alive"` // it answered just now
+	// Standby is true for a non-voter that the leader promotes by itself once it is healthy and a vote is free.
+	Standby bool `json:"standby,omitempty"`
 	// AppliedIndex and Lag, in log entries, are null if it did not answer.
 	AppliedIndex *uint64 `json:"applied_index"`
 	Lag          *uint64 `json:"lag"`

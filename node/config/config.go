@@ -72,6 +72,8 @@ type Config struct {
 	// Join lists peer addresses of running nodes. A node with an empty data directory asks them to admit it. If InitialMembers is
 	// set too, the node joins only if a cluster already exists or if it is not an initial member.
 	Join []string `toml:"join"`
+	// LeaveOnStop makes a stopping node hand over its counts and leave the cluster, if membership.min_voters allows that.
+	LeaveOnStop bool `toml:"leave_on_stop"`
 
 	HTTP   HTTPConfig        `toml:"http"`
 	CORS   CORSConfig        `toml:"cors"`

@@ -8,7 +8,8 @@
 //   - formation.json holds the initial members, or the members known when the node joined.
 //   - member.json marks the node as a member. It is written once the log has entries, and lies outside the log. So an empty log
 //     beside it is a lost log, and the node refuses to start.
-//   - left.json marks a node that has left. Open refuses such a directory.
+//   - left.json marks a node that has left. Open refuses such a directory, unless it has rejoin.json.
+//   - rejoin.json marks a node that leaves only because it stops. Once it has left, Open starts over with a new id.
 //   - recovery.json exists while a recovery is under way.
 //   - signouts.json lists the operators' sessions that have ended before their time.
 //
@@ -161,22 +162,36 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 	}
 	d := &Dir{path: path, lock: lock}
 	var left leftMark
-	if gone, err := d.read(leftFile, &left); err != nil {
+	gone, err := d.read(leftFile, &left)
+	if err != nil {
 		return nil, err
-	} else if gone {
-		return nil, fmt.Errorf("%w at %s: empty %s, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
+	}
+	if gone {
+		if rejoin, err := d.Rejoin(); err != nil {
+			return nil, err
+		} else if rejoin == nil {
+			return nil, fmt.Errorf("%w at %s: empty %s, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
+		}
+		if err := d.removeNode(); err != nil {
+			return nil, err
+		}
 	}
 	var found bool
 	if d.identity, found, err = readIdentity(path); err != nil {
 		return nil, err
 	}
-	if !found {
+	if !found || gone {
 		id, err := ulid.New(ulid.Timestamp(now), rand.Reader)
 		if err != nil {
 			return nil, fmt.Errorf("make node id: %w", err)
 		}
 		d.identity = identity{Version: 1, NodeID: secret.NodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli()}
 		if err := d.write(IdentityFile, &d.identity); err != nil {
+			return nil, err
+		}
+	}
+	if gone { // last, so that the next start repeats the steps above after a crash
+		if err := d.remove(leftFile); err != nil {
 			return nil, err
 		}
 	}
@@ -253,7 +268,7 @@ type leftMark struct {
 	LeftAt  int64  `json:"left_at"`
 }
 
-// SetLeft records that the node has left. From then on, Open returns [ErrLeft].
+// SetLeft records that the node has left. From then on, Open returns [ErrLeft], unless SetRejoin was called.
 func (d *Dir) SetLeft(heir string, now time.Time) error {
 	return d.write(leftFile, &leftMark{Version: 1, Heir: heir, LeftAt: now.UnixMilli()})
 }

@@ -23,7 +23,8 @@
 // If another voter dies meanwhile, the leader may refuse step 5. The node then stays as a voter without a share, and retries.
 //
 // A normal stop names no heir: a restarted node knows what it has spent, and would otherwise have to join again. It only lends
-// its shares of short windows to a stand-in (see standin.go).
+// its shares of short windows to a stand-in (see standin.go). With leave_on_stop, a stop takes the steps above, and the next
+// start joins as a new node (see stop.go).
 package departure
 
 import (
@@ -238,13 +239,18 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			return heir, err
 		}
 	}
+	return heir, d.markLeft(heir)
+}
+
+// markLeft is step 6 of the package comment.
+func (d *Departure) markLeft(heir string) error {
 	if err := d.data.SetLeft(heir, d.clock()); err != nil {
-		return heir, err
+		return err
 	}
 	if err := d.gossip.Leave(); err != nil {
 		d.log.Info("gossip not left", "error", err)
 	}
-	return heir, nil
+	return nil
 }
 
 // bequeath finds an heir, hands it what this node spent and commits that.
@@ -256,7 +262,16 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 		if heir := d.membership.HeirOf(d.self); heir != "" {
 			return heir, nil
 		}
-		for _, candidate := range d.heirs(d.self) {
+		// No client can use this node's shares meanwhile, so members that are probably down come last.
+		var alive, lost []string
+		for _, id := range d.heirs(d.self) {
+			if d.gossip.IsAlive(id) {
+				alive = append(alive, id)
+			} else {
+				lost = append(lost, id)
+			}
+		}
+		for _, candidate := range append(alive, lost...) {
 			if last = d.bequeathTo(ctx, lim, candidate, by); last == nil {
 				return candidate, nil
 			}

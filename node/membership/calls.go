@@ -64,6 +64,7 @@ func (ms *Membership) Register(s *peer.Server) {
 	peer.HandlePost(s, pathTransfer, peer.MembersAtLeader, ms.serveTransfer)
 	peer.Handle(s, pathLinks, peer.Members, peer.MaxSmallBody, ms.serveLinks)
 	peer.HandlePost(s, pathVote, peer.MembersAtLeader, ms.serveVote)
+	peer.HandlePost(s, pathStop, peer.MembersAtLeader, ms.serveStop)
 }
 
 // admitTimeout bounds how long a node waits for the newest configuration before it refuses an unknown caller.

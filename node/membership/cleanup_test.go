@@ -29,9 +29,10 @@ func TestCleaner_NeverTooFew(t *testing.T) {
 		// Three of five are gone: whoever leads cannot commit anything anyhow, and must not try.
 		{"three of five", hour, 1, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")}, map[string]time.Duration{"c": hour, "d": hour, "e": hour}, ""},
 		{"one without a vote", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), {ID: "d"}}, map[string]time.Duration{"d": hour}, "d"},
+		{"the longest dead first", hour, 1, []datadir.Member{voter("a"), {ID: "b"}, {ID: "c"}, {ID: "d"}}, map[string]time.Duration{"b": hour, "c": 3 * hour, "d": 2 * hour}, "c"},
 		{"itself", hour, 1, []datadir.Member{voter("a"), voter("b")}, map[string]time.Duration{"a": hour}, ""},
 	} {
-		c := cleaner{after: test.after, minVoters: test.minVoters, dead: func(id string) time.Duration { return test.dead[id] }}
+		c := cleaner{after: func(datadir.Member) time.Duration { return test.after }, minVoters: test.minVoters, dead: func(id string) time.Duration { return test.dead[id] }}
 		got, silent, ok := c.next("a", test.servers)
 		if got.ID != test.want || ok != (test.want != "") || ok && silent != test.dead[got.ID] {
 			t.Errorf("%s: %q after %s, want %q", test.name, got.ID, silent, test.want)

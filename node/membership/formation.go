@@ -312,6 +312,7 @@ type joiner struct {
 	expand  func(ctx context.Context, entry string) ([]peer.Endpoint, error)
 	join    func(ctx context.Context, target string, req joinRequest) (joinReply, error)
 	learn   func(joinReply)
+	leader  func() string // the leader's id, or "" before Raft runs
 	log     *slog.Logger
 	status  atomic.Pointer[string]
 }
@@ -366,6 +367,9 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 // look resolves the targets and leaves out this node.
 func (j *joiner) look(ctx context.Context) []peer.Endpoint {
 	var out []peer.Endpoint
+	if id := j.leader(); id != "" { // the node that has taken this one in may be gone by now
+		out = append(out, peer.Endpoint{Entry: id, Address: id})
+	}
 	for _, entry := range j.targets {
 		list, err := j.expand(ctx, entry)
 		if err != nil && ctx.Err() == nil {

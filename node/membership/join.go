@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"time"
 
 	"sluice/authapi"
 	"sluice/node/config"
@@ -51,6 +50,7 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 			}
 			return reply, err
 		},
+		leader: ms.replica.LeaderID,
 		learn: func(reply joinReply) {
 			ms.network.Book().SetServers(reply.Servers)
 			for _, a := range reply.Infos {
@@ -91,13 +91,21 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 	if err != nil {
 		return Found{}, err
 	}
+	rejoin, err := ms.data.Rejoin()
+	if err != nil {
+		return Found{}, err
+	}
+	if rejoin != nil { // such a node must not form a second cluster
+		ms.joiner.targets = slices.Concat(ms.cfg.Join, rejoin.Peers, ms.cfg.InitialMembers)
+		ms.demoted.Store(rejoin.Demoted)
+	}
 	if mark != nil {
 		return Found{ClusterID: mark.ClusterID, formation: agreed, Member: true}, nil
 	}
 	if len(ms.cfg.InitialMembers) > 0 && !ms.forms() {
 		ms.log.Info("not among initial_members as written there: joining", "address", ms.network.Self().Peer)
 	}
-	if ms.forms() && (agreed == nil || !agreed.Joining) {
+	if ms.forms() && rejoin == nil && (agreed == nil || !agreed.Joining) {
 		if agreed != nil {
 			ms.former.agreed.Store(agreed)
 		}
@@ -110,7 +118,7 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		}
 		ms.log.Info("the cluster exists already: joining it")
 	}
-	if len(ms.cfg.Join) == 0 {
+	if len(ms.joiner.targets) == 0 {
 		return Found{}, errors.New("the data directory is empty: set initial_members to form a cluster or join to enter one")
 	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
@@ -174,7 +182,7 @@ func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found F
 	if votes && !ms.cfg.Membership.Voter {
 		ms.log.Warn("this node votes, though membership.voter is false: that is asked for when a node joins; sluice cluster demote changes it")
 	}
-	if mark != nil && !mark.Settled && !votes && ms.cfg.Membership.Voter && len(ms.cfg.Join) > 0 {
+	if mark != nil && !mark.Settled && !votes && ms.cfg.Membership.Voter && !ms.demoted.Load() && len(ms.joiner.targets) > 0 {
 		_, err = ms.joiner.ask(ctx, func() joinRequest {
 			return ms.joinRequest(joinRequest{Voter: true, Applied: ms.fsm.AppliedIndex()})
 		})
@@ -211,31 +219,26 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	if level := ms.fsm.Level(); LevelOf(req.Level) < level {
 		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, LevelOf(req.Level))}
 	}
+	ms.votes.Lock()
+	defer ms.votes.Unlock()
 	servers, err := k.Servers()
 	if err != nil {
 		return joinReply{}, err
 	}
-	voters, known, votes := 0, false, false
-	for _, s := range servers {
-		if s.Voter {
-			voters++
-		}
-		if s.ID == caller {
-			known, votes = true, s.Voter
-		} else if where, err := ms.network.Book().Peer(s.ID); err == nil && where == req.Address || err != nil && s.Address == req.Address {
-			ms.claimed.Store(s.ID, time.Now())
-			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("%s is the address of the member %s; if that one is gone for good, remove it first", req.Address, s.ID)}
-		}
-	}
+	at := slices.IndexFunc(servers, func(m datadir.Member) bool { return m.ID == caller })
+	known := at >= 0
 	index := k.CommitIndex()
 	switch {
-	case votes:
+	case known && servers[at].Voter:
 	case !req.Voter && known:
 	case !req.Voter:
-		if len(servers) >= config.MaxServers {
-			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster has %d members already", len(servers))}
-		}
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
+			return joinReply{}, err
+		}
+		if err := ms.freeAddress(ctx, k, servers, req.Address); err != nil {
+			return joinReply{}, err
+		}
+		if err := ms.makeRoom(ctx, k, servers); err != nil {
 			return joinReply{}, err
 		}
 		if index, err = k.AddNonvoter(ctx, caller, req.Address); err != nil {
@@ -244,13 +247,24 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 		ms.log.Info("node taken in", "joined", caller, "address", req.Address)
 	case !known:
 		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
-	case voters >= config.MaxVoters:
-		// The node stays a non-voter: a larger quorum would only make writes slower.
+	case ms.recordOf(caller).ID == "":
+		return joinReply{}, &peer.NotYetError{Reason: "it has not announced its addresses"}
+	case ms.canStandBy(caller) && !ms.recordOf(caller).Standby:
+		// From now on, the node can replace a voter that stops.
+		if err := ms.setStandby(ctx, k, caller, true); err != nil {
+			return joinReply{}, err
+		}
+		return joinReply{}, &peer.NotYetError{Reason: "it has only just asked for a vote"}
+	case votersOf(servers) >= config.MaxVoters:
+		// The node stays a standby: a larger quorum would only make writes slower.
 	case req.Applied+MaxLag < k.LastIndex():
 		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.LastIndex()-req.Applied)}
 	default:
 		if err := ms.stable(caller); err != nil {
 			return joinReply{}, err
+		}
+		if h := ms.AskMembers(ctx, servers[at:at+1])[0]; h.Err != nil || h.Reply.Stopping() {
+			return joinReply{}, &peer.NotYetError{Reason: "it is stopping or does not answer"}
 		}
 		if index, err = k.AddVoter(ctx, caller, req.Address); err != nil {
 			return joinReply{}, consensus.Classify(err)

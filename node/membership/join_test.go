@@ -93,13 +93,13 @@ func TestJoin_NewNodeAndWipedMember(t *testing.T) {
 		t.Errorf("wiped member: %v, want ErrNotMember", err)
 	}
 	c.Stop(wiped)
-	// As a new node it may not take the old one's address, which still is a member's.
+	// As a new node it may take the old one's address.
 	m := c.Members[wiped]
 	m.Config.InitialMembers = nil
 	m.Config.Join = []string{c.Members[fourth].Config.Peer.Listen}
-	if err := nodetest.WaitEnded(t, c.Start(wiped)); err == nil || !strings.Contains(err.Error(), "remove it first") {
-		t.Errorf("wiped member joining under its old address: %v, want to be told to remove the old one", err)
-	}
+	c.Start(wiped)
+	c.WaitReady()
+	nodetest.Knows(t, m.Node, "bert")
 	nodetest.MustRegister(t, n, "cora")
 }
 

@@ -16,6 +16,14 @@
 // and has answered for membership.stabilization_time without a break. Every step can be repeated after a crash. The node
 // becomes ready only after these steps, so an operator who replaces nodes one by one can wait for /readyz.
 //
+// # Votes
+//
+// Votes follow the healthy nodes (votes.go). A voter that stops or is silent is demoted if membership.min_voters remain. The log
+// marks it as a standby, and so a node that joins when seven vote already. The leader promotes only standbys by itself, so an
+// operator's demotion lasts. The mark needs level 6. Below that level, only a node that leaves gives up its vote.
+//
+// hashicorp/raft-autopilot would replace none of this. Its policy never demotes, and a stopping node cannot ask it for a change.
+//
 // # Removal
 //
 // The leader refuses a removal after which no majority of the remaining voters would answer, unless it is forced. Raft would
@@ -30,6 +38,8 @@
 // A node leaves the roster only if both gossip and Raft have lost it, and returns when both hear it. Either alone is often
 // wrong: UDP is filtered, a busy machine misses pings, or Raft's connections break. A leader whose clock is off by more than
 // limits.max_clock_skew raises no horizon and hands the leadership over.
+//
+// A node enters the roster only once its limiter runs. Until then, it could neither spend nor lend its shares.
 //
 // [Membership.HandOver] chooses a successor that has just answered. Raft's own choice may be a silent node or one with a full
 // disk, and Raft accepts no entry while it waits for the successor.
@@ -48,6 +58,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
+	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm"
@@ -102,8 +113,10 @@ type Membership struct {
 	joiner    *joiner
 	probation probation
 	cleaned   atomic.Int64 // dead members that this node removed as the leader
-	claimed   sync.Map     // by a member's id, the time.Time when another node last asked to join at its address
-	levels    sync.Mutex   // held while the cluster's level is raised, and while a node is taken in
+	demoted   atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
+	once      logging.Throttle
+	votes     sync.Mutex // held from counting the voters until the change is committed; taken after levels
+	levels    sync.Mutex // held while the cluster's level is raised, and while a node is taken in
 }
 
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.
@@ -121,16 +134,13 @@ func New(c Config) *Membership {
 // search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
 func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	loop := &leaderLoop{
-		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
+		self: ms.self, k: k, fsm: ms.fsm, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
 		now:     ms.clock, maintain: ms.maintain(k),
-		probation: &ms.probation, record: ms.Record, abdicate: func(ctx context.Context) error { return ms.HandOver(ctx, "", peer.SpaceLow) },
-		cleaner: cleaner{
-			after: time.Duration(ms.cfg.Membership.DeadServerCleanup), minVoters: ms.cfg.Membership.MinVoters,
-			dead: func(id string) time.Duration { return ms.deadFor(k, id) },
-		},
-		log: ms.log.With("component", "leader"),
+		probation: &ms.probation, abdicate: func(ctx context.Context) error { return ms.HandOver(ctx, "", peer.SpaceLow) },
+		members: func(ctx context.Context, entrants chan<- []string) { ms.keepMembers(ctx, k, entrants) },
+		log:     ms.log.With("component", "leader"),
 	}
 	ms.spawn(func() { loop.run(ctx) })
 	ms.spawn(func() { ms.announce(ctx) })

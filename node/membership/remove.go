@@ -120,6 +120,8 @@ func (ms *Membership) AskRemoval(ctx context.Context, req RemoveRequest) error {
 
 // serveRemove takes a node out of the configuration, as the leader.
 func (ms *Membership) serveRemove(ctx context.Context, caller string, req RemoveRequest) error {
+	ms.votes.Lock()
+	defer ms.votes.Unlock()
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"sluice/authapi/tick"
@@ -38,7 +38,6 @@ type leaderLoop struct {
 	self      string
 	k         *consensus.Raft
 	fsm       *raftfsm.FSM
-	cleaned   *atomic.Int64 // counts the dead members that were removed
 	barriers  *consensus.Barriers
 	gossip    *gossip.Gossip
 	clocks    *clustertime.Peers
@@ -48,8 +47,8 @@ type leaderLoop struct {
 	now       func() time.Time
 	maintain  func(ctx context.Context) error
 	probation *probation
-	cleaner   cleaner
-	record    func(ctx context.Context, events ...state.AuditEvent)
+	members   func(ctx context.Context, entrants chan<- []string) // Membership.keepMembers
+	entrants  []string                                            // the members that may enter the roster in this round
 	log       *slog.Logger
 
 	abdicate  func(ctx context.Context) error // makes another node the leader
@@ -86,14 +85,14 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 	}); err != nil {
 		return fmt.Errorf("first barrier: %w", err)
 	}
-	maintained := make(chan struct{})
-	go func() {
-		defer close(maintained)
-		ll.keepUp(ctx)
-	}()
+	entrants := make(chan []string)
+	var beside sync.WaitGroup
+	beside.Go(func() { ll.keepUp(ctx) })
+	beside.Go(func() { ll.members(ctx, entrants) })
 	defer func() {
 		cancel()
-		<-maintained
+		beside.Wait()
+		ll.entrants = nil
 	}()
 	interval := min(horizonInterval, ll.lease/6)
 	for {
@@ -104,7 +103,9 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		if err := ll.timed(ctx, func(ctx context.Context) error { return ll.round(ctx) }); err != nil {
 			return err
 		}
+		ll.entrants = nil
 		select {
+		case ll.entrants = <-entrants:
 		case <-tick.Next(interval):
 		case <-events:
 		case <-answered:
@@ -170,7 +171,6 @@ func (ll *leaderLoop) round(ctx context.Context) error {
 	if _, err := ll.barriers.Commit(ctx, state.Horizon{Until: until, Leader: ll.self}); err != nil {
 		return err
 	}
-	ll.cleanUp(ctx, servers)
 	return nil
 }
 
@@ -252,7 +252,7 @@ func (ll *leaderLoop) silenceTimeout() time.Duration {
 }
 
 // wanted returns the sorted ids of the nodes that should hold shares. A node in the roster stays until both gossip and Raft
-// have lost it for too long. Another member enters when both hear it.
+// have lost it for too long. Another member enters when both hear it and its limiter runs.
 func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []string {
 	var next []string
 	for _, m := range servers {
@@ -263,7 +263,7 @@ func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []
 				continue
 			}
 		default:
-			if _, lost := ll.k.SilentSince(m.ID); lost || !ll.gossip.IsAlive(m.ID) {
+			if !slices.Contains(ll.entrants, m.ID) {
 				continue
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"sluice/node/datadir"
 	"sluice/node/peer"
@@ -16,8 +15,7 @@ const pathLinks = "/v1/links"
 type Links struct {
 	// Reached tells for each other voter, by its id, whether it has just answered this voter.
 	Reached map[string]bool `cbor:"1,keyasint"`
-	// Replaced lists the silent members at whose address another node has asked to join. Only the leader knows them.
-	Replaced []string `cbor:"2,keyasint,omitempty"`
+	// Key 2 was used up to 0.5.0.
 }
 
 // Report is what Survey has learned from one member. Links is empty for non-voters, silent members and earlier releases.
@@ -36,11 +34,8 @@ func (ms *Membership) Survey(ctx context.Context, members []datadir.Member) []Re
 	for i, m := range members {
 		wg.Go(func() {
 			r := &reports[i]
-			switch r.MemberHello = ms.AskMembers(ctx, members[i:i+1])[0]; {
-			case r.Err != nil || !m.Voter:
-			case m.ID == ms.self:
-				r.Links.Replaced = ms.replaced()
-			default:
+			r.MemberHello = ms.AskMembers(ctx, members[i:i+1])[0]
+			if r.Err == nil && m.Voter && m.ID != ms.self {
 				r.Links, _ = peer.Call[Links](ctx, ms.network.Client(), m.ID, pathLinks, struct{}{}, peer.MaxSmallBody) // empty on an error
 			}
 		})
@@ -51,24 +46,9 @@ func (ms *Membership) Survey(ctx context.Context, members []datadir.Member) []Re
 
 func (ms *Membership) serveLinks(ctx context.Context, _ string, _ struct{}) (Links, error) {
 	voters := slices.DeleteFunc(slices.Clone(ms.Members()), func(m datadir.Member) bool { return !m.Voter || m.ID == ms.self })
-	links := Links{Reached: map[string]bool{}, Replaced: ms.replaced()}
+	links := Links{Reached: map[string]bool{}}
 	for i, h := range ms.AskMembers(ctx, voters) {
 		links.Reached[voters[i].ID] = h.Err == nil
 	}
 	return links, nil
-}
-
-// replaced returns the members whose address another node has claimed since the leader last heard them.
-func (ms *Membership) replaced() (ids []string) {
-	k := ms.replica.Running()
-	if k == nil {
-		return nil
-	}
-	for _, m := range ms.Members() {
-		since, silent := k.SilentSince(m.ID)
-		if at, claimed := ms.claimed.Load(m.ID); claimed && silent && at.(time.Time).After(since) {
-			ids = append(ids, m.ID)
-		}
-	}
-	return ids
 }

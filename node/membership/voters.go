@@ -94,6 +94,8 @@ func votersOf(servers []datadir.Member) (count int) {
 
 // serveVote changes whether a member votes, as the leader.
 func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) error {
+	ms.votes.Lock()
+	defer ms.votes.Unlock()
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
@@ -107,7 +109,7 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 		return &peer.RefusedError{Reason: "it is not a member"}
 	}
 	target := servers[at]
-	if target.Voter == req.Voter {
+	if target.Voter == req.Voter && (req.Voter || !ms.recordOf(target.ID).Standby) {
 		return nil // perhaps by an earlier try
 	}
 	event := OperatorEvent("cluster.node_promoted", target.ID, ms.clock(), "asked_by", req.By)
@@ -133,7 +135,7 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 	defer cancel()
 	if req.Voter {
 		_, err = k.AddVoter(ctx, target.ID, target.Address)
-	} else {
+	} else if err = ms.setStandby(ctx, k, target.ID, false); err == nil {
 		err = k.DemoteVoter(ctx, target.ID)
 	}
 	if err != nil {
@@ -169,7 +171,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 
 // mayDemote refuses a demotion that would leave too few voters, or no majority that answers.
 func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
-	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
+	if least := ms.cfg.Membership.MinVoters; target.Voter && !force && votersOf(servers)-1 < least {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}
 	return ms.mayRemove(ctx, servers, target, force)

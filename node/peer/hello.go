@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/netip"
+	"slices"
 	"time"
 
 	"sluice/node/datadir"
@@ -51,6 +52,18 @@ type Hello struct {
 
 // TakesEntries reports whether the node's disks can store new entries of the log.
 func (h *Hello) TakesEntries() bool { return h.Storage < SpaceCritical }
+
+// Stopping reports whether the node is shutting down. All releases list that among their problems.
+func (h *Hello) Stopping() bool { return slices.Contains(h.Problems, ProblemStopping) }
+
+// Starting reports whether the node's limiter does not run yet. All releases list that among their problems.
+func (h *Hello) Starting() bool { return slices.Contains(h.Problems, "limiter: "+ProblemNotOpen) }
+
+// Other nodes read these texts in Hello.Problems, so they must not change.
+const (
+	ProblemStopping = "draining: going down"
+	ProblemNotOpen  = "not open yet"
+)
 
 // Sealing is the part of a hello about secrets at rest.
 type Sealing struct {

@@ -59,7 +59,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	stdlog.SetOutput(libraryLog{log})
 
 	opened, ended := make(chan *node.Node, 1), make(chan error, 1)
-	go func() {
+	run := func() {
 		n, err := node.Open(ctx, cfg, node.WithLogger(log), node.WithLogLevel(level), node.WithVersion(env.Build.Version), node.WithHashWorker(hashWorkerOf()),
 			node.WithEchoUpstream(devcluster.EchoURL(&cfg, c.Config)))
 		switch {
@@ -73,13 +73,18 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 			err = shell.Usagef("%v", err)
 		}
 		ended <- err
-	}()
+	}
+	go run()
 	var n *node.Node
 	for {
 		select {
 		case n = <-opened:
 		case err := <-ended:
-			return err
+			if !errors.Is(err, node.ErrRejoin) {
+				return err
+			}
+			n = nil
+			go run()
 		case <-orphaned:
 			return errors.New("the process that started this node has ended")
 		case <-again:

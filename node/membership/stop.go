@@ -1,0 +1,159 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/node/consensus"
+	"sluice/node/datadir"
+	"sluice/node/peer"
+	"sluice/node/wait"
+	"sluice/raftfsm/state"
+)
+
+const (
+	pathStop = "/v1/stop"
+	// giveUpTimeout is the most that giving up the vote adds to a stop. It allows for an election.
+	giveUpTimeout = 8 * time.Second
+)
+
+// stopRequest asks the leader to do without the caller's vote.
+type stopRequest struct {
+	Leaves bool `cbor:"1,keyasint"` // the caller will leave, so it does not need the vote back
+}
+
+var (
+	errTooFewVoters = &peer.RefusedError{Reason: "fewer than membership.min_voters healthy voters would remain"}
+	errClusterStops = &peer.RefusedError{Reason: "too many other nodes are stopping or down"}
+)
+
+// Votes reports whether this node is a voter in its newest configuration.
+func (ms *Membership) Votes() bool {
+	return slices.ContainsFunc(ms.Members(), func(m datadir.Member) bool { return m.ID == ms.self && m.Voter })
+}
+
+// GiveUpVote asks the leader to demote this node, which must be draining. It returns nil if the node has no vote and the cluster
+// carries on without it. It does not wait for a leader if the whole cluster is stopping.
+func (ms *Membership) GiveUpVote(ctx context.Context) error {
+	if ms.replica.Running() == nil {
+		return state.ErrUnavailable
+	}
+	if ms.Votes() && len(ms.Members()) <= ms.cfg.Membership.MinVoters {
+		return errTooFewVoters
+	}
+	ctx, cancel := context.WithTimeout(ctx, giveUpTimeout)
+	defer cancel()
+	req := stopRequest{Leaves: ms.cfg.LeaveOnStop}
+	for {
+		err := peer.ErrNotLeader
+		if leader := ms.replica.LeaderID(); leader == ms.self {
+			err = ms.serveStop(ctx, ms.self, req)
+		} else if leader != "" {
+			err = ms.network.Client().Post(ctx, leader, pathStop, req)
+		}
+		var refused *peer.RefusedError
+		switch {
+		case err == nil, errors.As(err, &refused), errors.Is(err, peer.ErrNoSuchCall), ctx.Err() != nil:
+			return err
+		case !ms.leaderExpected(ctx):
+			return errClusterStops
+		case !wait.Pause(ctx, RemovePoll):
+			return err
+		}
+	}
+}
+
+// leaderExpected reports whether a majority of the voters answers, and some member is not stopping.
+func (ms *Membership) leaderExpected(ctx context.Context) bool {
+	members := slices.DeleteFunc(ms.Members(), func(m datadir.Member) bool { return !m.Voter && !ms.gossip.IsAlive(m.ID) })
+	answering, stays := 0, false
+	for i, h := range ms.AskMembers(ctx, members) {
+		if h.Err == nil && members[i].Voter {
+			answering++
+		}
+		stays = stays || h.Err == nil && !h.Reply.Stopping()
+	}
+	return stays && answering > votersOf(members)/2
+}
+
+// serveStop demotes a stopping node if the cluster can do without its vote, as the leader. Standbys are promoted first if they
+// are needed. Silent voters are demoted without the usual wait, because the caller's stop might end the majority for that.
+func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequest) error {
+	// A new leader may not have applied an operator's last demotion yet.
+	if err := ms.replica.UpToDate(ctx); err != nil {
+		return err
+	}
+	ms.votes.Lock()
+	defer ms.votes.Unlock()
+	k := ms.replica.Running()
+	if k == nil || !k.Leads() {
+		return peer.ErrNotLeader
+	}
+	servers, err := k.Servers()
+	if err != nil {
+		return err
+	}
+	health := ms.checkHealth(ctx, k, servers, 0)
+	target := health.find(func(m memberHealth) bool { return m.ID == caller })
+	if target == nil {
+		return errNotMember
+	}
+	if target.due = req.Leaves || ms.canStandBy(caller); !target.due {
+		return &peer.RefusedError{Reason: errLevel.Error()}
+	}
+	switch err := ms.moveVotes(ctx, k, health); {
+	case err != nil:
+		return err
+	case !target.Voter && health.survives(ms.cfg.Membership.MinVoters):
+		return nil
+	case health.find(func(m memberHealth) bool { return m.Voter && m.condition == silent && !m.due && ms.canStandBy(m.ID) }) != nil:
+		return &peer.NotYetError{Reason: "a voter answers heartbeats, but no calls"} // it has stalled or just died
+	case target.Voter:
+		return errTooFewVoters
+	}
+	return errClusterStops
+}
+
+// LeaveRoster takes this node out of the roster, and returns from when it has no share of new windows. The node must be draining,
+// or the leader would put it back.
+func (ms *Membership) LeaveRoster(ctx context.Context) (time.Time, error) {
+	for {
+		if err := ms.replica.UpToDate(ctx); err != nil {
+			return time.Time{}, err
+		}
+		roster := ms.newestRoster()
+		if !slices.Contains(roster.Nodes, ms.self) {
+			return time.UnixMilli(roster.From), nil
+		}
+		others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == ms.self })
+		result, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.SetRoster{Nodes: others, PreviousIndex: roster.Index})
+		if err != nil {
+			return time.Time{}, fmt.Errorf("set roster: %w", err)
+		}
+		if result.Refused != "" && !wait.Pause(ctx, RemovePoll) { // another change came first
+			return time.Time{}, fmt.Errorf("set roster: %w", &state.Refusal{Code: result.Refused})
+		}
+	}
+}
+
+// PrepareRejoin stores how this node joins again after it has left. voted tells whether it had a vote when its stop began.
+func (ms *Membership) PrepareRejoin(voted bool) error {
+	mark, err := ms.data.Membership()
+	if err != nil {
+		return err
+	}
+	var peers []string
+	for _, m := range ms.GossipMembers() {
+		if m.ID != ms.self && ms.gossip.IsAlive(m.ID) {
+			peers = append(peers, m.Peer)
+		}
+	}
+	demoted := ms.demoted.Load()
+	if mark != nil && mark.Settled {
+		demoted = ms.cfg.Membership.Voter && !voted && !ms.recordOf(ms.self).Standby
+	}
+	return ms.data.SetRejoin(peers, demoted)
+}
