@@ -169,6 +169,7 @@ func (l *Limiter) sweep(intervals int) (unsent bool) {
 		sh.Mu.Unlock()
 	}
 	l.ledger.ExpireHandoffs()
+	l.doubt.Counts.Sweep(now.Millis - l.ledger.SlackMillis)
 	if l.ledger.Records != nil && l.ledger.Records.NeedsGrow() {
 		l.wakeHighWater()
 	}

@@ -168,7 +168,7 @@ func (l *Limiter) wakeHighWater() {
 }
 
 func (l *Limiter) closeFiles() error {
-	errs := []error{l.collector.Debts.Close(), l.quotas.file.close()}
+	errs := []error{l.collector.Debts.Close(), l.doubt.Counts.Close(), l.quotas.file.close()}
 	if l.ledger.Records != nil {
 		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.Evidence.TokenFile.Unmap())
 	}

@@ -18,6 +18,7 @@
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding].
+//   - Serving in doubt: [Doubt], [Limiter.Doubt], [Debit], [Receipt], [Limiter.ApplyDebit].
 //   - Restarts: [StandIn], [StandIns], [Limiter.StandIns].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
 //   - Quotas: [QuotaID], [QuotaOf], [Limiter.Quotas], [Limiter.QuotaLog], [QuotaLog].
@@ -39,6 +40,7 @@ import (
 
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/debt"
+	"sluice/limiter/internal/doubt"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -58,6 +60,7 @@ const (
 type Limiter struct {
 	ledger    *ledger.Ledger
 	collector debt.Collector
+	doubt     doubt.Spender
 	stop      chan struct{} // Close closes this channel to stop the goroutines
 
 	quotas   QuotaLog
@@ -120,7 +123,11 @@ func Open(cfg Config) (*Limiter, error) {
 		return nil, err
 	}
 	l.ledger = ledger.New(lc)
-	l.collector = debt.Collector{Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Send: l.sendGossip, Go: l.goPay}
+	l.ledger.ServeInDoubt = cfg.ServeInDoubt
+	l.doubt = doubt.Spender{Ledger: l.ledger, Now: l.instant, TakeRest: l.takeShares, Call: cfg.CallDebit}
+	l.collector = debt.Collector{
+		Ledger: l.ledger, Stop: l.stop, Now: l.instant, TakeOne: l.takeCharge, Peek: l.doubt.Peek, Send: l.sendGossip, Go: l.goPay,
+	}
 	if lc.Tokens != nil && lc.Tokens.Continued {
 		// Peers may still hold tokens that this node lent before its restart. Until those leases have ended, its token buckets
 		// count as empty. Wait here, instead of refusing the first requests.
@@ -131,7 +138,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.left.Store(true)
 	}
 	err := errors.Join(l.collector.Debts.Open(cfg.Dir, cfg.MaxBuckets, cfg.Logger), l.loadHandoffs(), l.loadSummary(), l.quotas.open(l),
-		l.quotas.loadReported(), l.standIns.open(l), l.raiseHighWater())
+		l.quotas.loadReported(), l.standIns.open(l), l.doubt.Counts.Open(cfg.Dir, cfg.MaxBuckets, l.instant().Millis), l.raiseHighWater())
 	if err != nil {
 		return nil, errors.Join(err, l.closeFiles())
 	}
@@ -183,43 +190,63 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	return l.takeRates(charges, verdicts)
 }
 
-// takeRates is Take for the ledger alone.
+// takeRates is Take for rates alone.
 func (l *Limiter) takeRates(charges []Charge, verdicts []Verdict) Outcome {
+	outcome, _ := l.decideRates(charges, verdicts, true)
+	return outcome
+}
+
+// decideRates is Take, or TryTake if mayWait is false, for rates alone.
+func (l *Limiter) decideRates(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
+	if len(charges) == 0 {
+		return Admitted, false
+	}
 	if l.collector.Debts.MayCover(charges, verdicts) {
 		if l.collector.RefusedForDebt(charges, verdicts) {
-			return Refused
+			return Refused, false
 		}
 		defer l.collector.DeductDebts(charges, verdicts)
 	}
-	return l.take(charges, verdicts)
+	return l.take(charges, verdicts, mayWait)
 }
 
-// take is like takeRates, but ignores debts.
-func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
-	if len(charges) == 0 {
-		return Admitted
+// take is like decideRates, but ignores debts.
+func (l *Limiter) take(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
+	outcome, wouldWait = l.takeShares(charges, verdicts, mayWait)
+	if outcome != Admitted && !wouldWait && l.ledger.Doubtful(charges, verdicts) {
+		return l.doubt.Take(charges, verdicts, mayWait)
 	}
+	return outcome, wouldWait
+}
+
+// takeShares is like take, but spends only the shares that the ledger can reach.
+func (l *Limiter) takeShares(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
 	t := l.instant()
 	if !l.ledger.History.Load().Allows(t.Millis) {
 		l.wakeHighWater()
 	}
+	defer l.wakeGossip()
+	var out wire.Outbox
+	if !mayWait {
+		outcome, wouldWait = l.ledger.Take(t, charges, verdicts, &probe, &out)
+		l.flush(&out)
+		return outcome, wouldWait
+	}
 	slot := l.waiters.Get().(*waitSlot)
 	slot.Waited = false
-	var out wire.Outbox
 	outcome, pending := l.ledger.Take(t, charges, verdicts, &slot.Waiter, &out)
 	l.flush(&out)
 	if pending {
 		outcome = l.wait(charges, verdicts, slot)
 	}
 	l.waiters.Put(slot)
-	l.wakeGossip()
-	return outcome
+	return outcome, false
 }
 
 // takeCharge decides a single charge without checking the bucket for debts. It is used to pay those debts.
 func (l *Limiter) takeCharge(c Charge) Verdict {
 	var verdicts [1]Verdict
-	l.take([]Charge{c}, verdicts[:])
+	l.take([]Charge{c}, verdicts[:], true)
 	return verdicts[0]
 }
 
@@ -241,26 +268,9 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 	return l.tryRates(charges, verdicts)
 }
 
-// tryRates is TryTake for the ledger alone.
+// tryRates is TryTake for rates alone.
 func (l *Limiter) tryRates(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
-	if len(charges) == 0 {
-		return Admitted, false
-	}
-	if l.collector.Debts.MayCover(charges, verdicts) {
-		if l.collector.RefusedForDebt(charges, verdicts) {
-			return Refused, false
-		}
-		defer l.collector.DeductDebts(charges, verdicts)
-	}
-	t := l.instant()
-	if !l.ledger.History.Load().Allows(t.Millis) {
-		l.wakeHighWater()
-	}
-	var out wire.Outbox
-	outcome, wouldWait = l.ledger.Take(t, charges, verdicts, &probe, &out)
-	l.flush(&out)
-	l.wakeGossip()
-	return outcome, wouldWait
+	return l.decideRates(charges, verdicts, false)
 }
 
 // flush sends the packets in out, and counts them in Stats.TransferPackets and Stats.TransferBytes. The caller must not hold a
@@ -297,6 +307,7 @@ func (l *Limiter) Refund(charges []Charge) {
 		if rule.TicketOf(&charges[i]).OfQuota() {
 			l.quotas.node.Settle(l.instant(), &charges[i], 0)
 		}
+		l.doubt.Refund(&charges[i])
 	}
 	l.ledger.Refund(charges)
 	l.wakeGossip()
@@ -366,6 +377,7 @@ func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
 	t := l.instant()
 	if e, ok = l.ledger.Explain(t, bucket, rule); ok {
 		l.collector.ExplainDebt(t, &e)
+		l.doubt.Explain(t, &e)
 	}
 	return e, ok
 }

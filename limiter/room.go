@@ -42,5 +42,6 @@ func (l *Limiter) Crowding() []TenantRoom {
 func (l *Limiter) Free(tenant Tenant) int {
 	// The debts go first, because their payments would create buckets again.
 	debts := l.collector.Debts.Drop(func(n *wire.DebtNote) bool { return tenant != 0 && n.Tenant == tenant })
+	l.doubt.Counts.Free(tenant)
 	return debts + l.ledger.Free(tenant)
 }

@@ -76,7 +76,7 @@ var layers = []area{
 		folder: "limiter",
 		rows: []string{
 			". internal/sim",
-			"allowance internal/debt internal/standin",
+			"allowance internal/debt internal/doubt internal/standin",
 			"internal/ledger quota",
 			"internal/tokenbucket internal/window",
 			"internal/table",

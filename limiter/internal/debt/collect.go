@@ -35,6 +35,8 @@ type Collector struct {
 	Now func() rule.Instant
 	// TakeOne takes one charge from the ledger without checking for debts. It may wait for a loan.
 	TakeOne func(rule.Charge) rule.Verdict
+	// Peek returns the verdict that TakeOne would give.
+	Peek func(rule.Instant, rule.Charge) rule.Verdict
 	// Send sends a packet to the node with this index in the ledger's peer table.
 	Send func(peer uint16, packet []byte)
 	// Go runs the payments of one account. They may wait for loans, so they should not hold up those of other accounts.
@@ -58,7 +60,7 @@ func (co *Collector) pay(c rule.Charge) (paid, attempts int64) {
 	for attempts < payAttempts && min(step, units-paid) > 0 {
 		step = min(step, units-paid)
 		c.Cost = step
-		v := co.Ledger.Peek(co.Now(), c)
+		v := co.Peek(co.Now(), c)
 		if v.Outcome == rule.Admitted {
 			attempts++
 			v = co.TakeOne(c)
@@ -108,7 +110,7 @@ func (d *debt) schedule(v *rule.Verdict, t rule.Instant) (due int64) {
 func (co *Collector) owe(c rule.Charge) {
 	t, self, id, rl := co.Now(), co.Ledger.SelfHash, c.Bucket, c.Rule
 	n := wire.DebtNote{Bucket: id, Rule: rl, Tenant: c.Tenant, Units: c.Cost}
-	v := co.Ledger.Peek(t, charge(&n, 1))
+	v := co.Peek(t, charge(&n, 1))
 	sh := co.Debts.Shard(&id)
 	sh.mu.Lock()
 	generation := generation(co.Ledger.View.Load(), id)
@@ -195,7 +197,7 @@ func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
 	if t = co.Now(); paid > 0 {
 		co.sendPayment(t, before.Bucket, before.Rule, peers)
 	}
-	v := co.Ledger.Peek(t, charge(&before, 1))
+	v := co.Peek(t, charge(&before, 1))
 	var packets [][]byte
 	sh.mu.Lock()
 	switch {

@@ -242,7 +242,7 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Verdict {
 	owed := all.units
 	if owed == 0 {
-		return co.Ledger.Peek(t, c)
+		return co.Peek(t, c)
 	}
 	need, most := owed+c.Cost, rule.MaxAtOnce(&c.Rule)
 	var windows int64 // the number of whole windows that are needed to pay the debt
@@ -250,7 +250,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 		windows = (need - 1) / most
 		c.Cost = need - windows*most
 	}
-	v := co.Ledger.Peek(t, c)
+	v := co.Peek(t, c)
 	held := v.Remaining
 	v.Remaining, v.Debt = max(held-owed, 0), max(owed-held, 0)
 	switch {
@@ -313,8 +313,9 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 		}
 	}
 	for i := 0; refused && i < len(charges); i++ {
-		if rule.TicketOf(&charges[i]).Charged = 0; verdicts[i].Outcome == 0 {
-			verdicts[i] = co.Ledger.Peek(t, charges[i])
+		*rule.TicketOf(&charges[i]) = rule.Ticket{}
+		if verdicts[i].Outcome == 0 {
+			verdicts[i] = co.Peek(t, charges[i])
 		}
 	}
 	return refused

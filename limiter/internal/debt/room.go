@@ -111,7 +111,7 @@ func (ds *Debts) add(sh *debtShard, n wire.DebtNote, origin uint64) *debt {
 // HasRoom reports whether Spend can charge c without forgiving a debt of c's tenant under c's policy.
 func (co *Collector) HasRoom(c rule.Charge) bool {
 	sh := co.Debts.Shard(&c.Bucket)
-	if !co.Debts.full(sh) || co.Ledger.Peek(co.Now(), c).Outcome == rule.Admitted {
+	if !co.Debts.full(sh) || co.Peek(co.Now(), c).Outcome == rule.Admitted {
 		return true
 	}
 	sh.mu.Lock()

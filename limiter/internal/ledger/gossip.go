@@ -187,6 +187,9 @@ func (l *Ledger) GossipPeers() []uint16 {
 // long. The parameter mono is the current monotonic time. It is stored in the field AwaitedAt of each new gossip peer. The field
 // is cleared for nodes that are no longer gossip peers.
 func (l *Ledger) ExpectPeers(mono int64) {
+	// A node that serves in doubt can do without loans. But it gets heartbeats only while it is in the roster.
+	rosters := l.View.Load().Rosters
+	l.Peers.SkipUnheard(l.ServeInDoubt && len(rosters) > 0 && rosters[len(rosters)-1].Self >= 0, mono)
 	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {
 		if !slices.Contains(to, uint16(i)) {

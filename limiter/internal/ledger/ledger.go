@@ -29,7 +29,10 @@ type Ledger struct {
 	*table.Table
 	Windows window.Windows
 	Tokens  tokenbucket.Buckets
+	// ServeInDoubt is true if all rates may spend their missing shares beside the ledger (see missing.go). Set it before the first Take.
+	ServeInDoubt bool
 
+	known     atomic.Pointer[knownLosses]
 	nextShard atomic.Uint32 // selects the shard at which a gossip round starts
 	Relay     relay
 	Malformed atomic.Uint64 // counts the received packets that could not be parsed
@@ -70,6 +73,7 @@ func (l *Ledger) Take(
 	var mask uint64
 	for i := range charges {
 		mask |= 1 << rule.ShardOf(&charges[i].Bucket)
+		rule.TicketOf(&charges[i]).InDoubt = rule.PaidInDoubt{}
 	}
 	return l.takeLocked(t, charges, verdicts, w, out, mask)
 }
@@ -160,8 +164,11 @@ func (l *Ledger) decide(
 			}
 		}
 		outcome = leaveToOthers(outcome, verdicts[:len(charges)])
+		final := outcome == rule.Admitted || !l.Doubtful(charges, verdicts)
 		for i := range charges {
-			l.count(&charges[i], outcome, verdicts[i].Reason, t)
+			if final {
+				l.count(&charges[i], outcome, verdicts[i].Reason, t)
+			}
 			if outcome != rule.Admitted {
 				l.Tokens.ReturnUnused(&charges[i], t, out) // Only now, or the verdict would miss the tokens that are on their way back.
 			}

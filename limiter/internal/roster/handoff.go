@@ -253,6 +253,16 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 // Left reports whether the node at position pos has left and handed its share to an heir.
 func (r *Version) Left(pos int) bool { return r.Holds != nil && len(r.Holds[pos]) == 0 }
 
+// Holder returns the position of the node that holds the share of the node at position slot: that node itself, or its heir.
+func (r *Version) Holder(slot int) int {
+	for pos, slots := range r.Holds {
+		if slices.Contains(slots, slot) {
+			return pos
+		}
+	}
+	return slot
+}
+
 // Holding returns how many units of the given limit one node holds: its own share plus the shares that it has inherited. The
 // parameter pos is the node's position in the roster, and low is a hash of the bucket's ID (rule.LowHash). If r is nil or pos is
 // negative, the result is 0.

@@ -37,6 +37,8 @@ const (
 type Peer struct {
 	ID   string
 	Hash uint64 // the rule.NodeHash of ID
+	// skipFrom points to the table's field of this name.
+	skipFrom *atomic.Int64
 	// Inc is the highest incarnation seen in the peer's packets. A node's incarnation is a number that rises with each start.
 	Inc atomic.Uint64
 	// StandInFor is the incarnation in whose name a stand-in lends the peer's shares of short windows, or 0.
@@ -119,7 +121,16 @@ func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 // Suspect reports whether the peer is suspected to be down at the monotonic time mono, and should not be asked.
 func (p *Peer) Suspect(mono int64) bool {
 	u := p.suspectUntil.Load()
-	return u != 0 && mono < u
+	return u != 0 && mono < u || p.Skipped(mono)
+}
+
+// Skipped reports whether requests must not wait for the peer at the monotonic time mono. See [PeerTable.SkipUnheard].
+func (p *Peer) Skipped(mono int64) bool {
+	if p.skipFrom == nil {
+		return false
+	}
+	from := p.skipFrom.Load()
+	return from != 0 && mono > from && p.Unheard(mono)
 }
 
 // Unheard reports whether the peer has missed several heartbeats before the monotonic time mono.
@@ -130,8 +141,11 @@ func (p *Peer) Unheard(mono int64) bool {
 
 // Silent reports whether the peer is unheard at the monotonic time mono, or leaves this node's loan requests unanswered.
 func (p *Peer) Silent(mono int64) bool {
-	return p.Unheard(mono) || p.Suspect(mono) || p.silence.Load() >= LongWait
+	return p.Unheard(mono) || p.Unreachable(mono)
 }
+
+// Unreachable reports whether this node has given up waiting for the peer's loans at the monotonic time mono.
+func (p *Peer) Unreachable(mono int64) bool { return p.Suspect(mono) || p.silence.Load() >= LongWait }
 
 // Stopped reports whether the peer's shares of windows of this length are out of reach, although packets arrive in its name. Those
 // packets come from its stand-in.
@@ -146,6 +160,8 @@ func (p *Peer) Avoid(span rule.Span, mono int64) bool { return p.Suspect(mono) |
 // PeerTable assigns a small index to each node ID. An index never changes. Reads take no lock.
 type PeerTable struct {
 	List atomic.Pointer[[]*Peer] // all peers by index; Add replaces the slice with a longer copy
+	// skipFrom is the monotonic time from which unheard peers are not asked, or 0.
+	skipFrom atomic.Int64
 
 	mu    sync.Mutex // serializes Add
 	index sync.Map   // maps a node ID (string) to its index (uint16)
@@ -156,6 +172,16 @@ func NewPeerTable() *PeerTable {
 	t := &PeerTable{}
 	t.List.Store(&[]*Peer{})
 	return t
+}
+
+// SkipUnheard sets whether the node stops asking peers whose heartbeats have stopped. That begins a little after the monotonic time
+// mono, when the first heartbeats have had time to arrive.
+func (t *PeerTable) SkipUnheard(skip bool, mono int64) {
+	if skip {
+		t.skipFrom.CompareAndSwap(0, mono+unheardNanos)
+	} else {
+		t.skipFrom.Store(0)
+	}
 }
 
 // At returns the peer with the index i.
@@ -187,7 +213,7 @@ func (t *PeerTable) Add(id string) (uint16, bool) {
 	list := make([]*Peer, len(old)+1)
 	copy(list, old)
 	i := uint16(len(old))
-	list[i] = &Peer{ID: id, Hash: rule.NodeHash(id)}
+	list[i] = &Peer{ID: id, Hash: rule.NodeHash(id), skipFrom: &t.skipFrom}
 	t.List.Store(&list)
 	t.index.Store(id, i)
 	return i, true

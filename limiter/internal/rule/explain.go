@@ -83,6 +83,9 @@ type Explanation struct {
 	// Idle is true if part of the limit cannot be used. That part is lost, or belongs to nodes that are missing from the newest
 	// roster and do not answer.
 	Idle bool
+	// PartInDoubt is the node's part of the shares that are lost or out of reach, and FreeInDoubt is what is left of it, in units.
+	// Only a node that serves in doubt, or a charge with ResumeIfLost, can spend it.
+	PartInDoubt, FreeInDoubt int64
 
 	Window        int64  // the number of the current window: Unix time divided by the window's length
 	BeginMillis   int64  // when the window begins

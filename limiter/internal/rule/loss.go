@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file is the only place that computes which shares clients cannot use. A share is lost if its node may have spent it, but has
+// This file computes which shares the ledger cannot use. A share is lost if its node may have spent it, but has
 // no counters that say how much. It is out of reach if its node does not answer. Losses are part of the replicated state, so every
 // node computes the same result.
 
@@ -66,6 +66,19 @@ func (s *State) LossOf(node string) *Loss {
 		}
 	}
 	return nil
+}
+
+// AwaitedLosses returns the loss of each node that was removed without a handoff, if its heir has not reported that loss yet.
+// Until then, s has no loss of the node, or only what the node itself reported after its last start.
+func (s *State) AwaitedLosses() (list []Loss) {
+	for _, l := range s.Leaves {
+		ms, mark := l.MarkMillis, l.MarkMillis+1 // as an heir without a list reports them
+		logged := s.LossOf(l.Leaver)
+		if l.List == [32]byte{} && (logged == nil || !slices.ContainsFunc(logged.Marks, func(m Mark) bool { return m.Millis == mark })) {
+			list = append(list, Loss{Node: l.Leaver, RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []Mark{{Millis: mark}}})
+		}
+	}
+	return list
 }
 
 // leaveOf returns the Leave of a node, or nil if the node has not left.
@@ -184,7 +197,13 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 		}
 		return 0
 	}
-	l := s.LossOf(node)
+	since := s.EmptySince(node, rl)
+	return int64(Bit(since != 0)) * (since + FillMillis(rl))
+}
+
+// EmptySince returns when the node's share of the rule's token buckets was last assumed to be empty, in Unix milliseconds, or 0.
+func (s *State) EmptySince(node string, rl *Rule) int64 {
+	l, g := s.LossOf(node), GridOf(rl)
 	if l == nil {
 		return 0
 	}
@@ -194,11 +213,11 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 	} else if g.Span.Short() {
 		since = max(since, l.MinuteMillis)
 	}
-	return int64(Bit(since != 0)) * (since + fillMillis(rl))
+	return since
 }
 
-// fillMillis returns how long an empty token bucket takes to fill.
-func fillMillis(rl *Rule) int64 {
+// FillMillis returns how long an empty token bucket takes to fill.
+func FillMillis(rl *Rule) int64 {
 	return min(MulFloor(rl.Burst, rl.Window*1000, max(rl.Limit, 1)), MaxRefill/1e6)
 }
 
@@ -227,7 +246,7 @@ func (s *State) eachGoverning(rl *Rule, ms int64, visit func(r *Roster, first, u
 			next := &s.Rosters[i+1]
 			last, until = min(last, firstUnder(next)-1), g.End(g.Last(firstUnder(next)-1))
 			if rl.Algorithm == TokenBucket {
-				until = next.FromMillis + fillMillis(rl)
+				until = next.FromMillis + FillMillis(rl)
 				governs = governs && until > ms && next.FromMillis > r.FromMillis
 			}
 		}
@@ -254,7 +273,7 @@ type Holding struct {
 // nodes' IDs.
 func (s *State) Held(rl Rule, ms int64) (list []Holding) {
 	s.eachGoverning(&rl, ms, func(r *Roster, _, untilMillis int64) {
-		if rl.Algorithm == TokenBucket && untilMillis != 0 && untilMillis-fillMillis(&rl) <= ms {
+		if rl.Algorithm == TokenBucket && untilMillis != 0 && untilMillis-FillMillis(&rl) <= ms {
 			return // a token bucket's shares follow the roster in force
 		}
 		holders := make([]string, len(r.Nodes))

@@ -46,6 +46,8 @@ type Charge struct {
 	Tenant Tenant
 	// Provisional promises that Settle or Refund follows if a quota admits the charge. Until then, its period is not closed.
 	Provisional bool
+	// ResumeIfLost lets a rate's lost shares be spent once more, even on a node that otherwise refuses in doubt.
+	ResumeIfLost bool
 	// Terms are optional, and matter only for a quota.
 	Terms Terms
 
@@ -95,6 +97,22 @@ type Ticket struct {
 	Isolated bool
 	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
 	NoRoom bool
+	// InDoubt is the part of the cost that was paid with shares that are lost or out of reach. The ledger has paid the rest.
+	InDoubt PaidInDoubt
+}
+
+// PaidInDoubt says who has paid a charge beside the ledger, so that a refund finds the counts.
+type PaidInDoubt struct {
+	Units  int64       // what this node and its peers have paid together
+	Millis int64       // the time of the payment, in Unix milliseconds
+	Peers  *PaidByPeer // nil if this node has paid all
+}
+
+// PaidByPeer is an element of an immutable list of payments.
+type PaidByPeer struct {
+	Node  string
+	Units int64
+	Next  *PaidByPeer
 }
 
 // OfQuota reports whether the charge went to a quota in the log, and not to the ledger.

@@ -42,6 +42,7 @@ func (s *debtSim) attach(n *SimNode) {
 	SwitchOff(s.off)(n.Led)
 	n.debts = &debt.Collector{
 		Ledger: n.Led,
+		Peek:   n.Led.Peek,
 		Debts:  debt.Debts{PerShard: 32, File: &debt.DebtFile{F: &n.disk}},
 		Now:    func() rule.Instant { return s.Instant(n) },
 		Send:   func(peer uint16, packet []byte) { s.Put(n, n.Led.Peers.At(peer).ID, slices.Clone(packet)) },

@@ -11,7 +11,7 @@ import (
 // It answers even if it lends nothing, so that the asker need not wait. It ignores the ask if it has already answered a newer one
 // from this peer, or if the ask's timestamp is too far from this node's clock.
 func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wire.LeaseAsk, out *wire.Outbox) {
-	if age := t.Millis - h.Clock; age > bs.pauseMillis() || age < -bs.pauseMillis() {
+	if age := t.Millis - h.Clock; age > bs.PauseMillis() || age < -bs.PauseMillis() {
 		return
 	}
 	answer := wire.LeaseAnswer{Receiver: h.Sender, TokenName: m.TokenName, ReceiverInc: h.Inc, Ask: m.Ask, Flags: wire.FlagDenied}

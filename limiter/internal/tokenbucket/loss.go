@@ -48,7 +48,7 @@ func (tl *timeline) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
 	case !tl.tb.RanBefore && p.View == nil, !tl.orderedAfterStart(v):
 		q.Refill = v.State.Refill
 		return false
-	case t.Millis < v.UnlistedUntil+tl.pauseMillis():
+	case t.Millis < v.UnlistedUntil+tl.PauseMillis():
 		// A node that was removed without a handoff still holds its share. If the others filled theirs now, that share would come
 		// to them empty.
 		return false

@@ -44,7 +44,7 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 	bs.Phases.Store(&roster.Phases{List: []roster.Phase{{Mono: mono}}, HeirMono: rule.Forever, UntilMono: rule.Forever})
 }
 
-// pauseMillis returns the length of the transition after a roster change, in milliseconds. During the transition, both the old
+// PauseMillis returns the length of the transition after a roster change, in milliseconds. During the transition, both the old
 // and the new roster are in force, and a node holds the smaller of its two shares. The length is the allowed difference between
 // clocks plus the duration of a lease.
 //
@@ -56,7 +56,7 @@ func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
 //
 // A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides nothing beyond its
 // horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
-func (tl *timeline) pauseMillis() int64 {
+func (tl *timeline) PauseMillis() int64 {
 	if tl.tb.Disabled&rule.RostersOverlap != 0 {
 		return 0
 	}
@@ -97,13 +97,13 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 	for newest+1 < len(v.Rosters) && v.Rosters[newest+1].Index < p.Last {
 		newest++ // A clock that stepped back must not bring an old roster back.
 	}
-	oldest := v.IndexAt(t.Millis - tl.pauseMillis())
+	oldest := v.IndexAt(t.Millis - tl.PauseMillis())
 	q := &roster.Phases{List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6}
 	if newest+1 < len(v.Rosters) {
 		q.Until = v.Rosters[newest+1].From
 	}
 	if oldest+1 < len(v.Rosters) && oldest < newest {
-		q.Until = min(q.Until, v.Rosters[oldest+1].From+tl.pauseMillis())
+		q.Until = min(q.Until, v.Rosters[oldest+1].From+tl.PauseMillis())
 	}
 	var rosters []roster.Version
 	if oldest >= 0 {

@@ -92,7 +92,7 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 		if quiet, untouched := idleFor(c, tag); untouched && quiet >= fill || ev.tb.Disabled&rule.SummaryOfSpending != 0 {
 			q.content, q.at, q.roster = burst*rule.Unit, c.At, indexOfRoster(ps.View, c.Roster)
 		} else {
-			q.quietFrom, q.quietTo = c.At-quiet+ev.timeline.pauseMillis()*1e6, c.At
+			q.quietFrom, q.quietTo = c.At-quiet+ev.timeline.PauseMillis()*1e6, c.At
 		}
 		content = max(content, ev.replay(b, ps, q))
 	}
@@ -104,9 +104,9 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 
 // replay computes the milliunits that b holds now, assuming that nothing was spent since the moment that p describes. It starts
 // with p.content, and adds the refill under each roster since then. For a few seconds after each roster change (see
-// [timeline.pauseMillis]), the smaller of the old and new shares applies.
+// [timeline.PauseMillis]), the smaller of the old and new shares applies.
 func (ev *Evidence) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
-	rosters, now, pause := ps.View.Rosters, b.Tokens.At, ev.timeline.pauseMillis()*1e6
+	rosters, now, pause := ps.View.Rosters, b.Tokens.At, ev.timeline.PauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
 	oldest := max(len(rosters)-maxReplayed, 0)
 	lo := p.roster

@@ -39,7 +39,7 @@ type received struct {
 // awayUntil returns until when this node has no share of short buckets because of a stand-in, in Unix milliseconds, or 0.
 func (tl *timeline) awayUntil() int64 {
 	if a := tl.tb.Absence.Load(); a != nil && a.TokensTo != 0 && tl.tb.Disabled&rule.AwaitStandIn == 0 {
-		return a.TokensTo + tl.pauseMillis()
+		return a.TokensTo + tl.PauseMillis()
 	}
 	return 0
 }

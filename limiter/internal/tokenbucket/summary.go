@@ -207,7 +207,7 @@ func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running [
 		i--
 	}
 	if from := v.Rosters[i].From; from != 0 {
-		c.Known = min(c.Known, min(c.Taken-from-ev.timeline.pauseMillis(), rule.MaxRefill/1e6)*1e6)
+		c.Known = min(c.Known, min(c.Taken-from-ev.timeline.PauseMillis(), rule.MaxRefill/1e6)*1e6)
 	}
 	c.Ended = t.Mono + 1
 	list := []*roster.SpendSummary{c}

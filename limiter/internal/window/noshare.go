@@ -40,9 +40,9 @@ func (ws *Windows) waitsWithoutShare(
 	}) {
 		return false
 	}
-	left := ws.remaining(sh, v, b, n, c.Rule.Limit)
+	left := ws.Remaining(sh, v, b, n, c.Rule.Limit)
 	for pos, peer := range r.Peers {
-		if pos != r.Self && ws.Absent(v, peer, t) {
+		if p := ws.Peers.At(peer); pos != r.Self && (ws.Absent(v, peer, t) || p.Skipped(t.Mono) || p.Stopped(b.Span)) {
 			left -= r.Holding(rule.LowHash(&b.ID), pos, c.Rule.Limit)
 		} else {
 			lost, _ := v.Lost(r, pos, &b.ID, g, n, c.Rule.Limit)

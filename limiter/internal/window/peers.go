@@ -155,6 +155,12 @@ func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k 
 	return o
 }
 
+// ReportsLoss reports whether the peer at position pos of r has said that it lacks its counters of b in subwindow n.
+func ReportsLoss(v *roster.View, b *table.Bucket, r *roster.Version, pos int, n int64) bool {
+	k := peerState(b, r.Peers[pos])
+	return k != nil && k.Lost && peerShareOf(v, b, r, pos, k, n, k.Limit).lost
+}
+
 // spare returns the milliunits that a peer with the share o has free in subwindow n. k is the peer's last report, or nil.
 func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 	if k == nil {
@@ -243,8 +249,8 @@ func (ws *Windows) usedInWindow(sh *table.Shard, v *roster.View, b *table.Bucket
 	return own, all
 }
 
-// remaining returns the whole units that the cluster has left in subwindow n, according to the peers' last updates.
-func (ws *Windows) remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) int64 {
+// Remaining returns the whole units that the cluster has left in subwindow n, according to the peers' last updates.
+func (ws *Windows) Remaining(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) int64 {
 	_, used := ws.usedInWindow(sh, v, b, n)
 	return max(limit*rule.Unit-used, 0) / rule.Unit
 }

@@ -58,10 +58,10 @@ func (ws *Windows) lacksLoan(sh *table.Shard, v *roster.View, b *table.Bucket, c
 	return taken > (c.Rule.Limit-c.Cost)*rule.Unit
 }
 
-// usable returns the units that clients can still get in subwindow n, as far as this node knows. Unlike [Windows.remaining], it
+// usable returns the units that clients can still get in subwindow n, as far as this node knows. Unlike [Windows.Remaining], it
 // leaves out lost shares.
 func (ws *Windows) usable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) int64 {
-	left := ws.remaining(sh, v, b, n, limit)
+	left := ws.Remaining(sh, v, b, n, limit)
 	if v.MayLack(b.Grid(), n) {
 		s := ws.evaluate(sh, v, b, n, limit, t)
 		if f, lost := ws.forecast(sh, v, b, &s, n, limit); lost {

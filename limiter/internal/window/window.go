@@ -122,7 +122,7 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 		// The bucket is gone: it was still unused, so it was evicted to make room for another bucket of the same request. Report
 		// only the time at which the window ends.
 	case verdict.Outcome == rule.Refused:
-		left := ws.remaining(sh, v, b, n, c.Rule.Limit)
+		left := ws.Remaining(sh, v, b, n, c.Rule.Limit)
 		if counted {
 			noteRefusal(b, n, left, c)
 		}

@@ -1,0 +1,128 @@
+package doubt
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync/atomic"
+
+	"sluice/limiter/internal/rule"
+)
+
+// The words of a record. They are on disk.
+const (
+	wordEnd    = 0 // when the count stops mattering, in Unix milliseconds; 0 if the record is free
+	wordBucket = 1 // two words
+	wordTenant = 3
+	// wordAt is the number of a window's newest subwindow. For a token bucket, it is the Unix nanosecond up to which it has refilled.
+	wordAt = 4
+	// wordSpent is the first of a ring with one word for each subwindow. A token bucket uses one word.
+	wordSpent   = 5
+	recordWords = wordSpent + rule.SlidingSubwindows
+
+	// maxMillis is the latest time whose nanoseconds fit into a word, with room for sums.
+	maxMillis = rule.Forever / 1e6
+	// jumpMillis is how far a time may lie before a count's window until the count is taken for that of a wrong clock.
+	jumpMillis = 60_000
+)
+
+// record is one bucket's count, in mapped memory. The process can die between any two stores, so their order never forgets a
+// unit whose request was answered.
+type record [recordWords]uint64
+
+func (r *record) get(word int64) int64 { return int64(r[word]) }
+
+// set stores a word. The store is atomic, so that the compiler keeps the order.
+func (r *record) set(word, value int64) { atomic.StoreUint64(&r[word], uint64(value)) }
+
+func (r *record) tenant() rule.Tenant { return rule.Tenant(r[wordTenant]) }
+
+func (r *record) bucket() (id rule.BucketID) {
+	binary.LittleEndian.PutUint64(id[:], r[wordBucket])
+	binary.LittleEndian.PutUint64(id[8:], r[wordBucket+1])
+	return id
+}
+
+// sound reports whether the numbers of a stored record are in range.
+func (r *record) sound() bool {
+	return r[wordAt] <= uint64(rule.Forever) && slices.Max(r[wordSpent:]) <= uint64(rule.MaxLimit)
+}
+
+// begin makes a free record the empty count of a bucket.
+func (r *record) begin(id rule.BucketID, tenant rule.Tenant, endMillis int64) {
+	*r = record{}
+	r[wordBucket], r[wordBucket+1] = binary.LittleEndian.Uint64(id[:]), binary.LittleEndian.Uint64(id[8:])
+	r[wordTenant] = uint64(tenant)
+	r.set(wordEnd, endMillis)
+}
+
+// cell returns the word that counts subwindow n.
+func cell(g rule.Grid, n int64) int64 { return wordSpent + n&(g.Subwindows-1) }
+
+// spent moves the count on to the time of d, and returns the units that still count. An earlier time moves nothing back, because
+// the nodes' clocks differ a little.
+func (r *record) spent(d *Debit) (units int64) {
+	if d.Rule.Algorithm == rule.TokenBucket {
+		return r.refill(d)
+	}
+	g := rule.GridOf(&d.Rule)
+	n, at := g.At(d.Millis), r.get(wordAt)
+	if at > g.At(d.Millis+jumpMillis) {
+		at = n - g.Subwindows
+	}
+	if n > at {
+		for i := max(at+1, g.First(n)); i <= n; i++ {
+			r.set(cell(g, i), 0)
+		}
+		r.set(wordAt, n)
+	}
+	for i := range g.Subwindows {
+		units += r.get(wordSpent + i)
+	}
+	return units
+}
+
+// refill is spent for a token bucket.
+func (r *record) refill(d *Debit) int64 {
+	now, at, units := d.Millis*1e6, r.get(wordAt), r.get(wordSpent)
+	switch {
+	case d.Millis >= r.get(wordEnd) || at > now+jumpMillis*1e6:
+		at, units = now, 0
+	case now <= at:
+	case d.RefillNanos == 0:
+		at = now
+	case (now-at)/d.RefillNanos >= units:
+		at, units = now, 0
+	default:
+		gained := (now - at) / d.RefillNanos
+		at, units = at+gained*d.RefillNanos, units-gained
+	}
+	r.set(wordAt, at)
+	r.set(wordSpent, units)
+	return units
+}
+
+// spend adds units to the count. Call spent first.
+func (r *record) spend(d *Debit, units int64) {
+	g, at := rule.GridOf(&d.Rule), r.get(wordAt)
+	word := cell(g, at)
+	units += r.get(word)
+	if d.Rule.Algorithm == rule.TokenBucket {
+		r.set(wordEnd, d.Millis+max(d.LastsMillis, min(rule.MulFloor(units, d.RefillNanos, 1e6), maxMillis)+1))
+	} else {
+		r.set(wordEnd, g.End(g.Last(at)))
+	}
+	r.set(word, units)
+}
+
+// refund takes the units of d out of the count, unless they have expired.
+func (r *record) refund(d *Debit) {
+	g, at := rule.GridOf(&d.Rule), r.get(wordAt)
+	n, units := g.At(d.Millis), -d.Units
+	if d.Rule.Algorithm == rule.TokenBucket {
+		// The refill since the debit may have replaced the units already.
+		units -= rule.MulFloor(max(at-d.Millis*1e6, 0), d.Rule.Limit, g.Span.Nanos())
+	} else if n > at || n < g.First(at) {
+		return
+	}
+	r.set(cell(g, n), max(r.get(cell(g, n))-max(units, 0), 0))
+}

@@ -1,0 +1,175 @@
+package ledger
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/window"
+)
+
+// This file tells package doubt what the ledger lacks. It changes no counter and sends nothing.
+
+// Missing is the part of a bucket's limit that is lost or out of this node's reach.
+type Missing struct {
+	// Units is the part of a window's limit, or of a token bucket's burst.
+	Units int64
+	// FillNanos is the time in which the missing refill of a token bucket would bring Units. It is 0 if no refill is missing.
+	FillNanos int64
+	// LastsMillis is the longest time for which one loss affects a token bucket.
+	LastsMillis int64
+}
+
+// MayDoubt reports whether c may be paid with units that the ledger lacks.
+func (l *Ledger) MayDoubt(c *rule.Charge) bool {
+	return (l.ServeInDoubt || c.ResumeIfLost) && c.Quota.IsZero() && rule.ValidCharge(c)
+}
+
+// Doubtful reports whether a request that Take has not admitted may have failed only because shares are missing. The decision is
+// then not final, so Take has not counted it. The caller must call Count.
+func (l *Ledger) Doubtful(charges []rule.Charge, verdicts []rule.Verdict) bool {
+	for i := range charges {
+		if verdicts[i].Outcome == rule.Admitted {
+			continue
+		}
+		why := verdicts[i].Reason
+		// A token bucket's content on other nodes is an estimate, so it can seem used up although a share is missing.
+		estimated := why == rule.ReasonUsedUp && charges[i].Rule.Algorithm == rule.TokenBucket
+		if !l.MayDoubt(&charges[i]) || !why.Passing() && why != rule.ReasonLost && !estimated {
+			return false
+		}
+	}
+	return true
+}
+
+// Count adds a charge of a Doubtful request to the statistics, with the request's final outcome.
+func (l *Ledger) Count(t rule.Instant, c *rule.Charge, outcome rule.Outcome, why rule.Reason) {
+	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	l.count(c, outcome, why, t)
+}
+
+// knownLosses is a view's state, with the losses that this node has not reported yet.
+type knownLosses struct {
+	view    *roster.View
+	absence *clock.Absence
+	state   rule.State
+}
+
+// withUnreported returns v's state with all losses that this node knows of. Without a leader, the log never learns of them. The
+// caller must hold no shard's lock.
+func (l *Ledger) withUnreported(v *roster.View, t rule.Instant) *rule.State {
+	absence := l.Absence.Load()
+	if k := l.known.Load(); k != nil && k.view == v && k.absence == absence {
+		return &k.state
+	}
+	k := &knownLosses{view: v, absence: absence, state: v.State}
+	// State.LossOf returns a node's first element.
+	k.state.Losses = slices.Concat(l.Losses(t), v.State.AwaitedLosses(), v.State.Losses)
+	l.known.Store(k)
+	return &k.state
+}
+
+// Missing returns what the bucket of c lacks at t. The ticket of c must have the bucket's current ID.
+func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
+	v := l.View.Load()
+	s := l.withUnreported(v, t)
+	if c.Rule.Algorithm == rule.TokenBucket {
+		return l.missingTokens(v, s, &c.Rule, t)
+	}
+	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	defer l.Trim(sh, t.Mono)
+	id, g := &rule.TicketOf(c).ID, rule.GridOf(&c.Rule)
+	n, b, left := g.At(t.Millis), sh.Get(id), c.Rule.Limit
+	if b != nil {
+		left = l.Windows.Remaining(sh, v, b, n, c.Rule.Limit)
+	}
+	most := int64(0)
+	var checked *roster.Version
+	for first := g.First(n); first <= n; first++ {
+		r := v.Governing(g.Begin(first))
+		if r == nil || r == checked {
+			continue
+		}
+		checked = r
+		units, gone := int64(0), l.writesOff(v, r, g.Span, t)
+		for slot, node := range r.IDs {
+			pos := r.Holder(slot)
+			if s.LastLost(node, g, v.Generation(id)) >= first || gone && l.outOfReach(v, r, pos, g.Span, t) ||
+				b != nil && l.lacksCounters(v, r, pos, b, n) {
+				units += r.Share(rule.LowHash(id), slot, c.Rule.Limit)
+			}
+		}
+		most = max(most, units) // each window is divided by one roster
+	}
+	// What the missing nodes have reported as spent is not in doubt.
+	return Missing{Units: min(most, left)}
+}
+
+// lacksCounters reports whether the node at position pos of r says itself that it has lost its counters of b.
+func (l *Ledger) lacksCounters(v *roster.View, r *roster.Version, pos int, b *table.Bucket, n int64) bool {
+	if pos == r.Self {
+		return l.LostFor(v, b, n) > 0
+	}
+	return window.ReportsLoss(v, b, r, pos, n)
+}
+
+// missingTokens is Missing for a token bucket. A share that is lost, or that has passed to other nodes, starts empty. So its
+// burst is missing until it has filled, but its refill is missing only while no node can use it.
+func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t rule.Instant) Missing {
+	span, pause := rule.SpanOf(rl.Window), l.Tokens.PauseMillis()
+	m := Missing{LastsMillis: rule.FillMillis(rl) + 2*pause}
+	oldest, refill := t.Millis-rule.FillMillis(rl)-pause, int64(0) // refill is in milliunits a window
+	for i := max(v.IndexAt(oldest), 0); i <= v.IndexAt(t.Millis); i++ {
+		r := &v.Rosters[i]
+		gone, size := l.writesOff(v, r, span, t), int64(max(r.Size, 1))
+		var empty, stopped int64
+		for slot, node := range r.IDs {
+			pos, since := r.Holder(slot), s.EmptySince(node, rl)
+			if since > t.Millis || gone && l.outOfReach(v, r, pos, span, t) || pos == r.Self && t.Mono < l.Tokens.EmptyUntil {
+				stopped++
+			} else if since != 0 && since > oldest {
+				empty++
+			}
+		}
+		m.Units = max(m.Units, rule.CeilDiv(rl.Burst*(empty+stopped), size))
+		if rl.Burst*(size-stopped) < size {
+			stopped = size // the other shares never add up to a whole token, so their refill is useless
+		}
+		if i >= v.IndexAt(t.Millis-pause) {
+			refill = max(refill, rule.MulFloor(rl.Limit*rule.Unit, stopped, size))
+		}
+	}
+	if refill > 0 {
+		m.FillNanos = min(rule.MulFloor(m.Units*rule.Unit, span.Nanos(), refill), rule.MaxRefill) + 1
+	}
+	return m
+}
+
+// outOfReach reports whether this node cannot borrow from the node at position pos of r. Without ServeInDoubt, the log must also
+// say that the node is down, so that a node that is cut off does not take the others for gone.
+func (l *Ledger) outOfReach(v *roster.View, r *roster.Version, pos int, span rule.Span, t rule.Instant) bool {
+	p := l.Peers.At(r.Peers[pos])
+	if l.ServeInDoubt {
+		return pos != r.Self && (p.Stopped(span) || p.Unreachable(t.Mono))
+	}
+	return pos != r.Self && (p.Stopped(span) || l.Absent(v, r.Peers[pos], t))
+}
+
+// writesOff reports whether the shares of r that are out of reach count as missing. Without ServeInDoubt, only lost shares do. But
+// if most of a roster is down while the cluster goes on, its machines were replaced, and their counts are as good as lost.
+func (l *Ledger) writesOff(v *roster.View, r *roster.Version, span rule.Span, t rule.Instant) bool {
+	if l.ServeInDoubt {
+		return true
+	}
+	down := 0
+	for slot := range r.IDs {
+		down += int(rule.Bit(l.outOfReach(v, r, r.Holder(slot), span, t)))
+	}
+	return 2*down > r.Size
+}
