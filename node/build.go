@@ -268,6 +268,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c := n.cfg.Limiter()
 	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
 	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
+	c.CallDebit = n.rates.CallDebit
 	c.ReadQuotas = n.fsm.View().Quota
 	l, err := limiter.Open(c)
 	if err != nil {

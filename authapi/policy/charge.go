@@ -26,7 +26,7 @@ func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, o
 	if rule.Algorithm == limiter.Slots {
 		return limiter.SlotsCharge(limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject), rule.Limit)
 	}
-	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer}
+	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer, ResumeIfLost: OfSignIn(space)}
 	if rule.IsQuota(of.Account) {
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)
 	}

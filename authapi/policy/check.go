@@ -130,7 +130,7 @@ func checkPolicy(p Policy, taken []string) error {
 	switch {
 	case p.Name == "" || len(p.Name) > 63 || strings.Trim(p.Name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
 		return errors.New("the name is not of 1 to 63 lower-case letters, digits, dashes and underscores")
-	case slices.Contains(taken, p.Name) || strings.HasPrefix(p.Name, policySignIn): // the guard's names have this prefix
+	case slices.Contains(taken, p.Name) || OfSignIn(p.Name):
 		return errors.New("the name is taken")
 	case len(p.By) == 0:
 		return errors.New("it counts by nothing")

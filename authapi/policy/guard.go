@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -25,14 +26,9 @@ var guardRules = []struct {
 
 const guardCharges = 3
 
-// GuardRules returns the rules that slow down password guessing, by the names of their policies. No setting changes them.
-func GuardRules() map[string]limiter.Rule {
-	rules := map[string]limiter.Rule{}
-	for _, r := range guardRules {
-		rules[r.policy] = r.rule
-	}
-	return rules
-}
+// OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
+// people are not locked out. No configured policy may have such a name.
+func OfSignIn(name string) bool { return strings.HasPrefix(name, policySignIn) }
 
 // quotaExceeded is the problem type of a 429.
 const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"

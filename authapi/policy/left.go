@@ -8,7 +8,7 @@ import (
 
 // Charge returns a charge of one unit for the bucket.
 func (b *SubjectBucket) Charge() limiter.Charge {
-	return limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Tenant: b.Tenant, Terms: b.Terms, Cost: 1}
+	return limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Tenant: b.Tenant, Terms: b.Terms, Cost: 1, ResumeIfLost: OfSignIn(b.Policy)}
 }
 
 // Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/adminhttp"
@@ -32,7 +33,7 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 	}
 	v.Shortfalls, v.IdleShares, v.Warnings = account.Shortfalls(), account.IdleShares(), []string{}
 	for _, f := range v.Shortfalls {
-		if f.Cause == adminapi.CauseBrief {
+		if f.Cause == adminapi.CauseBrief || f.Cause == adminapi.CauseDoubt {
 			v.Warnings = append(v.Warnings, f.Detail)
 		} else {
 			v.Problems = append(v.Problems, f.Detail)
@@ -45,7 +46,7 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 func (a *Server) outOfReach(buckets []authapi.SubjectBucket) (notes []string) {
 	account, names := a.inquiry.rates.Account(), a.membership.NodeNames()
 	for _, b := range buckets {
-		if !b.Quota.IsZero() && a.settings.Quotas() != nil {
+		if account.Serves || !b.Quota.IsZero() && a.settings.Quotas() != nil {
 			continue
 		}
 		for _, f := range account.Of(b.Rule) {
@@ -84,13 +85,19 @@ func explainRate(p *adminapi.PolicyExplained, ids []string, parts []limiter.Expl
 	}
 	p.Rate = &explain.Rate{Missing: []explain.Doubt{}}
 	details := map[limiter.Reason][]string{}
+	spendable := (account.Serves || policy.OfSignIn(p.Policy)) &&
+		slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.PartInDoubt > 0 })
 	for _, f := range missing {
-		d := missingShare(f, rule, names)
-		p.Rate.Missing, details[f.Reason] = append(p.Rate.Missing, d), append(details[f.Reason], d.Detail)
+		if d := missingShare(f, rule, names); !spendable {
+			p.Rate.Missing, details[f.Reason] = append(p.Rate.Missing, d), append(details[f.Reason], d.Detail)
+		}
 		if i := slices.Index(ids, f.Holder); i >= 0 && f.Reason == limiter.ReasonSilent {
 			parts[i].Room, parts[i].Free = 0, nil // it answers this call, but its gossip is cut
 		}
 		parts[0].Idle = true // Sum then counts only what the nodes can spend
+	}
+	for i := 0; spendable && i < len(parts); i++ {
+		addDoubt(&parts[i])
 	}
 	sum := limiter.Sum(parts, cost)
 	p.Used, p.UsedBefore, p.Remaining, p.Debt = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining, sum.Debt
@@ -110,6 +117,17 @@ func explainRate(p *adminapi.PolicyExplained, ids []string, parts []limiter.Expl
 	}
 	if sum.NextMillis != 0 {
 		p.NextPass = unixMillis(sum.NextMillis)
+	}
+}
+
+// addDoubt counts a node's part of the missing shares as if it belonged to the node's share.
+func addDoubt(e *limiter.Explanation) {
+	free := limiter.Milli(1000 * e.FreeInDoubt)
+	e.Used += limiter.Milli(1000*e.PartInDoubt) - free
+	e.Room += free
+	e.Idle, e.Lost = true, false
+	for i := range e.Free {
+		e.Free[i] += free
 	}
 }
 

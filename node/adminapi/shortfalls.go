@@ -10,13 +10,13 @@ import (
 const (
 	CauseLost   = "lost"   // the share's counters are missing; RestoreLimits gives it back
 	CauseBrief  = "brief"  // like CauseLost, but in a window shorter than a minute, where any crash causes it
+	CauseDoubt  = "doubt"  // like CauseLost, but on_failure = "serve" lets clients spend the share once more
 	CauseSilent = "silent" // the share is on a node that does not answer, and returns with that node
 )
 
 // RatePart is a part of the open windows of some rates.
 type RatePart struct {
-	// Limits holds keys of the configuration, names of the guards of sign-ins, or a description of the limits that keys and checks
-	// define.
+	// Limits holds keys of the configuration, or a description of the limits that keys and checks define.
 	Limits        []string  `json:"limits"`
 	Algorithm     string    `json:"algorithm"`
 	WindowSeconds int64     `json:"window_seconds"`
@@ -33,7 +33,7 @@ func (p *RatePart) LossText() string {
 	return fmt.Sprintf("%d %% of %s is lost until %s", p.Percent, strings.Join(p.Limits, ", "), until)
 }
 
-// Shortfall is a part of some rates that no client can use.
+// Shortfall is a part of some rates that is lost or out of reach.
 type Shortfall struct {
 	RatePart
 	Cause  string   `json:"cause"`

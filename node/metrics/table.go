@@ -78,7 +78,9 @@ var metrics = []metric{
 	{"sluice_limit_shortfall_ratio", kindGauge, "Largest part of a rate in use that clients cannot use, by cause: lost, brief (lost in a window shorter than a minute) or silent.", func(s *scrape, out *samples) {
 		most := map[string]int{}
 		for _, f := range s.account.Shortfalls() {
-			most[f.Cause] = max(most[f.Cause], f.Percent)
+			if !s.account.Serves {
+				most[f.Cause] = max(most[f.Cause], f.Percent)
+			}
 		}
 		for _, cause := range []string{adminapi.CauseLost, adminapi.CauseBrief, adminapi.CauseSilent} {
 			out.add("", fmt.Sprintf("cause=%q", cause), float64(most[cause])/100)

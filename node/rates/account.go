@@ -25,6 +25,8 @@ type Account struct {
 	Silent func(node string, unheard bool) bool
 	// Restorable is true if the cluster's level allows a restore.
 	Restorable bool
+	// Serves is true if the nodes spend missing shares once more (on_failure = "serve").
+	Serves bool
 
 	shares     state.LimiterState // as the log has it
 	unreported bool               // State has losses that the log lacks
@@ -122,9 +124,12 @@ func (a *Account) Shortfalls() []adminapi.Shortfall {
 				continue
 			}
 			f := adminapi.Shortfall{RatePart: a.part(r, shares), Cause: adminapi.CauseLost}
-			if reason == limiter.ReasonSilent {
+			switch {
+			case reason == limiter.ReasonSilent:
 				f.Cause = adminapi.CauseSilent
-			} else if r.rule.Length() < recordedSeconds {
+			case a.Serves:
+				f.Cause = adminapi.CauseDoubt
+			case r.rule.Length() < recordedSeconds:
 				f.Cause = adminapi.CauseBrief
 			}
 			for _, share := range shares {
@@ -164,14 +169,18 @@ func merge(list []adminapi.Shortfall, f adminapi.Shortfall) []adminapi.Shortfall
 
 func (a *Account) describe(f *adminapi.Shortfall) string {
 	nodes, limits := a.named(f.Nodes...), strings.Join(f.Limits, ", ")
+	var again string
+	if a.Serves {
+		again = ". Clients can spend that part once more"
+	}
 	if f.Cause != adminapi.CauseSilent {
-		return fmt.Sprintf("%s: the cluster does not know what %s spent", f.LossText(), nodes)
+		return fmt.Sprintf("%s: the cluster does not know what %s spent%s", f.LossText(), nodes, again)
 	}
 	text := fmt.Sprintf("%d %% of %s is out of reach while there is no answer from %s", f.Percent, limits, nodes)
 	if !f.Until.IsZero() {
 		text += ", at most until " + f.Until.Format(time.RFC3339)
 	}
-	return text
+	return text + again
 }
 
 // named returns the nodes' names, or the ids of those without one.
@@ -184,11 +193,11 @@ func (a *Account) named(ids ...string) string {
 	return strings.Join(list, ", ")
 }
 
-// Lost returns the parts of the rates that are lost, however briefly.
+// Lost returns the parts of the rates that clients lack because they are lost, however briefly.
 func (a *Account) Lost() []adminapi.RatePart {
 	list := []adminapi.RatePart{}
 	for _, f := range a.Shortfalls() {
-		if f.Cause != adminapi.CauseSilent {
+		if f.Cause != adminapi.CauseSilent && !a.Serves {
 			list = append(list, f.RatePart)
 		}
 	}
@@ -200,7 +209,7 @@ func (a *Account) IdleShares() []adminapi.IdleShare {
 	list := []adminapi.IdleShare{}
 	for _, r := range a.rates {
 		shares := slices.DeleteFunc(a.Of(r.rule), func(f limiter.Shortfall) bool { return f.UntilMillis == 0 })
-		if !r.configured || len(shares) == 0 {
+		if a.Serves || !r.configured || len(shares) == 0 {
 			continue
 		}
 		p := a.part(r, shares)
@@ -221,7 +230,7 @@ func (a *Account) IdleShares() []adminapi.IdleShare {
 // Uneven returns a warning for each node that holds more than one and a half times its even part of a rate. It leaves out windows
 // that end before an operator could react.
 func (a *Account) Uneven() (warnings []string) {
-	if len(a.State.Rosters) == 0 {
+	if a.Serves || len(a.State.Rosters) == 0 {
 		return nil
 	}
 	nodes := len(a.State.Rosters[len(a.State.Rosters)-1].Nodes)

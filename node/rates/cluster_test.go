@@ -138,7 +138,7 @@ func TestPowerCut_OnAllNodes(t *testing.T) {
 	c.WaitReady()
 
 	s := lacks(t, m, adminapi.CauseLost, 100)
-	if !strings.Contains(strings.Join(s.Advice, "\n"), "`sluice limits restore --yes`") || !strings.Contains(strings.Join(s.Problems, "\n"), "sign_in_hour") {
+	if !strings.Contains(strings.Join(s.Advice, "\n"), "`sluice limits restore --yes`") || strings.Contains(strings.Join(s.Problems, "\n"), "sign_in") {
 		t.Errorf("problems %q, advice %q", s.Problems, s.Advice)
 	}
 	if idle := nodetest.Metric(t, m.Node, "sluice_roster_idle_ratio{}"); idle != 1 || len(s.IdleShares) == 0 {
@@ -156,6 +156,18 @@ func TestPowerCut_OnAllNodes(t *testing.T) {
 	}
 	if e.Rate.Refusing != "window_lost" || len(e.Rate.Missing) != 3 || e.Remaining != 0 || e.NextPass == nil || !near(*e.NextPass, a.RetryAfter) {
 		t.Errorf("explained %+v, %+v; the refusal was %+v", e, e.Rate, a)
+	}
+	// The lost counts of sign-ins begin again, and still stop a guesser after ten attempts a minute.
+	for i := range 11 {
+		body := strings.NewReader(`{"username":"ada","password":"a wrong guess"}`)
+		resp, err := nodetest.Operator.Post("http://"+m.Node.HTTPAddr().String()+"/api/v1/auth/login", "application/json", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if want := map[bool]int{true: http.StatusUnauthorized, false: http.StatusTooManyRequests}[i < 10]; resp.StatusCode != want {
+			t.Errorf("sign-in %d: got %d, want %d", i+1, resp.StatusCode, want)
+		}
 	}
 
 	if out := restore(t, m, false); out.Restored || out.MaxPercent != 100 || len(out.Excess) == 0 || ask(t, m, client).status == http.StatusOK {
@@ -292,4 +304,43 @@ func TestNewNode_WithoutShareAndGossip(t *testing.T) {
 	}
 	dropping.Store(false)
 	clean(t, m)
+}
+
+func TestServe_LostAndSilentSharesAreSpentOnceMore(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		daily(i, cfg)
+		cfg.OnFailure = "serve"
+	}))
+	for i := range c.Members {
+		cutPower(t, c, i)
+	}
+	for i := range c.Members {
+		c.Start(i)
+	}
+	c.WaitReady()
+	m := c.Members[c.Leader()]
+	if s := clean(t, m); len(s.Advice) > 0 || len(s.IdleShares) > 0 || !strings.Contains(strings.Join(s.Warnings, "\n"), "100 % of limits.anonymous") {
+		t.Errorf("advice %q, warnings %q, idle %+v", s.Advice, s.Warnings, s.IdleShares)
+	}
+	wantWholeLimit := func(client string) {
+		t.Helper()
+		nodetest.WaitFor(t, "the explanation shows the whole limit", func() error {
+			if e := explained(t, m, client); e.Remaining != 6 || e.Rate.Refusing != "" {
+				return fmt.Errorf("%+v, %+v", e, e.Rate)
+			}
+			return nil
+		})
+		for i := range 8 {
+			if a := ask(t, m, client); (a.status == http.StatusOK) != (i < 6) || a.status == http.StatusServiceUnavailable {
+				t.Errorf("request %d of %s: %+v", i+1, client, a)
+			}
+		}
+		if e := explained(t, m, client); e.Remaining != 0 || e.Used != 6000 || e.Rate.Refusing == "" {
+			t.Errorf("explained %+v, %+v", e, e.Rate)
+		}
+	}
+	wantWholeLimit("203.0.113.1")
+	c.Stop(c.Followers()[0])
+	wantWholeLimit("203.0.113.2")
 }

@@ -4,8 +4,8 @@
 // applies that to all rates in use. The status, the metrics, the health checks, the log and the explanation of a limit all read an
 // Account, so they agree with each other and with the refusals.
 //
-// The rates in use are the configured ones, the limits that slow down password guessing, and a sample of the rules that keys and
-// checks define.
+// The rates in use are the configured ones, and a sample of the rules that keys and checks define. The limits of sign-ins are left
+// out, because their lost counts begin again. The package also carries the calls of a limiter that spends missing shares.
 package rates
 
 import (
@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -56,12 +55,13 @@ type Service struct {
 
 	degraded   atomic.Pointer[string] // what Watch has last found lost
 	stepsAside atomic.Bool            // see StepsAside
+	debits     chan struct{}          // has an element for each CallDebit under way
 }
 
 // New returns a Service. Call Register and Watch next.
 func New(c Config) *Service {
 	c.Log = c.Log.With("component", "limiter")
-	return &Service{c: c}
+	return &Service{c: c, debits: make(chan struct{}, maxDebits)}
 }
 
 // report is what only one node knows. Keys are on the wire between versions: never reuse a number.
@@ -71,9 +71,10 @@ type report struct {
 	Serves bool           `cbor:"3,keyasint"` // it is ready, and has its shares or can borrow
 }
 
-// Register adds the call for reports to the server for peers.
+// Register adds the calls for reports and debits to the server for peers.
 func (s *Service) Register(server *peer.Server) {
 	peer.Handle(server, pathRates, peer.Members, peer.MaxSmallBody, s.serveReport)
+	peer.Handle(server, pathDebit, peer.Members, peer.MaxSmallBody, s.serveDebit)
 }
 
 func (s *Service) serveReport(context.Context, string, struct{}) (report, error) {
@@ -130,17 +131,11 @@ func (s *Service) account(reports ...report) *Account {
 	return a
 }
 
-// addAdopted adds the loss of each node that was removed without a handoff, if its heir has not reported that loss yet. Until then
-// the log has no loss of the node, or only what the node itself reported after its last start.
+// addAdopted adds the losses that members have inherited, but not reported yet.
 func (a *Account) addAdopted() {
-	for _, l := range a.State.Leaves {
-		if l.List != [32]byte{} || !slices.Contains(a.Members, l.Heir) {
-			continue
-		}
-		ms, mark := l.MarkMillis, l.MarkMillis+1 // as an heir without a list reports them
-		logged := a.State.LossOf(l.Leaver)
-		if logged == nil || !slices.ContainsFunc(logged.Marks, func(m limiter.Mark) bool { return m.Millis == mark }) {
-			a.addUnreported(limiter.Loss{Node: l.Leaver, RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []limiter.Mark{{Millis: mark}}})
+	for _, loss := range a.State.AwaitedLosses() {
+		if slices.ContainsFunc(a.State.Leaves, func(l limiter.Leave) bool { return l.Leaver == loss.Node && slices.Contains(a.Members, l.Heir) }) {
+			a.addUnreported(loss)
 		}
 	}
 }
@@ -160,11 +155,12 @@ func (a *Account) restored(loss *limiter.Loss) bool {
 	return len(loss.Marks) > 0 && !slices.ContainsFunc(loss.Marks, func(m limiter.Mark) bool { return !logged.Waives(m.Millis, 0) })
 }
 
-// NewAccount returns the account of the configured rates and the guards of sign-ins. Set Members next.
+// NewAccount returns the account of the configured rates. Set Members next.
 func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now time.Time) *Account {
 	a := &Account{
 		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
 		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
+		Serves: cfg.OnFailure == "serve",
 	}
 	for i := range a.State.Losses {
 		if loss := &a.State.Losses[i]; a.restored(loss) {
@@ -172,15 +168,14 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 		}
 	}
 	// Once the log keeps the quotas, those have no shares.
-	rules := cfg.Rates
+	rules := cfg.Rates()
 	if level < state.LevelOf(state.TypeSyncQuotas) {
-		rules = cfg.Rules
+		rules = cfg.Rules()
 	}
-	for i, rules := range []map[string]limiter.Rule{rules(), policy.GuardRules()} {
-		for _, name := range slices.Sorted(maps.Keys(rules)) {
-			if rules[name].Limit > 0 {
-				a.rates = append(a.rates, rate{name: name, rule: rules[name], configured: i == 0})
-			}
+	delete(rules, "limits.sign_in")
+	for _, name := range slices.Sorted(maps.Keys(rules)) {
+		if rules[name].Limit > 0 {
+			a.rates = append(a.rates, rate{name: name, rule: rules[name], configured: true})
 		}
 	}
 	return a

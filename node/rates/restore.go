@@ -94,6 +94,9 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool
 // preview returns what a restore would cost.
 func (a *Account) preview() adminapi.LimitsRestored {
 	out := adminapi.LimitsRestored{Excess: []adminapi.RatePart{}, Notes: []string{}, MaxPercent: a.mostLost()}
+	if a.Serves && out.MaxPercent > 0 {
+		out.Notes = append(out.Notes, `with on_failure = "serve", clients already spend the lost shares once more: a restore adds them a second time`)
+	}
 	if a.pending() {
 		out.Notes = append(out.Notes, "a loss is not in the cluster's log yet, and cannot be restored before it is: look at the status again in a few seconds")
 	}

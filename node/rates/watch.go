@@ -62,10 +62,15 @@ func (s *Service) Health() authapi.HealthCheck {
 // another node can. If no node can, all stay ready, and go on serving whatever needs no such rate.
 func (s *Service) StepsAside() bool { return s.stepsAside.Load() }
 
-// stranded reports whether this node hears no peer, and has no share in the open window of some rate.
+// stranded reports whether this node hears no peer, and has no share in the open window of some rate. A node that serves in doubt
+// is never stranded.
 func (s *Service) stranded() bool {
 	lim := s.c.Limits.Limiter()
-	return lim != nil && s.c.Isolated() && slices.ContainsFunc(s.Account().rates, func(r rate) bool {
+	if lim == nil || !s.c.Isolated() {
+		return false
+	}
+	a := s.Account()
+	return !a.Serves && slices.ContainsFunc(a.rates, func(r rate) bool {
 		if r.rule.Algorithm == limiter.TokenBucket || r.rule.Length() < recordedSeconds {
 			return false // the node has its share soon
 		}

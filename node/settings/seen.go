@@ -15,7 +15,7 @@ type seenRules [4][64]atomic.Pointer[limiter.Rule]
 func (s *seenRules) note(charges []limiter.Charge, verdicts []limiter.Verdict) {
 	for i := range charges {
 		c := &charges[i]
-		if c.Rule.Window < 60 || !c.Quota.IsZero() { // shorter windows recover before an operator could react
+		if c.Rule.Window < 60 || !c.Quota.IsZero() || c.ResumeIfLost { // shorter windows recover before an operator could react
 			continue
 		}
 		place := &s[c.Rule.Algorithm%4][bits.Len64(uint64(c.Rule.Window))%64]
