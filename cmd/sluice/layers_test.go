@@ -45,7 +45,7 @@ var layers = []area{
 			"consensus consolesession diagnosis gossip history trust webhook",
 			"issuers peer privilege routes",
 			"adminapi datadir netname tomlfile",
-			"backupfile clustertime logging secret tracing wait",
+			"backupfile clustertime logging secret timeouts tracing wait",
 		},
 	},
 	{

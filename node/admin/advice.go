@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
+	"sluice/node/consensus"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -156,7 +157,9 @@ func (v survey) adviseAnswering(n *adminapi.NodeStatus) {
 		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n))
 	}
 	for _, r := range remedies {
-		if says(n, r.check) {
+		if mentions(n, r.check, consensus.SlowDiskText) || mentions(n, r.check, consensus.StalledDiskText) {
+			v.add(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/runbook.md); the node resumes automatically`, title(n))
+		} else if says(n, r.check) {
 			v.add("%s: %s", title(n), r.do)
 		}
 	}

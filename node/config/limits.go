@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/logging"
+	"sluice/node/timeouts"
 	"sluice/node/tomlfile"
 )
 
@@ -63,7 +64,7 @@ func defaultLimits() LimitsConfig {
 		KeyCeiling:   KeyCeilingConfig{ExemptEnvironments: []string{}, ExemptOrganizations: []string{}},
 		OnIsolation:  "strict",
 		MaxClockSkew: tomlfile.Duration(limiter.DefaultMaxClockSkew),
-		Lease:        tomlfile.Duration(10 * time.Second),
+		Lease:        tomlfile.Duration(timeouts.Lease),
 		DeadAfter:    tomlfile.Duration(15 * time.Second),
 		MaxBuckets:   1 << 22,
 
@@ -118,7 +119,7 @@ func (v *validator) quotas(l LimitsConfig) {
 	if l.DrawWait == 0 && l.Allowance == 0 && l.MaxAllowances == 0 && l.MaxQuotas == 0 {
 		return // programs that do not know these settings get the defaults
 	}
-	v.between("limits.draw_wait", l.DrawWait, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(1500*time.Millisecond))
+	v.between("limits.draw_wait", l.DrawWait, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(timeouts.Draw))
 	if valid := l.Allowance >= 0.000001 && l.Allowance <= 0.1; !valid { // NaN is not valid either
 		v.fail("limits.allowance", "want 0.000001 to 0.1, not %v", l.Allowance)
 	}

@@ -14,9 +14,12 @@
 //
 // # Freshness
 //
-// [Freshness] proves how old the local state can be, and the only proof is a committed entry. Heartbeats can arrive late, the
-// leader's lease is not a read lease, and Raft's VerifyLeader counts answers to messages sent before the call. [Barriers]
-// shares one entry among all waiting nodes, so an idle cluster writes one entry a second.
+// [Freshness] proves how old the local state can be. The periodic proof needs no disk: it is the leader's commit index, once a
+// majority of the voters has accepted a heartbeat that was sent after the question. Raft's VerifyLeader cannot replace that. It
+// counts non-voters and answers to earlier messages, and it waits behind the leader's writes.
+//
+// [Freshness.CatchUp] commits an entry through [Barriers] instead. On healthy disks that is sooner than the next heartbeat, and
+// it also settles the entries that were proposed before.
 //
 // # Disks
 //
@@ -27,6 +30,9 @@
 //     commands, such as revocations. Without a leader, reads would fail too.
 //   - Critical space: appends are refused before they touch the disk, and applying waits. Term and vote have reserved space.
 //     The node stands back, or it could be elected, fail at its first entry, and be elected again.
+//   - Slow writes: the node asks the voters to time a write. If a majority is much faster, the node steps aside: it hands over,
+//     stands back and refuses requests. It still votes and stores entries. If the others are slow too, it stays in service,
+//     even if a write stalls.
 //   - A stalled write: the node stands back until the disk answers. Ending the process would not help, because a thread that
 //     waits for a disk cannot be killed and keeps the sockets open. Real writes are timed, because a probe file says little
 //     about the log.
@@ -47,6 +53,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/peer"
+	"sluice/node/timeouts"
 	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -154,14 +161,14 @@ func (rp *Replica) Propose(ctx context.Context, requestID [16]byte, cmd state.Co
 	return rp.proposer.propose(ctx, requestID, cmd)
 }
 
-// confirm asks the leader, wherever it is, for an entry that proves freshness.
+// confirm asks the leader, wherever it is, for an index that proves freshness.
 func (rp *Replica) confirm(ctx context.Context, maxDelay time.Duration) (uint64, error) {
 	k := rp.Running()
 	if k == nil {
 		return 0, peer.ErrNotLeader
 	}
 	if k.Leads() {
-		return rp.barriers.ask(ctx, maxDelay)
+		return rp.serveBarrier(ctx, rp.self, maxDelay)
 	}
 	leader := k.Leader()
 	if leader == "" || leader == rp.self {
@@ -185,7 +192,7 @@ func (rp *Replica) roomAt(id string, size int64) error {
 
 // UpToDate is [Freshness.CatchUp] with a time-out.
 func (rp *Replica) UpToDate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Commit)
 	defer cancel()
 	return rp.freshness.CatchUp(ctx)
 }
@@ -213,12 +220,20 @@ func (rp *Replica) serveForward(ctx context.Context, _ string, envelope []byte) 
 	return rp.proposer.serve(ctx, envelope)
 }
 
+// serveBarrier returns an index that proves freshness. It commits a barrier unless heartbeats give the proof within maxDelay.
 func (rp *Replica) serveBarrier(ctx context.Context, _ string, maxDelay time.Duration) (uint64, error) {
 	k := rp.Running()
 	if k == nil || !k.Leads() {
 		return 0, peer.ErrNotLeader
 	}
-	return rp.barriers.ask(ctx, min(maxDelay, 2*maxProbeDelay))
+	if maxDelay > 0 {
+		ctx, cancel := context.WithTimeout(ctx, min(maxDelay, maxProbeDelay))
+		defer cancel()
+		if index, ok := k.readIndex(ctx); ok {
+			return index, nil
+		}
+	}
+	return rp.barriers.ask(ctx)
 }
 
 // LeaderID returns the id of the leader that this node knows, or "".
@@ -233,4 +248,5 @@ func (rp *Replica) LeaderID() string {
 func (rp *Replica) Register(s *peer.Server) {
 	s.HandleForward(rp.serveForward)
 	s.HandleBarrier(rp.serveBarrier)
+	peer.Handle(s, pathWriteTime, peer.Members, peer.MaxSmallBody, rp.serveWriteTime)
 }

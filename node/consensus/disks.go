@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/tick"
 	"sluice/node/peer"
+	"sluice/node/timeouts"
 	"sluice/raftfsm/state"
 )
 
@@ -67,6 +68,7 @@ type Disks struct {
 	state   *volume
 
 	appends, applies operations
+	speed            atomic.Pointer[speed] // never nil
 	// stall says, while not nil, which of the node's disks does not answer.
 	stall  atomic.Pointer[string]
 	failed atomic.Pointer[error] // the first permanent failure of a store
@@ -88,6 +90,9 @@ func NewDisks(config StorageSettings, look func(string) (DiskSpace, error), raft
 		raft: &volume{name: "raft", path: raftPath}, state: &volume{name: "state", path: statePath},
 	}
 	s.volumes = []*volume{s.raft, s.state, {name: "limiter", path: limiterPath, told: true}}
+	// An operator who allows longer stalls also allows slower writes.
+	s.appends.slowWrite = max(timeouts.SlowWrite, config.AppendTimeout.D()/(timeouts.Write/timeouts.SlowWrite))
+	s.speed.Store(new(speed))
 	return s
 }
 
@@ -217,8 +222,8 @@ func (s *Disks) LargestSnapshot() int64 {
 	return max(room, 1)
 }
 
-// retired returns why this node must not lead, or "".
-func (s *Disks) retired() string {
+// unwritable returns why this node stores no entries, or "".
+func (s *Disks) unwritable() string {
 	if err := s.failed.Load(); err != nil {
 		return "not ready for writes: " + (*err).Error()
 	}
@@ -227,10 +232,26 @@ func (s *Disks) retired() string {
 		_, critical := s.config.Thresholds(space.Size)
 		return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.critical_free_bytes and _percent (%s): this node takes no entries", spaceText(space), v.name, byteText(critical))
 	}
-	if stall := s.stall.Load(); stall != nil {
+	return ""
+}
+
+// retired returns why this node must stop leading at once, or "".
+func (s *Disks) retired() string {
+	if reason := s.unwritable(); reason != "" {
+		return reason
+	}
+	if stall := s.stall.Load(); stall != nil && !s.speed.Load().shared {
 		return "not ready for writes: " + *stall
 	}
 	return ""
+}
+
+// unfit returns why this node should neither lead nor serve, or "".
+func (s *Disks) unfit() string {
+	if current := s.speed.Load(); current.aside() {
+		return cmp.Or(s.retired(), current.problem())
+	}
+	return s.retired()
 }
 
 // low returns why this node should hand the leadership over, or "".
@@ -255,9 +276,9 @@ func (s *Disks) told() string {
 	return strings.Join(list, ", ")
 }
 
-// Fitness returns the level that this node reports to its peers. A stalled or failed disk counts as critical.
+// Fitness returns the level that this node reports to its peers. An unfit disk counts as critical.
 func (s *Disks) Fitness() peer.SpaceLevel {
-	if s.retired() != "" {
+	if s.unfit() != "" {
 		return peer.SpaceCritical
 	}
 	if s.low() != "" {
@@ -291,13 +312,14 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 	}
 }
 
-// WatchLeadership makes this node give up the leadership whenever its disk stalls or runs out of space. It runs until ctx ends.
+// WatchLeadership makes this node give up the leadership if its disk is slow, stalls or runs out of space. It runs until ctx ends.
 func (rp *Replica) WatchLeadership(ctx context.Context) {
 	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
 	every := min(max(bound/8, 5*time.Millisecond), stallLook)
 	var handing atomic.Bool
 	var next time.Time
+	rp.spawn(func() { rp.watchSpeed(ctx) })
 	for {
 		select {
 		case <-tick.Next(every):
@@ -309,7 +331,10 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 		if k == nil {
 			continue
 		}
-		reason := s.retired()
+		reason, current := s.unfit(), s.speed.Load()
+		if current.aside() && k.Leads() && time.Since(current.asideSince) < handoverTimeout {
+			reason = s.retired() // a hand-over comes first, because it is quicker than an election
+		}
 		if k.retire(reason != "") {
 			if reason != "" {
 				rp.log.Error("this node stands back from leading: nothing goes to its followers", "reason", reason)
@@ -317,7 +342,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 				rp.log.Info("this node may lead again")
 			}
 		}
-		if s.low() == "" || !k.Leads() {
+		if s.low() == "" && !current.aside() || !k.Leads() {
 			s.alone.Store(false)
 			continue
 		}
@@ -325,31 +350,31 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 			next = now.Add(handoverInterval)
 			rp.spawn(func() {
 				defer handing.Store(false)
-				rp.handOverForSpace(ctx, k)
+				rp.handOver(ctx, k)
 			})
 		}
 	}
 }
 
-// handOverForSpace hands the leadership to a voter that has space and is not behind.
-func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
+// handOver hands the leadership to a voter that has space and is not behind.
+func (rp *Replica) handOver(ctx context.Context, k *Raft) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	err := rp.abdicate(ctx)
 	switch {
-	case errors.Is(err, ErrNoSuccessor):
+	case errors.Is(err, ErrNoSuccessor) && rp.disks.low() != "":
 		if !rp.disks.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
 			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
 		rp.disks.alone.Store(false)
-		if k.once.Allow("hand over for space", 10*time.Second) {
+		if k.once.Allow("hand over", 10*time.Second) {
 			rp.log.Warn("leadership not handed over", "error", err)
 		}
 	default:
 		rp.disks.alone.Store(false)
 		rp.disks.handovers.Add(1)
-		rp.log.Warn("leadership handed over, for lack of disk space", "to", k.Leader())
+		rp.log.Warn("leadership handed over, because of the disk", "to", k.Leader(), "reason", cmp.Or(rp.disks.unfit(), rp.disks.low()))
 	}
 }
 
@@ -398,12 +423,12 @@ func (s *Disks) Enough() error {
 	return nil
 }
 
-// Health returns an error if the disks make this node unfit for traffic. Otherwise degraded describes a shortage of space, or is "".
+// Health returns an error if the disks make this node unfit for traffic. Otherwise degraded describes a lesser problem, or is "".
 func (s *Disks) Health() (degraded string, err error) {
-	if reason := s.retired(); reason != "" {
+	if reason := s.unfit(); reason != "" {
 		return "", errors.New(reason)
 	}
-	return cmp.Or(s.low(), s.told()), nil
+	return cmp.Or(s.low(), s.speed.Load().problem(), s.told()), nil
 }
 
 // spaceText formats the free space for people.

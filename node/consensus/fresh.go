@@ -9,27 +9,23 @@ import (
 	"time"
 
 	"sluice/authapi/tick"
-	"sluice/node/peer"
+	"sluice/node/timeouts"
 	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
 const (
-	// probePause is the pause between two background probes. maxProbeDelay is how long such a probe may wait at the leader for
-	// an entry that is proposed anyway: the horizon, once a second. So all nodes share that entry, and no state is much older
-	// than a second.
-	probePause    = 750 * time.Millisecond
-	maxProbeDelay = 300 * time.Millisecond
-	// probeTimeout bounds one probe. A question to the leader has no shorter time-out, or a slow leader could never answer one.
-	// It ends early if the leader changes: see Raft.under.
-	probeTimeout = 3 * time.Second
+	// maxProbeDelay is how long the leader waits for heartbeats that answer a background probe, before it commits a barrier.
+	maxProbeDelay = timeouts.Renewal / 2
+	// probeRetries is how long a probe is retried. An election takes no longer.
+	probeRetries = 3 * time.Second
 )
 
-// Freshness tracks how old this node's state may be. The state is fresh as of t0 if the leader, asked at t0 or later, committed
-// an entry that this node has applied. Every write acknowledged anywhere before t0 is then applied here too. It is safe for
-// concurrent use.
+// Freshness tracks how old this node's state may be. The state is fresh as of t0 if this node has applied an index that the
+// leader, asked at t0 or later, has confirmed. Every write acknowledged anywhere before t0 is then applied here too. It is safe
+// for concurrent use.
 type Freshness struct {
-	// confirm asks the leader for the index of a new entry. The leader may wait up to maxDelay before it proposes one.
+	// confirm asks the leader for such an index: see Replica.serveBarrier.
 	confirm func(ctx context.Context, maxDelay time.Duration) (index uint64, err error)
 	wait    func(ctx context.Context, index uint64) error
 	max     time.Duration
@@ -138,8 +134,10 @@ func (f *Freshness) fly() {
 
 // probe proves freshness once, trying again while there is no leader and time is left.
 func (f *Freshness) probe(ctx context.Context, maxDelay time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Commit)
 	defer cancel()
+	retries, stop := context.WithTimeout(ctx, probeRetries)
+	defer stop()
 	pause := retryFirst
 	for {
 		t0 := time.Now()
@@ -156,22 +154,21 @@ func (f *Freshness) probe(ctx context.Context, maxDelay time.Duration) error {
 		select {
 		case <-timer.C:
 			pause = min(2*pause, MaxRetryPause)
-		case <-ctx.Done():
+		case <-retries.Done():
 			timer.Stop()
 			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)
 		}
 	}
 }
 
-// Run probes about once a second until ctx ends.
+// Run starts a probe every second until ctx ends. Probes overlap, or the state's age would reach the duration of two slow ones.
 func (f *Freshness) Run(ctx context.Context) {
+	var probes sync.WaitGroup
+	defer probes.Wait()
 	for {
-		pause := probePause
-		if f.probe(ctx, maxProbeDelay) != nil {
-			pause = 0 // it has taken its time already
-		}
+		probes.Go(func() { _ = f.probe(ctx, maxProbeDelay) }) // Trouble has the error
 		select {
-		case <-tick.About(pause):
+		case <-tick.Next(timeouts.Renewal):
 		case <-ctx.Done():
 			return
 		}
@@ -193,14 +190,9 @@ type Barriers struct {
 	propose func(ctx context.Context, cmd state.Command) (state.Result, error)
 
 	mu       sync.Mutex
-	waiting  []*barrierWaiter
+	waiting  []chan barrierAnswer
 	rejected uint64
-	wake     chan struct{} // buffered 1: the waiters have changed
-}
-
-type barrierWaiter struct {
-	by   time.Time // its deadline
-	done chan barrierAnswer
+	wake     chan struct{} // buffered 1: a caller waits
 }
 
 type barrierAnswer struct {
@@ -208,43 +200,38 @@ type barrierAnswer struct {
 	err   error
 }
 
-// maxBarrierWaiters is far above what a cluster's probes need: each node has one catch-up and one timed probe.
+// maxBarrierWaiters is far above what a cluster's probes need: each node has one catch-up and a few timed probes.
 const maxBarrierWaiters = 1024
 
 func newBarriers(propose func(ctx context.Context, cmd state.Command) (state.Result, error)) *Barriers {
 	return &Barriers{propose: propose, wake: make(chan struct{}, 1)}
 }
 
-// ask returns the index of an entry proposed after the call. If no other entry comes within maxDelay, Run proposes a barrier.
-func (b *Barriers) ask(ctx context.Context, maxDelay time.Duration) (uint64, error) {
-	w := &barrierWaiter{by: time.Now().Add(maxDelay), done: make(chan barrierAnswer, 1)}
+// ask returns the index of an entry proposed after the call.
+func (b *Barriers) ask(ctx context.Context) (uint64, error) {
+	done := make(chan barrierAnswer, 1)
 	b.mu.Lock()
 	if len(b.waiting) >= maxBarrierWaiters {
 		b.rejected++
 		b.mu.Unlock()
 		return 0, state.ErrUnavailable
 	}
-	b.waiting = append(b.waiting, w)
+	b.waiting = append(b.waiting, done)
 	b.mu.Unlock()
-	b.stir()
 	select {
-	case a := <-w.done:
+	case b.wake <- struct{}{}:
+	default:
+	}
+	select {
+	case a := <-done:
 		return a.index, a.err
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
 }
 
-// stir makes Run look at the waiters again.
-func (b *Barriers) stir() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
-}
-
 // take removes and returns the waiters. The next proposed entry answers them.
-func (b *Barriers) take() []*barrierWaiter {
+func (b *Barriers) take() []chan barrierAnswer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	served := b.waiting
@@ -252,72 +239,40 @@ func (b *Barriers) take() []*barrierWaiter {
 	return served
 }
 
-// Commit proposes cmd and answers all current waiters with its index.
-func (b *Barriers) Commit(ctx context.Context, cmd state.Command) (state.Result, error) {
+// commit proposes a barrier for the current waiters, if there are any.
+func (b *Barriers) commit(ctx context.Context) {
 	served := b.take()
-	b.stir() // or their deadline would wake the process
-	return b.commitFor(ctx, cmd, served)
-}
-
-func (b *Barriers) commitFor(ctx context.Context, cmd state.Command, served []*barrierWaiter) (state.Result, error) {
-	result, err := b.propose(ctx, cmd)
+	if len(served) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Commit)
+	defer cancel()
+	result, err := b.propose(ctx, state.Barrier{})
 	if err == nil && result.Refused != "" {
 		err = errors.New("barrier refused: " + result.Refused)
 	}
-	for _, w := range served {
-		w.done <- barrierAnswer{index: result.Index, err: err}
+	for _, done := range served {
+		done <- barrierAnswer{index: result.Index, err: err}
 	}
-	return result, err
 }
 
-// Run proposes a barrier whenever a waiter's deadline passes, until ctx ends. Two barriers may be in flight, so that a new waiter
-// need not wait for the previous commit.
+// Run proposes barriers while callers wait, until ctx ends. Two barriers may be in flight, so that a new waiter need not wait
+// for the previous commit.
 func (b *Barriers) Run(ctx context.Context) {
-	slots := make(chan struct{}, 2)
 	var wg sync.WaitGroup
-	defer wg.Wait()
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for {
-		left, any := b.soonest()
-		if any && left <= 0 {
-			select {
-			case slots <- struct{}{}:
-			case <-ctx.Done():
-				return
+	for range 2 {
+		wg.Go(func() {
+			for {
+				select {
+				case <-b.wake:
+					b.commit(ctx)
+				case <-ctx.Done():
+					return
+				}
 			}
-			served := b.take()
-			wg.Go(func() {
-				defer func() { <-slots }()
-				ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
-				defer cancel()
-				_, _ = b.commitFor(ctx, state.Barrier{}, served) // those who wait are told
-			})
-			continue
-		}
-		if !any {
-			left = time.Hour
-		}
-		timer.Reset(left)
-		select {
-		case <-timer.C:
-		case <-b.wake:
-		case <-ctx.Done():
-			return
-		}
+		})
 	}
-}
-
-// soonest returns the time until the first waiter's deadline.
-func (b *Barriers) soonest() (left time.Duration, any bool) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i, w := range b.waiting {
-		if d := time.Until(w.by); i == 0 || d < left {
-			left = d
-		}
-	}
-	return left, len(b.waiting) > 0
+	wg.Wait()
 }
 
 func (b *Barriers) count() wait.Count {

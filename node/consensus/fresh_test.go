@@ -73,7 +73,7 @@ func TestFreshness_ProbeTriesAgainAndGivesUp(t *testing.T) {
 		fail.Store(1 << 40)
 		began := time.Now()
 		err := f.CatchUp(t.Context())
-		if !errors.Is(err, state.ErrUnavailable) || time.Since(began) > probeTimeout+time.Second {
+		if !errors.Is(err, state.ErrUnavailable) || time.Since(began) > probeRetries+time.Second {
 			t.Errorf("without a leader: %v after %s", err, time.Since(began))
 		}
 	})
@@ -135,14 +135,10 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			b.Run(ctx)
-		}()
 		results := make(chan uint64, 10)
 		for range 10 {
 			go func() {
-				index, err := b.ask(ctx, 300*time.Millisecond)
+				index, err := b.ask(ctx)
 				if err != nil {
 					t.Error(err)
 				}
@@ -150,10 +146,10 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		// The horizon comes while they wait: its entry answers them all, and none of their own is needed.
-		if _, err := b.Commit(ctx, state.Horizon{}); err != nil {
-			t.Fatal(err)
-		}
+		go func() {
+			defer close(done)
+			b.Run(ctx)
+		}()
 		for range 10 {
 			if index := <-results; index != 1 {
 				t.Errorf("answered with entry %d", index)
@@ -163,20 +159,8 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		if got := entries.Load(); got != 1 {
 			t.Errorf("%d entries, want 1", got)
 		}
-		// Nobody else proposes: at the deadline, a barrier comes.
-		began := time.Now()
-		if _, err := b.ask(ctx, 300*time.Millisecond); err != nil {
-			t.Fatal(err)
-		}
-		if took := time.Since(began); took < 300*time.Millisecond || took > 310*time.Millisecond {
-			t.Errorf("answered after %s, want its delay of 300ms", took)
-		}
-		began = time.Now()
-		if _, err := b.ask(ctx, 0); err != nil {
-			t.Fatal(err)
-		}
-		if took := time.Since(began); took > 5*time.Millisecond {
-			t.Errorf("without a delay answered after %s", took)
+		if index, err := b.ask(ctx); err != nil || index != 2 {
+			t.Errorf("a later caller got entry %d, %v; want a new one", index, err)
 		}
 		cancel()
 		<-done

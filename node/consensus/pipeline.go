@@ -19,9 +19,10 @@ const maxAppendBytes = 256 << 10
 // is active at that moment would block forever, and the follower would get no more entries from this leader.
 type raftTransport struct {
 	*raft.NetworkTransport
-	timeout  time.Duration // the heartbeat time-out
-	pacer    *idlePacer
-	answered func(raft.ServerID) // is told of each heartbeat that got an answer
+	timeout    time.Duration // the heartbeat time-out
+	pacer      *idlePacer
+	answered   func(raft.ServerID) // is told of each heartbeat that got an answer
+	heartbeats *heartbeats
 	// awaitAnswer blocks while a follower answers no heartbeat of the given term.
 	awaitAnswer func(id string, term uint64)
 	// room returns an error if a node has no room for a snapshot of so many bytes.
@@ -48,13 +49,27 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 // Raft doubles its pause after each failed append, up to ten seconds, and a restarted node would wait that long for the log.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
+	if isHeartbeat(args) {
+		return t.heartbeat(id, target, args, resp)
+	}
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
-	if err == nil && isHeartbeat(args) {
-		t.answered(id)
-	} else if err != nil && !isHeartbeat(args) {
+	if err != nil {
 		t.awaitAnswer(string(id), args.Term)
 	}
 	return err
+}
+
+// heartbeat sends a heartbeat and records the answer.
+func (t raftTransport) heartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	number := t.heartbeats.sent.Add(1)
+	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
+		return err
+	}
+	t.answered(id)
+	if resp.Success && resp.Term == args.Term {
+		t.heartbeats.accept(string(id), args.Term, number)
+	}
+	return nil
 }
 
 // InstallSnapshot implements raft.Transport. It first asks whether the follower has space. Otherwise Raft would resend the

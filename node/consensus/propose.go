@@ -222,6 +222,9 @@ func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
 	ctx, ended := tracing.SpanWithin(ctx, "replicate")
 	defer func() { ended(err) }()
+	if err := k.gate.wait(ctx, k.commitsSlowly); err != nil {
+		return state.Result{}, err
+	}
 	future, err := k.enqueue(envelope)
 	if err != nil {
 		return state.Result{}, err

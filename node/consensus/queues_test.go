@@ -30,7 +30,7 @@ func TestQueues_Flood(t *testing.T) {
 	var wg sync.WaitGroup
 	for range maxBarrierWaiters {
 		wg.Go(func() {
-			if _, err := b.ask(ctx, time.Hour); !errors.Is(err, context.Canceled) {
+			if _, err := b.ask(ctx); !errors.Is(err, context.Canceled) {
 				t.Errorf("a waiter's end: %v", err)
 			}
 		})
@@ -39,7 +39,7 @@ func TestQueues_Flood(t *testing.T) {
 		runtime.Gosched()
 	}
 	for range flood - maxBarrierWaiters {
-		if _, err := b.ask(ctx, time.Hour); !errors.Is(err, state.ErrUnavailable) {
+		if _, err := b.ask(ctx); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("beyond the bound: %v", err)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/timeouts"
 	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
@@ -34,8 +35,8 @@ const (
 	handoverSlack = 2 * time.Second
 	// SnapshotsKept is how many snapshots stay on disk: an unreadable one must not be the only one.
 	SnapshotsKept = 3
-	// enqueueTimeout bounds the wait for Raft's main loop to take an entry.
-	enqueueTimeout = time.Second
+	// enqueueTimeout bounds the wait for Raft's main loop to take an entry. The loop takes none during a write.
+	enqueueTimeout = timeouts.Write
 )
 
 // consensusConfig is what openConsensus needs.
@@ -72,6 +73,12 @@ type Raft struct {
 	time  *clustertime.Clock
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
+
+	heartbeats heartbeats
+	gate       batchGate
+	appends    *operations
+	stable     raft.StableStore
+	trial      sync.Mutex // held during a trial write, and forever after Close
 
 	// retired is set while this node must not lead, whatever its role in Raft.
 	retired      *atomic.Bool
@@ -175,16 +182,20 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
-		contactLost: make(map[string]time.Time), pacer: new(idlePacer),
+		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends,
 		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, maxHandover: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
 		logs = cfg.wrap(logs)
 	}
-	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end}
+	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end, numbers: new(storedNumbers)}
+	k.stable = watched
 	c.NotifyCh = k.notify
-	trans := raftTransport{timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer}
+	trans := raftTransport{
+		timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer,
+		heartbeats: &k.heartbeats,
+	}
 	trans.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
@@ -412,6 +423,7 @@ func (k *Raft) Close() error {
 		close(k.stop)
 		k.wg.Wait()
 		k.leadership.Signal()
+		k.trial.Lock()
 		k.closeErr = errors.Join(err, k.store.Close())
 	})
 	return k.closeErr

@@ -3,6 +3,7 @@ package consensus
 import (
 	"time"
 
+	"sluice/node/timeouts"
 	"sluice/node/tomlfile"
 )
 
@@ -43,7 +44,7 @@ func DefaultStorageSettings() StorageSettings {
 	return StorageSettings{
 		LowFreeBytes: 1 << 30, LowFreePercent: 10,
 		CriticalFreeBytes: 256 << 20, CriticalFreePercent: 4,
-		AppendTimeout: tomlfile.Duration(2 * time.Second),
+		AppendTimeout: tomlfile.Duration(timeouts.Write),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 )
@@ -21,10 +22,14 @@ const applyTimeoutFactor = 5
 
 // operations tracks the running writes of one kind and the durations of finished ones. Safe for concurrent use.
 type operations struct {
+	slowWrite time.Duration // a write that takes this long is slow
+	ended     wait.Broadcast
+
 	mu      sync.Mutex
 	next    uint64
 	began   map[uint64]time.Time
 	suspect uint64 // the operation that was too old at the last look, plus one
+	recent  recentWrites
 
 	buckets [len(appendBounds) + 1]atomic.Uint64
 	nanos   atomic.Int64
@@ -48,7 +53,9 @@ func (o *operations) begin() (end func()) {
 		took := time.Since(now)
 		o.mu.Lock()
 		delete(o.began, id)
+		o.recent.add(now.Add(took), took, o.slowWrite)
 		o.mu.Unlock()
+		o.ended.Signal()
 		o.nanos.Add(int64(took))
 		at := 0
 		for at < len(appendBounds) && took.Seconds() > appendBounds[at] {
@@ -96,9 +103,9 @@ func (s *Disks) noteStalls(now time.Time) {
 	var text string
 	switch {
 	case appending > 0:
-		text = fmt.Sprintf("the raft log's disk has not answered for %s", appending.Round(100*time.Millisecond))
+		text = fmt.Sprintf("the raft log's %s for %s", StalledDiskText, appending.Round(100*time.Millisecond))
 	case applying > 0:
-		text = fmt.Sprintf("the state's disk has not answered for %s", applying.Round(100*time.Millisecond))
+		text = fmt.Sprintf("the state's %s for %s", StalledDiskText, applying.Round(100*time.Millisecond))
 	default:
 		if before != nil {
 			s.stall.Store(nil)
@@ -127,9 +134,16 @@ type LogStore interface {
 // watchedLog reports the durations and failures of its writes to Disks, and its new entries to the senders.
 type watchedLog struct {
 	LogStore
-	disks *Disks
-	pacer *idlePacer
-	end   func(error) // ends the node
+	disks   *Disks
+	pacer   *idlePacer
+	end     func(error) // ends the node
+	numbers *storedNumbers
+}
+
+// storedNumbers holds the values that SetUint64 has made durable.
+type storedNumbers struct {
+	mu     sync.Mutex // held during the write
+	values map[string]uint64
 }
 
 var _ raft.MonotonicLogStore = watchedLog{}
@@ -187,9 +201,23 @@ func (l watchedLog) Set(key, value []byte) error {
 	return l.write(func() error { return l.LogStore.Set(key, value) })
 }
 
-// SetUint64 implements raft.StableStore.
+// SetUint64 implements raft.StableStore. It skips a write that changes nothing. A candidate that hears the leader stores its
+// term again before it answers. On a slow disk it would time out meanwhile, and become a candidate again without end.
 func (l watchedLog) SetUint64(key []byte, value uint64) error {
-	return l.write(func() error { return l.LogStore.SetUint64(key, value) })
+	n := l.numbers
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if stored, ok := n.values[string(key)]; ok && stored == value {
+		return nil
+	}
+	if err := l.write(func() error { return l.LogStore.SetUint64(key, value) }); err != nil {
+		return err
+	}
+	if n.values == nil {
+		n.values = map[string]uint64{}
+	}
+	n.values[string(key)] = value
+	return nil
 }
 
 // watchedState reports the state machine's writes to Disks, and refuses a snapshot if space is short.

@@ -98,7 +98,7 @@ type DiskStats struct {
 	Appending      time.Duration // age of the oldest write to the log that is under way
 	Applying       time.Duration // the same for the state
 	Stalls         uint64
-	Handovers      uint64 // of the leadership, for lack of space
+	Handovers      uint64 // of the leadership, for lack of space or a slow disk
 	RefusedAppends uint64
 	RefusedWrites  uint64
 	Collections    uint64 // of Badger's value log

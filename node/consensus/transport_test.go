@@ -83,7 +83,7 @@ func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
 	t.Parallel()
 	k := &Raft{contactLost: map[string]time.Time{"f": time.Now()}}
 	follower := openTransport(t)
-	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), answered: k.noteAnswer}
+	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), answered: k.noteAnswer, heartbeats: &k.heartbeats}
 	for _, failure := range []error{errors.New("shutting down"), nil} {
 		follower.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(new(raft.AppendEntriesResponse), failure) })
 		ended := k.SilenceEnded()

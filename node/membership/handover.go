@@ -74,7 +74,7 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 		case r.Applied+MaxLag < last:
 			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
 		case r.Storage > worst:
-			why = "has a disk that is nearly full or does not answer"
+			why = "has a disk that is slow, nearly full or does not answer"
 		case !k.MayTransferTo(m.ID, r.Applied):
 			why = "did not take the leadership over a moment ago"
 		}
@@ -82,7 +82,7 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 			unfit = append(unfit, ms.nameOf(m.ID)+" "+why)
 			continue
 		}
-		if best.ID == "" || cmp.Or(cmp.Compare(bestReply.Storage, r.Storage), cmp.Compare(r.Applied, bestReply.Applied)) > 0 {
+		if best.ID == "" || leadsBetter(&r, &bestReply) {
 			best, bestReply = m, r
 		}
 	}
@@ -95,6 +95,14 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 		return datadir.Member{}, fmt.Errorf("%w: there is none", consensus.ErrNoSuccessor)
 	}
 	return datadir.Member{}, fmt.Errorf("%w: %s", consensus.ErrNoSuccessor, strings.Join(unfit, ", "))
+}
+
+// leadsBetter reports whether a would be a better leader than b.
+func leadsBetter(a, b *peer.Hello) bool {
+	if a.Stopping() != b.Stopping() {
+		return b.Stopping()
+	}
+	return cmp.Or(cmp.Compare(b.Storage, a.Storage), cmp.Compare(a.Applied, b.Applied)) > 0
 }
 
 // nameOf returns a node's name, or its id if no name is known.

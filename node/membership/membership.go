@@ -134,7 +134,7 @@ func New(c Config) *Membership {
 // search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
 func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	loop := &leaderLoop{
-		self: ms.self, k: k, fsm: ms.fsm, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
+		self: ms.self, k: k, fsm: ms.fsm, gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
 		now:     ms.clock, maintain: ms.maintain(k),

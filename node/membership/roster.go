@@ -16,6 +16,7 @@ import (
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/timeouts"
 	"sluice/raftfsm"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -23,7 +24,7 @@ import (
 
 const (
 	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
-	horizonInterval = time.Second
+	horizonInterval = timeouts.Renewal
 	// rosterKeep is how long a superseded roster is kept: twice the longest window, which is a year. Below level 4 the longest
 	// is 31 days.
 	rosterKeep    = 2 * 367 * 24 * time.Hour
@@ -38,7 +39,6 @@ type leaderLoop struct {
 	self      string
 	k         *consensus.Raft
 	fsm       *raftfsm.FSM
-	barriers  *consensus.Barriers
 	gossip    *gossip.Gossip
 	clocks    *clustertime.Peers
 	lease     time.Duration
@@ -80,8 +80,7 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := ll.timed(ctx, func(ctx context.Context) error {
-		_, err := ll.barriers.Commit(ctx, state.Barrier{})
-		return err
+		return ll.propose(ctx, state.Barrier{})
 	}); err != nil {
 		return fmt.Errorf("first barrier: %w", err)
 	}
@@ -94,13 +93,14 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		beside.Wait()
 		ll.entrants = nil
 	}()
+	raise := func() error { return ll.raiseHorizon(ctx, &beside) } // a horizon may outlast its round
 	interval := min(horizonInterval, ll.lease/6)
 	for {
 		events, answered, changed := ll.gossip.Changed(), ll.k.SilenceEnded(), ll.k.LeaderChanged()
 		if !ll.k.Leads() {
 			return nil
 		}
-		if err := ll.timed(ctx, func(ctx context.Context) error { return ll.round(ctx) }); err != nil {
+		if err := ll.timed(ctx, func(ctx context.Context) error { return ll.round(ctx, raise) }); err != nil {
 			return err
 		}
 		ll.entrants = nil
@@ -143,7 +143,7 @@ func (ll *leaderLoop) keepUp(ctx context.Context) {
 }
 
 // round does what is due now.
-func (ll *leaderLoop) round(ctx context.Context) error {
+func (ll *leaderLoop) round(ctx context.Context, raiseHorizon func() error) error {
 	if skew, peers := ll.clocks.Skew(); peers > 0 && skew.Abs() > ll.maxSkew {
 		// The horizon never falls: one leader with a clock in the future would freeze the roster for as long.
 		if time.Since(ll.abdicated) >= abdicateInterval {
@@ -167,11 +167,23 @@ func (ll *leaderLoop) round(ctx context.Context) error {
 	if err := ll.keepRoster(ctx, servers); err != nil {
 		return err
 	}
-	until := ll.now().Add(ll.lease).UnixMilli()
-	if _, err := ll.barriers.Commit(ctx, state.Horizon{Until: until, Leader: ll.self}); err != nil {
+	return raiseHorizon()
+}
+
+// raiseHorizon proposes the next horizon. A slow commit goes on in the background, because two of them in a row could take
+// longer than the lease.
+func (ll *leaderLoop) raiseHorizon(ctx context.Context, background *sync.WaitGroup) error {
+	horizon := state.Horizon{Until: ll.now().Add(ll.lease).UnixMilli(), Leader: ll.self}
+	done := make(chan error, 1)
+	background.Go(func() {
+		done <- ll.timed(ctx, func(ctx context.Context) error { return ll.propose(ctx, horizon) })
+	})
+	select {
+	case err := <-done:
 		return err
+	case <-time.After(horizonInterval / 2):
+		return nil
 	}
-	return nil
 }
 
 // propose applies one of the leader's own commands.

@@ -150,7 +150,8 @@ func (c *Client) forward(ctx context.Context, target string, envelope []byte) (s
 	return result, nil
 }
 
-// Barrier asks the leader for an entry that is proposed after the call, and returns its index.
+// Barrier asks the leader for an index that covers all commits before the call. If maxDelay is 0, the entry at that index is
+// proposed after the call.
 func (c *Client) Barrier(ctx context.Context, target string, maxDelay time.Duration) (uint64, error) {
 	return Decode[uint64](c.Do(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerMaxDelay, strconv.FormatInt(maxDelay.Milliseconds(), 10)))
 }

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"time"
 
+	"sluice/node/timeouts"
 	"sluice/raftfsm/state"
 )
 
@@ -236,4 +236,4 @@ func (s *Server) forwards(w http.ResponseWriter, r *http.Request, apply ForwardF
 
 // AttemptTimeout bounds one attempt at the leader. It leaves time to retry at a new leader before the client gives up. The
 // request id makes the retry safe.
-const AttemptTimeout = 3 * time.Second
+const AttemptTimeout = timeouts.Commit

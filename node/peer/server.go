@@ -206,7 +206,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFu
 	w.Write(body)
 }
 
-// HandleBarrier registers the handler for [Client.Barrier]. fn commits an entry and returns its index.
+// HandleBarrier registers the handler for [Client.Barrier].
 func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, maxDelay time.Duration) (uint64, error)) {
 	s.HandleRequest("POST "+pathBarrier, MembersAtLeader, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		ms, err := strconv.ParseUint(r.Header.Get(headerMaxDelay), 10, 16)

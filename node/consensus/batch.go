@@ -1,0 +1,57 @@
+package consensus
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// batchGate holds proposals back on a slow disk until the previous ones are committed. Otherwise a proposal waits at the end of
+// every write. Raft's main loop chooses at random between that and a commit or a hand-over, so those can be put off for any
+// number of writes. The zero value is ready. It is safe for concurrent use.
+type batchGate struct {
+	mu   sync.Mutex
+	open chan struct{} // closed to release the waiting proposals; nil if there are none
+}
+
+// wait returns once busy is false. All waiting callers return together, so that their entries share a write.
+func (g *batchGate) wait(ctx context.Context, busy func() bool) error {
+	if !busy() {
+		return nil
+	}
+	g.mu.Lock()
+	if g.open == nil {
+		g.open = make(chan struct{})
+		go g.release(busy)
+	}
+	open := g.open
+	g.mu.Unlock()
+	select {
+	case <-open:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the leader's disk is slow: %w", state.ErrUnavailable, context.Cause(ctx))
+	}
+}
+
+func (g *batchGate) release(busy func() bool) {
+	for busy() {
+		time.Sleep(commitTimeout) // Raft does not signal a commit
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	close(g.open)
+	g.open = nil
+}
+
+// commitsSlowly reports whether this node leads on a slow disk and has entries that are not committed yet.
+func (k *Raft) commitsSlowly() bool {
+	if k.appends.latest().slow < 2 || !k.Leads() {
+		return false
+	}
+	writing, _ := k.appends.longest(time.Now())
+	return writing > 0 || k.CommitIndex() < k.LastIndex()
+}
