@@ -166,3 +166,26 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		<-done
 	})
 }
+
+func TestFreshness_SlowProbesOverlap(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const applying = 3500 * time.Millisecond
+		f := newFreshness(func(context.Context, time.Duration) (uint64, error) { return 1, nil }, func(ctx context.Context, _ uint64) error {
+			select {
+			case <-time.After(applying):
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}, 5*time.Second)
+		defer f.Close()
+		go f.Run(t.Context())
+		time.Sleep(applying)
+		for i := range 200 {
+			time.Sleep(100 * time.Millisecond)
+			if !f.Fresh() {
+				t.Fatalf("stale at check %d", i)
+			}
+		}
+	})
+}

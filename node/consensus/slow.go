@@ -19,16 +19,15 @@ const (
 	// A disk is slow if at least slowWrites writes in a row were slow, and that has lasted for slowFor. Anything less is noise.
 	slowWrites = 3
 	slowFor    = 3 * time.Second
-	// muchFaster is the factor by which a majority must be faster before a node steps aside.
-	muchFaster = 4
+	// A node steps aside if a majority is muchFaster times as fast, and stays aside while that is stillFaster times as fast.
+	muchFaster  = 3
+	stillFaster = 2
 	// compareInterval is how often a node with slow writes asks the voters about their disks. A voter waits as long for a write.
 	compareInterval = 2 * timeouts.SlowWrite
 	// unfinished is the duration that a voter reports for a write that has not ended in time.
 	unfinished = time.Hour
-	// A node that has stepped aside returns if its disk has not been slow for recoverAfter, or if it has found no faster
-	// majority for neededAfter.
-	recoverAfter = 5 * time.Second
-	neededAfter  = 2 * time.Second
+	// A node that has stepped aside returns if its disk has not been slow, or no majority has been faster, for returnAfter.
+	returnAfter = 5 * time.Second
 	// refuseAfter gives load balancers time to notice the failed check before the node refuses requests.
 	refuseAfter = time.Second
 	// reportAfter is how long a disk is slow before a node that stays in service reports it.
@@ -116,9 +115,9 @@ func (s speed) next(now time.Time, took time.Duration, slow bool, c comparison) 
 	switch {
 	case slow && c.outpaced() && !s.aside():
 		s.asideSince = now
-	case !slow && (!s.aside() || now.Sub(s.slowAt) >= recoverAfter):
+	case !slow && (!s.aside() || now.Sub(s.slowAt) >= returnAfter):
 		return speed{shared: s.shared}
-	case now.Sub(s.outpacedAt) >= neededAfter:
+	case now.Sub(s.outpacedAt) >= returnAfter:
 		s.asideSince = time.Time{}
 	}
 	return s
@@ -164,10 +163,10 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 		took, slow := s.pace()
 		var c comparison
 		switch {
-		case slow, !before.aside() && took >= s.config.AppendTimeout.D()/4: // the answer must be known before a write stalls
-			c = rp.compare(ctx, took)
 		case before.aside():
-			c = rp.compare(ctx, before.took)
+			c = rp.compare(ctx, max(took, before.took)/stillFaster)
+		case slow, took >= s.config.AppendTimeout.D()/4: // the answer must be known before a write stalls
+			c = rp.compare(ctx, took/muchFaster)
 		}
 		_, still := s.pace() // all disks may have recovered during the comparison
 		after := before.next(time.Now(), took, slow && still, c)
@@ -180,8 +179,8 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 	}
 }
 
-// compare asks the other voters how long their writes take. Releases before level 6 do not answer.
-func (rp *Replica) compare(ctx context.Context, own time.Duration) (c comparison) {
+// compare asks the other voters whether their writes take at most fast. Releases before level 6 do not answer.
+func (rp *Replica) compare(ctx context.Context, fast time.Duration) (c comparison) {
 	k := rp.Running()
 	if k == nil {
 		return c
@@ -203,7 +202,7 @@ func (rp *Replica) compare(ctx context.Context, own time.Duration) (c comparison
 		}
 		wg.Go(func() {
 			took, err := peer.Call[time.Duration](ctx, rp.network.Client(), m.ID, pathWriteTime, struct{}{}, peer.MaxSmallBody)
-			if err == nil && took <= own/muchFaster {
+			if err == nil && took <= fast {
 				faster.Add(1)
 			} else if err == nil {
 				similar.Add(1)
