@@ -462,7 +462,8 @@ groups:
           action: "Finish the upgrade, or roll it back."
           runbook_url: "https://docs.example.com/sluice/runbook.md#an-upgrade-has-gone-wrong"
 
-      # Writing to the log takes long: every write of every client waits for the disks of a majority.
+      # Writing to the log takes long: every write of every client waits for the disks of a majority. This is the early
+      # warning. A node that steps aside for its disk raises SluiceNodeNotReady, and slow disks on most nodes raise SluiceDegraded.
       - alert: SluiceLogSlow
         expr: >
           histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_raft_log_append_duration_seconds_bucket[10m]))) > 0.25
@@ -472,7 +473,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
           description: "One in a hundred writes to the log takes {{ $value | humanizeDuration }} or more."
-          action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk."
+          action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk. If the cluster's status names a slow disk, restart no other node."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # The log grows and no snapshot is taken: a restart reads all of it, and the disk fills. (raft.snapshot_threshold is 8192 by default; with

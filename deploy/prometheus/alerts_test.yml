@@ -605,7 +605,7 @@ tests:
             exp_annotations:
               summary: "The disk of a is slow"
               description: "One in a hundred writes to the log takes 475ms or more."
-              action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk."
+              action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk. If the cluster's status names a slow disk, restart no other node."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 40m
         alertname: SluiceNoSnapshot
