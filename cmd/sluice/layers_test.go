@@ -50,7 +50,7 @@ var layers = []area{
 	},
 	{
 		folder:   "authapi",
-		uses:     "limiter limiter/balance limiter/calendar limiter/quota raftfsm/state",
+		uses:     "limiter limiter/balance limiter/calendar limiter/checksum limiter/quota raftfsm/state",
 		testsUse: "raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
@@ -82,7 +82,7 @@ var layers = []area{
 			"internal/table",
 			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
 			"internal/rule",
-			"balance calendar",
+			"balance calendar checksum",
 		},
 	},
 	{
