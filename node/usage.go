@@ -35,6 +35,10 @@ func (n *Node) openMeter() error {
 	if err == nil {
 		n.meter, err = meter.Open(dir, raftfsm.BootID(), n.opts.clock())
 	}
+	if err == nil && n.meter.Damaged() > 0 {
+		n.log.Error("some counts of usage are damaged, and reports show a gap for them: check the disk",
+			"component", "usage", "dir", dir, "entries", n.meter.Damaged())
+	}
 	return err
 }
 

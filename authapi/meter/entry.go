@@ -20,7 +20,7 @@ import (
 //	19  the name of its row (state.UsageName)
 //
 // Entries begin at multiples of 16, so checksum and counts lie in one sector. After a power cut, a page may hold sectors of an
-// earlier batch. The seed keeps their entries from counting again.
+// earlier batch. The seed keeps their entries from counting again. A [guard] has the checksum of the counts.
 //
 // The entry's [uses] follow at the next multiple of 16. Versions before level 5 do not write them, and skip them like a damaged
 // entry. So each version can send the journal of the other.
@@ -50,6 +50,9 @@ func entrySize(nameLength int) int { return (entryHeader + nameLength + 15) &^ 1
 // word returns the i-th 4 bytes. They are written in one store, because the process may be killed between any two.
 func (e entry) word(i int) *atomic.Uint32 { return (*atomic.Uint32)(unsafe.Pointer(&e[4*i])) }
 
+// asGuard returns the first 16 bytes as a guard.
+func (e entry) asGuard() *guard { return (*guard)(unsafe.Pointer(&e[0])) }
+
 func (e entry) length() int { return int(binary.LittleEndian.Uint16(e[16:])) }
 
 func (e entry) hour() uint8 { return e[18] }
@@ -71,8 +74,6 @@ func (e entry) units() *atomic.Uint64 { return (*atomic.Uint64)(unsafe.Pointer(&
 
 // maxUnits is the highest count that a row can hold.
 const maxUnits = 1<<53 - 1
-
-func (e entry) addUnits(n uint64) { e.units().Store(min(e.units().Load()+n, maxUnits)) }
 
 func (e entry) counts() state.UsageCounts {
 	if e.name().Labels().Measure == state.MeasureUnits {

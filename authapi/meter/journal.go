@@ -24,7 +24,7 @@ const (
 	pageSize    = 4 << 10
 	pageHeader  = 32
 	segmentSize = 1 << 20 // the file grows and is mapped in these steps
-	// MaxJournal bounds the journal, in bytes. That is room for two million entries without owners.
+	// MaxJournal bounds the journal, in bytes. That is room for 1.8 million entries without owners.
 	MaxJournal = 256 << 20
 
 	segmentPages = segmentSize / pageSize
@@ -166,6 +166,9 @@ func (j *journal) entry(at uint32) entry {
 
 func (j *journal) page(n uint32) []byte { return j.entry(n * pageSize) }
 
+// headerSum returns the checksum in a page's header. It is written last and erased first, so it is either 0 or right.
+func (j *journal) headerSum(n uint32) *atomic.Uint32 { return entry(j.page(n)).word(24 / 4) }
+
 func (j *journal) push(b *batch, page uint32) { j.join(b, batch{first: page, last: page, pages: 1}) }
 
 // join moves the pages of more to the end of b.
@@ -201,7 +204,9 @@ func (j *journal) extend(b *batch) bool {
 	for i, number := range [...]uint64{b.id.started, b.id.random, b.id.number} {
 		binary.LittleEndian.PutUint64(page[8*i:], number)
 	}
-	binary.LittleEndian.PutUint32(page[24:], crc32.Checksum(page[:24], castagnoli))
+	var sum [4]byte
+	binary.LittleEndian.PutUint32(sum[:], crc32.Checksum(page[:24], castagnoli))
+	j.headerSum(n).Store(binary.NativeEndian.Uint32(sum[:]))
 	j.push(b, n)
 	return true
 }
@@ -209,6 +214,7 @@ func (j *journal) extend(b *batch) bool {
 // release frees the pages of b.
 func (j *journal) release(b batch) {
 	for n := range j.pagesOf(b) {
+		j.headerSum(n).Store(0)
 		clear(j.page(n)[:pageHeader])
 	}
 	j.mu.Lock()

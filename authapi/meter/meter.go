@@ -13,10 +13,12 @@
 // (state.AddUsage), so it does not matter what was sent before. Each process counts under a new run: after a power cut it could
 // not know which batch numbers were used.
 //
+// Counts that do not match their checksums are never sent. [Meter.SendGaps] reports their loss.
+//
 // # Bounds
 //
 // The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and [Meter.SendGaps] reports the loss. A batch
-// has one entry for each credential, route, tag and hour, of 128 bytes without these texts and an owner. A cost above 1 takes
+// has one entry for each credential, route, tag and hour, of 144 bytes without these texts and an owner. A cost above 1 takes
 // another entry, and so does each policy. The index takes 11 to 22 bytes per entry, and sending it 16.
 package meter
 
@@ -63,6 +65,7 @@ type Meter struct {
 	seed     maphash.Seed
 	shards   [shards]shard
 	lost     atomic.Uint64
+	damaged  atomic.Uint64
 	status   status
 	level    func() uint64 // see Configure
 	zone     Zone
@@ -107,6 +110,10 @@ func Open(dir, boot string, now time.Time) (*Meter, error) {
 		m.dropDrafts()
 	}
 	if err == nil {
+		m.dropDamagedPages(now)
+		for _, b := range m.closed {
+			m.dropDamaged(b, now, powerLoss)
+		}
 		err = errors.Join(m.Sync(now), syncDir(dir))
 	}
 	if err != nil {

@@ -113,17 +113,17 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 		return w.labeled && w.addUnits(r, l)
 	}
 	e := w.entry(&r.Who, &l)
-	if e == nil {
+	if e.entry == nil {
 		return false
 	}
-	e.word(1 + r.Outcome).Add(1)
+	e.addRequest(r.Outcome)
 	whole := !w.labeled || w.addUnits(r, l)
 	if !r.Use.At.IsZero() {
 		if l.Tag != "" { // readers of uses find only the entries without a tag
 			l.Tag = ""
 			e = w.entry(&r.Who, &l)
 		}
-		if e != nil && !w.summed {
+		if e.entry != nil && !w.summed {
 			e.use(r.Use, now.UnixMilli())
 		}
 	}
@@ -138,7 +138,7 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 			return
 		}
 		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
-		if e := w.entry(&r.Who, &l); e != nil {
+		if e := w.entry(&r.Who, &l); e.entry != nil {
 			e.addUnits(uint64(units))
 		} else {
 			whole = false
@@ -153,8 +153,8 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 	return whole
 }
 
-// entry returns an entry that has room for a count, or nil if the journal is full.
-func (w *writer) entry(who *Who, l *labels) entry {
+// entry returns an entry that has room for a count. It returns the zero value if the journal is full.
+func (w *writer) entry(who *Who, l *labels) guarded {
 	name := append(binary.BigEndian.AppendUint16(w.buffer, uint16(w.hour/86400)), who.Organization...)
 	name = append(append(name, 0), who.Owner...)
 	name = l.Append(append(append(name, 0), who.Subject...))
@@ -164,7 +164,7 @@ func (w *writer) entry(who *Who, l *labels) entry {
 	}
 	for at := range w.index.find(hash) {
 		if e := j.entry(at); e.hour() == hour && bytes.Equal(e.name(), name) && !e.full() {
-			return e
+			return j.guarded(at)
 		}
 	}
 	share := w.meter.share(who.Organization)
@@ -177,17 +177,19 @@ func (w *writer) entry(who *Who, l *labels) entry {
 		}
 		return w.entry(&Who{who.Organization, state.UsageOther, state.UsageOther}, &sum)
 	}
-	size, t := entrySize(len(name))+usesSize, w.tail
+	size, t := guardSize+entrySize(len(name))+usesSize, w.tail
 	if tooLong || !t.makeRoom(j, size) {
-		return nil
+		return guarded{}
 	}
-	at := t.batch.last*pageSize + uint32(t.used)
-	j.entry(at).write(t.batch.id, name, hour)
+	at := t.batch.last*pageSize + uint32(t.used) + guardSize
+	e := j.guarded(at)
+	e.write(t.batch.id, name, hour)
+	e.mark.Store(t.batch.id.mark())
 	t.used += size
 	t.batch.note(1, w.seconds)
 	w.index.add(hash, at)
 	share.Add(int64(size))
-	return j.entry(at)
+	return e
 }
 
 // share returns the bytes that an organization has in the open batch.
@@ -197,6 +199,9 @@ func (m *Meter) share(organization string) *atomic.Int64 {
 
 // makeRoom adds a page if the last one has fewer than size bytes left. It reports whether there is room.
 func (t *tail) makeRoom(j *journal, size int) bool {
+	if (t.used+guardSize)%sectorSize == 0 { // a power cut must not separate a guard from its counts
+		t.used += guardSize
+	}
 	if t.batch.entries == 0 || t.used+size > pageSize {
 		if !j.extend(&t.batch) {
 			return false

@@ -128,6 +128,7 @@ func (m *Meter) sendCounts(b batch, propose Propose) (err error) {
 		return nil
 	}
 	if m.head.unsent == nil {
+		m.dropDamaged(b, m.status.latest(b), false) // the batch may have waited on the disk for a long time
 		m.head.unsent = m.journal.sorted(b)
 	}
 	m.head.unsent, err = m.journal.send(m.head.unsent, usageRows(m.journal, b.id), propose)

@@ -21,7 +21,7 @@ type savedStatus struct {
 	Boot      [sha256.Size]byte // the hash of the machine's boot id; zero once the journal is closed and on the disk
 	SyncedAt  int64             // earlier counts are on the disk
 	PowerLoss span
-	Lost      span // requests that had no room
+	Lost      span // requests that had no room, or whose counts were damaged
 }
 
 // span is a gap that the cluster does not know yet. The zero value is none.
@@ -82,6 +82,13 @@ func (s *status) synced(now time.Time) error {
 		return err
 	}
 	return s.file.Sync()
+}
+
+// latest returns a time after all requests of a batch. The meter has no clock, but is synced about once a minute.
+func (s *status) latest(b batch) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.UnixMilli(max(s.saved.SyncedAt, b.oldest*1000)).Add(2 * time.Minute)
 }
 
 // lose notes that a request was not counted. It writes to the file about once a second.
