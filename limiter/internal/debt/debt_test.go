@@ -63,3 +63,18 @@ func TestDebt_RoomForEveryBucket(t *testing.T) {
 		}
 	}
 }
+
+func TestDebt_DamagedSlotIsFree(t *testing.T) {
+	t.Parallel()
+	slot := debt.EncodeDebt(&debt.Debt{DebtNote: wire.DebtNote{Rule: rule.Rule{Limit: 1, Window: 1, Algorithm: rule.FixedWindow}, Units: 37}})
+	if debt.DecodeDebt(slot) == nil {
+		t.Fatal("the undamaged slot is free")
+	}
+	for bit := range 8 * len(slot) {
+		damaged := slot
+		damaged[bit/8] ^= 1 << (bit % 8)
+		if d := debt.DecodeDebt(damaged); d != nil {
+			t.Errorf("bit %d: read %+v", bit, d)
+		}
+	}
+}
