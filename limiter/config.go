@@ -65,6 +65,10 @@ type Config struct {
 	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
 	// keeps the quotas from State.Quotas on. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
 	ReadQuotas func(key []byte) ([]byte, error)
+	// Leaderless reports whether the node knows that the cluster has no leader. Requests then do not wait for the log. Level returns
+	// the cluster's level. Both must not block, and may be nil.
+	Leaderless func() bool
+	Level      func() uint64
 	// DrawWait, Allowance, MaxAllowances and MaxQuotas are as in allowance.Config. 0 means the default of package allowance.
 	DrawWait                 time.Duration
 	Allowance                float64

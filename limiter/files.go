@@ -61,6 +61,7 @@ func (l *Limiter) loadFiles(lc *table.Config, fresh bool) error {
 		lc.Past = l.unknownPast()
 	}
 	previousInc := highWater.Inc
+	l.quotas.previousInc = previousInc
 	l.shutdown = clock.OpenCleanShutdown(l.cfg.Dir, l.cfg.BootID, previousInc, lc.Inc)
 	lc.Boot, _ = table.BootWords(l.shutdown.Name)
 	var err error
@@ -168,7 +169,7 @@ func (l *Limiter) wakeHighWater() {
 }
 
 func (l *Limiter) closeFiles() error {
-	errs := []error{l.collector.Debts.Close(), l.doubt.Counts.Close(), l.quotas.file.close()}
+	errs := []error{l.collector.Debts.Close(), l.doubt.Counts.Close(), l.quotas.closeFiles()}
 	if l.ledger.Records != nil {
 		errs = append(errs, l.ledger.Records.Unmap(), l.ledger.Tokens.Evidence.TokenFile.Unmap())
 	}

@@ -146,6 +146,7 @@ func Open(cfg Config) (*Limiter, error) {
 	go l.highWaterLoop()
 	go l.gossipLoop()
 	l.done.Go(l.debtLoop)
+	l.done.Go(l.quotas.flushLoop)
 	return l, nil
 }
 

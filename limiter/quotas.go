@@ -2,6 +2,8 @@ package limiter
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -38,6 +40,9 @@ type QuotaLog struct {
 	wake    chan struct{} // wakes Sync
 	upgrade upgrade
 	lease   lease
+
+	bookings    *os.File // nil if the node keeps none on disk
+	previousInc uint64   // the incarnation of the last process that has opened Config.Dir
 }
 
 // QuotaLog returns the limiter's connection to the log that keeps the quotas.
@@ -50,14 +55,18 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 	if c.ReadQuotas == nil {
 		return nil
 	}
-	if q.file, err = openQuotaFile(c.Dir, q.limiter.shutdown.Name); err != nil {
+	if q.file, err = openQuotaFile(c.Dir, l.shutdown.Name, q.previousInc, l.ledger.Inc, l.log); err != nil {
 		return err
+	}
+	journal, err := q.openJournal()
+	if err != nil {
+		return fmt.Errorf("open the bookings of quotas: %w", err)
 	}
 	q.wake = make(chan struct{}, 1)
 	q.node = allowance.NewNode(q.limiter.instant(), allowance.Config{
 		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
-		Lease: c.SlotLease,
+		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, Level: c.Level,
 	})
 	return nil
 }
@@ -155,7 +164,7 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 				propose(ctx, data)
 			}
 			wake = nil
-		case q.node.Len() > 0:
+		case !q.node.Idle():
 			timer.Reset(untilMultiple(allowance.TidyEvery))
 		}
 		select {
@@ -186,7 +195,8 @@ func (q *QuotaLog) Recount(ctx context.Context) error {
 }
 
 // RecountSoon is Recount for callers that may be many. They share recounts, which are the rarer the more quotas the node has. The
-// nodes whose Holder.Counted is above mark have reported during the call. If ctx has ended, there may be others.
+// nodes whose Holder.Counted is above mark have reported during the call. If ctx has ended or the node has no leader,
+// there may be others.
 func (q *QuotaLog) RecountSoon(ctx context.Context) (mark uint64) {
 	node := q.limiter.Quotas()
 	if node == nil {
@@ -196,6 +206,9 @@ func (q *QuotaLog) RecountSoon(ctx context.Context) (mark uint64) {
 	pause := min(20+int64(node.Len())/1000, 1000) // in milliseconds
 	due := min(before.RecountAt, q.limiter.instant().Millis) + pause
 	_ = pollUntil(ctx, func() bool {
+		if node.Leaderless != nil && node.Leaderless() {
+			return true
+		}
 		book := node.Book()
 		if !asked && book.Recount == before.Recount && q.limiter.instant().Millis >= due {
 			node.Recount()

@@ -269,7 +269,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.NodeID, c.Incarnation, c.BucketKey, c.Dir = n.data.NodeID, incarnation, [16]byte(secrets.BucketKey), dir
 	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
 	c.CallDebit = n.rates.CallDebit
-	c.ReadQuotas = n.fsm.View().Quota
+	c.ReadQuotas, c.Leaderless, c.Level = n.fsm.View().Quota, n.replica.Leaderless, n.fsm.Level
 	l, err := limiter.Open(c)
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)

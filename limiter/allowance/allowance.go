@@ -30,6 +30,11 @@ type Config struct {
 	Node        string
 	Incarnation uint64 // rises with each start of the node
 	File        File
+	// Journal has the bookings. If it is nil, they end with the process.
+	Journal *Journal
+	// Leaderless reports whether waiting for the log is pointless, and Level returns the cluster's level. They must not block, and may be nil.
+	Leaderless func() bool
+	Level      func() uint64
 	// Read returns the value of a key as of the last entry that this node has applied, or nil.
 	Read func(key []byte) ([]byte, error)
 	// Wake is called when [Node.Next] has work that it did not have before. It must not block.
@@ -79,12 +84,13 @@ type Node struct {
 
 // shard is a part of the node's quotas.
 type shard struct {
-	mu      sync.Mutex
-	byID    map[quota.ID]*entry
-	all     []*entry
-	cursor  int      // the index in all at which scan continues
-	changed []*entry // the entries that need a routine item, the oldest first
-	closed  bool
+	mu       sync.Mutex
+	byID     map[quota.ID]*entry
+	all      []*entry
+	cursor   int                     // the index in all at which scan continues
+	changed  []*entry                // the entries that need a routine item, the oldest first
+	bookings map[quota.ID][]*booking // those that the log does not have yet; they need no entry
+	closed   bool
 }
 
 // NewNode returns a node with the counts in its file. Call [Node.Reload] next, and [Node.Applied] after each change of the state.
@@ -96,10 +102,10 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
 	var refunds []*slot
 	for _, page := range c.File.Pages {
-		for _, s := range slotsOf(page) {
+		for _, s := range page.slots() {
 			if id := s.quota(); id.IsZero() {
 				n.tenants.free = append(n.tenants.free, s)
-			} else if s[wordAllowance] == refundMark {
+			} else if s.words[wordAllowance] == refundMark {
 				refunds = append(refunds, s)
 			} else {
 				n.shardOf(id).add(&entry{
@@ -110,6 +116,12 @@ func NewNode(t rule.Instant, c Config) *Node {
 	}
 	for _, s := range refunds {
 		n.loadRefund(s)
+	}
+	if n.Journal == nil {
+		n.Journal = new(Journal)
+	}
+	for _, b := range n.Journal.queue {
+		n.shardOf(b.item.Quota).addBooking(b)
 	}
 	return n
 }
@@ -205,6 +217,9 @@ func (n *Node) Book() *quota.Book { return n.book.Load() }
 
 // Len returns the number of quotas in memory.
 func (n *Node) Len() int { return int(n.tenants.entries.Load()) }
+
+// Idle reports whether the node has no routine work. Otherwise call [Node.Next] every TidyEvery.
+func (n *Node) Idle() bool { return n.Len() == 0 && n.Journal.Len() == 0 }
 
 // Patience returns how long a request waits for other nodes to return their units.
 func (n *Node) Patience() time.Duration { return time.Duration(n.patience()) }

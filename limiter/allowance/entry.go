@@ -124,7 +124,7 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	e.addLate(e.slot.get(wordRefundPart), e.reported.refunded-e.refunded)
 	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
 	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
-	if a.ID != 0 && (e.slot[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
+	if a.ID != 0 && (e.slot.words[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
 		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
 	}
 	if e.dropped() != nil {
@@ -137,7 +137,7 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 
 // dropped returns the allowance that the file names, if it is in Record.Dropped. Otherwise it returns nil.
 func (e *entry) dropped() *quota.Allowance {
-	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.slot[wordAllowance] }); i >= 0 {
+	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.slot.words[wordAllowance] }); i >= 0 {
 		return &e.record.Dropped[i]
 	}
 	return nil
@@ -202,7 +202,7 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 		t.Book(r.units().Part, -r.units().Units)
 	}
 	t.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
-	t.Owed += e.carry
+	t.Owed += e.carry + n.unbooked(e, t.Part, n.leaderless())
 	return t
 }
 

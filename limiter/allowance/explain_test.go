@@ -47,7 +47,7 @@ func newExplained(t *testing.T, algorithm rule.Algorithm) *explained {
 func (x *explained) start(name string, file *File) {
 	x.starts++
 	if file == nil {
-		file = &File{ID: x.starts, Pages: [][]uint64{make([]uint64, 4*SlotWords)}}
+		file = &File{ID: x.starts, Pages: []Page{NewPage(4)}}
 	}
 	x.nodes[name] = NewNode(x.now, Config{
 		Node: name, Incarnation: x.starts, File: *file, Wake: func() {}, DrawWait: DefaultDrawWait, Allowance: DefaultAllowance,

@@ -4,24 +4,66 @@ import (
 	"encoding/binary"
 	"sync/atomic"
 
+	"sluice/limiter/checksum"
 	"sluice/limiter/quota"
 )
 
 // File is the memory in which a node counts. It must survive the end of the process. If it may have lost a write, as after a power
-// cut, the node must start with an empty File that has a new ID.
+// cut, or is damaged, the node must start with an empty File that has a new ID.
 type File struct {
 	ID uint64 // random, and not 0
-	// Pages is the memory that earlier processes have used. The length of a page is a multiple of SlotWords.
-	Pages [][]uint64
+	// Pages is the memory that earlier processes have used. Call [Page.Accept] for each page first.
+	Pages []Page
 	// Grow adds a page of zeros.
-	Grow func() ([]uint64, error)
+	Grow func() (Page, error)
 }
 
 // SlotWords is the size of one quota's counts in a File.
 const SlotWords = 8
 
+// Page is a piece of a File. Checks has one checksum.Word for each slot of Words.
+type Page struct{ Words, Checks []uint64 }
+
+// NewPage returns a page of zeros in plain memory.
+func NewPage(slots int) Page { return Page{make([]uint64, slots*SlotWords), make([]uint64, slots)} }
+
+func (p Page) slot(i int) *slot {
+	return &slot{(*[SlotWords]uint64)(p.Words[i*SlotWords:]), (*checksum.Word)(&p.Checks[i])}
+}
+
+func (p Page) slots() (slots []*slot) {
+	for i := range p.Checks {
+		slots = append(slots, p.slot(i))
+	}
+	return slots
+}
+
+// Set changes a word together with its checksum.
+func (p Page) Set(word int, value uint64) { p.slot(word/SlotWords).set(word%SlotWords, int64(value)) }
+
+// Intact reports whether all words fit their checksums.
+func (p Page) Intact() bool {
+	for i := range p.Checks {
+		if s := p.slot(i); !s.check.Fits(checksum.Of(s.words[:])) {
+			return false
+		}
+	}
+	return true
+}
+
+// Accept computes the checksums from the words as they are.
+func (p Page) Accept() {
+	for i := range p.Checks {
+		s := p.slot(i)
+		s.check.Reset(checksum.Of(s.words[:]))
+	}
+}
+
 // slot holds one quota's counts. The process can end between any two stores, so they are atomic and their order matters.
-type slot [SlotWords]uint64
+type slot struct {
+	words *[SlotWords]uint64
+	check *checksum.Word
+}
 
 // The words of a slot. The quota's ID comes first. Its last word is 0 if the slot is free.
 const (
@@ -33,34 +75,28 @@ const (
 	wordCarry      = 7
 )
 
-func (s *slot) get(word int) int64        { return int64(s[word]) }
-func (s *slot) set(word int, value int64) { atomic.StoreUint64(&s[word], uint64(value)) }
+func (s *slot) get(word int) int64 { return int64(s.words[word]) }
+
+func (s *slot) set(word int, value int64) {
+	if old := s.words[word]; old != uint64(value) {
+		s.check.Change(word, old, uint64(value), func() { atomic.StoreUint64(&s.words[word], uint64(value)) })
+	}
+}
 
 // quota returns the ID of the slot's quota. It is zero if the slot is free.
 func (s *slot) quota() (id quota.ID) {
 	for i := range wordInUse + 1 {
-		binary.LittleEndian.PutUint64(id[8*i:], s[i])
+		binary.LittleEndian.PutUint64(id[8*i:], s.words[i])
 	}
 	return id
 }
 
-// assign gives a free slot to a quota.
-func (s *slot) assign(id quota.ID) {
-	clear(s[:])
-	s.name(id)
-}
-
-// name writes the ID of the slot's quota, which marks the slot as used.
-func (s *slot) name(id quota.ID) {
+// assign gives a free slot to a quota, with the counts in words. The last word of the ID comes last, and marks the slot as used.
+func (s *slot) assign(id quota.ID, words [SlotWords]uint64) {
+	for i := wordInUse + 1; i < SlotWords; i++ {
+		s.set(i, int64(words[i]))
+	}
 	for i := range wordInUse + 1 {
-		atomic.StoreUint64(&s[i], binary.LittleEndian.Uint64(id[8*i:]))
+		s.set(i, int64(binary.LittleEndian.Uint64(id[8*i:])))
 	}
-}
-
-// slotsOf divides a page into slots.
-func slotsOf(page []uint64) (slots []*slot) {
-	for ; len(page) >= SlotWords; page = page[SlotWords:] {
-		slots = append(slots, (*slot)(page))
-	}
-	return slots
 }

@@ -26,8 +26,9 @@ func (r refund) units() quota.Units {
 }
 
 // takesRefunds reports whether the allowance's total can take a refund. All unreported refunds in that total must be for one part.
+// A refund waits for the carry, which may include its advance.
 func (e *entry) takesRefunds(part int64) bool {
-	return e.mine.ID != 0 && !e.closing && (e.refunded == e.mine.Refunded || part == e.slot.get(wordRefundPart))
+	return e.mine.ID != 0 && !e.closing && e.carry == 0 && (e.refunded == e.mine.Refunded || part == e.slot.get(wordRefundPart))
 }
 
 func (e *entry) addRefund(u quota.Units) {
@@ -42,7 +43,7 @@ func (n *Node) refund(e *entry, u quota.Units) {
 		e.addRefund(u)
 		return
 	}
-	i := slices.IndexFunc(e.refunds, func(r refund) bool { return r.units().Part == u.Part && r.slot[wordSince] == e.record.Since })
+	i := slices.IndexFunc(e.refunds, func(r refund) bool { return r.units().Part == u.Part && r.words[wordSince] == e.record.Since })
 	if i < 0 {
 		i, e.refunds = len(e.refunds), append(e.refunds, n.newRefund(e, u.Part))
 	}
@@ -55,10 +56,9 @@ func (n *Node) newRefund(e *entry, part int64) refund {
 	defer n.tenants.mu.Unlock()
 	s, err := n.takeSlot()
 	if err != nil {
-		s = new(slot)
+		s = NewPage(1).slots()[0]
 	}
-	*s = slot{wordAllowance: refundMark, wordRefundPart: uint64(part), wordSince: e.record.Since}
-	s.name(e.id)
+	s.assign(e.id, [SlotWords]uint64{wordAllowance: refundMark, wordRefundPart: uint64(part), wordSince: e.record.Since})
 	return refund{s, err == nil}
 }
 
@@ -73,7 +73,7 @@ func (n *Node) freeRefund(r refund) {
 // moveRefunds adds waiting refunds to the allowance's total. A refund from before a reset counts only in its period.
 func (n *Node) moveRefunds(e *entry) {
 	e.refunds = slices.DeleteFunc(e.refunds, func(r refund) bool {
-		switch u, since := r.units(), r.slot[wordSince]; {
+		switch u, since := r.units(), r.words[wordSince]; {
 		case since != 0 && since != e.record.Since && !n.Off.Lacks(quota.RefundNotAcrossReset):
 			e.addLate(u.Part, -u.Units)
 		case e.takesRefunds(u.Part):

@@ -55,10 +55,10 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 		return false
 	}
 	e.cost = min(r.Charge.Cost, e.record.LimitFor(e.id, e.limit))
-	if n.decide(t, e, r, false) || n.overdue(t, int64(MaxWait)) && n.passIsolated(t, e, r) {
+	if n.decide(t, e, r, false) || n.isolated(t) && n.passIsolated(t, e, r) {
 		return false
 	}
-	if len(e.waiters) >= maxWaiters {
+	if len(e.waiters) >= maxWaiters || n.leaderless() {
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
 		return false
 	}
@@ -88,15 +88,16 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		if e.refunded > e.mine.Refunded && e.slot.get(wordRefundPart) < first { // that refund goes to an earlier window
 			remaining -= e.refunded - e.mine.Refunded
 		}
-		e.hold(r, e.mine.Part, remaining, end)
+		e.hold(r, e.mine.Part, min(remaining, limit), end)
 		return true
 	}
 	if quota.Windowless(e.id) {
 		return n.refuseWindowless(t, e, r, limit)
 	}
 	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old. If it is ahead of the
-	// log's time, an item must move it back first.
-	if r.Total <= limit && (n.holder.Load() == 0 || e.record.At > n.book.Load().Time || !r.answered && n.Off.Lacks(quota.LocalRefusal)) {
+	// log's time, an item must move it back first. But a node that serves without a leader will get no better record.
+	mayBeOld := n.holder.Load() == 0 && (!n.Available || !n.leaderless())
+	if r.Total <= limit && (mayBeOld || e.record.At > n.book.Load().Time || !r.answered && n.Off.Lacks(quota.LocalRefusal)) {
 		return false
 	}
 	if clock = t.Millis; r.answered || n.Off.Lacks(quota.RefusalByOwnClock) {
@@ -154,22 +155,6 @@ func busyVerdict(t rule.Instant, c *rule.Charge, w *quota.Tally, limit int64) ru
 // overdue reports whether the Sync under way has taken longer than the given nanoseconds.
 func (n *Node) overdue(t rule.Instant, after int64) bool { return t.Mono-after >= n.sentAt.Load() }
 
-// passIsolated admits a request without asking the log, if the settings allow that.
-func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
-	if !n.Available || quota.IsBalance(e.id) {
-		return false
-	}
-	limit, g := r.Charge.Rule.Limit, e.parts()
-	w := n.view(e, limit, t.Millis)
-	free := limit - w.Load() + e.carry - e.room()
-	if e.carry+e.held+r.Charge.Cost > free/int64(max(len(n.book.Load().Holders), 1)) {
-		return false
-	}
-	e.hold(r, w.Part, limit-w.Used(), g.End(g.Last(w.Part)))
-	rule.TicketOf(&r.Charge).Isolated = true
-	return true
-}
-
 // patience returns how long a request waits for other nodes to return their units, in nanoseconds.
 func (n *Node) patience() int64 {
 	return min(max(recallCommits*n.commit.Load(), int64(n.DrawWait)), int64(MaxWait))
@@ -211,7 +196,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	}
 	e := r.entry
 	next = min(r.arrived+int64(MaxWait), max(r.arrived+int64(n.DrawWait), n.sentAt.Load()+int64(MaxWait)))
-	if t.Mono < next && !sh.closed {
+	if t.Mono < next && !sh.closed && !n.leaderless() {
 		if due := r.answeredAt + n.patience(); r.answered && !r.lastTry && t.Mono < due {
 			next = min(next, due)
 		} else if r.answered && !r.lastTry {
@@ -273,6 +258,13 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	switch {
 	case cost == 0:
 		*ticket = rule.Ticket{}
+	case ticket.Booked:
+		n.inDoubt.Add(uint64(cost))
+		n.addBooking(t, e, &r.Charge, quota.Booking{Part: ticket.Charged - 1, Units: cost, Since: ticket.Since}, true)
+		if len(e.waiters) == 0 { // urgent items would pile up, and delay the first draws after the outage
+			sh.note(t, e)
+			return true
+		}
 	case ticket.Isolated:
 		n.inDoubt.Add(uint64(cost))
 		e.setCarry(e.carry + cost)
@@ -321,8 +313,13 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
 	renewed := ticket.Charged != 0 && ticket.Since != e.record.Since && (!ticket.Isolated || e.record.Reset)
 	switch {
+	case more < 0 && ticket.Booked: // bookings keep their order, so the refund cannot overtake its advance
+		n.addBooking(t, e, c, quota.Booking{Part: ticket.Charged - 1, Units: more, Since: ticket.Since}, false)
 	case renewed && (more > 0 && e.record.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) || more < 0 && !n.Off.Lacks(quota.RefundNotAcrossReset)):
 		e.addLate(ticket.Charged-1, more)
+	case more > 0 && n.isolated(t) && n.mayBook():
+		part := e.parts().At(max(n.book.Load().Time, t.Millis))
+		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
 	case more > 0 && n.takesCharges(t, e):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target

@@ -26,6 +26,10 @@ type syncer struct {
 	builtAt int64
 	lease   time.Duration // that it has announced
 
+	// If the log has put off the bookings from firstBooking on, the node repeats them at repeatAt.
+	firstBooking quota.BookingID
+	repeatAt     int64
+
 	tidiedAt int64
 	budget   int64 // how many routine items may be sent now
 	// flushing means that routine items go out without delay, until none is left. A recount, Drain and the end of a
@@ -64,9 +68,10 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 // Pending reports whether the last Sync has not been applied yet.
 func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
 
-// fill adds the urgent items to s, and then routine ones.
+// fill adds bookings and the urgent items to s, and then routine ones.
 func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	n.bytes = 0
+	n.fillBookings(t, s)
 	for p := range priorities {
 		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
 		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && (p == urgent || n.flushing || n.budget > 0); tries-- {
@@ -82,7 +87,7 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	switch {
 	case n.tenants.waiting(urgent), n.flushing && n.tenants.waiting(routine):
 		n.Wake()
-	case n.flushing:
+	case n.flushing && n.Journal.Len() == 0:
 		n.flushing, s.Counted = false, n.counting
 	}
 }
@@ -202,6 +207,7 @@ func (n *Node) confirm(t rule.Instant) {
 	if self == nil {
 		return
 	}
+	n.dropBookings(self.Booked)
 	if self.Counted < n.book.Load().Recount || n.reported < n.book.Load().Reported {
 		n.Wake()
 	}
@@ -251,5 +257,5 @@ func (n *Node) Drain() {
 func (n *Node) Drained() bool {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	return n.tenants.entries.Load() == 0 || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent)
+	return n.Idle() || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent)
 }

@@ -78,6 +78,7 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 	case room <= 0 || owner != nil && owner.entries.Load() >= fairShare*room:
 		return rule.Refused, rule.ReasonRoom
 	case owner == nil || !isNew:
+	case n.isolated(t) && owner.paidUntil <= t.Mono: // the request needs no item
 	case len(owner.queues[urgent]) >= maxQueued && n.overdue(t, n.patience()): // the log is stuck, which is not the tenant's fault
 		return rule.Undecided, rule.ReasonDraw
 	case len(owner.queues[urgent]) >= maxQueued || owner.paidUntil > t.Mono:
@@ -87,7 +88,7 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 	if e.slot, err = n.takeSlot(); err != nil {
 		return rule.Undecided, rule.ReasonRoom
 	}
-	e.slot.assign(e.id)
+	e.slot.assign(e.id, [SlotWords]uint64{})
 	e.tenant = ts.join(t, e.id)
 	if e.tenant.pay(t); ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
@@ -103,7 +104,7 @@ func (n *Node) takeSlot() (s *slot, err error) {
 		if err != nil {
 			return nil, err
 		}
-		ts.free = slotsOf(page)
+		ts.free = page.slots()
 	}
 	s, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
 	return s, nil

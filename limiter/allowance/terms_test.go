@@ -246,7 +246,7 @@ func TestRefund_SurvivesTheProcess(t *testing.T) {
 			if e := n.shardOf(paid.Quota).byID[paid.Quota]; writes > 0 {
 				waiting := e.refunds[0]
 				x.sync("a")
-				if waiting.name(paid.Quota); writes == 1 {
+				if waiting.assign(paid.Quota, *waiting.words); writes == 1 {
 					e.slot.set(wordRefunded, 0)
 				}
 			}
@@ -346,7 +346,7 @@ func TestTerms_AllocateNothing(t *testing.T) {
 func TestNotices_ManyTakeSeveralCommands(t *testing.T) {
 	const owners = 40
 	x := newSold(t)
-	x.start("a", &File{ID: 99, Pages: [][]uint64{make([]uint64, owners*SlotWords)}})
+	x.start("a", &File{ID: 99, Pages: []Page{NewPage(owners)}})
 	x.sync("a")
 	x.charge.Terms.Policy.NotifyAt = []int64{1, 2, 3, 4, 5, 6, 7, 8}
 	for i := range byte(owners) {

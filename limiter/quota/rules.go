@@ -69,6 +69,8 @@ type Item struct {
 	Running Units          `cbor:"57,keyasint,omitzero"`
 	// Refill takes the place of Dates for a balance that has a refill.
 	Refill *RefillDates `cbor:"75,keyasint,omitempty"`
+	// If Booking is set, the item does not concern an allowance.
+	Booking *Booking `cbor:"80,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -89,6 +91,9 @@ type Units struct {
 }
 
 func (it *Item) valid() bool {
+	if b := it.Booking; b != nil && (Windowless(it.Quota) || b.Units < -MaxUnits || b.Units > MaxUnits) {
+		return false
+	}
 	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
@@ -110,6 +115,7 @@ type Rules struct {
 	book  *Book
 	err   error // the first value that could not be decoded
 
+	capped    bool     // the horizon has kept the log's time behind the leader's clock
 	upgrading *Upgrade // read when it is first needed
 	notices   []Notice
 	lows      []Low
@@ -147,7 +153,7 @@ const maxPause = 10 * 60 * 1000
 // Without that exception, no window would end for years after a whole cluster has run with a date in the future.
 func (s *Rules) Advance(stamp, horizon int64) {
 	if !s.off.Lacks(HorizonCaps) {
-		stamp = min(stamp, horizon)
+		stamp, s.capped = min(stamp, horizon), stamp > horizon
 	}
 	if stamp > s.book.Time || stamp < s.book.Time-maxPause || s.off.Lacks(TimeNeverFalls) {
 		s.book.Time = stamp
@@ -165,17 +171,25 @@ func (s *Rules) Sync(node string, c *Sync) error {
 		return nil
 	}
 	if h == nil || h.File != c.File && !s.off.Lacks(NewFileLoses) {
+		var booked BookingID
+		if h != nil {
+			booked = h.Booked
+		}
 		b.lose(node, CauseFile)
-		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File})
+		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File, Booked: booked})
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
 	}
 	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
 	h.Lease, h.Lapsed = c.Lease, false
 	s.tidyUpgrade()
+	inOrder := true
 	for i := range c.Items {
-		if it := &c.Items[i]; Windowless(it.Quota) {
+		switch it := &c.Items[i]; {
+		case it.Booking != nil:
+			inOrder = inOrder && s.booking(h, c.At, it)
+		case Windowless(it.Quota):
 			s.windowlessItem(h.ID, it)
-		} else {
+		default:
 			s.item(h.ID, c.At, it)
 		}
 	}

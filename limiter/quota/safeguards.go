@@ -86,6 +86,13 @@ const (
 	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
 	CarryWhileClosing
 
+	// BookingInItsPart: a booking counts in the part that has served it, and not in the present one.
+	BookingInItsPart
+	// BookingAwaitsTime: a booking waits until the log's time and its item's dates have caught up after an outage.
+	BookingAwaitsTime
+	// ShareSurvivesRestart: the bookings of earlier processes count against what a node may spend without the log.
+	ShareSurvivesRestart
+
 	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
 	SharesInDoubt
 	// DoubtToHorizon: that share is in the load in all parts up to Upgrade.Horizon.

@@ -95,9 +95,9 @@ func runShop(w *world) {
 // fillDisk restarts a node with a file that often cannot grow.
 func (s *shop) fillDisk(n *node) {
 	grow := n.file.Grow
-	n.file.Grow = func() ([]uint64, error) {
+	n.file.Grow = func() (allowance.Page, error) {
 		if !s.calm && !s.one(4) {
-			return nil, errors.New("the disk is full")
+			return allowance.Page{}, errors.New("the disk is full")
 		}
 		return grow()
 	}

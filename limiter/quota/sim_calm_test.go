@@ -36,6 +36,9 @@ func (w *world) repair() {
 		if n.process != nil && (away || n.leaving) {
 			w.kill(n)
 		}
+		if away {
+			n.journal.lose(0)
+		}
 		if n.file.lost = away; !away && n.process == nil {
 			w.start(n)
 		}
@@ -78,7 +81,9 @@ func (w *world) rest(d time.Duration) {
 
 // runUntilQuiet runs until no request is left, and nothing has been written for some time.
 func (w *world) runUntilQuiet(d time.Duration) {
-	busy := func(n *node) bool { return n.process != nil && (n.Pending() || n.woken || len(n.requests) > 0) }
+	busy := func(n *node) bool {
+		return n.process != nil && (n.Pending() || n.woken || n.Journal.Len() > 0 || len(n.requests) > 0)
+	}
 	first := w.log.last()
 	for until := w.mono + int64(d); w.mono <= until; {
 		if w.tick(); len(w.network) > 0 || slices.ContainsFunc(w.nodes, busy) {

@@ -40,12 +40,14 @@ type world struct {
 	subjects  []*subject // the first one gets most requests
 
 	// What can go wrong in this schedule.
-	loss, delay      int  // of proposals, in percent and in ticks
-	lossy            bool // files get lost
-	wild, wildLeader bool // clocks are off by more than maxSkew
-	fooled           bool // and the check of the leader's clock fails too
-	overages         bool
-	twoLimits        bool
+	loss, delay       int  // of proposals, in percent and in ticks
+	lossy             bool // files get lost
+	wild, wildLeader  bool // clocks are off by more than maxSkew
+	fooled            bool // and the check of the leader's clock fails too
+	overages          bool
+	twoLimits         bool
+	level             uint64 // of the cluster
+	horizonStuckUntil int    // the tick until which the leader does not raise the horizon
 
 	leaderSkew      int64
 	noMajorityUntil int
@@ -201,7 +203,7 @@ func (w *world) harm(n *node, q *subject) {
 		w.start(n)
 	case x < 26: // kill -9, or a power cut
 		if w.kill(n); x < 10 && w.lossy {
-			n.file.lost, n.file = true, w.newFile()
+			w.cutPower(n)
 		}
 		if !w.one(3) {
 			w.start(n)

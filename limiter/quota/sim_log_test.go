@@ -130,7 +130,7 @@ func (w *world) deliver() {
 // commit appends a command to the log. Only a leader whose clock passes the check raises the horizon.
 func (w *world) commit(apply func(*quota.Rules)) {
 	h, stamp := w.log, w.now+w.leaderSkew
-	if w.fooled || max(w.leaderSkew, -w.leaderSkew) <= maxSkew {
+	if (w.fooled || max(w.leaderSkew, -w.leaderSkew) <= maxSkew) && (w.calm || w.ticks >= w.horizonStuckUntil) {
 		h.horizon = max(h.horizon, stamp+horizonLead)
 	}
 	h.changed = append(h.changed, nil)

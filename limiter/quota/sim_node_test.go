@@ -15,6 +15,7 @@ type node struct {
 	name        string
 	incarnation uint64
 	file        *file
+	journal     journal
 	skew        int64 // of its clock, in milliseconds
 	cut         bool
 	lagsUntil   int
@@ -47,8 +48,8 @@ type process struct {
 func (w *world) newFile() *file {
 	w.files++
 	f := &file{File: allowance.File{ID: w.files}}
-	f.Grow = func() ([]uint64, error) {
-		f.Pages = append(f.Pages, make([]uint64, 2*allowance.SlotWords))
+	f.Grow = func() (allowance.Page, error) {
+		f.Pages = append(f.Pages, allowance.NewPage(2))
 		return f.Pages[len(f.Pages)-1], nil
 	}
 	return f
@@ -68,6 +69,10 @@ func (w *world) start(n *node) {
 	c := w.config
 	c.Node, c.Incarnation, c.File, c.Wake = n.name, n.incarnation, n.file.File, func() { p.woken = true }
 	c.Read = func(key []byte) ([]byte, error) { return w.log.at(n.visible, key).value, nil }
+	w.connectJournal(n, &c)
+	for _, page := range c.File.Pages {
+		w.check(page.Intact(), "false alarm: the file of %s does not match its checksums", n.name)
+	}
 	p.Node, n.process = allowance.NewNode(w.clock(n), c), p
 	for _, f := range w.onStart {
 		f(n)
@@ -113,7 +118,7 @@ func (w *world) learn(n *node, upTo int) {
 // sync does what Limiter.SyncQuotas does: it calls Next only if there is a reason, and repeats a Sync until it is applied.
 func (w *world) sync(n *node) {
 	var s *quota.Sync
-	if n.woken || w.mono >= n.nextAt && n.Len() > 0 {
+	if n.woken || w.mono >= n.nextAt && !n.Idle() {
 		n.woken, n.nextAt = false, w.mono+int64(allowance.TidyEvery)
 		s = n.Next(w.clock(n))
 	}
@@ -139,6 +144,10 @@ func (w *world) traceSync(n *node, s *quota.Sync) {
 	}
 	w.trace("%s sends Sync %d.%d at %d, counted %d", n.name, s.Incarnation, s.Number, s.At, s.Counted)
 	for _, it := range s.Items {
+		if it.Booking != nil {
+			w.trace("    %x: limit %d, part %d, booking %+v", it.Quota[18:21], it.Limit, it.Dates.Part, *it.Booking)
+			continue
+		}
 		w.trace("    %s: limit %d, part %d, allowance %d, spent %d, refunded %d to %d, keep %d, need %d, spare %d, close %t, rise %v, late %v",
 			fmt.Sprintf("%x", it.Quota[18:21]), it.Limit, it.Dates.Part, it.Allowance, it.Spent, it.Refunded, it.RefundPart, it.Keep, it.Need, it.Spare,
 			it.Close, it.Rise, it.Late)

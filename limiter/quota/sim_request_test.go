@@ -65,6 +65,8 @@ func (w *world) send(n *node, r *request) *request {
 			}
 		}
 	}
+	w.check(!n.Leaderless() || r.outcome != rule.Admitted || !slices.ContainsFunc(r.charges, func(c *charge) bool { return c.waits }),
+		"a request waits, though %s knows that it has no leader", n.name)
 	n.requests = append(n.requests, r)
 	w.poll(n)
 	return r
@@ -123,6 +125,7 @@ func (w *world) step(n *node, r *request) bool {
 			w.trace("%s commits %d of %s", n.name, c.Charge.Cost, c.subject.name)
 			w.check(n.Commit(t, &c.Request), "charge lost: Commit has failed")
 			c.advance.committed = true
+			w.committed(n, c)
 		}
 	case r.state == running && w.ticks >= r.since+r.runFor && n.visible == n.applied: // the truth must know the era
 		for _, c := range r.charges {
@@ -162,11 +165,14 @@ func (w *world) settle(n *node, c *charge) {
 		return
 	}
 	w.trace("%s settles %+d of %s", n.name, more, c.subject.name)
-	ticket := *rule.TicketOf(&c.Charge)
+	ticket, writes := *rule.TicketOf(&c.Charge), n.journal.writes
 	outcome, reason := n.Settle(w.clock(n), &c.Charge, c.cost)
 	if outcome != rule.Admitted {
 		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
 		return
 	}
 	w.settled(n, c, ticket, more)
+	if n.journal.writes > writes {
+		n.journal.note(c.subject.events[len(c.subject.events)-1])
+	}
 }

@@ -1,6 +1,7 @@
 package quota_test
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/limiter/allowance"
@@ -35,6 +36,9 @@ type event struct {
 	volatile, forfeit bool
 	// blind means that the node could not tell whether a later reset came before or after the event.
 	blind bool
+	// booked means that the event is in a booking. If period is not 0, the event must count in that calendar period.
+	booked bool
+	period int64
 }
 
 // The kinds of events.
@@ -68,6 +72,9 @@ func (q *subject) sum(counts func(*event) bool) (units int64) {
 func (q *subject) least(era int, last int64) int64 {
 	since := func(first int64) int64 {
 		return q.sum(func(e *event) bool {
+			if e.booked && e.kind == overage && e.part < q.grid.First(last) { // the log may have forgotten what its window has spent
+				return false
+			}
 			return e.era == era && e.part >= first && (e.part <= last || e.kind == refund) && e.kind != doubt && (e.kind != overage || !e.file.lost)
 		})
 	}
@@ -138,7 +145,8 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 	e.era = q.era(pick(ticket.Since == record.Since, n.applied, n.visible))
 	c.advance, q.events = e, append(q.events, e)
 	if ticket.Isolated {
-		w.check(w.config.Available && (n.Pending() || w.mono >= r.arrivedMono+int64(allowance.MaxWait)), "over: %s has admitted a request without the log", n.name)
+		w.check(w.config.Available && (n.Pending() || n.Leaderless() || w.mono >= r.arrivedMono+int64(allowance.MaxWait)), "over: %s has admitted a request without the log", n.name)
+		w.checkShare(n, c)
 		e.kind, e.part, e.blind = overage, q.grid.At(n.Book().Time), true
 		return
 	}
@@ -208,7 +216,7 @@ func (w *world) checkGrants(s *quota.Sync) {
 			load += pick(q.inWindow(a.Part, r.Part), a.Out, 0)
 			rises = rises || a.Out > allowanceOf(w.log.record(w.log.last()-1, q), a.Holder).Out
 		}
-		w.check(!rises || load <= it.Limit, "over: the log has given out %d of %d of %s", load, it.Limit, q.name)
+		w.check(!rises || it.Booking != nil || load <= it.Limit, "over: the log has given out %d of %d of %s", load, it.Limit, q.name)
 	}
 }
 
@@ -276,12 +284,17 @@ func (w *world) checkPeriods(q *subject) {
 		units := decoded[quota.Period](w.log, w.log.last(), quota.PeriodKey(q.id, part)).Served
 		served[part], total = served[part]+units, total+units
 	}
-	reported := func(e *event) bool { return !e.file.lost && (!e.process.killed || len(q.resets) == 0 && !q.deleted) }
+	reported := func(e *event) bool {
+		return !e.file.lost && (e.booked || !e.process.killed || len(q.resets) == 0 && !q.deleted)
+	}
 	least := q.sum(func(e *event) bool { return e.kind == refund || e.kind != doubt && reported(e) })
 	most := q.sum(func(e *event) bool { return e.kind != doubt && (e.kind != refund || e.arrives() && reported(e)) })
 	w.check(least <= total && total <= most, "wrong periods: %s has served %d to %d, not %v", q.name, least, most, served)
 	for _, a := range q.events {
-		least := q.sum(func(e *event) bool { return e.part == a.part && (e.kind == refund || e.kind == advance && reported(e)) })
-		w.check(served[a.part] >= least, "wrong periods: %s has served at least %d in period %d, not %v", q.name, least, a.part, served)
+		part := cmp.Or(a.period, a.part)
+		least := q.sum(func(e *event) bool {
+			return e.part == part && (e.kind == refund || e.kind == advance && reported(e)) || e.period != 0 && e.period == part && reported(e)
+		})
+		w.check(served[part] >= least, "wrong periods: %s has served at least %d in period %d, not %v", q.name, least, part, served)
 	}
 }

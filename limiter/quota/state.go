@@ -56,6 +56,8 @@ type Holder struct {
 	Lease     time.Duration `cbor:"75,keyasint,omitempty"`
 	Lapsed    bool          `cbor:"76,keyasint,omitempty"`
 	LastLapse uint64        `cbor:"77,keyasint,omitempty"`
+	// Booked is the node's last Booking that the log has counted. The node's next holder inherits it.
+	Booked BookingID `cbor:"80,keyasint,omitzero"`
 }
 
 // LostHolder is a holder that can no longer report what it has spent.

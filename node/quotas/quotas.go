@@ -26,7 +26,7 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && !failing:
-			log.Warn("cannot draw from quotas: a request fails if this node's allowance is used up", "error", err)
+			log.Warn("cannot draw from quotas: a request may fail if this node's allowance is used up", "error", err)
 		case err == nil && failing:
 			log.Info("drawing from quotas again")
 		}

@@ -95,6 +95,8 @@ type Ticket struct {
 	Since uint64
 	// Isolated is true if a quota admitted the charge without an allowance, because the log did not answer.
 	Isolated bool
+	// Booked is true if such a charge counts in a quota.Booking.
+	Booked bool
 	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
 	NoRoom bool
 	// InDoubt is the part of the cost that was paid with shares that are lost or out of reach. The ledger has paid the rest.

@@ -1,0 +1,136 @@
+package allowance
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// This file has what a node with Config.Available does while the log does not answer.
+
+// leaderless reports whether waiting for the log is pointless.
+func (n *Node) leaderless() bool { return n.Leaderless != nil && n.Leaderless() }
+
+// isolated reports whether requests pass at once without the log.
+func (n *Node) isolated(t rule.Instant) bool {
+	return n.Available && (n.leaderless() || n.overdue(t, int64(MaxWait)))
+}
+
+// mayBook reports whether the log takes bookings. Otherwise the units go into the entry's carry.
+func (n *Node) mayBook() bool { return n.Level != nil && n.Level() >= quota.BookingsLevel }
+
+// passIsolated admits a request without asking the log, if the settings allow that. The node spends at most an equal share of the
+// units that its state shows as free.
+func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
+	if !n.Available || quota.IsBalance(e.id) {
+		return false
+	}
+	book, limit, g := n.book.Load(), r.Charge.Rule.Limit, e.parts()
+	w := n.view(e, limit, t.Millis)
+
+	// Only the record gives the share, so that a restart does not change it.
+	known := e.record.Tally(e.id, book, n.Off)
+	known.Roll(w.Part, limit)
+	share := max(limit-known.Load(), 0) / int64(max(len(book.Holders), 1))
+	if self := book.Holder(n.Node); self != nil && quota.IsSlots(e.id) {
+		if a := e.record.AllowanceOf(self.ID); a != nil {
+			share = min(share+a.Out, limit) // a new process has no other way to use the slots that its node has drawn
+		}
+	}
+	taken := n.unbooked(e, w.Part, true) + e.carry + e.overdrawn() + e.held
+	if taken+r.Charge.Cost > share {
+		return false
+	}
+	e.hold(r, w.Part, limit-w.Used(), g.End(g.Last(w.Part)))
+	ticket := rule.TicketOf(&r.Charge)
+	ticket.Isolated, ticket.Booked = true, n.mayBook()
+	return true
+}
+
+// overdrawn returns what the node has spent beyond its allowance, and has not reported. It reads the file, which has the total
+// even before a new process has applied its first Sync.
+func (e *entry) overdrawn() int64 {
+	for _, a := range e.record.Allowances {
+		if a.ID == e.slot.words[wordAllowance] {
+			return max(e.slot.get(wordSpent)-a.Spent-a.Out, 0)
+		}
+	}
+	return 0
+}
+
+// unbooked returns the units of the entry's bookings in the window that ends with the part last. The entry's record can be newer
+// than the Book, and may then include bookings that were sent. So those count only if withSent is true.
+func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
+	for _, b := range n.shardOf(e.id).bookings[e.id] {
+		if b.ID.Incarnation != n.Incarnation && n.Off.Lacks(quota.ShareSurvivesRestart) {
+			continue
+		}
+		if (withSent || !b.sent) && b.Part >= e.parts().First(last) && !b.Precedes(e.record) {
+			units += b.Units
+		}
+	}
+	return max(units, 0)
+}
+
+// addBooking adds b to the quota's booking for the same part, or begins a new one. admits is true if c has just been admitted.
+func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Booking, admits bool) {
+	sh := n.shardOf(e.id)
+	for _, open := range sh.bookings[e.id] {
+		if !open.sent && open.Part == b.Part && open.Since == b.Since {
+			open.Units = min(open.Units+b.Units, quota.MaxUnits)
+			n.Journal.write(open)
+			return
+		}
+	}
+	// The booking has all that a new record needs, because the customer may never come again.
+	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: c.Rule.Limit, Cycle: e.cycle, Booking: new(b)}
+	if admits || rule.TicketOf(c).Charged == 0 {
+		it.Label = quota.NewLabel(c, t.Millis)
+	}
+	sh.addBooking(n.Journal.add(n.Incarnation, &it))
+	n.Wake()
+}
+
+func (sh *shard) addBooking(b *booking) {
+	if sh.bookings == nil {
+		sh.bookings = map[quota.ID][]*booking{}
+	}
+	sh.bookings[b.item.Quota] = append(sh.bookings[b.item.Quota], b)
+}
+
+// fillBookings adds the oldest bookings to s. It leaves half of s for the draws that requests wait for.
+func (n *Node) fillBookings(t rule.Instant, s *quota.Sync) {
+	oldest := n.Journal.oldest(quota.MaxItems / 2)
+	if len(oldest) == 0 || oldest[0].ID == n.firstBooking && t.Mono < n.repeatAt || !n.mayBook() {
+		return
+	}
+	n.firstBooking, n.repeatAt = oldest[0].ID, t.Mono+int64(TidyEvery)
+	for i := 0; i < len(oldest) && !quota.Full(s.Items, 2*n.bytes); i++ {
+		it := *oldest[i].item
+		sh := n.shardOf(it.Quota)
+		sh.mu.Lock()
+		oldest[i].sent = true
+		if e := sh.byID[it.Quota]; e != nil {
+			it.Cycle = it.Cycle.Newer(e.cycle)
+		}
+		sh.mu.Unlock()
+		it.Dates = quota.PartsOf(it.Quota, it.Cycle).Dates(s.At)
+		s.Items = append(s.Items, it)
+		n.bytes += len(quota.Encode(&it))
+	}
+}
+
+// dropBookings forgets the bookings up to last, which the log has.
+func (n *Node) dropBookings(last quota.BookingID) {
+	for _, b := range n.Journal.take(last) {
+		id := b.item.Quota
+		sh := n.shardOf(id)
+		sh.mu.Lock()
+		sh.bookings[id] = slices.DeleteFunc(sh.bookings[id], func(other *booking) bool { return other == b })
+		if len(sh.bookings[id]) == 0 {
+			delete(sh.bookings, id)
+		}
+		sh.mu.Unlock()
+	}
+}
