@@ -33,8 +33,6 @@
 //   - [identity]: the names of the headers that tell applications who the caller is
 //   - [password]: hashing passwords and refusing weak ones
 //   - [queue]: sharing bounded places among customers
-//   - [traffic]: counting requests by route and status
-//   - [sluice/authapi/router]: finding the route of a method and a path
 //   - [web]: problems, strict JSON, forms, ids, times and paths
 //
 // # Contents
@@ -58,7 +56,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
-	"sluice/authapi/descriptor"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/identity"
@@ -72,9 +69,6 @@ import (
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/route"
-	"sluice/authapi/spans"
-	"sluice/authapi/subprotocol"
-	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -160,10 +154,10 @@ type (
 	RouteError = route.RouteError
 	// DecisionCount is [policy.DecisionCount].
 	DecisionCount = policy.DecisionCount
-	// DescriptorEntry is [descriptor.Entry].
-	DescriptorEntry = descriptor.Entry
-	// DescriptorRule is [descriptor.Rule].
-	DescriptorRule = descriptor.Rule
+	// DescriptorEntry is [policy.DescriptorEntry].
+	DescriptorEntry = policy.DescriptorEntry
+	// DescriptorRule is [policy.DescriptorRule].
+	DescriptorRule = policy.DescriptorRule
 	// Dimension is [policy.Dimension].
 	Dimension = policy.Dimension
 	// Policy is [policy.Policy].
@@ -191,9 +185,9 @@ const (
 	DefaultRouteMaxRequests    = route.DefaultRouteMaxRequests
 	DefaultRouteWebSocketIdle  = route.DefaultRouteWebSocketIdle
 	DefaultRouteMaxWebSockets  = route.DefaultRouteMaxWebSockets
-	MaxDescriptors             = descriptor.MaxDescriptors
-	MaxEntries                 = descriptor.MaxEntries
-	MaxEntryText               = descriptor.MaxEntryText
+	MaxDescriptors             = policy.MaxDescriptors
+	MaxEntries                 = policy.MaxEntries
+	MaxEntryText               = policy.MaxEntryText
 	ByAddress                  = policy.ByAddress
 	ByKey                      = policy.ByKey
 	ByOwner                    = policy.ByOwner
@@ -276,10 +270,10 @@ type (
 	Answer = edge.Answer
 	// IdentityHeaders is [identity.Headers].
 	IdentityHeaders = identity.Headers
-	// RequestCount is [traffic.RequestCount].
-	RequestCount = traffic.RequestCount
-	// RequestDurations is [traffic.RequestDurations].
-	RequestDurations = traffic.RequestDurations
+	// RequestCount is [edge.RequestCount].
+	RequestCount = edge.RequestCount
+	// RequestDurations is [edge.RequestDurations].
+	RequestDurations = edge.RequestDurations
 	// CacheCount is [edge.CacheCount].
 	CacheCount = edge.CacheCount
 )
@@ -293,11 +287,11 @@ func IdentityPreset(name string) (IdentityHeaders, bool) { return identity.Prese
 // IdentityHeaderProblem calls [identity.NameProblem].
 func IdentityHeaderProblem(name string) string { return identity.NameProblem(name) }
 
-// WithoutCredential calls [subprotocol.WithoutCredential].
-func WithoutCredential(protocols string) string { return subprotocol.WithoutCredential(protocols) }
+// WithoutCredential calls [edge.WithoutCredential].
+func WithoutCredential(protocols string) string { return edge.WithoutCredential(protocols) }
 
-// TraceHeader calls [spans.TraceHeader].
-func TraceHeader(key string, lines []string) string { return spans.TraceHeader(key, lines) }
+// TraceHeader calls [edge.TraceHeader].
+func TraceHeader(key string, lines []string) string { return edge.TraceHeader(key, lines) }
 
 // The gateway's figures.
 type (

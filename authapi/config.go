@@ -12,7 +12,7 @@ import (
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/explain"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/authapi/usage"
 	"sluice/limiter"
 )
@@ -110,7 +110,7 @@ const (
 
 // DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
 func DefaultScopeResources() []string {
-	return permission.DefaultResources()
+	return policy.DefaultResources()
 }
 
 // listener returns the settings of the public listener as one section, with their defaults.

@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/organization"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -26,7 +26,7 @@ func permissions() (operations, scopes []documentedRight) {
 	for _, p := range organization.Permissions() {
 		operations = append(operations, documentedRight{p.Name, p.Roles, p.Scope})
 	}
-	for _, r := range permission.RoleGrants() {
+	for _, r := range policy.RoleGrants() {
 		scopes = append(scopes, documentedRight{r.Name, r.Roles, ""})
 	}
 	return operations, scopes

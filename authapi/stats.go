@@ -35,10 +35,10 @@ func (s *Server) RefusedRequests(id string) []AuditEntry {
 // LastRefused calls [refusal.Memory.Last].
 func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.Refusals().Last(bucket) }
 
-// Requests calls [sluice/authapi/traffic.Counters.Requests].
+// Requests calls [sluice/authapi/edge.Traffic.Requests].
 func (s *Server) Requests() []RequestCount { return s.edge.Traffic().Requests() }
 
-// RequestDurations calls [sluice/authapi/traffic.Counters.RequestDurations].
+// RequestDurations calls [sluice/authapi/edge.Traffic.RequestDurations].
 func (s *Server) RequestDurations() []RequestDurations { return s.edge.Traffic().RequestDurations() }
 
 // CredentialCache calls [edge.Edge.CredentialCache].

@@ -7,9 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/oauthclient"
 	"sluice/authapi/policy"
-	"sluice/authapi/spans"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -89,7 +87,7 @@ func (c *Call) fail(err error) {
 	if c.unfunded = p.Status == http.StatusPaymentRequired; c.unfunded && c.route.verify != 0 { // nginx turns a 402 into a 500
 		p.Status, p.Title = http.StatusForbidden, http.StatusText(http.StatusForbidden)
 	}
-	spans.SetProblem(c.traced, p)
+	traceProblem(c.traced, p)
 	if speaksOAuth(c) {
 		c.oauth.AddToProblem(p)
 	}
@@ -193,7 +191,7 @@ func (c *Call) writeRefused() {
 	}
 	b = append(b, ']')
 	if speaksOAuth(c) {
-		b = d.AppendRefusal(append(b, `,"error":"`+oauthclient.Unavailable+`","error_description":"`...))
+		b = d.AppendRefusal(append(b, `,"error":"`+oauthUnavailable+`","error_description":"`...))
 		b = append(b, '"')
 	}
 	if speaksOpenAI(c) {

@@ -10,7 +10,6 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
-	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -19,7 +18,7 @@ import (
 type authenticator struct {
 	credentials *credential.Store
 	cluster     *cluster.Client
-	requests    *traffic.Counters
+	requests    *Traffic
 	serveStale  bool
 }
 

@@ -3,7 +3,6 @@ package edge
 import (
 	"errors"
 
-	"sluice/authapi/payload"
 	"sluice/authapi/web"
 )
 
@@ -18,8 +17,8 @@ func (c *Call) Body() ([]byte, error) {
 
 // ReadBody reads the body and can be called only once. A streamed body is appended to room.
 func (c *Call) ReadBody(room []byte) ([]byte, error) {
-	b, err := payload.Read(&c.HTTP.Request, room)
-	if err != nil && !errors.Is(err, payload.ErrTooLarge) {
+	b, err := readPayload(&c.HTTP.Request, room)
+	if err != nil && !errors.Is(err, errBodyTooLarge) {
 		c.closeAfter = true // the start of the next request is unknown
 	}
 	return b, err
@@ -47,11 +46,11 @@ func (c *Call) DecodeOptional(v any) error {
 }
 
 // CheckBodyHeaders returns a problem if the headers declare anything but uncompressed JSON.
-func (c *Call) CheckBodyHeaders() error { return payload.CheckJSON(&c.HTTP.Request.Header) }
+func (c *Call) CheckBodyHeaders() error { return checkJSONHeaders(&c.HTTP.Request.Header) }
 
 // DecodeForm reads the body as application/x-www-form-urlencoded, by the rules of [web.ParseForm].
 func (c *Call) DecodeForm() (map[string]string, error) {
-	if err := payload.CheckForm(&c.HTTP.Request.Header); err != nil {
+	if err := checkFormHeaders(&c.HTTP.Request.Header); err != nil {
 		return nil, err
 	}
 	b, err := c.Body()

@@ -11,10 +11,8 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/meter"
-	"sluice/authapi/oauthclient"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
-	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -33,7 +31,7 @@ type Call struct {
 
 	edge    *Edge
 	routing *routing
-	params  [router.MaxParams]string // values of the pattern's {…}, in order
+	params  [maxParams]string // values of the pattern's {…}, in order
 
 	id       requestID
 	key      credential.Buffer // holds Principal and Credential of a cached API key
@@ -55,7 +53,7 @@ type Call struct {
 	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
 	asking, waiting bool
-	raw             [router.MaxParams][]byte
+	raw             [maxParams][]byte
 	sent            []byte // the body, once it has been read
 	unread          error  // why it could not be read
 	scratch         []byte
@@ -84,7 +82,7 @@ type attempt struct {
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey *web.Concern
-	oauth     oauthclient.Client // only if Route.OAuth is set
+	oauth     oauthClient // only if Route.OAuth is set
 	// places says where the route has credentials. describedQuery is the query of the request that a check describes.
 	places         *route.Places
 	describedQuery []byte

@@ -53,8 +53,6 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/route"
-	"sluice/authapi/router"
-	"sluice/authapi/traffic"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -98,11 +96,11 @@ type Edge struct {
 
 	auth     authenticator
 	routing  atomic.Pointer[routing]
-	routes   router.Tree[Route]
+	routes   routeTree
 	identity identity.Names
-	requests *traffic.Counters
+	requests *Traffic
 	refused  *refusal.Memory
-	yielding router.Tree[Route] // the routes with Yields
+	yielding routeTree // the routes with Yields
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -111,7 +109,7 @@ func New(cfg Config) (*Edge, error) {
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
 		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, acceptor: cfg.Acceptor,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
-		requests: traffic.New(), refused: refusal.NewMemory(),
+		requests: newTraffic(), refused: refusal.NewMemory(),
 	}
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
@@ -169,7 +167,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	names := map[string]bool{}
 	for c, g := range next.gateways {
 		names[c.Name] = true
-		g.row.stats = e.requests.Route(c.Name, "ANY", traffic.Gateway)
+		g.row.stats = e.requests.Route(c.Name, "ANY", groupGateway)
 	}
 	e.requests.KeepGateways(names)
 	e.routing.Store(next)

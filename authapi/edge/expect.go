@@ -7,8 +7,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
-	"sluice/authapi/forwardauth"
-	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -17,12 +15,12 @@ import (
 // expect is fasthttp's ExpectHandler. It refuses a body that will not be read before the client sends it. A request to a
 // gateway route goes through all its checks here.
 func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
-	if forwardauth.IsCheck(ctx.Request.Header.RequestURI()) {
+	if isForwardAuth(ctx.Request.Header.RequestURI()) {
 		e.handle(ctx) // which reads no body
 		return ctx.Response.StatusCode()
 	}
-	if _, envoy := forwardauth.EnvoyRest(ctx.Request.URI().PathOriginal()); !envoy {
-		var params [router.MaxParams][]byte
+	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
+		var params [maxParams][]byte
 		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return e.admit(ctx)
 		} else if end != nil {
@@ -89,7 +87,7 @@ func admitted(ctx *fasthttp.RequestCtx) *Call {
 
 // headerReceived is the HTTP library's HeaderReceived.
 func headerReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
-	if h.ContentLength() > 0 && forwardauth.IsCheck(h.RequestURI()) {
+	if h.ContentLength() > 0 && isForwardAuth(h.RequestURI()) {
 		return fasthttp.RequestConfig{ReadTimeout: conn.UnaskedBody}
 	}
 	return fasthttp.RequestConfig{}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -95,7 +95,7 @@ func (c *Call) has(scope string) bool {
 	case credential.MethodAPIKey:
 		return state.ScopeAllows(c.Principal.Scopes, scope)
 	case credential.MethodJWT:
-		return c.Credential != nil && permission.RoleAllows(c.Credential.Role, scope)
+		return c.Credential != nil && policy.RoleAllows(c.Credential.Role, scope)
 	}
 	return false
 }

@@ -15,7 +15,6 @@ import (
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
-	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -91,7 +90,7 @@ func enterRoute(c *Call, r *route.CompiledRoute) {
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
 func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
-	var params [router.MaxParams][]byte
+	var params [maxParams][]byte
 	end, n := e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil

@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"sluice/authapi/payload"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -71,7 +70,7 @@ func (r *Report) Read(p []byte) (int, error) {
 	case errors.Is(err, io.EOF):
 		r.call.closeAfter = false
 	case err != nil:
-		err = payload.Broken(err)
+		err = brokenBody(err)
 	}
 	return n, err
 }

@@ -2,28 +2,26 @@ package edge
 
 import (
 	"strings"
-
-	"sluice/authapi/traffic"
 )
 
 // groupOf is the group of one of Sluice's own routes.
-func groupOf(r *Route) traffic.Group {
+func groupOf(r *Route) routeGroup {
 	switch {
 	case r.verify != 0:
-		return traffic.Verify
+		return groupVerify
 	case r.Layer == LayerNone:
-		return traffic.Health
+		return groupHealth
 	case r.Layer == LayerDocuments:
-		return traffic.Documents
+		return groupDocuments
 	case r.Lean:
-		return traffic.Check
+		return groupCheck
 	}
 	for _, word := range []string{"/register", "/login", "/refresh", "/exchange", "/password", "/callback"} {
 		if strings.HasSuffix(r.Pattern, word) {
-			return traffic.SignIn
+			return groupSignIn
 		}
 	}
-	return traffic.API
+	return groupAPI
 }
 
 // CacheCount holds the figures of a cache, counted from the server's start.
@@ -54,4 +52,4 @@ func (e *Edge) count(c *Call) {
 }
 
 // Traffic returns the counters of requests.
-func (e *Edge) Traffic() *traffic.Counters { return e.requests }
+func (e *Edge) Traffic() *Traffic { return e.requests }

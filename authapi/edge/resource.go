@@ -9,7 +9,6 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/forwardauth"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -51,7 +50,7 @@ func handleResource(c *Call) error {
 	if len(servers) == 0 {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name; set auth.issuers or public_url")
 	}
-	scheme, host := e.calledOrigin(c, &forwardauth.Request{})
+	scheme, host := e.calledOrigin(c, &forwardedRequest{})
 	if host == "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the request does not name exactly one host, and public_url is not set")
 	}
@@ -70,7 +69,7 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 		len(e.credentials.Issuers().URLs()) == 0 {
 		return
 	}
-	d := forwardauth.Request{Path: c.HTTP.Request.URI().PathOriginal()}
+	d := forwardedRequest{Path: c.HTTP.Request.URI().PathOriginal()}
 	if c.route.verify != 0 {
 		d = c.describe()
 	}
@@ -99,7 +98,7 @@ func routeOfGet(c *Call, host, path string) *route.CompiledRoute {
 // calledOrigin returns the scheme and the host, with its port, that the client called. d is the description of a check, if one is
 // given. A host counts only if a trusted proxy names it or the settings know it. Otherwise the result is that of the public URL.
 // Without a public URL every well-formed host counts, and host is "" for the others.
-func (e *Edge) calledOrigin(c *Call, d *forwardauth.Request) (scheme, host string) {
+func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) {
 	sent := d.Host
 	if !d.Given {
 		sent = e.acceptor.ForwardedHost(c.HTTP, &c.Client)

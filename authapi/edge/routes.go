@@ -1,11 +1,5 @@
 package edge
 
-import (
-	"sluice/authapi/forwardauth"
-	"sluice/authapi/router"
-	"sluice/authapi/traffic"
-)
-
 // Auth is who may call a route at all.
 type Auth uint8
 
@@ -64,7 +58,7 @@ type Route struct {
 	// Query are the names of the query parameters that the route takes. Others are refused, unless it is AnyQuery.
 	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.
-	verify forwardauth.Dialect
+	verify dialect
 	// OAuth marks an OAuth endpoint. Its problems are application/json, and also have `error` and `error_description`.
 	OAuth bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
@@ -83,8 +77,5 @@ type Route struct {
 	// AnyHost serves the route also on hosts that are not among Config.APIHosts.
 	AnyHost bool
 	// stats count the route's requests; nil: they are counted elsewhere.
-	stats *traffic.Route
+	stats *routeCounts
 }
-
-// endpoint is what one pattern answers, by method.
-type endpoint = router.Endpoint[Route]

@@ -5,7 +5,6 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 )
 
@@ -54,7 +53,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	switch {
 	case bad != nil:
 	case c.target != nil || c.route != nil && c.route.verify != 0:
-		other, bad = subprotocol.Credential(h)
+		other, bad = subprotocolCredential(h)
 	case c.route != nil && c.route.OAuth:
 		other, bad = a.formCredential(c, found == nil)
 	}

@@ -11,8 +11,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
-	"sluice/authapi/forwardauth"
-	"sluice/authapi/payload"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
@@ -177,7 +175,7 @@ func (e *Edge) dispatch(c *Call) error {
 	var end *endpoint
 	var configured *route.CompiledRoute
 	misread := web.Misreadable(&c.HTTP.Request)
-	switch rest, envoy := forwardauth.EnvoyRest(path); {
+	switch rest, envoy := envoyRest(path); {
 	case misread != "":
 		c.closeAfter = true
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
@@ -273,9 +271,9 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
 			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
-		return payload.ErrTooLarge
+		return errBodyTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():
-		return payload.ErrTimeout
+		return errRequestTimeout
 	}
 	return web.NewProblem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
 }

@@ -10,7 +10,6 @@ import (
 	"sluice/authapi/console"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
-	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -19,7 +18,7 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n route.Requirement) {
+func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n route.Requirement) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -60,7 +59,7 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 
 // textEndpoint finds an endpoint with EndsInText for a path whose last segment is not canonical. It returns nil if there is none, or if
 // a gateway route covers the rest of the path.
-func (e *Edge) textEndpoint(set *policy.Set, ctx *fasthttp.RequestCtx, told, path []byte, params *[router.MaxParams][]byte) *endpoint {
+func (e *Edge) textEndpoint(set *policy.Set, ctx *fasthttp.RequestCtx, told, path []byte, params *[maxParams][]byte) *endpoint {
 	host, folder := ctx.Request.URI().Host(), path[:bytes.LastIndexByte(path, '/')+1]
 	end := e.endpoint(&e.yielding, host, path, params)
 	if end == nil || !web.CanonicalPath(folder) {
@@ -77,7 +76,7 @@ func (e *Edge) textEndpoint(set *policy.Set, ctx *fasthttp.RequestCtx, told, pat
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
-func (e *Edge) endpoint(among *router.Tree[Route], host, path []byte, params *[router.MaxParams][]byte) *endpoint {
+func (e *Edge) endpoint(among *routeTree, host, path []byte, params *[maxParams][]byte) *endpoint {
 	end := among.Find(path, params)
 	if end == nil || e.apiHost(host) || everywhere(end) {
 		return end
@@ -107,7 +106,7 @@ func (e *Edge) ping(path []byte) *Route {
 	if string(path) == "/" {
 		path = []byte("/readyz")
 	}
-	var params [router.MaxParams][]byte
+	var params [maxParams][]byte
 	if end := e.routes.Find(path, &params); end != nil {
 		if r := end.Pick([]byte(http.MethodGet)); r != nil && r.Layer == LayerNone {
 			return r
@@ -118,16 +117,16 @@ func (e *Edge) ping(path []byte) *Route {
 
 // Owns reports whether the API has an endpoint at this host and path.
 func (e *Edge) Owns(host, path []byte) bool {
-	return e.endpoint(&e.routes, host, path, new([router.MaxParams][]byte)) != nil
+	return e.endpoint(&e.routes, host, path, new([maxParams][]byte)) != nil
 }
 
 // claimant returns end, unless it does not claim the name in the path and a yielding endpoint has that path.
-func (e *Edge) claimant(end *endpoint, path []byte, params *[router.MaxParams][]byte) *endpoint {
+func (e *Edge) claimant(end *endpoint, path []byte, params *[maxParams][]byte) *endpoint {
 	r := end.Pick([]byte(http.MethodGet))
 	if r == nil || r.Claims == nil || r.Claims(string(params[0])) {
 		return end
 	}
-	var found [router.MaxParams][]byte
+	var found [maxParams][]byte
 	if other := e.yielding.Find(path, &found); other != nil {
 		*params = found
 		return other

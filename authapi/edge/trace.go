@@ -7,14 +7,12 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
-
-	"sluice/authapi/spans"
 )
 
 // beginSpan begins the request's span if tracing is on.
 func (e *Edge) beginSpan(c *Call) {
 	if e.cfg.Tracer != nil {
-		c.traced = spans.Begin(e.cfg.Tracer, &c.HTTP.Request.Header, c.Client.Trusted)
+		c.traced = startSpan(e.cfg.Tracer, &c.HTTP.Request.Header, c.Client.Trusted)
 	}
 }
 
@@ -28,7 +26,7 @@ func (c *Call) endSpan() {
 	if !span.IsRecording() {
 		return
 	}
-	route, method := "none", spans.MethodName(c.HTTP.Method())
+	route, method := "none", MethodName(c.HTTP.Method())
 	if c.route != nil {
 		route = c.route.Pattern
 	}
@@ -45,7 +43,7 @@ func (c *Call) endSpan() {
 		span.SetAttributes(attribute.String("sluice.route", c.target.Name))
 	}
 	if d := c.decision; d.Charged() {
-		spans.SetDecision(span, d)
+		traceDecision(span, d)
 	}
 	if status >= http.StatusInternalServerError {
 		span.SetStatus(codes.Error, "")

@@ -6,7 +6,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/forwardauth"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
@@ -15,21 +14,21 @@ import (
 // VerifyRoutes returns the routes of the forward-auth check.
 func VerifyRoutes() []Route {
 	return []Route{
-		{Method: "ANY", Pattern: forwardauth.Path, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: forwardauth.Forwarded},
-		{Method: "ANY", Pattern: forwardauth.NginxPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: forwardauth.Nginx},
-		{Method: "ANY", Pattern: forwardauth.EnvoyPath + "/*", Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: forwardauth.Envoy},
+		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
+		{Method: "ANY", Pattern: nginxPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectNginx},
+		{Method: "ANY", Pattern: envoyPath + "/*", Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectEnvoy},
 	}
 }
 
 // describe reads the description in the route's dialect. Only trusted proxies can give one.
-func (c *Call) describe() forwardauth.Request {
+func (c *Call) describe() forwardedRequest {
 	switch a := c.asked; {
-	case c.route.verify == forwardauth.Described:
-		return forwardauth.NewRequest(a.Method, a.Scheme, a.Host, a.Path)
+	case c.route.verify == dialectDescribed:
+		return newForwardedRequest(a.Method, a.Scheme, a.Host, a.Path)
 	case c.Client.Trusted:
-		return forwardauth.Read(c.route.verify, &c.HTTP.Request)
+		return readForwarded(c.route.verify, &c.HTTP.Request)
 	}
-	return forwardauth.Request{}
+	return forwardedRequest{}
 }
 
 // verify runs a forward-auth check.
@@ -56,7 +55,7 @@ func (e *Edge) verify(c *Call) error {
 	}
 	// The operator can tighten the rules in the check's query. Envoy sends the client's query, so that one is ignored.
 	var args *fasthttp.Args
-	if c.route.verify != forwardauth.Envoy {
+	if c.route.verify != dialectEnvoy {
 		args = c.HTTP.QueryArgs()
 		if asked, err := fasthttp.ParseUint(args.Peek("cost")); err == nil && int64(asked) > cost {
 			cost = min(int64(asked), policy.MaxCost)

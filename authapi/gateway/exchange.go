@@ -16,7 +16,6 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
-	"sluice/authapi/spans"
 	"sluice/raftfsm/state"
 )
 
@@ -288,7 +287,7 @@ func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(status int, err
 		return func(int, error) {}
 	}
 	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.Name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-		attribute.String("http.request.method", spans.MethodName(out.method)), attribute.String("sluice.route", x.route.Name),
+		attribute.String("http.request.method", edge.MethodName(out.method)), attribute.String("sluice.route", x.route.Name),
 		attribute.String("server.address", u.Host),
 	))
 	out.changing.Del("Tracestate") // of a trace that may be another one

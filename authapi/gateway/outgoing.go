@@ -10,7 +10,6 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/route"
-	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 )
 
@@ -89,8 +88,8 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 			return errMalformed("a header has a control character")
 		}
 		switch string(key) {
-		case subprotocol.Header:
-			if value = []byte(subprotocol.ForUpstream(string(value))); len(value) == 0 {
+		case edge.SubprotocolHeader:
+			if value = []byte(edge.UpstreamSubprotocols(string(value))); len(value) == 0 {
 				continue
 			}
 		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again

@@ -16,7 +16,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/route"
-	"sluice/authapi/subprotocol"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -168,10 +167,10 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	copyAnswerHeader(c, x, a)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
-	if chosen := subprotocol.WithoutCredential(string(h.Peek(subprotocol.Header))); chosen != "" {
-		h.Set(subprotocol.Header, chosen)
-	} else if h.Del(subprotocol.Header); subprotocol.Offers(&c.HTTP.Request.Header, subprotocol.Own) {
-		h.Set(subprotocol.Header, subprotocol.Own)
+	if chosen := edge.WithoutCredential(string(h.Peek(edge.SubprotocolHeader))); chosen != "" {
+		h.Set(edge.SubprotocolHeader, chosen)
+	} else if h.Del(edge.SubprotocolHeader); edge.OffersSubprotocol(&c.HTTP.Request.Header, edge.OwnSubprotocol) {
+		h.Set(edge.SubprotocolHeader, edge.OwnSubprotocol)
 	}
 	takeOver(c, x, t.end, t.run)
 	return nil

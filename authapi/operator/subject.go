@@ -13,7 +13,6 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/descriptor"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -73,14 +72,14 @@ func callersSubject(s *Service, kind, owner, key string) (policy.Subject, error)
 		}
 		out.Buckets, out.Windowless = set.CheckBuckets(limits, of, key), set.CheckBalances(of, key)
 	} else {
-		var entries []descriptor.Entry
+		var entries []policy.DescriptorEntry
 		for entry := range strings.SplitSeq(key, ",") {
 			name, value, ok := strings.Cut(entry, "=")
 			value, err := url.PathUnescape(value)
 			if !ok || err != nil {
 				return out, ErrSubject
 			}
-			entries = append(entries, descriptor.Entry{Key: name, Value: value})
+			entries = append(entries, policy.DescriptorEntry{Key: name, Value: value})
 		}
 		out.Buckets = set.DescriptorBuckets(limits, owner, entries)
 	}

@@ -8,7 +8,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -58,21 +58,21 @@ const (
 // matrix holds every permission within an organization, by operation. Handlers read it through Service.Allow, and the state
 // machine gets its roles and scopes through Actor.
 var matrix = [...]Permission{
-	opReadOrganization:     {"read the organization", permission.RolesAll, scopeReadOrganizations},
-	opRenameOrganization:   {"change its name and metadata", permission.RolesAdmin, scopeManageOrganizations},
-	OpDeleteOrganization:   {"delete it", permission.RolesOwner, ""},
-	opTransferOrganization: {"transfer it", permission.RolesOwner, ""},
-	opReadMembers:          {"list and read members", permission.RolesAll, scopeReadOrganizations},
-	opManageMembers:        {"add, change and remove members", permission.RolesAdmin, scopeManageOrganizations},
-	opLeave:                {"leave it", permission.RolesAll, ""},
-	OpManageKeys:           {"make, list, change, rotate and revoke API keys", permission.RolesAdmin, scopeManageKeys},
-	opReadAudit:            {"read the audit log", permission.RolesAdmin, scopeReadAudit},
-	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", permission.RolesAll, scopeManageKeys},
-	OpReadUsage:            {"read the usage", permission.RolesAdmin, scopeReadOrganizations},
-	OpManageOwners:         {"list, read, change and delete the owners of keys", permission.RolesAdmin, scopeManageKeys},
-	OpReadBalances:         {"list and read balances", permission.RolesAdmin, "balances:read"},
-	OpManageBalances:       {"make, change and delete balances and grants", permission.RolesAdmin, "balances:manage"},
-	OpSpendBalances:        {"take, renew and settle holds", permission.RolesAdmin, "balances:spend"},
+	opReadOrganization:     {"read the organization", policy.RolesAll, scopeReadOrganizations},
+	opRenameOrganization:   {"change its name and metadata", policy.RolesAdmin, scopeManageOrganizations},
+	OpDeleteOrganization:   {"delete it", policy.RolesOwner, ""},
+	opTransferOrganization: {"transfer it", policy.RolesOwner, ""},
+	opReadMembers:          {"list and read members", policy.RolesAll, scopeReadOrganizations},
+	opManageMembers:        {"add, change and remove members", policy.RolesAdmin, scopeManageOrganizations},
+	opLeave:                {"leave it", policy.RolesAll, ""},
+	OpManageKeys:           {"make, list, change, rotate and revoke API keys", policy.RolesAdmin, scopeManageKeys},
+	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
+	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, scopeManageKeys},
+	OpReadUsage:            {"read the usage", policy.RolesAdmin, scopeReadOrganizations},
+	OpManageOwners:         {"list, read, change and delete the owners of keys", policy.RolesAdmin, scopeManageKeys},
+	OpReadBalances:         {"list and read balances", policy.RolesAdmin, "balances:read"},
+	OpManageBalances:       {"make, change and delete balances and grants", policy.RolesAdmin, "balances:manage"},
+	OpSpendBalances:        {"take, renew and settle holds", policy.RolesAdmin, "balances:spend"},
 }
 
 // ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.
@@ -95,7 +95,7 @@ type Access struct {
 func (a Access) Organization() *state.Organization { return a.org }
 
 // Administers reports whether the caller is an owner or an admin.
-func (a Access) Administers() bool { return slices.Contains(permission.RolesAdmin, a.role) }
+func (a Access) Administers() bool { return slices.Contains(policy.RolesAdmin, a.role) }
 
 // Allow checks that the caller may do op in an organization. It returns a 404 if the caller does not belong to the
 // organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope, or if a key's token

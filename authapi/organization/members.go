@@ -7,7 +7,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -72,7 +72,7 @@ func (s *Service) userOf(r userRequest) (*state.User, error) {
 }
 
 func checkRole(role string, wrong []web.FieldError) []web.FieldError {
-	if slices.Contains(permission.RolesAll, role) {
+	if slices.Contains(policy.RolesAll, role) {
 		return wrong
 	}
 	return append(wrong, web.FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"sluice/authapi/shortfall"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )
@@ -101,7 +100,7 @@ func (d *Decision) refusal() error {
 		case i < d.windows:
 			err = ErrRefused
 		case err == nil:
-			err = shortfall.Problem(p.Name, d.charges[i].Cost, v)
+			err = ShortfallProblem(p.Name, d.charges[i].Cost, v)
 		default:
 			v.Outcome = limiter.Admitted
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"sluice/authapi/descriptor"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -20,7 +19,7 @@ type LimitConfig struct {
 	Plans     map[string]limiter.Rule
 	Policies  []Policy // in addition to the above; a request spends from all that count it, or from none
 	// Descriptors say which limits Envoy's rate-limit service keeps.
-	Descriptors []descriptor.Rule
+	Descriptors []DescriptorRule
 	// KeyCeiling names the keys whose own limit may be above their plan.
 	KeyCeiling KeyCeiling
 	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 if the decision waited for another node,

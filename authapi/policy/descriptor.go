@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"sluice/authapi/descriptor"
 	"sluice/limiter"
 )
 
@@ -12,7 +11,7 @@ import (
 const policyDescriptor = "descriptor"
 
 // addDescriptors adds rules, which must name policies for descriptors.
-func (p *policies) addDescriptors(rules []descriptor.Rule) error {
+func (p *policies) addDescriptors(rules []DescriptorRule) error {
 	var problems []error
 	for i, r := range rules {
 		err := p.domains.Add(r)
@@ -31,7 +30,7 @@ func (set *Set) HasDomain(domain string) bool { return set.policies.domains.Has(
 
 // Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is
 // unlimited, p is nil and matched is true.
-func (set *Set) Descriptor(domain string, entries []descriptor.Entry, own *limiter.Rule) (p *Limit, matched bool) {
+func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
 	found := set.policies.domains.Find(domain, entries)
 	if found != nil {
 		p = set.policies.descriptors[found.Policy]

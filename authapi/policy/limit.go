@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/descriptor"
 	"sluice/authapi/price"
 	"sluice/authapi/route"
 	"sluice/limiter"
@@ -335,7 +334,7 @@ type policies struct {
 	checks map[string]*Limit
 	// descriptor counts the descriptors that bring their limit along, gubernator what comes by Gubernator's API.
 	descriptor, gubernator *Limit
-	domains                descriptor.Domains
+	domains                Domains
 	descriptors            map[string]*Limit // the policies that the rules in domains may name
 
 	keyPlans, userPlans map[string]*Limit
@@ -365,7 +364,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
 		console:    newPolicy(policyConsole, 8, consoleRule),
 
-		domains:     descriptor.Domains{},
+		domains:     Domains{},
 		descriptors: map[string]*Limit{},
 
 		exempt:    cfg.KeyCeiling,

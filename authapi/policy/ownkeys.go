@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"sluice/authapi/descriptor"
 	"sluice/limiter"
 )
 
@@ -17,7 +16,7 @@ func AppendCheck(b []byte, organization string, key []byte) []byte {
 
 // AppendDescriptor appends the subject of a descriptor's bucket: the domain and all entries, each text after its length. So one
 // policy can serve many rules.
-func AppendDescriptor(b []byte, domain string, entries []descriptor.Entry) []byte {
+func AppendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte {
 	b = AppendText(b, domain)
 	for _, e := range entries {
 		b = AppendText(AppendText(b, e.Key), e.Value)
@@ -58,7 +57,7 @@ func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 }
 
 // DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those that ownLimits finds.
-func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []descriptor.Entry) []SubjectBucket {
+func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
 	list := ownLimits(limits, set.policies.descriptor, subject, Tenant{})
 	if p, _ := set.Descriptor(domain, entries, nil); p != nil {

@@ -31,7 +31,6 @@ import (
 	"maps"
 	"slices"
 
-	"sluice/authapi/permission"
 	"sluice/authapi/route"
 	"sluice/limiter"
 )
@@ -56,7 +55,7 @@ type Limits interface {
 // ([ErrMoved]). A cached token is valid only for the Set that it was looked up with. It knows that Set by its number, so
 // that it does not keep the Set in memory.
 type Set struct {
-	*permission.Catalog
+	*Catalog
 	seq       uint64 // see Seq
 	policies  policies
 	matcher   *route.Matcher
@@ -77,7 +76,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	if err != nil {
 		return nil, err
 	}
-	set := &Set{policies: p, matcher: m, Catalog: permission.NewCatalog(scopes, routes), plans: limits.Plans}
+	set := &Set{policies: p, matcher: m, Catalog: NewCatalog(scopes, routes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {

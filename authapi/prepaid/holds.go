@@ -9,7 +9,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
-	"sluice/authapi/shortfall"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -83,7 +82,7 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	case err != nil:
 		return Hold{}, cmp.Or(failure, state.ErrOverloaded)
 	case outcome != limiter.Admitted:
-		return Hold{}, shortfall.Problem(name.Policy, amount, &verdicts[0])
+		return Hold{}, policy.ShortfallProblem(name.Policy, amount, &verdicts[0])
 	}
 	return openHold(change.ID, result.ExpiresAt), nil
 }

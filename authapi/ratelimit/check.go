@@ -9,7 +9,6 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
-	"sluice/authapi/shortfall"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -443,7 +442,7 @@ func (s *checkSlot) shown(now int64) (remaining, reset, retry int64) {
 }
 
 func (s *checkSlot) detail() string {
-	return cmp.Or(policy.Trouble(&s.verdict), shortfall.Why(&s.verdict))
+	return cmp.Or(policy.Trouble(&s.verdict), policy.Shortfall(&s.verdict))
 }
 
 // append writes the answer to one check.

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/descriptor"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -17,7 +16,7 @@ import (
 
 // Descriptor is what Envoy's rate-limit service is asked about.
 type Descriptor struct {
-	Entries []descriptor.Entry
+	Entries []policy.DescriptorEntry
 	// Limit overrides the limit of the descriptor's policy, unless it is nil.
 	Limit *limiter.Rule
 	Cost  int64 // 0 only looks whether one unit would pass
@@ -192,18 +191,18 @@ func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
 func checkDescriptors(domain string, list []Descriptor) error {
 	fail := func(field, detail string) error { return fmt.Errorf("%w: %s %s", ErrDescriptor, field, detail) }
 	switch {
-	case domain == "" || len(domain) > descriptor.MaxEntryText:
+	case domain == "" || len(domain) > policy.MaxEntryText:
 		return fail("domain", "must have 1 to 1024 bytes")
-	case len(list) == 0 || len(list) > descriptor.MaxDescriptors:
+	case len(list) == 0 || len(list) > policy.MaxDescriptors:
 		return fail("descriptors", "must have 1 to 100 elements")
 	}
 	for i := range list {
 		d, at := &list[i], "descriptors["+strconv.Itoa(i)+"]"
-		if len(d.Entries) == 0 || len(d.Entries) > descriptor.MaxEntries {
+		if len(d.Entries) == 0 || len(d.Entries) > policy.MaxEntries {
 			return fail(at+".entries", "must have 1 to 32 elements")
 		}
 		for j, e := range d.Entries {
-			if e.Key == "" || len(e.Key) > descriptor.MaxEntryText {
+			if e.Key == "" || len(e.Key) > policy.MaxEntryText {
 				return fail(at+".entries["+strconv.Itoa(j)+"].key", "must have 1 to 1024 bytes")
 			}
 		}

@@ -34,7 +34,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -284,7 +284,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	resources := slices.Clone(c.Scopes.Resources)
 	if len(resources) == 0 { // package authapi would use its default
-		resources = permission.FirstResources()
+		resources = policy.FirstResources()
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),

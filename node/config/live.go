@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/node/adminapi"
 	"sluice/node/routes"
 	"sluice/node/tomlfile"
@@ -365,7 +365,7 @@ func (c *Config) LiveNotes(sections []string) []string {
 
 // ResourceNotes returns a note if next no longer lists some of Sluice's own resources, because the change looks as if it removed them.
 func (c *Config) ResourceNotes(next *Config) []string {
-	unlisted := slices.DeleteFunc(permission.FirstResources(), func(r string) bool {
+	unlisted := slices.DeleteFunc(policy.FirstResources(), func(r string) bool {
 		return !slices.Contains(c.Scopes.Resources, r) || slices.Contains(next.Scopes.Resources, r)
 	})
 	if len(unlisted) == 0 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/node/logging"
 	"sluice/node/routes"
 )
@@ -57,7 +57,7 @@ func (c *Config) doorNotes() (notes []string) {
 
 // openToStrangers reports whether a new account is enough for some request, and names the routes at which it may write.
 func (c *Config) openToStrangers() (passes bool, writable []string) {
-	scopes := permission.NewCatalog(c.Scopes.Resources, nil)
+	scopes := policy.NewCatalog(c.Scopes.Resources, nil)
 	scopes.SetIssuers(len(c.Auth.Issuers) > 0)
 	admits := func(r routes.Rule) bool { return r.AdmitsStrangers(scopes.ForeignScope) }
 	passes = len(c.Routes) == 0 || c.RoutesDefault == "allow"

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/node/logging"
 	"sluice/node/routes"
 )
@@ -32,7 +32,7 @@ func (v *validator) scopes() {
 
 // OfferedResources returns the resources to suggest for a new key, the application's first.
 func (c *Config) OfferedResources() []string {
-	return permission.OfferedResources(c.Scopes.Resources, routes.API(c.Routes))
+	return policy.OfferedResources(c.Scopes.Resources, routes.API(c.Routes))
 }
 
 // routes checks the routes. own are those of the node's own configuration.
@@ -40,7 +40,7 @@ func (v *validator) routes(own []routes.Entry) {
 	c := v.c
 	checker := routes.Checker{
 		Routes: c.Routes, Own: own, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
-		HasIssuers: len(c.Auth.Issuers) > 0, Resources: permission.WithBuiltInResources(c.Scopes.Resources), Plans: slices.Sorted(maps.Keys(c.Plans)),
+		HasIssuers: len(c.Auth.Issuers) > 0, Resources: policy.WithBuiltInResources(c.Scopes.Resources), Plans: slices.Sorted(maps.Keys(c.Plans)),
 		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
 	}
 	checker.Check()

@@ -1,4 +1,4 @@
-package permission
+package policy
 
 import (
 	"slices"
@@ -6,11 +6,11 @@ import (
 	"sluice/authapi/route"
 )
 
-const balances = "balances"
+const balancesResource = "balances"
 
 var (
 	// builtInResources are those of Sluice's own API. They exist whatever the configuration lists.
-	builtInResources = append(slices.Clip(firstResources), balances)
+	builtInResources = append(slices.Clip(firstResources), balancesResource)
 	// firstResources are the built-in resources in the default list. That list is a live setting, so it must not differ between releases.
 	firstResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
 	// demoResources are those of the development cluster's routes.

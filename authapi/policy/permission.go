@@ -1,7 +1,4 @@
-// Package permission says which scopes exist, and which of them a role or another issuer's token gives.
-//
-// Start with [NewCatalog] and [RoleAllows]. The checks that run for each request allocate nothing.
-package permission
+package policy
 
 import (
 	"fmt"
@@ -10,6 +7,10 @@ import (
 
 	"sluice/raftfsm/state"
 )
+
+// This file says which scopes exist, and which of them a role or another issuer's token gives.
+//
+// Start with [NewCatalog] and [RoleAllows]. The checks that run for each request allocate nothing.
 
 // maxScopes bounds a key's scopes, maxScopeLen each, in bytes.
 const maxScopes = 100
@@ -142,7 +143,7 @@ func (c *Catalog) ScopesOfRole(role string) []string {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
 		case c.ForeignScope(every):
-		case resource == balances && !c.Shadowed(every): // only admins have a right to Sluice's balances
+		case resource == balancesResource && !c.Shadowed(every): // only admins have a right to Sluice's balances
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
 		case RoleAllows(role, resource+":read"):

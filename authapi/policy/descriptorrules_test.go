@@ -1,17 +1,19 @@
-package descriptor_test
+package policy_test
 
 import (
 	"testing"
 
-	"sluice/authapi/descriptor"
+	"sluice/authapi/policy"
 )
 
-func TestFind_TheMostSpecificRuleWins(t *testing.T) {
+func TestDomains_TheMostSpecificRuleWins(t *testing.T) {
 	t.Parallel()
-	path := func(value string) []descriptor.Entry { return []descriptor.Entry{{Key: "path", Value: value}} }
-	d := descriptor.Domains{}
-	for value, policy := range map[string]string{"": "any", "/a/*": "short", "/a/*/c": "long", "/a/b/c": "exact"} {
-		r := descriptor.Rule{Domain: "edge", Entries: path(value), Policy: policy}
+	path := func(value string) []policy.DescriptorEntry {
+		return []policy.DescriptorEntry{{Key: "path", Value: value}}
+	}
+	d := policy.Domains{}
+	for value, name := range map[string]string{"": "any", "/a/*": "short", "/a/*/c": "long", "/a/b/c": "exact"} {
+		r := policy.DescriptorRule{Domain: "edge", Entries: path(value), Policy: name}
 		if first, second := d.Add(r), d.Add(r); first != nil || second == nil {
 			t.Fatalf("%q: got %v and %v, want only the repetition refused", value, first, second)
 		}

@@ -1,7 +1,4 @@
-// Package payload reads the body of a request to the API, and checks the headers that declare its type.
-//
-// Start with [Read] and [CheckJSON]. Every error is a *web.Problem. The package web parses the bytes.
-package payload
+package edge
 
 import (
 	"bytes"
@@ -16,41 +13,45 @@ import (
 	"sluice/authapi/web"
 )
 
+// This file reads the body of a request to the API, and checks the headers that declare its type.
+//
+// Start with [readPayload] and [checkJSONHeaders]. Every error is a *web.Problem. The package web parses the bytes.
+
 var (
-	// ErrTimeout is the problem of a request that arrives too slowly.
-	ErrTimeout = web.NewProblem(http.StatusRequestTimeout, "request_timeout", "the request took too long to arrive")
-	// ErrTooLarge is the problem of a body of more than web.MaxBody bytes.
-	ErrTooLarge = web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
+	// errRequestTimeout is the problem of a request that arrives too slowly.
+	errRequestTimeout = web.NewProblem(http.StatusRequestTimeout, "request_timeout", "the request took too long to arrive")
+	// errBodyTooLarge is the problem of a body of more than web.MaxBody bytes.
+	errBodyTooLarge = web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
 )
 
-// Read reads the body and can be called only once. A streamed body is appended to room.
-func Read(req *fasthttp.Request, room []byte) ([]byte, error) {
+// readPayload reads the body and can be called only once. A streamed body is appended to room.
+func readPayload(req *fasthttp.Request, room []byte) ([]byte, error) {
 	if req.Header.ContentLength() > web.MaxBody {
-		return nil, ErrTooLarge
+		return nil, errBodyTooLarge
 	}
 	stream := req.BodyStream()
 	if stream == nil {
 		b := req.Body()
 		if len(b) > web.MaxBody {
-			return nil, ErrTooLarge
+			return nil, errBodyTooLarge
 		}
 		return b, nil
 	}
 	b, err := readUpTo(stream, room, web.MaxBody)
 	if err != nil {
-		return nil, Broken(err)
+		return nil, brokenBody(err)
 	}
 	if len(b) > web.MaxBody {
-		return nil, ErrTooLarge
+		return nil, errBodyTooLarge
 	}
 	return b, nil
 }
 
-// Broken returns the problem for a failed read of a body.
-func Broken(err error) *web.Problem {
+// brokenBody returns the problem for a failed read of a body.
+func brokenBody(err error) *web.Problem {
 	var netErr net.Error
 	if errors.As(err, &netErr) && netErr.Timeout() {
-		return ErrTimeout
+		return errRequestTimeout
 	}
 	return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
 }
@@ -76,8 +77,8 @@ func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
 	return b, nil
 }
 
-// CheckJSON returns a problem if the headers declare anything but uncompressed JSON.
-func CheckJSON(h *fasthttp.RequestHeader) error {
+// checkJSONHeaders returns a problem if the headers declare anything but uncompressed JSON.
+func checkJSONHeaders(h *fasthttp.RequestHeader) error {
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}
@@ -89,8 +90,8 @@ func CheckJSON(h *fasthttp.RequestHeader) error {
 	return checkEncoding(h)
 }
 
-// CheckForm returns a problem if the headers declare anything but an uncompressed form.
-func CheckForm(h *fasthttp.RequestHeader) error {
+// checkFormHeaders returns a problem if the headers declare anything but an uncompressed form.
+func checkFormHeaders(h *fasthttp.RequestHeader) error {
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}

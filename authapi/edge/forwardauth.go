@@ -1,8 +1,4 @@
-// Package forwardauth reads how a proxy describes the request that it asks about. Start with [Read] and [Request.Need].
-//
-// Each dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one endpoint a
-// client could send whichever header takes precedence.
-package forwardauth
+package edge
 
 import (
 	"bytes"
@@ -14,36 +10,41 @@ import (
 	"sluice/authapi/web"
 )
 
-// Dialect says where a forward-auth check finds the description of its request. Each dialect has a separate endpoint, so that a
+// This file reads how a proxy describes the request that it asks about. Start with [readForwarded] and [forwardedRequest.Need].
+//
+// Each dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one endpoint a
+// client could send whichever header takes precedence.
+
+// dialect says where a forward-auth check finds the description of its request. Each dialect has a separate endpoint, so that a
 // client cannot choose it.
-type Dialect uint8
+type dialect uint8
 
 // The dialects.
 const (
-	Forwarded Dialect = 1 // X-Forwarded-Method, -Uri, -Host
-	Nginx     Dialect = 2 // X-Original-Method, X-Original-URL
-	Envoy     Dialect = 3 // the check's own method, host and path
-	Described Dialect = 4 // the description came over another protocol
+	dialectForwarded dialect = 1 // X-Forwarded-Method, -Uri, -Host
+	dialectNginx     dialect = 2 // X-Original-Method, X-Original-URL
+	dialectEnvoy     dialect = 3 // the check's own method, host and path
+	dialectDescribed dialect = 4 // the description came over another protocol
 )
 
 // The paths of the checks.
 const (
-	Path      = "/api/v1/auth/verify"
-	NginxPath = Path + "/nginx"
-	EnvoyPath = Path + "/envoy"
+	verifyPath = "/api/v1/auth/verify"
+	nginxPath  = verifyPath + "/nginx"
+	envoyPath  = verifyPath + "/envoy"
 )
 
-// EnvoyRest returns the described path of a check in Envoy's dialect. ok is false if path is not such a check.
-func EnvoyRest(path []byte) (rest []byte, ok bool) {
-	n := len(EnvoyPath)
-	if len(path) < n || string(path[:n]) != EnvoyPath || len(path) > n && path[n] != '/' {
+// envoyRest returns the described path of a check in Envoy's dialect. ok is false if path is not such a check.
+func envoyRest(path []byte) (rest []byte, ok bool) {
+	n := len(envoyPath)
+	if len(path) < n || string(path[:n]) != envoyPath || len(path) > n && path[n] != '/' {
 		return nil, false
 	}
 	return path[n:], true
 }
 
-// Request is what a proxy says of the request that it asks about. Its bytes are the check's own.
-type Request struct {
+// forwardedRequest is what a proxy says of the request that it asks about. Its bytes are the check's own.
+type forwardedRequest struct {
 	Given             bool
 	twice             string // a header that occurs more than once, "" for none
 	method            []byte
@@ -57,19 +58,19 @@ var (
 	nginxNames     = &route.RequestNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
 )
 
-// NewRequest returns a description that did not come over HTTP. uri includes the query.
-func NewRequest(method, scheme, host, uri string) Request {
-	d := Request{Given: true, method: []byte(method), Scheme: []byte(scheme), Host: []byte(host), names: route.SentNames}
+// newForwardedRequest returns a description that did not come over HTTP. uri includes the query.
+func newForwardedRequest(method, scheme, host, uri string) forwardedRequest {
+	d := forwardedRequest{Given: true, method: []byte(method), Scheme: []byte(scheme), Host: []byte(host), names: route.SentNames}
 	d.Path, d.Query, _ = bytes.Cut([]byte(uri), []byte("?"))
 	return d
 }
 
-// Read returns the description in a trusted proxy's check.
-func Read(in Dialect, check *fasthttp.Request) (d Request) {
+// readForwarded returns the description in a trusted proxy's check.
+func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
 	d.names = route.SentNames
 	h := &check.Header
 	switch in {
-	case Forwarded:
+	case dialectForwarded:
 		d.names = forwardedNames
 		d.method = d.one(h, d.names.Method)
 		d.Path = d.one(h, d.names.Path)
@@ -77,7 +78,7 @@ func Read(in Dialect, check *fasthttp.Request) (d Request) {
 		if d.Given {
 			d.Host = d.one(h, d.names.Host)
 		}
-	case Nginx:
+	case dialectNginx:
 		d.names = nginxNames
 		d.method = d.one(h, d.names.Method)
 		d.Path = d.one(h, "X-Original-Url")
@@ -89,10 +90,10 @@ func Read(in Dialect, check *fasthttp.Request) (d Request) {
 				d.Host, d.Path = d.Host[:j], d.Host[j:]
 			}
 		}
-	case Envoy:
+	case dialectEnvoy:
 		d.Given = true
 		d.method, d.Host = h.Method(), h.Host()
-		d.Path, _ = EnvoyRest(check.URI().PathOriginal())
+		d.Path, _ = envoyRest(check.URI().PathOriginal())
 		if len(d.Path) == 0 {
 			d.Path = rootPath
 		}
@@ -104,7 +105,7 @@ func Read(in Dialect, check *fasthttp.Request) (d Request) {
 }
 
 // one returns the only line of a header. With several lines, the proxy's cannot be told from the client's.
-func (d *Request) one(h *fasthttp.RequestHeader, name string) []byte {
+func (d *forwardedRequest) one(h *fasthttp.RequestHeader, name string) []byte {
 	switch lines := h.PeekAll(name); len(lines) {
 	case 0:
 		return nil
@@ -116,7 +117,7 @@ func (d *Request) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // Need finds what the described request needs. open is the setting that lets requests without a route pass.
-func (d *Request) Need(set *policy.Set, client *fasthttp.RequestHeader, open bool) route.Requirement {
+func (d *forwardedRequest) Need(set *policy.Set, client *fasthttp.RequestHeader, open bool) route.Requirement {
 	switch {
 	case d.twice != "":
 		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
@@ -136,20 +137,20 @@ func errNoRoute() *web.Problem { return route.Unclear("no_route", "no route cove
 // rootPath is the path of a description that names none.
 var rootPath = []byte("/")
 
-// IsCheck reports whether a request's target, as it was sent, is that of a forward-auth check in any dialect.
-func IsCheck(target []byte) bool {
+// isForwardAuth reports whether a request's target, as it was sent, is that of a forward-auth check in any dialect.
+func isForwardAuth(target []byte) bool {
 	if i := bytes.Index(target, []byte("://")); i > 0 && target[0] != '/' {
 		target = target[i+3:]
 		target = target[max(bytes.IndexByte(target, '/'), 0):]
 	}
-	rest, ok := web.CutPath(target, Path)
+	rest, ok := web.CutPath(target, verifyPath)
 	if !ok || endsPath(rest) {
 		return ok
 	}
-	if nginx, ok := web.CutPath(rest, NginxPath[len(Path):]); ok {
+	if nginx, ok := web.CutPath(rest, nginxPath[len(verifyPath):]); ok {
 		return endsPath(nginx)
 	}
-	envoy, ok := web.CutPath(rest, EnvoyPath[len(Path):])
+	envoy, ok := web.CutPath(rest, envoyPath[len(verifyPath):])
 	return ok && (endsPath(envoy) || envoy[0] == '/')
 }
 

@@ -1,7 +1,4 @@
-// Package descriptor finds the rule of a descriptor of Envoy's rate-limit service.
-//
-// Start with [Domains.Add] and [Domains.Find]. A rule only names its policy: package policy has the limits.
-package descriptor
+package policy
 
 import (
 	"errors"
@@ -9,6 +6,10 @@ import (
 	"slices"
 	"strings"
 )
+
+// This file finds the rule of a descriptor of Envoy's rate-limit service.
+//
+// Start with [Domains.Add] and [Domains.Find]. A rule only names its policy.
 
 const (
 	// MaxDescriptors bounds the descriptors of a request.
@@ -20,44 +21,44 @@ const (
 	MaxEntryText = 1024
 )
 
-// Entry is one key of a descriptor with its value. In a Rule, the value "" matches any value, and a
+// DescriptorEntry is one key of a descriptor with its value. In a rule, the value "" matches any value, and a
 // star matches any text, also none. Each matching value gets a separate bucket.
-type Entry struct{ Key, Value string }
+type DescriptorEntry struct{ Key, Value string }
 
-// Rule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
+// DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
 // matched entry by entry: an exact value wins over a pattern, and a pattern over any value. Of several patterns, the one with
 // the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
-type Rule struct {
+type DescriptorRule struct {
 	Domain  string
-	Entries []Entry
+	Entries []DescriptorEntry
 	Policy  string // the name of a policy for descriptors
 	// Unlimited lets the descriptors pass uncounted, as an exception to a wider rule. Policy must then be empty.
 	Unlimited bool
 }
 
 // Domains are the trees that descriptors are looked up in.
-type Domains map[string]*node
+type Domains map[string]*descriptorNode
 
-// node is an entry of a tree.
-type node struct {
-	rule     *Rule // of descriptors that end here; nil for none
-	exact    map[Entry]*node
-	patterns []pattern // in the order in which they are tried
-	any      map[string]*node
+// descriptorNode is an entry of a tree.
+type descriptorNode struct {
+	rule     *DescriptorRule // of descriptors that end here; nil for none
+	exact    map[DescriptorEntry]*descriptorNode
+	patterns []entryPattern // in the order in which they are tried
+	any      map[string]*descriptorNode
 }
 
-// pattern is an entry whose value has stars.
-type pattern struct {
-	Entry
+// entryPattern is an entry whose value has stars.
+type entryPattern struct {
+	DescriptorEntry
 	parts []string // the texts around the stars, at least two
-	node  *node
+	node  *descriptorNode
 }
 
 // literal returns the length of the value without its stars.
-func (p *pattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
+func (p *entryPattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
 
 // matches takes the first occurrence of each inner part. That leaves the most for the later ones, so it never has to go back.
-func (p *pattern) matches(value string) bool {
+func (p *entryPattern) matches(value string) bool {
 	last := len(p.parts) - 1
 	value, ok := strings.CutPrefix(value, p.parts[0])
 	for i := 1; ok && i < last; i++ {
@@ -67,7 +68,7 @@ func (p *pattern) matches(value string) bool {
 }
 
 // Add checks a rule and adds it.
-func (d Domains) Add(r Rule) error {
+func (d Domains) Add(r DescriptorRule) error {
 	switch {
 	case r.Domain == "" || len(r.Domain) > MaxEntryText:
 		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
@@ -78,7 +79,7 @@ func (d Domains) Add(r Rule) error {
 	}
 	n := d[r.Domain]
 	if n == nil {
-		n = &node{}
+		n = &descriptorNode{}
 		d[r.Domain] = n
 	}
 	for _, e := range r.Entries {
@@ -95,38 +96,38 @@ func (d Domains) Add(r Rule) error {
 }
 
 // child is the node of an entry of a rule, created if needed.
-func (n *node) child(e Entry) *node {
+func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	if e.Value == "" {
 		if n.any == nil {
-			n.any = map[string]*node{}
+			n.any = map[string]*descriptorNode{}
 		}
 		if n.any[e.Key] == nil {
-			n.any[e.Key] = &node{}
+			n.any[e.Key] = &descriptorNode{}
 		}
 		return n.any[e.Key]
 	}
 	if parts := strings.Split(e.Value, "*"); len(parts) > 1 {
 		for _, p := range n.patterns {
-			if p.Entry == e {
+			if p.DescriptorEntry == e {
 				return p.node
 			}
 		}
-		made := &node{}
-		n.patterns = append(n.patterns, pattern{e, parts, made})
-		slices.SortStableFunc(n.patterns, func(a, b pattern) int { return b.literal() - a.literal() })
+		made := &descriptorNode{}
+		n.patterns = append(n.patterns, entryPattern{e, parts, made})
+		slices.SortStableFunc(n.patterns, func(a, b entryPattern) int { return b.literal() - a.literal() })
 		return made
 	}
 	if n.exact == nil {
-		n.exact = map[Entry]*node{}
+		n.exact = map[DescriptorEntry]*descriptorNode{}
 	}
 	if n.exact[e] == nil {
-		n.exact[e] = &node{}
+		n.exact[e] = &descriptorNode{}
 	}
 	return n.exact[e]
 }
 
 // next is the node of an entry of a descriptor, nil for none.
-func (n *node) next(e Entry) *node {
+func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 	if found := n.exact[e]; found != nil {
 		return found
 	}
@@ -139,7 +140,7 @@ func (n *node) next(e Entry) *node {
 }
 
 // Find returns the rule of a descriptor, or nil. The caller must not change it.
-func (d Domains) Find(domain string, entries []Entry) *Rule {
+func (d Domains) Find(domain string, entries []DescriptorEntry) *DescriptorRule {
 	n := d[domain]
 	if n == nil {
 		return nil

@@ -1,41 +1,42 @@
-// Package router finds the API's route for a method and a path, without allocating.
+package edge
+
+// This file finds the API's route for a method and a path, without allocating.
 //
-// Fill a [Tree] with [Tree.Add], then call [Tree.Find] and [Endpoint.Pick]. A tree that no longer changes is safe for concurrent use.
+// Fill a [routeTree] with [routeTree.Add], then call [routeTree.Find] and [endpoint.Pick]. A tree that no longer changes is safe for concurrent use.
 //
 // A pattern is a path whose segments are literals or "{name}". A last segment "*" takes the rest of the path, which may be
 // empty. Literals win over names, and the search never goes back. The method "ANY" stands for all, and a route for GET answers
 // HEAD too.
 //
 // Paths are compared as they are given. Operators' routes, which must match every spelling that an application understands,
-// are matched by package policy.
-package router
+// are matched by package route.
 
-// MaxParams is how many "{name}" segments a pattern may have.
-const MaxParams = 4
+// maxParams is how many "{name}" segments a pattern may have.
+const maxParams = 4
 
-// Tree holds routes of type R, one level for each segment of a path. The zero value is empty.
-type Tree[R any] struct {
-	plain   map[string]*Endpoint[R] // at the root: the patterns that have only literals, to find them in one step
-	literal map[string]*Tree[R]
-	param   *Tree[R]
-	rest    *Endpoint[R] // "*"
-	end     *Endpoint[R]
+// routeTree holds routes, one level for each segment of a path. The zero value is empty.
+type routeTree struct {
+	plain   map[string]*endpoint // at the root: the patterns that have only literals, to find them in one step
+	literal map[string]*routeTree
+	param   *routeTree
+	rest    *endpoint // "*"
+	end     *endpoint
 }
 
-// Endpoint is what one pattern answers, by method.
-type Endpoint[R any] struct {
-	Any     *R // the route for all methods, if there is one
-	methods []methodRoute[R]
+// endpoint is what one pattern answers, by method.
+type endpoint struct {
+	Any     *Route // the route for all methods, if there is one
+	methods []methodRoute
 	Allow   string // the Allow header of a 405
 }
 
-type methodRoute[R any] struct {
+type methodRoute struct {
 	method string
-	route  *R
+	route  *Route
 }
 
 // Add adds a route. It panics on a table that contradicts itself, which any test would find.
-func (n *Tree[R]) Add(method, pattern string, r *R) {
+func (n *routeTree) Add(method, pattern string, r *Route) {
 	root, rest, params := n, pattern, 0
 	for rest != "" {
 		rest = rest[1:] // the slash
@@ -50,24 +51,24 @@ func (n *Tree[R]) Add(method, pattern string, r *R) {
 		switch {
 		case seg == "*":
 			if n.rest == nil {
-				n.rest = new(Endpoint[R])
+				n.rest = new(endpoint)
 			}
 			n.rest.put(method, pattern, r)
 			return
 		case seg != "" && seg[0] == '{':
-			if params++; params > MaxParams {
+			if params++; params > maxParams {
 				panic("router: too many parameters in " + pattern)
 			}
 			if n.param == nil {
-				n.param = &Tree[R]{}
+				n.param = &routeTree{}
 			}
 			n = n.param
 		default:
 			next := n.literal[seg]
 			if next == nil {
-				next = &Tree[R]{}
+				next = &routeTree{}
 				if n.literal == nil {
-					n.literal = map[string]*Tree[R]{}
+					n.literal = map[string]*routeTree{}
 				}
 				n.literal[seg] = next
 			}
@@ -75,18 +76,18 @@ func (n *Tree[R]) Add(method, pattern string, r *R) {
 		}
 	}
 	if n.end == nil {
-		n.end = new(Endpoint[R])
+		n.end = new(endpoint)
 	}
 	n.end.put(method, pattern, r)
 	if params == 0 {
 		if root.plain == nil {
-			root.plain = map[string]*Endpoint[R]{}
+			root.plain = map[string]*endpoint{}
 		}
 		root.plain[pattern] = n.end
 	}
 }
 
-func (e *Endpoint[R]) put(method, pattern string, r *R) {
+func (e *endpoint) put(method, pattern string, r *Route) {
 	if method == "ANY" {
 		if e.Any != nil {
 			panic("router: two routes for " + pattern)
@@ -99,7 +100,7 @@ func (e *Endpoint[R]) put(method, pattern string, r *R) {
 			panic("router: two routes for " + method + " " + pattern)
 		}
 	}
-	e.methods = append(e.methods, methodRoute[R]{method, r})
+	e.methods = append(e.methods, methodRoute{method, r})
 	if e.Allow != "" {
 		e.Allow += ", "
 	}
@@ -110,7 +111,7 @@ func (e *Endpoint[R]) put(method, pattern string, r *R) {
 }
 
 // Pick finds the route for a method, nil if the endpoint has none.
-func (e *Endpoint[R]) Pick(method []byte) *R {
+func (e *endpoint) Pick(method []byte) *Route {
 	for i := range e.methods {
 		m := e.methods[i].method
 		if string(method) == m || m == "GET" && string(method) == "HEAD" {
@@ -121,7 +122,7 @@ func (e *Endpoint[R]) Pick(method []byte) *R {
 }
 
 // Find looks path up. params receives the values of the named segments, as parts of path.
-func (n *Tree[R]) Find(path []byte, params *[MaxParams][]byte) *Endpoint[R] {
+func (n *routeTree) Find(path []byte, params *[maxParams][]byte) *endpoint {
 	if end := n.plain[string(path)]; end != nil {
 		return end
 	}

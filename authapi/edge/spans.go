@@ -1,9 +1,4 @@
-// Package spans begins the trace span of a request and records what was decided. Start with [Begin].
-//
-// Traces go to a separate system with its own access rights. So a span says what was asked and decided, using names from the
-// configuration, and never who asked. It has no address, user, organization, session, key, path, query or header. The request
-// id links it to the audit log, which names the caller.
-package spans
+package edge
 
 import (
 	"context"
@@ -19,6 +14,12 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
+
+// This file begins the trace span of a request and records what was decided. Start with [startSpan].
+//
+// Traces go to a separate system with its own access rights. So a span says what was asked and decided, using names from the
+// configuration, and never who asked. It has no address, user, organization, session, key, path, query or header. The request
+// id links it to the audit log, which names the caller.
 
 // traceContext reads and writes W3C's headers, traceparent and tracestate.
 var traceContext propagation.TraceContext
@@ -54,9 +55,9 @@ func TraceHeader(key string, lines []string) string {
 	return strings.Join(entries, ",")
 }
 
-// Begin begins the request's span. It continues the trace of a trusted proxy. Any other client's trace is
+// startSpan begins the request's span. It continues the trace of a trusted proxy. Any other client's trace is
 // only linked, because the client could otherwise decide what is recorded.
-func Begin(tracer trace.Tracer, h *fasthttp.RequestHeader, trusted bool) context.Context {
+func startSpan(tracer trace.Tracer, h *fasthttp.RequestHeader, trusted bool) context.Context {
 	ctx := context.Background()
 	options := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}
 	theirs := trace.SpanContextFromContext(traceContext.Extract(ctx, requestCarrier{h}))
@@ -71,8 +72,8 @@ func Begin(tracer trace.Tracer, h *fasthttp.RequestHeader, trusted bool) context
 	return ctx
 }
 
-// SetDecision records the policies of a request and their outcome.
-func SetDecision(span trace.Span, d *policy.Decision) {
+// traceDecision records the policies of a request and their outcome.
+func traceDecision(span trace.Span, d *policy.Decision) {
 	outcome, all, refused := "admitted", []string{}, []string{}
 	for i := range d.Len() {
 		name, _, said := d.At(i)
@@ -92,8 +93,8 @@ func SetDecision(span trace.Span, d *policy.Decision) {
 	}
 }
 
-// SetProblem says in the span what the answer's problem is. traced is nil if the request is not traced.
-func SetProblem(traced context.Context, p *web.Problem) {
+// traceProblem says in the span what the answer's problem is. traced is nil if the request is not traced.
+func traceProblem(traced context.Context, p *web.Problem) {
 	if traced != nil {
 		trace.SpanFromContext(traced).SetAttributes(attribute.String("error.type", p.Code))
 	}

@@ -1,11 +1,11 @@
-package permission_test
+package policy_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
 
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/raftfsm/state"
 )
@@ -14,7 +14,7 @@ var builtInResources = []string{"organizations", "api-keys", "audit-logs", "limi
 
 func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 	t.Parallel()
-	c := permission.NewCatalog([]string{"orders"}, nil)
+	c := policy.NewCatalog([]string{"orders"}, nil)
 	if _, wrong := c.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
 		t.Errorf("own scopes are refused: %s", wrong)
 	}
@@ -45,11 +45,11 @@ func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
 		routes []route.Route
 		want   []string // before Sluice's own
 	}{
-		{permission.DefaultResources(), nil, nil},
-		{permission.DefaultResources(), events, []string{"events"}},
+		{policy.DefaultResources(), nil, nil},
+		{policy.DefaultResources(), events, []string{"events"}},
 		{[]string{"tokens", "triggers"}, nil, []string{"triggers"}},
 	} {
-		c := permission.NewCatalog(test.listed, test.routes)
+		c := policy.NewCatalog(test.listed, test.routes)
 		if got := c.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !c.ValidScope("triggers:read") {
 			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, c.ValidScope("triggers:read"))
 		}

@@ -1,5 +1,4 @@
-// Package shortfall words the refusals of balances and slots.
-package shortfall
+package policy
 
 import (
 	"fmt"
@@ -10,8 +9,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Why returns the reason why a balance or slots have refused a request, or "" for any other verdict. It needs no escaping in JSON.
-func Why(v *limiter.Verdict) string {
+// This file words the refusals of balances and slots.
+
+// Shortfall returns the reason why a balance or slots have refused a request, or "" for any other verdict. It needs no escaping in JSON.
+func Shortfall(v *limiter.Verdict) string {
 	switch {
 	case v.Outcome != limiter.Refused:
 		return ""
@@ -27,10 +28,10 @@ func Why(v *limiter.Verdict) string {
 	return ""
 }
 
-// Problem returns the answer to a request that a policy's balance or slots did not admit. That is a *web.Problem with the status 402
+// ShortfallProblem returns the answer to a request that a policy's balance or slots did not admit. That is a *web.Problem with the status 402
 // or 429, or state.ErrUnavailable if the node could not decide. needed is what the request asked for.
-func Problem(policy string, needed int64, v *limiter.Verdict) error {
-	code, why := v.Reason.String(), Why(v)
+func ShortfallProblem(policy string, needed int64, v *limiter.Verdict) error {
+	code, why := v.Reason.String(), Shortfall(v)
 	switch {
 	case v.Outcome == limiter.Refused && (v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue):
 		code, why = "rate_limit_exceeded", "the organization has too many limits in use, or too many requests that wait for them"

@@ -1,13 +1,4 @@
-// Package traffic counts a node's requests by route and status, and how long they take.
-//
-// Start with [Counters]. Each route gets its counters once, from [Counters.Route], and each answer calls [Counters.Add].
-// That takes no lock and allocates nothing.
-//
-// The figures become metrics, so their number is bounded: names come from the route tables and never from a client, unknown
-// statuses share one counter, and durations are kept by [Group].
-//
-// All figures count from the node's start.
-package traffic
+package edge
 
 import (
 	"cmp"
@@ -20,6 +11,16 @@ import (
 
 	"sluice/authapi/histogram"
 )
+
+// This file counts a node's requests by route and status, and how long they take.
+//
+// Start with [Traffic]. Each route gets its counters once, from [Traffic.Route], and each answer calls [Traffic.Add].
+// That takes no lock and allocates nothing.
+//
+// The figures become metrics, so their number is bounded: names come from the route tables and never from a client, unknown
+// statuses share one counter, and durations are kept by [routeGroup].
+//
+// All figures count from the node's start.
 
 // RequestCount is how many requests of one route had one status.
 type RequestCount struct {
@@ -37,19 +38,19 @@ type RequestDurations struct {
 	Reading histogram.Reading
 }
 
-// Group is a set of similar routes whose durations are counted together. A histogram for each route would be most of a scrape.
-type Group uint8
+// routeGroup is a set of similar routes whose durations are counted together. A histogram for each route would be most of a scrape.
+type routeGroup uint8
 
 // The groups.
 const (
-	Verify    Group = 0
-	Check     Group = 1
-	Gateway   Group = 2
-	SignIn    Group = 3
-	API       Group = 4
-	Documents Group = 5
-	Health    Group = 6
-	None      Group = 7
+	groupVerify    routeGroup = 0
+	groupCheck     routeGroup = 1
+	groupGateway   routeGroup = 2
+	groupSignIn    routeGroup = 3
+	groupAPI       routeGroup = 4
+	groupDocuments routeGroup = 5
+	groupHealth    routeGroup = 6
+	groupNone      routeGroup = 7
 )
 
 var groupNames = [...]string{"verify", "check", "gateway", "sign_in", "api", "documents", "health", "none"}
@@ -81,9 +82,9 @@ func statusSlot(status int) uint8 {
 
 type routeName struct{ route, method string }
 
-// Route holds the requests of one route, by status.
-type Route struct {
-	group  Group
+// routeCounts holds the requests of one route, by status.
+type routeCounts struct {
+	group  routeGroup
 	counts [histogram.Stripes][maxStatuses]atomic.Uint64
 }
 
@@ -93,42 +94,42 @@ type credentialLooks struct {
 	_            [48]byte
 }
 
-// Counters counts requests. Each call writes to one stripe of the counters, and calls come from a pool with a part for each
+// Traffic counts requests. Each call writes to one stripe of the counters, and calls come from a pool with a part for each
 // processor. So processors rarely write to the same cache line.
-type Counters struct {
+type Traffic struct {
 	mu     sync.Mutex // guards routes, which requests do not use
-	routes map[routeName]*Route
+	routes map[routeName]*routeCounts
 
-	Unrouted  *Route // requests without a route
+	Unrouted  *routeCounts // requests without a route
 	durations [len(groupNames)]*histogram.Histogram
 	looks     [histogram.Stripes]credentialLooks
 }
 
-// New returns counters without routes.
-func New() *Counters {
-	r := &Counters{routes: map[routeName]*Route{}}
+// newTraffic returns counters without routes.
+func newTraffic() *Traffic {
+	r := &Traffic{routes: map[routeName]*routeCounts{}}
 	for i := range r.durations {
 		r.durations[i] = histogram.New(histogram.Bounds)
 	}
-	r.Unrouted = r.Route("none", "ANY", None)
+	r.Unrouted = r.Route("none", "ANY", groupNone)
 	return r
 }
 
 // Route returns the counters of the route with this name, and creates them if needed.
-func (r *Counters) Route(route, method string, g Group) *Route {
+func (r *Traffic) Route(route, method string, g routeGroup) *routeCounts {
 	name := routeName{route, method}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.routes[name]
 	if s == nil {
-		s = &Route{group: g}
+		s = &routeCounts{group: g}
 		r.routes[name] = s
 	}
 	return s
 }
 
 // Requests returns the counts by route and status, sorted and without zero counts. Safe for concurrent use.
-func (r *Counters) Requests() []RequestCount {
+func (r *Traffic) Requests() []RequestCount {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []RequestCount
@@ -155,7 +156,7 @@ func (r *Counters) Requests() []RequestCount {
 }
 
 // RequestDurations returns the durations of all groups of routes.
-func (r *Counters) RequestDurations() []RequestDurations {
+func (r *Traffic) RequestDurations() []RequestDurations {
 	var out []RequestDurations
 	for i, h := range r.durations {
 		out = append(out, RequestDurations{groupNames[i], h.Read()})
@@ -164,27 +165,27 @@ func (r *Counters) RequestDurations() []RequestDurations {
 }
 
 // KeepGateways drops the counters of the gateway routes that are not named.
-func (r *Counters) KeepGateways(names map[string]bool) {
+func (r *Traffic) KeepGateways(names map[string]bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.routes, func(name routeName, s *Route) bool { return s.group == Gateway && !names[name.route] })
+	maps.DeleteFunc(r.routes, func(name routeName, s *routeCounts) bool { return s.group == groupGateway && !names[name.route] })
 }
 
 // Add counts an answer. Any number will do as the stripe.
-func (r *Counters) Add(route *Route, stripe uint8, status int, took time.Duration) {
+func (r *Traffic) Add(route *routeCounts, stripe uint8, status int, took time.Duration) {
 	stripe %= histogram.Stripes
 	route.counts[stripe][statusSlot(status)].Add(1)
 	r.durations[route.group].Observe(stripe, took)
 }
 
 // Hit counts a credential that was in the cache.
-func (r *Counters) Hit(stripe uint8) { r.looks[stripe%histogram.Stripes].hits.Add(1) }
+func (r *Traffic) Hit(stripe uint8) { r.looks[stripe%histogram.Stripes].hits.Add(1) }
 
 // Miss counts a credential that was not in the cache.
-func (r *Counters) Miss(stripe uint8) { r.looks[stripe%histogram.Stripes].misses.Add(1) }
+func (r *Traffic) Miss(stripe uint8) { r.looks[stripe%histogram.Stripes].misses.Add(1) }
 
 // Looks returns how often Hit and Miss were called.
-func (r *Counters) Looks() (hits, misses uint64) {
+func (r *Traffic) Looks() (hits, misses uint64) {
 	for i := range r.looks {
 		hits += r.looks[i].hits.Load()
 		misses += r.looks[i].misses.Load()

@@ -1,9 +1,9 @@
-package permission_test
+package policy_test
 
 import (
 	"testing"
 
-	"sluice/authapi/permission"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -17,7 +17,7 @@ func TestRoleAllows(t *testing.T) {
 	} {
 		got := ""
 		for _, role := range append(roles, "", "king") {
-			if permission.RoleAllows(role, scope) {
+			if policy.RoleAllows(role, scope) {
 				got += (role + "?")[:1]
 			}
 		}
@@ -25,7 +25,7 @@ func TestRoleAllows(t *testing.T) {
 			t.Errorf("%q: given by %q, want %q", scope, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { permission.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { policy.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

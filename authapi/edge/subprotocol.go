@@ -1,7 +1,4 @@
-// Package subprotocol finds and removes the credential that a page sends among the subprotocols of a WebSocket.
-//
-// Start with [Credential] and [WithoutCredential].
-package subprotocol
+package edge
 
 import (
 	"bytes"
@@ -14,20 +11,24 @@ import (
 	"sluice/authapi/web"
 )
 
-// Header lists the subprotocols of a WebSocket.
-const Header = "Sec-Websocket-Protocol"
+// This file finds and removes the credential that a page sends among the subprotocols of a WebSocket.
+//
+// Start with [subprotocolCredential] and [WithoutCredential].
+
+// SubprotocolHeader lists the subprotocols of a WebSocket.
+const SubprotocolHeader = "Sec-Websocket-Protocol"
 
 // A page cannot set a header when it opens a WebSocket, but it can offer subprotocols. One that begins with protocolCredential
 // holds a credential. Browsers require the answer to select an offered subprotocol, and it must not echo the credential.
 const (
 	protocolCredential = "sluice.token."
-	// Own is the subprotocol that a page offers next to its credential, for the answer to select.
-	Own = "sluice"
+	// OwnSubprotocol is the subprotocol that a page offers next to its credential, for the answer to select.
+	OwnSubprotocol = "sluice"
 )
 
-// Credential finds the credential among the subprotocols that a page offers, nil if there is none.
-func Credential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
-	for _, line := range h.PeekAll(Header) {
+// subprotocolCredential finds the credential among the subprotocols that a page offers, nil if there is none.
+func subprotocolCredential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
+	for _, line := range h.PeekAll(SubprotocolHeader) {
 		for len(line) > 0 {
 			var entry []byte
 			entry, line = web.NextEntry(line)
@@ -47,9 +48,9 @@ func Credential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
 	return found, nil
 }
 
-// Offers reports whether a page offers a subprotocol.
-func Offers(h *fasthttp.RequestHeader, protocol string) bool {
-	for _, line := range h.PeekAll(Header) {
+// OffersSubprotocol reports whether a page offers a subprotocol.
+func OffersSubprotocol(h *fasthttp.RequestHeader, protocol string) bool {
+	for _, line := range h.PeekAll(SubprotocolHeader) {
 		for len(line) > 0 {
 			var entry []byte
 			if entry, line = web.NextEntry(line); string(entry) == protocol {
@@ -66,13 +67,15 @@ func WithoutCredential(protocols string) string {
 	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
 }
 
-// ForUpstream is WithoutCredential for an upstream whose answer the gateway completes: Own is not offered either.
-func ForUpstream(protocols string) string {
-	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) || entry == Own })
+// UpstreamSubprotocols is WithoutCredential for an upstream whose answer the gateway completes: Own is not offered either.
+func UpstreamSubprotocols(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool {
+		return strings.HasPrefix(entry, protocolCredential) || entry == OwnSubprotocol
+	})
 }
 
 func withoutProtocols(list string, unwanted func(entry string) bool) string {
-	if !strings.Contains(list, Own) {
+	if !strings.Contains(list, OwnSubprotocol) {
 		return list
 	}
 	var kept []string
