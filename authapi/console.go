@@ -28,12 +28,12 @@ type consoleStart struct {
 }
 
 func (s *Server) handleConsole(c *edge.Call) error {
-	if reason := edge.ConsoleOf(c).Absent(); reason != "" {
+	if reason := c.Console().Absent(); reason != "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, reason)
 	}
 	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
 	if path == console.SessionPath {
-		csrf, page := edge.ConsoleOf(c).CSRF(), string(c.HTTP.Host())+console.Path
+		csrf, page := c.Console().CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: !s.cfg.Auth.RegistrationClosed,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
@@ -44,7 +44,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	if !ok {
 		return web.NotFound()
 	}
-	edge.ConsoleOf(c).WriteFile(file)
+	c.Console().WriteFile(file)
 	return nil
 }
 

@@ -47,7 +47,7 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 		}
 		rest = rest[n:]
 	}
-	edge.BrowserOf(c).DropCookies()
+	c.Browser().DropCookies()
 	return c.NoContent()
 }
 

@@ -165,7 +165,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), edge.Asker(c, netip.Addr{}), c.Now)
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
 	if err != nil || cred.CheckOwner() != nil {
 		return nil, err
 	}
@@ -231,7 +231,7 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 // introspectForeign describes a valid token of another issuer, and returns nil for anything else. It names no organization, because
 // organization_id always means one of this cluster's.
 func (s *Service) introspectForeign(c *edge.Call, token string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), edge.Asker(c, netip.Addr{}), c.Now)
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
 	if err != nil || cred.Principal.Foreign == nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	if once.Active && edge.ConsoleOf(c).Calls() { // a repeated answer would hold the tokens
+	if once.Active && c.Console().Calls() { // a repeated answer would hold the tokens
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
 	}
 	// Refuse a taken name before the expensive hash. The state machine checks again.
@@ -120,7 +120,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if edge.ConsoleOf(c).Calls() {
+	if c.Console().Calls() {
 		return s.writeCookies(c, http.StatusCreated, pair, session.ID)
 	}
 	return once.Answer(res, http.StatusCreated, answer)

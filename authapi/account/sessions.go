@@ -45,7 +45,7 @@ const graceLevel = 3
 // that was spent longer ago than the grace period ends its session.
 func (s *Service) handleRefresh(c *edge.Call) error {
 	var req edge.RefreshRequest
-	cookies, err := edge.BrowserOf(c).WantsCookies()
+	cookies, err := c.Browser().WantsCookies()
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	}
 	fromCookie := cookies && req.RefreshToken == ""
 	if fromCookie {
-		if req.RefreshToken = edge.BrowserOf(c).RefreshCookie(); req.RefreshToken == "" {
+		if req.RefreshToken = c.Browser().RefreshCookie(); req.RefreshToken == "" {
 			return errRefreshToken()
 		}
 	}
@@ -75,7 +75,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := edge.BrowserOf(c).CheckCSRF(presented.SessionID()); err != nil {
+		if err := c.Browser().CheckCSRF(presented.SessionID()); err != nil {
 			return err
 		}
 	}
@@ -174,7 +174,7 @@ func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 }
 
 func (s *Service) handleLogout(c *edge.Call) error {
-	edge.BrowserOf(c).DropCookies()
+	c.Browser().DropCookies()
 	return s.endSession(c, c.Principal.SessionID, endLogout)
 }
 
@@ -196,7 +196,7 @@ func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 }
 
 func (s *Service) handleLogoutAll(c *edge.Call) error {
-	edge.BrowserOf(c).DropCookies()
+	c.Browser().DropCookies()
 	ctx, cancel := c.Context()
 	defer cancel()
 	events, err := s.signedOut(c, cluster.KindUser, c.Principal.UserID, endLogoutAll)
@@ -256,7 +256,7 @@ func (s *Service) handleEndSession(c *edge.Call) error {
 		return web.NotFound()
 	}
 	if id == c.Principal.SessionID {
-		edge.BrowserOf(c).DropCookies()
+		c.Browser().DropCookies()
 	}
 	err := s.endSession(c, id, EndRevoked)
 	if cluster.RefusedWith(err, state.CodeNotFound) {

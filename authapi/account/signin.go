@@ -39,7 +39,7 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 
 func (s *Service) handleLogin(c *edge.Call) error {
 	var req loginRequest
-	cookies, err := edge.BrowserOf(c).WantsCookies()
+	cookies, err := c.Browser().WantsCookies()
 	if err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 }
 
 func (s *Service) writeCookies(c *edge.Call, status int, pair *TokensBody, sessionID string) error {
-	csrf, err := edge.BrowserOf(c).SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
+	csrf, err := c.Browser().SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
 	if err != nil {
 		return err
 	}

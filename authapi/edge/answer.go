@@ -88,7 +88,7 @@ func (c *Call) fail(err error) {
 		p.Status, p.Title = http.StatusForbidden, http.StatusText(http.StatusForbidden)
 	}
 	traceProblem(c.traced, p)
-	if speaksOAuth(c) {
+	if c.speaksOAuth() {
 		c.oauth.AddToProblem(p)
 	}
 	c.edge.nameResourceMetadata(c, p)
@@ -109,8 +109,8 @@ func askForRetry(response *fasthttp.Response) {
 }
 
 // problemType returns the media type of c's errors. OAuth libraries read only application/json (RFC 6749, section 5.2).
-func problemType(c *Call) []byte {
-	if speaksOAuth(c) {
+func (c *Call) problemType() []byte {
+	if c.speaksOAuth() {
 		return web.TypeJSON
 	}
 	return web.TypeProblem
@@ -121,7 +121,7 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	p.RequestID = string(c.id.bytes())
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(p.Status)
-	h.SetContentTypeBytes(problemType(c))
+	h.SetContentTypeBytes(c.problemType())
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	switch {
 	case p.Challenge != "":
@@ -140,7 +140,7 @@ func (c *Call) WriteProblem(p *web.Problem) {
 		adviseRetry(h, p.RetryAfter)
 	}
 	body := p.Encode()
-	if speaksOpenAI(c) {
+	if c.speaksOpenAI() {
 		body = withOpenAIError(body, p)
 	}
 	c.HTTP.Response.SetBody(body)
@@ -161,7 +161,7 @@ func adviseRetry(h *fasthttp.ResponseHeader, wait int64) {
 func (c *Call) writeRefused() {
 	d, h := c.decision, &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusTooManyRequests)
-	h.SetContentTypeBytes(problemType(c))
+	h.SetContentTypeBytes(c.problemType())
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
 	wait := d.RetryAfter()
@@ -190,11 +190,11 @@ func (c *Call) writeRefused() {
 		}
 	}
 	b = append(b, ']')
-	if speaksOAuth(c) {
+	if c.speaksOAuth() {
 		b = d.AppendRefusal(append(b, `,"error":"`+oauthUnavailable+`","error_description":"`...))
 		b = append(b, '"')
 	}
-	if speaksOpenAI(c) {
+	if c.speaksOpenAI() {
 		b = appendOpenAIRefusal(b, d)
 	}
 	b = append(b, '}')

@@ -63,7 +63,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 // admit spends cost from the limits of the request's credential.
 func (a *authenticator) admit(c *Call, cost int64) error {
 	cred := c.Credential
-	if ConsoleOf(c).reads() && c.byCookie && c.Principal.SessionID != "" {
+	if c.Console().reads() && c.byCookie && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
 	}
@@ -82,7 +82,7 @@ func (c *Call) ignores(err error) bool {
 		return errors.As(err, &bad)
 	}
 	if c.route == nil {
-		return speaksOAuth(c) // the 405 or 404 is what helps, however the client authenticates
+		return c.speaksOAuth() // the 405 or 404 is what helps, however the client authenticates
 	}
 	return c.route.Auth == AuthNone && !c.oauth.Meant()
 }
@@ -203,7 +203,7 @@ func (c *Call) decide() *policy.Decision {
 		d.Methods.Sent = c.HTTP.Method()
 	}
 	if c.toUpstream {
-		d.BodyBytes = longestBody(c)
+		d.BodyBytes = c.longestBody()
 	}
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
 		d.Expires = p.ExpiresAt

@@ -25,7 +25,7 @@ func errBlocked() *web.Problem {
 // refuseBlocked answers a blocked client before its credential is read. It shows the anonymous limit, and spends nothing.
 func (e *Edge) refuseBlocked(c *Call) error {
 	if r := c.need.Route; r != nil && r.Upstreams != nil {
-		enterRoute(c, r)
+		c.enterRoute(r)
 	}
 	c.decide().GatherUnreadable()
 	c.decision.Peek()

@@ -8,8 +8,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// BrowserOf returns c as it concerns cookies and CSRF.
-func BrowserOf(c *Call) browser.Request {
+// Browser returns c as it concerns cookies and CSRF.
+func (c *Call) Browser() browser.Request {
 	return browser.Request{Rules: c.edge.browsers, HTTP: c.HTTP, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie}
 }
 
@@ -53,17 +53,17 @@ func (e *Edge) writeForBrowsers(c *Call) {
 
 // sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
 // signing in must work even if the browser sends an old one.
-func sentCookie(c *Call) []byte {
+func (c *Call) sentCookie() []byte {
 	if c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule && !c.need.Cookies() {
 		return nil
 	}
-	return BrowserOf(c).AccessCookie()
+	return c.Browser().AccessCookie()
 }
 
 // guardRoute calls [browser.Request.GuardRoute] if the credential came in a cookie.
-func guardRoute(c *Call, host []byte) error {
+func (c *Call) guardRoute(host []byte) error {
 	if !c.byCookie {
 		return nil
 	}
-	return BrowserOf(c).GuardRoute(&c.need, c.Principal.SessionID, host)
+	return c.Browser().GuardRoute(&c.need, c.Principal.SessionID, host)
 }

@@ -51,8 +51,8 @@ func (e *Edge) MountConsole(handle Handler) {
 // Console is a call as it concerns the console.
 type Console struct{ *Call }
 
-// ConsoleOf returns the console's view of c.
-func ConsoleOf(c *Call) Console { return Console{c} }
+// Console returns the console's view of c.
+func (c *Call) Console() Console { return Console{c} }
 
 // Absent returns the reason why the console is not served on the request's host, or "" if it is.
 func (c Console) Absent() string {
@@ -103,7 +103,7 @@ func (c Console) CSRF() string {
 	if c.vet() != nil {
 		return ""
 	}
-	return BrowserOf(c.Call).ConsoleCSRFCookie()
+	return c.Call.Browser().ConsoleCSRFCookie()
 }
 
 // WriteFile answers with a file of the console, which brings its own security headers.

@@ -70,7 +70,7 @@ func (c *Call) charged() []meter.Charge {
 
 // DeferCount keeps the call out of the usage until the result is done, so that its answer can still state a cost or a tag. The
 // result may outlive the call.
-func DeferCount(c *Call) *meter.Pending {
+func (c *Call) DeferCount() *meter.Pending {
 	if c.pending == nil {
 		c.pending = c.edge.cfg.Meter.Defer(c.edge.clock)
 	}

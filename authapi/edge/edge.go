@@ -27,7 +27,7 @@
 //
 // # The forward-auth check
 //
-// The package forwardauth reads the proxy's description. The check's query can only tighten the rules, because Caddy
+// forwardauth.go reads the proxy's description. The check's query can only tighten the rules, because Caddy
 // may merge the client's query into it. Checks over gRPC run the same code (described.go).
 //
 // # fasthttp

@@ -20,7 +20,7 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 
 // Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the
 // service does not name it.
-func Asker(c *Call, client netip.Addr) policy.Asker {
+func (c *Call) Asker(client netip.Addr) policy.Asker {
 	if client.IsValid() {
 		return policy.Asker{Addr: c.edge.acceptor.Untranslated(client)}
 	}

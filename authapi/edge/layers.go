@@ -21,7 +21,7 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
 // office, a school or a mobile carrier is one address.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
-	if ConsoleOf(c).reads() { // its cookie has expired, and it needs the 401 to renew it
+	if c.Console().reads() { // its cookie has expired, and it needs the 401 to renew it
 		c.decide().GatherDocument()
 		return
 	}
@@ -61,7 +61,7 @@ func (a *authenticator) renewedSession(c *Call) string {
 		return ""
 	}
 	if req.RefreshToken == "" {
-		req.RefreshToken = BrowserOf(c).RefreshCookie()
+		req.RefreshToken = c.Browser().RefreshCookie()
 	}
 	token, ok := keys.Parse(req.RefreshToken)
 	if !ok {

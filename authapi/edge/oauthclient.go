@@ -119,7 +119,7 @@ func oauthError(p *web.Problem) string {
 }
 
 // speaksOAuth reports whether the request is for an endpoint of OAuth, even with a wrong method or a mistyped last segment.
-func speaksOAuth(c *Call) bool {
+func (c *Call) speaksOAuth() bool {
 	if c.route != nil {
 		return c.route.OAuth
 	}

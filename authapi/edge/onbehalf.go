@@ -56,7 +56,7 @@ func (q *Check) gatherFailure(c *Call, service *credential.Entry) {
 
 // MayFail reports whether the limits for failures have room for the check. If they have none, an unknown credential is not worth
 // asking other nodes about. It changes nothing in c.
-func MayFail(c *Call, q *Check) bool {
+func (c *Call) MayFail(q *Check) bool {
 	if c.Credential == nil {
 		return true // an operator asks
 	}
@@ -68,7 +68,7 @@ func MayFail(c *Call, q *Check) bool {
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again. It changes nothing in c, so calls may overlap.
-func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
+func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
 	err := q.run(other, c.Credential)

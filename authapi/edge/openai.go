@@ -14,7 +14,7 @@ import (
 )
 
 // speaksOpenAI reports whether the request is for a gateway route whose problems have OpenAI's member "error".
-func speaksOpenAI(c *Call) bool {
+func (c *Call) speaksOpenAI() bool {
 	if c.route != nil {
 		r := c.need.Route
 		return r != nil && r.Settings.Errors == route.ErrorsOpenAI && c.route == c.routing.gateways[r].row
@@ -23,7 +23,7 @@ func speaksOpenAI(c *Call) bool {
 	host, path := c.HTTP.URI().Host(), c.HTTP.URI().PathOriginal()
 	for _, r := range c.Settings.Routes() {
 		if r.Includes(host, path) {
-			return r.Settings.Errors == route.ErrorsOpenAI && !c.edge.Owns(host, path) && !speaksOAuth(c)
+			return r.Settings.Errors == route.ErrorsOpenAI && !c.edge.Owns(host, path) && !c.speaksOAuth()
 		}
 	}
 	return false

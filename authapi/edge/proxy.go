@@ -24,8 +24,8 @@ type Proxy interface {
 	Serve(c *Call) error
 }
 
-// DecisionOf returns the decision that admitted c, for a Proxy that charges after the answer. It ends with the call.
-func DecisionOf(c *Call) *policy.Decision { return c.decision }
+// Decision returns the decision that admitted c, for a Proxy that charges after the answer. It ends with the call.
+func (c *Call) Decision() *policy.Decision { return c.decision }
 
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
 func RouteBodyTooLarge() *web.Problem {
@@ -34,14 +34,14 @@ func RouteBodyTooLarge() *web.Problem {
 
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
 func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
-	enterRoute(c, r)
+	c.enterRoute(r)
 	c.toUpstream = true
 	need := c.need.Rule
 	cost := int64(1)
 	if need != nil {
 		cost, c.open = need.Cost, need.Anonymous
 	}
-	permit := func() error { return permitProxied(c, r, need) }
+	permit := func() error { return c.permitProxied(r, need) }
 	if need == route.PreflightRule {
 		if err := cmp.Or(c.takeDocument(), permit()); err != nil {
 			return err
@@ -56,7 +56,7 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 }
 
 // longestBody returns the most bytes that the body of a request to a gateway route can have.
-func longestBody(c *Call) int64 {
+func (c *Call) longestBody() int64 {
 	if n := c.HTTP.Request.Header.ContentLength(); n != -1 {
 		return int64(max(n, 0))
 	}
@@ -64,11 +64,11 @@ func longestBody(c *Call) int64 {
 }
 
 // permitProxied returns why a request to a gateway route must not go to an upstream. need is nil if no rule covers it.
-func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
+func (c *Call) permitProxied(r *route.CompiledRoute, need *route.Rule) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
 		return web.MethodNotAllowed(r.Allow())
 	}
-	if err := guardRoute(c, c.HTTP.Request.Header.Host()); err != nil {
+	if err := c.guardRoute(c.HTTP.Request.Header.Host()); err != nil {
 		return err
 	}
 	if err := c.permitRule(need); err != nil {
@@ -81,7 +81,7 @@ func permitProxied(c *Call, r *route.CompiledRoute, need *route.Rule) error {
 }
 
 // enterRoute makes the call count for a route with upstreams, and gives its answer the route's CORS headers.
-func enterRoute(c *Call, r *route.CompiledRoute) {
+func (c *Call) enterRoute(r *route.CompiledRoute) {
 	c.route, c.target, c.places, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Places, r.CORS
 	if r.CORS != nil {
 		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
@@ -121,7 +121,7 @@ type Pass struct {
 }
 
 // NewPass returns the pass of an admitted request.
-func NewPass(c *Call) *Pass {
+func (c *Call) NewPass() *Pass {
 	p := &Pass{from: c.Client.Detached(), owner: c.Principal.Owner, live: c.Settings.Seq()}
 	c.HTTP.Request.Header.CopyTo(&p.handshake)
 	if c.Credential != nil {
@@ -187,7 +187,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		validTo = cred.ValidTo
 	}
 	var foreign *web.Problem
-	if c.permitRule(rule) != nil || errors.As(guardRoute(c, ctx.Request.Header.Host()), &foreign) {
+	if c.permitRule(rule) != nil || errors.As(c.guardRoute(ctx.Request.Header.Host()), &foreign) {
 		return false
 	}
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo

@@ -18,7 +18,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	if (status < http.StatusUnauthorized || status > http.StatusForbidden) && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
 		return
 	}
-	note := NoteOf(c)
+	note := c.RefusalNote()
 	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
 	if status == http.StatusTooManyRequests && p.Policy == "" {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
@@ -34,8 +34,8 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	}
 }
 
-// NoteOf returns a note that says who has made the call, when, and to which route.
-func NoteOf(c *Call) refusal.Note {
+// RefusalNote returns a note that says who has made the call, when, and to which route.
+func (c *Call) RefusalNote() refusal.Note {
 	note := refusal.Note{ID: c.id.buffer, IDLen: c.id.length, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: *c.Principal}
 	note.Principal.Scopes = nil // they belong to the call
 	switch {

@@ -21,7 +21,7 @@ type Report struct {
 }
 
 // OpenReport spends the first unit and returns the body.
-func OpenReport(c *Call) *Report {
+func (c *Call) OpenReport() *Report {
 	r := &Report{call: c, body: c.HTTP.Request.BodyStream(), units: 1}
 	if r.body == nil {
 		r.body = bytes.NewReader(c.HTTP.Request.Body())

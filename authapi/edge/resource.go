@@ -56,7 +56,7 @@ func handleResource(c *Call) error {
 	}
 	path, _ := web.CutPath(c.HTTP.Request.URI().PathOriginal(), resourcePath)
 	doc := resourceMetadata{Resource: scheme + "://" + host + string(path), Servers: servers, Methods: []string{"header"}}
-	if r := routeOfGet(c, host, cmp.Or(string(path), "/")); r != nil {
+	if r := c.routeOfGet(host, cmp.Or(string(path), "/")); r != nil {
 		doc.Scopes = r.Scopes()
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
@@ -82,14 +82,14 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 		path = nil // the document of the whole host
 	}
 	document := resourcePath + string(path)
-	if r := routeOfGet(c, host, document); r != nil && r.Upstreams != nil {
+	if r := c.routeOfGet(host, document); r != nil && r.Upstreams != nil {
 		return // the path is an application's, which may have no document there
 	}
 	p.Challenge = cmp.Or(p.Challenge, web.ChallengeNone) + `, resource_metadata="` + scheme + "://" + host + document + `"`
 }
 
 // routeOfGet returns the configured route that covers a GET of this host and path, or nil.
-func routeOfGet(c *Call, host, path string) *route.CompiledRoute {
+func (c *Call) routeOfGet(host, path string) *route.CompiledRoute {
 	return c.Settings.Match(&route.Request{
 		Method: []byte(http.MethodGet), Host: []byte(host), Path: []byte(path), Client: new(fasthttp.RequestHeader), Names: route.SentNames,
 	}).Route

@@ -40,7 +40,7 @@ const (
 	// anonymous.
 	LayerRenewal Layer = 4
 	// LayerReports is for requests that nothing may refuse unread. Credentials and the query are ignored. The handler calls
-	// [OpenReport], which spends from the limit for documents.
+	// [Call.OpenReport], which spends from the limit for documents.
 	LayerReports Layer = 8
 )
 

@@ -48,7 +48,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	var other []byte
 	var bad *web.Problem
 	if c.places != nil {
-		found, bad = namedCredential(c, found)
+		found, bad = c.namedCredential(found)
 	}
 	switch {
 	case bad != nil:
@@ -68,10 +68,10 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	switch {
 	case c.inKeyHeader && len(found) == 0:
 		return nil, credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
-	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, sentCookie(c)):
+	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, c.sentCookie()):
 		c.inKeyHeader = false
 	case found == nil:
-		found = sentCookie(c)
+		found = c.sentCookie()
 		c.byCookie = found != nil
 	}
 	return found, nil
@@ -79,7 +79,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 
 // namedCredential adds the headers and parameters that the route names to what was found in the usual headers. A bare value that
 // is not a JWT is meant as a key, so it is never sent to another issuer.
-func namedCredential(c *Call, found []byte) ([]byte, *web.Problem) {
+func (c *Call) namedCredential(found []byte) ([]byte, *web.Problem) {
 	query := c.HTTP.URI().QueryString()
 	if c.route.verify != 0 {
 		query = c.describedQuery

@@ -227,7 +227,7 @@ func (e *Edge) dispatch(c *Call) error {
 	case c.route.verify != 0:
 		return e.verify(c)
 	case !c.route.Lean && claimsConsole(&c.HTTP.Request.Header):
-		if bad := ConsoleOf(c).vet(); bad != nil {
+		if bad := c.Console().vet(); bad != nil {
 			return c.reject(bad)
 		}
 		c.fromConsole = true

@@ -63,19 +63,19 @@ func (e *Edge) verify(c *Call) error {
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
 	c.open = c.open && !refuseAnonymous
-	if err := e.auth.authenticate(c, cost, func() error { return permitDescribed(c, d.Host, args, refuseAnonymous) }); err != nil {
+	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(d.Host, args, refuseAnonymous) }); err != nil {
 		return err
 	}
 	return c.route.Handle(c)
 }
 
 // permitDescribed returns why the request that a check describes may not pass. args is the check's query, or nil.
-func permitDescribed(c *Call, host []byte, args *fasthttp.Args, refuseAnonymous bool) error {
+func (c *Call) permitDescribed(host []byte, args *fasthttp.Args, refuseAnonymous bool) error {
 	n := &c.need
 	if n.Bad != nil {
 		return n.Bad
 	}
-	if err := guardRoute(c, host); err != nil {
+	if err := c.guardRoute(host); err != nil {
 		return err
 	}
 	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {

@@ -48,7 +48,7 @@ func (x *exchange) clientGone() (awaited bool) {
 // takeOver makes b responsible for the request's usage. Until a bill is settled, its advance counts. The caller holds b.mu, and
 // tells the request's decision afterwards.
 func (b *billing) takeOver(c *edge.Call) {
-	b.usage = edge.DeferCount(c)
+	b.usage = c.DeferCount()
 	for _, bill := range b.open {
 		b.report(&bill, bill.Advance())
 	}
@@ -83,7 +83,7 @@ func (b *billing) charge(bill *policy.Bill, cost int64, outcome price.Outcome) {
 func (x *exchange) unanswered(c *edge.Call) {
 	reached := x.reached && !x.lostSlots() && (x.body == nil || x.body.failure() == nil)
 	if reached {
-		edge.DecisionOf(c).Reached()
+		c.Decision().Reached()
 	}
 	b := x.billing
 	if b == nil {
@@ -101,7 +101,7 @@ func (x *exchange) unanswered(c *edge.Call) {
 			b.charge(&bill, 0, outcome)
 		}
 		b.usage.Done()
-		edge.DecisionOf(c).Billed()
+		c.Decision().Billed()
 	}
 	b.open = nil
 }
@@ -109,7 +109,7 @@ func (x *exchange) unanswered(c *edge.Call) {
 // answered settles the bills that the status or the header decides. If a cost or the tag is still to come, it puts b between the
 // answer and its body.
 func (b *billing) answered(c *edge.Call, a *answer) {
-	defer edge.DecisionOf(c).Billed()
+	defer c.Decision().Billed()
 	tagger := b.x.route.Tagger
 	var open []policy.Bill
 	var finders []*price.Finder

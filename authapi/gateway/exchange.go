@@ -63,7 +63,7 @@ func (g *Gateway) newExchange(c *edge.Call, r *proxy, bills []policy.Bill) *exch
 		x.billing = &billing{x: x, open: bills}
 		g.billings.Store(x.billing, nil)
 	}
-	x.keepSlots(edge.DecisionOf(c).Slots())
+	x.keepSlots(c.Decision().Slots())
 	return x
 }
 

@@ -49,7 +49,7 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
-	bills := edge.DecisionOf(c).Bills()
+	bills := c.Decision().Bills()
 	out.billed = bills != nil || r.Tagger != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	a := &out.answer
 	answered = true
-	edge.DecisionOf(c).Answered(a.status)
+	c.Decision().Answered(a.status)
 	if x.billing != nil {
 		x.billing.answered(c, a)
 	}

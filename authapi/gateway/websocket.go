@@ -74,7 +74,7 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 
 // newTunnel registers a tunnel. It returns state.ErrOverloaded if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
-	t := &tunnel{in: &g.tunnels, x: x, admitted: edge.NewPass(c), client: x.conn, begun: time.Now()}
+	t := &tunnel{in: &g.tunnels, x: x, admitted: c.NewPass(), client: x.conn, begun: time.Now()}
 	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
 		x.route.webSockets.Add(-1)
 		x.gateway.webSocketsBusy.Add(1)

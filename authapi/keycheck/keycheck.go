@@ -1,6 +1,6 @@
 // Package keycheck answers callers who hold somebody else's credential: services that verify it, and scanners that found it.
 //
-// A verification uses the cache and the limits of the forward-auth check ([edge.OnBehalf]). A credential that the caller may
+// A verification uses the cache and the limits of the forward-auth check ([edge.Call.OnBehalf]). A credential that the caller may
 // not know about gets the same answer as an unknown one, and its holder spends nothing.
 //
 // The service pays only for calls that find a valid credential. Otherwise a stranger, or a customer over its limit, could use up

@@ -22,7 +22,7 @@ const warnEvery = time.Hour
 const leaksPerUnit = 500
 
 func (s *Service) handleLeaks(c *edge.Call) error {
-	body := edge.OpenReport(c)
+	body := c.OpenReport()
 	var behind error
 	if body.Refused() == nil {
 		behind = s.Cluster.CatchUp()

@@ -308,13 +308,13 @@ func (s *Service) seesAll(c *edge.Call) bool {
 func (s *Service) lookUp(c *edge.Call, q *check) {
 	store := s.Credentials
 	cred, err := store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
-	if errors.Is(err, credential.ErrUnknown) && edge.MayFail(c, &q.Check) { // another node may just have made it
+	if errors.Is(err, credential.ErrUnknown) && c.MayFail(&q.Check) { // another node may just have made it
 		if err = s.Cluster.CatchUp(); err == nil {
 			cred, err = store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
 		}
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && q.Trusted {
-		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, edge.Asker(c, q.Client), c.Now)
+		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Asker(q.Client), c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
 		store.Remember(cred, c.Now)
@@ -362,7 +362,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 			return v, err
 		}
 	}
-	standing, err := edge.OnBehalf(c, &q.Check)
+	standing, err := c.OnBehalf(&q.Check)
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
 		v.code, v.holdID = codeValid, q.HoldID

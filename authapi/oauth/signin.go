@@ -224,7 +224,7 @@ type exchangeRequest struct {
 // first exchange ends (RFC 6749, section 4.1.2). A wrong verifier neither spends the code nor ends the session. Otherwise
 // anyone who saw a code could sign the user out.
 func (s *Service) handleExchange(c *edge.Call) error {
-	cookies, err := edge.BrowserOf(c).WantsCookies()
+	cookies, err := c.Browser().WantsCookies()
 	if err != nil {
 		return err
 	}

@@ -34,13 +34,13 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	}
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
-	err := proposeForKey(ctx, s, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
+	err := s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
 		by.event(now, "api_key.created", key.OrganizationID, cluster.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
 	}})
 	if err != nil {
 		return Key{}, err
 	}
-	return changedKey(s, key.ID, secret)
+	return s.changedKey(key.ID, secret)
 }
 
 // SetKeyEnabled switches a key and its descendants off or on. The organization cannot enable a key that an operator has disabled.
@@ -53,13 +53,13 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 		return Key{}, err
 	}
 	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
-	err = proposeForKey(ctx, s, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
+	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
 		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
 	}})
 	if err != nil {
 		return Key{}, err
 	}
-	return changedKey(s, key.ID, "")
+	return s.changedKey(key.ID, "")
 }
 
 // RotateKey gives a key a new secret, which the result has. The previous secret works for graceSeconds more.
@@ -75,18 +75,18 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 	}
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	detail := noted(note, "grace_period_seconds", strconv.FormatInt(graceSeconds, 10))
-	err = proposeForKey(ctx, s, note, errNoSuchKey(), state.RotateKey{
+	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.RotateKey{
 		KeyID: key.ID, Actor: asOperator, OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix, At: now.UnixMilli(), PreviousUntil: until,
 		Audit: []state.AuditEvent{by.event(now, "api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, detail...)},
 	})
 	if err != nil {
 		return Key{}, err
 	}
-	return changedKey(s, key.ID, secret)
+	return s.changedKey(key.ID, secret)
 }
 
 // proposeForKey proposes a command whose actor is an operator. It returns gone if the key or its organization has ended.
-func proposeForKey(ctx context.Context, s *Service, note string, gone error, cmd state.Command) error {
+func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cmd state.Command) error {
 	if err := checkNote(note); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func proposeForKey(ctx context.Context, s *Service, note string, gone error, cmd
 }
 
 // changedKey reads a key that this node has just changed. It needs no leader, so an election cannot lose the secret.
-func changedKey(s *Service, id, secret string) (Key, error) {
+func (s *Service) changedKey(id, secret string) (Key, error) {
 	key, err := s.state.Key(id)
 	if err != nil {
 		return Key{}, err

@@ -184,18 +184,18 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	case level >= state.KeyFamilyLevel:
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	case level < 4:
-		return revokeByHash(ctx, s, key, revoke)
+		return s.revokeByHash(ctx, key, revoke)
 	}
 	_, err := s.cluster.Propose(ctx, cmd)
 	if cluster.RefusedWith(err, state.CodeForbidden) {
-		return revokeByHash(ctx, s, key, revoke)
+		return s.revokeByHash(ctx, key, revoke)
 	}
 	return err
 }
 
 // revokeByHash revokes a key without an actor. An operator cannot be the actor below level 4, or in a deleted organization.
 // If a rotation comes first, revokeByHash retries once.
-func revokeByHash(ctx context.Context, s *Service, key *state.APIKey, revoke state.RevokeKey) error {
+func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke state.RevokeKey) error {
 	for range 2 {
 		at := revoke.At
 		if key.ExpiresAt != 0 {

@@ -31,9 +31,9 @@ var (
 // "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
-		return callersSubject(s, parts[0], parts[1], parts[2])
+		return s.callersSubject(parts[0], parts[1], parts[2])
 	} else if len(parts) == 3 && parts[0] == cluster.KindOwner {
-		return ownerSubject(s, parts[1], parts[2])
+		return s.ownerSubject(parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -62,7 +62,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 }
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
-func callersSubject(s *Service, kind, owner, key string) (policy.Subject, error) {
+func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
 	set, limits := s.settings.Live(), s.limits
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
@@ -140,7 +140,7 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
 
 // ownerSubject returns the subject of an owner that has a record or a key.
-func ownerSubject(s *Service, organizationID, owner string) (policy.Subject, error) {
+func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, error) {
 	filter, wrong := organization.ReadKeyFilter(s.settings.Live(), func(name string) string { return map[string]string{"owner": owner}[name] })
 	if wrong != nil || owner == "" || !web.PlainID(organizationID) {
 		return policy.Subject{}, ErrSubject

@@ -16,7 +16,7 @@ type refusedKeys = [refusal.MaxKeys]refusal.Key
 // noteOf begins the note of a refusal. c is nil for a call over gRPC, which has neither a request id nor a credential.
 func (s *Service) noteOf(c *edge.Call, name string, charge *limiter.Charge) (n refusal.Note) {
 	if c != nil {
-		n = edge.NoteOf(c)
+		n = c.RefusalNote()
 	} else {
 		n.At, n.Principal = s.clock().UnixMilli(), *credential.Anonymous
 	}

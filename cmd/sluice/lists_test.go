@@ -54,7 +54,7 @@ func errorCodes(t *testing.T) map[string][]string {
 	}
 	text := sources(t, "authapi", "node", "raftfsm/state/result.go", "limiter/internal/rule/explain.go")
 	codes := map[string][]string{}
-	const shortfalls = `Reason(?:Balance|Held|InFlight):\s*"([a-z_]+)"` // package shortfall uses these reasons as codes
+	const shortfalls = `Reason(?:Balance|Held|InFlight):\s*"([a-z_]+)"` // policy.ShortfallProblem uses these reasons as codes
 	for _, pattern := range []string{shortfalls, `Unclear\("([a-z_]+)"`, `\n\tCode[A-Z]\w+\s*=\s*"([a-z_]+)"`} {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			codes[m[1]] = nil
