@@ -12,7 +12,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/limiter"
 	"sluice/node/admin"
-	"sluice/node/adminblocks"
 	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/consolesession"
@@ -136,7 +135,7 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
-	blocks := &adminblocks.Service{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
+	blocks := &admin.Blocks{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
 	server := admin.New(admin.Config{
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,

@@ -31,8 +31,7 @@
 // gives programs the names that they need from there.
 //
 //   - [sluice/node/metrics]: the figures for Prometheus.
-//   - [sluice/node/admin]: the operators' listener, and its calls about the cluster.
-//   - [sluice/node/adminaccounts], [sluice/node/adminconsole]: its calls about accounts, and those of the console.
+//   - [sluice/node/admin]: the operators' listener, and the handlers of its calls.
 //   - [sluice/node/adminhttp]: who may call that listener, and how requests and answers are encoded.
 //   - [backup]: taking, scheduling and restoring backups.
 //   - [settings]: putting the settings of the replicated log into force.

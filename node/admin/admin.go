@@ -1,5 +1,5 @@
 // Package admin serves the operators' listener: probes, metrics, profiles, and the calls about the cluster, its settings, its
-// limits and its backups. It takes the other routes from packages adminaccounts, adminblocks and adminconsole.
+// limits, its backups, its accounts and the console.
 //
 // Start with [New] and with the table in routes.go, which gives each call of package adminapi its handler. Package adminhttp checks
 // the caller's role first. A call that changes something is refused at once if no majority of the voters answers.
@@ -26,8 +26,6 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
-	"sluice/node/adminblocks"
-	"sluice/node/adminconsole"
 	"sluice/node/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/config"
@@ -90,7 +88,7 @@ type Config struct {
 	Inquiry      *Inquiry
 	Crowding     *crowding.Service
 	Webhooks     *webhook.Service
-	Blocks       *adminblocks.Service
+	Blocks       *Blocks
 	Diagnosis    *diagnosis.Collector
 	PublicURL    string // where clients reach the API
 	API          *authapi.Server
@@ -123,9 +121,9 @@ type Server struct {
 	inquiry      *Inquiry
 	crowding     *crowding.Service
 	webhooks     *webhook.Service
-	blocks       *adminblocks.Service
+	blocks       *Blocks
 	diagnosis    *diagnosis.Collector
-	console      adminconsole.Config
+	console      consoleConfig
 	api          *authapi.Server
 	clusterID    func() string
 	health       func() []authapi.HealthCheck
@@ -145,7 +143,7 @@ func New(c Config) *Server {
 		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
 		diagnosis: c.Diagnosis, crowding: c.Crowding, webhooks: c.Webhooks, blocks: c.Blocks,
 	}
-	a.console = adminconsole.Config{
+	a.console = consoleConfig{
 		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,
 	}
 	a.importing = wait.NewSlots(maxImports)

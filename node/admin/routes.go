@@ -8,9 +8,7 @@ import (
 	"slices"
 
 	"sluice/authapi/web"
-	"sluice/node/adminaccounts"
 	"sluice/node/adminapi"
-	"sluice/node/adminconsole"
 	"sluice/node/adminhttp"
 )
 
@@ -60,7 +58,7 @@ func (a *Server) routes() []adminhttp.Route {
 		profile(adminapi.ProfileCPU, pprof.Profile),
 		profile(adminapi.ProfileSymbol, pprof.Symbol),
 		profile(adminapi.ProfileTrace, pprof.Trace),
-	}, a.keyringRoutes(), a.blocks.Routes(), adminaccounts.Routes(a.api, a.log), adminconsole.Routes(a.console))
+	}, a.keyringRoutes(), a.blocks.Routes(), accountRoutes(a.api, a.log), consoleRoutes(a.console))
 	for i, route := range list {
 		if route.Role == adminapi.Operate && route.Method() != http.MethodGet {
 			list[i].Handler = a.withMajority(route.Handler)

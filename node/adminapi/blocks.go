@@ -1,6 +1,13 @@
 package adminapi
 
-import "sluice/authapi/operator"
+import (
+	"fmt"
+	"net/netip"
+
+	"sluice/authapi/operator"
+	"sluice/node/logging"
+	"sluice/node/netname"
+)
 
 // The calls about blocked networks. The list has one page.
 var (
@@ -33,4 +40,19 @@ type Block struct {
 	CreatedAt string  `json:"created_at"`
 	ExpiresAt *string `json:"expires_at"` // null: never
 	Note      string  `json:"note"`
+}
+
+// ParseNetwork reads an address or a prefix that may be blocked. The error's text follows the name of the field.
+func ParseNetwork(text string) (netip.Prefix, error) {
+	network, err := netname.ParsePrefix(text)
+	if err != nil {
+		return network, fmt.Errorf("must be an address or a prefix, as in 203.0.113.0/24, not %s", logging.Quote(text))
+	}
+	if addr := network.Addr(); addr.Is4In6() { // clients never have this form
+		network = netip.PrefixFrom(addr.Unmap(), network.Bits()-96)
+	}
+	if network.Bits() == 0 {
+		return network, fmt.Errorf("must be smaller than %s, which would block everybody", network)
+	}
+	return network, nil
 }

@@ -3,7 +3,6 @@ package rules
 import (
 	"slices"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -17,7 +16,7 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 	case len(c.Keys) > maxSecuredKeys, c.Unlink && c.Password == nil, c.Password != nil && (c.Password.UserID != c.UserID || c.Password.NewHash == ""),
 		len(c.Keys) > 0 && !c.Operator && len(c.Roles) == 0:
 		return batch.Refuse(state.CodeInvalid)
-	case access.ActiveUser(b, c.UserID) == nil:
+	case activeUser(b, c.UserID) == nil:
 		return batch.Refuse(state.CodeNotFound)
 	}
 	if c.Password != nil {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -86,7 +85,7 @@ func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
 	switch {
 	case !batch.ValidID(c.Organization.ID) || !validName(c.Organization.Name) || len(c.Organization.Metadata) > maxMetadata:
 		return batch.Refuse(state.CodeInvalid)
-	case access.ActiveUser(b, c.OwnerID) == nil:
+	case activeUser(b, c.OwnerID) == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case b.Has(record.Org.Key(c.Organization.ID)):
 		return batch.Refuse(state.CodeConflict)
@@ -171,7 +170,7 @@ func createSession(b *batch.Batch, c state.CreateSession) state.Result {
 	if !validSession(c.Session) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	user := access.ActiveUser(b, c.Session.UserID)
+	user := activeUser(b, c.Session.UserID)
 	if user == nil || c.PasswordHash != "" && user.PasswordHash != c.PasswordHash {
 		return batch.Refuse(state.CodeNotFound)
 	}
@@ -242,7 +241,7 @@ func refreshSession(b *batch.Batch, c state.RefreshSession) state.Result {
 	if s == nil || s.OrganizationID == "" && c.OrganizationID == "" {
 		return result
 	}
-	user, org := access.ActiveUser(b, s.UserID), cmp.Or(c.OrganizationID, s.OrganizationID)
+	user, org := activeUser(b, s.UserID), cmp.Or(c.OrganizationID, s.OrganizationID)
 	if user == nil || !batch.ValidID(org) || membership(b, org, user.ID) == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
@@ -263,7 +262,7 @@ func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
-	if s == nil || s.EndedAt != 0 || s.ExpiresAt <= c.At || access.ActiveUser(b, s.UserID) == nil {
+	if s == nil || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, s.UserID) == nil {
 		return batch.Refuse(state.CodeSessionEnded)
 	}
 	switch {
@@ -329,7 +328,7 @@ func endSessions(b *batch.Batch, c state.EndSessions) state.Result {
 }
 
 func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
-	user := access.ActiveUser(b, c.UserID)
+	user := activeUser(b, c.UserID)
 	switch {
 	case user == nil:
 		return batch.Refuse(state.CodeNotFound)

@@ -5,12 +5,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/blocks"
-	"sluice/raftfsm/rules/claim"
-	"sluice/raftfsm/rules/leak"
-	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/rules/usage"
-	"sluice/raftfsm/rules/webhooks"
 	"sluice/raftfsm/state"
 )
 
@@ -70,13 +65,13 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 	case state.SyncQuotas:
 		return syncQuotas(b, c)
 	case state.ImportSpent:
-		return quotas.ImportSpent(b, c)
+		return importSpent(b, c)
 	case state.ChangeBalance:
-		return quotas.ChangeBalance(b, c)
+		return changeBalance(b, c)
 	case state.ChangeHold:
-		return quotas.ChangeHold(b, c)
+		return changeHold(b, c)
 	case state.SweepBalances:
-		return quotas.SweepBalances(b, c)
+		return sweepBalances(b, c)
 	case state.PruneQuotas:
 		return pruneQuotas(b, c)
 	case state.ReportLedger:
@@ -134,11 +129,11 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 	case state.RevokeKeyBySecret:
 		return revokeKeyBySecret(b, c)
 	case state.DisableLeakedKey:
-		return leak.DisableKey(b, c)
+		return disableLeakedKey(b, c)
 	case state.ClaimRequest:
-		return claim.Begin(b, c)
+		return claimRequest(b, c)
 	case state.EndClaim:
-		return claim.End(b, c)
+		return endClaim(b, c)
 	case state.RevokeKeyAndSuspend:
 		return revokeKeyAndSuspend(b, c)
 	case state.RevokeKeyAlone:
@@ -146,13 +141,13 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 	case state.DenyToken:
 		return denyToken(b, c)
 	case state.SetBlock:
-		return blocks.Set(b, c)
+		return setBlock(b, c)
 	case state.PutWebhook:
-		return webhooks.Put(b, c)
+		return putWebhook(b, c)
 	case state.RemoveWebhook:
-		return webhooks.Remove(b, c)
+		return removeWebhook(b, c)
 	case state.AckWebhook:
-		return webhooks.Ack(b, c)
+		return ackWebhook(b, c)
 	case state.AddUsage:
 		return usage.Add(b, c)
 	case state.AddKeyUses:

@@ -3,7 +3,6 @@ package rules
 import (
 	"bytes"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -83,7 +82,7 @@ func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
 		key.OrganizationID, key.CreatedBy = user.PersonalOrg, user.ID
 	} else if !batch.ValidID(key.OrganizationID) {
 		return state.RowInvalid
-	} else if org := access.LiveOrg(b, key.OrganizationID); org == nil {
+	} else if org := liveOrg(b, key.OrganizationID); org == nil {
 		return state.RowNoOwner
 	} else {
 		key.CreatedBy = org.CreatedBy
@@ -105,7 +104,7 @@ func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
 }
 
 func replacePassword(b *batch.Batch, c state.ReplacePassword) state.Result {
-	user := access.ActiveUser(b, c.UserID)
+	user := activeUser(b, c.UserID)
 	if user == nil || user.PasswordHash != c.OldHash || c.OldHash == "" {
 		return batch.Refuse(state.CodeConflict)
 	}

@@ -3,7 +3,6 @@ package rules
 import (
 	"strings"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -25,13 +24,13 @@ func invite(b *batch.Batch, c state.Invite) state.Result {
 	if !batch.ValidID(i.OrganizationID) || !batch.ValidID(i.UserID) || !validRole(i.Role) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org, old := access.LiveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, i.UserID)
+	org, old := liveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, i.UserID)
 	switch {
 	case org == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case !mayInvite(b, i.By, &i), old != nil && !mayInvite(b, i.By, old):
 		return batch.Refuse(state.CodeForbidden)
-	case access.ActiveUser(b, i.UserID) == nil:
+	case activeUser(b, i.UserID) == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case membership(b, org.ID, i.UserID) != nil:
 		return batch.Refuse(state.CodeAlreadyMember)
@@ -76,7 +75,7 @@ func endInvitation(b *batch.Batch, c state.EndInvitation) state.Result {
 }
 
 func mayInvite(b *batch.Batch, actor state.Actor, i *state.Invitation) bool {
-	grants, ok := access.May(b, actor, i.OrganizationID)
+	grants, ok := mayAct(b, actor, i.OrganizationID)
 	return ok && mayGive(b, actor, grants, i.OrganizationID, i.Role)
 }
 

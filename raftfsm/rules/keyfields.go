@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -35,7 +34,7 @@ func putMetadata(b *batch.Batch, id string, m state.Metadata) {
 func withTerms(b *batch.Batch, loaded *state.APIKey) *state.APIKey {
 	key := *loaded
 	if key.Owner != "" && b.Level() >= state.KeyFamilyLevel {
-		makers := access.LineageOf(b, &key)
+		makers := lineageOf(b, &key)
 		makers.BindTerms(&key)
 	}
 	if key.HasMetadata {
@@ -71,7 +70,7 @@ func unindexOwner(b *batch.Batch, key *state.APIKey) {
 // MetadataPatch into Metadata. It returns the code of a refusal, or "".
 func resolveUpdate(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) string {
 	if len(c.IfMatch) > 0 {
-		shown, makers := *key, access.LineageOf(b, key)
+		shown, makers := *key, lineageOf(b, key)
 		if makers.Bind(&shown); !slices.Contains(c.IfMatch, shown.ETag()) {
 			return state.CodePreconditionFailed
 		}
@@ -151,7 +150,7 @@ func checkOrgMaker(b *batch.Batch, actor state.Actor, owner string) string {
 	if key == nil || key.Owner != "" {
 		return state.CodeForbidden
 	}
-	if _, ok := access.May(b, actor, key.OrganizationID); !ok {
+	if _, ok := mayAct(b, actor, key.OrganizationID); !ok {
 		return state.CodeForbidden
 	}
 	if membership(b, key.OrganizationID, owner) == nil {

@@ -6,10 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/leak"
 	"sluice/raftfsm/state"
 )
 
@@ -22,10 +20,10 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 		len(key.Name) > maxName || !validScopes(key.Scopes) || !validKeyFields(&key) || key.RevokedAt != 0 {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	if access.LiveOrg(b, key.OrganizationID) == nil {
+	if liveOrg(b, key.OrganizationID) == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	grants, ok := access.May(b, c.Actor, key.OrganizationID)
+	grants, ok := mayAct(b, c.Actor, key.OrganizationID)
 	if !ok || !covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(&key) != "" {
 		return batch.Refuse(state.CodeForbidden)
 	}
@@ -41,7 +39,7 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 	decideFields(b, &key)
 	if c.Actor.KeyID != "" && b.Level() >= 3 {
 		// The maker may have got an earlier end since the change was proposed.
-		maker, _ := access.BoundKey(b, c.Actor.KeyID)
+		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
 		if b.Level() >= state.KeyFamilyLevel {
 			key.Inherit(maker)
@@ -59,7 +57,7 @@ const maxOrgKeys = 1_000_000
 // countKeys counts a new or restored key in, with its organization and with the keys that it goes back to. n includes the key's
 // descendants. It reports whether there is room for them.
 func countKeys(b *batch.Batch, key *state.APIKey, n int64) bool {
-	org := access.LiveOrg(b, key.OrganizationID)
+	org := liveOrg(b, key.OrganizationID)
 	if org.Keys+n > maxOrgKeys {
 		return false
 	}
@@ -137,7 +135,7 @@ func liveKey(b *batch.Batch, id string) *state.APIKey {
 
 // endedWithMaker reports whether a key that was not revoked itself ended with one that it goes back to.
 func endedWithMaker(b *batch.Batch, key *state.APIKey) bool {
-	bound, _ := access.BoundKey(b, key.ID)
+	bound, _ := boundKey(b, key.ID)
 	return bound != nil && bound.RevokedAt != 0
 }
 
@@ -147,7 +145,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	// A key must not change a stronger key. Both the target's present scopes and its new scopes count.
-	grants, ok := access.May(b, c.Actor, key.OrganizationID)
+	grants, ok := mayAct(b, c.Actor, key.OrganizationID)
 	if !ok || !covers(grants, key.Scopes) || c.Scopes != nil && !covers(grants, *c.Scopes) {
 		return batch.Refuse(state.CodeForbidden)
 	}
@@ -169,7 +167,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		key.RotatesItself = slices.Contains(*c.Scopes, state.ScopeRotateSelf) && (key.RotatesItself || !slices.Contains(key.Scopes, state.ScopeRotateSelf))
 	}
 	if b.Level() >= 3 {
-		maker, _ := access.BoundKey(b, key.CreatedBy)
+		maker, _ := boundKey(b, key.CreatedBy)
 		key.Change(c.Scopes, c.ExpiresAt, c.Actor.KeyID == "", maker)
 	} else {
 		if c.Scopes != nil {
@@ -202,7 +200,7 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	// Whoever rotates a key gets its secret: a key that rotated a stronger one would have more than it was given.
-	grants, ok := access.May(b, c.Actor, key.OrganizationID)
+	grants, ok := mayAct(b, c.Actor, key.OrganizationID)
 	itself := c.Actor.KeyID == key.ID && b.Level() >= state.KeyFamilyLevel
 	if !ok || !itself && (!covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(withTerms(b, key)) != "") {
 		return batch.Refuse(state.CodeForbidden)
@@ -213,7 +211,7 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	if len(key.PreviousHash) > 0 {
 		b.Delete(record.KeyHash.Key(string(key.PreviousHash)))
 	}
-	leak.NoteRotation(b, key)
+	noteEarlierSecret(b, key)
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
@@ -260,7 +258,7 @@ func endKey(b *batch.Batch, c state.RevokeKey, binds uint64) state.Result {
 	if key == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	if _, ok := access.May(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
+	if _, ok := mayAct(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
 		return batch.Refuse(state.CodeForbidden)
 	}
 	if binds == 0 && key.DisabledBy == state.ByOperator { // its descendants would work again

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -88,7 +87,7 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 	}
 	var holder *state.User
 	if c.TakeEmailFrom != "" && b.Level() >= 3 {
-		holder = access.ActiveUser(b, c.TakeEmailFrom)
+		holder = activeUser(b, c.TakeEmailFrom)
 		if holder != nil && (holder.Email != c.User.Email || emailVerified(b, holder)) {
 			holder = nil
 		}
@@ -144,7 +143,7 @@ func signInByIdentity(b *batch.Batch, c state.SignInByIdentity) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	case identity.UserID != c.Session.UserID:
 		return batch.Refuse(state.CodeConflict)
-	case access.ActiveUser(b, identity.UserID) == nil:
+	case activeUser(b, identity.UserID) == nil:
 		return batch.Refuse(state.CodeForbidden)
 	}
 	return createSession(b, state.CreateSession{Session: c.Session, MaxSessions: c.MaxSessions, Audit: c.Audit})
@@ -192,7 +191,7 @@ func linkIdentity(b *batch.Batch, c state.LinkIdentity) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	s := batch.Load[state.Session](b, record.Session.Key(c.SessionID))
-	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || access.ActiveUser(b, i.UserID) == nil {
+	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, i.UserID) == nil {
 		return batch.Refuse(state.CodeSessionEnded)
 	}
 	if taken := batch.Load[state.Identity](b, record.IdentityKey(i.Provider, i.Subject)); taken != nil {
@@ -224,7 +223,7 @@ func unlinkIdentity(b *batch.Batch, c state.UnlinkIdentity) state.Result {
 	if !batch.ValidID(c.UserID) || !batch.ValidID(c.Provider) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	user, subject := access.ActiveUser(b, c.UserID), subjectOf(b, c.UserID, c.Provider)
+	user, subject := activeUser(b, c.UserID), subjectOf(b, c.UserID, c.Provider)
 	if user == nil || subject == "" {
 		return batch.Refuse(state.CodeNotFound)
 	}

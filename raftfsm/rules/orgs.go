@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -18,7 +17,7 @@ func validRole(role string) bool {
 // everything is the scope of a key that can do all that an admin can: whoever makes admins gives as much away.
 var everything = []string{"*"}
 
-// mayGive reports whether an actor with these grants (see access.May) can give and take each of the roles. Only owners can do so for
+// mayGive reports whether an actor with these grants (see mayAct) can give and take each of the roles. Only owners can do so for
 // owners. For admins a key needs every scope and every network, because an admin can make such a key.
 func mayGive(b *batch.Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
 	for _, role := range roles {
@@ -83,7 +82,7 @@ func membershipsOf(b *batch.Batch, user string) []string {
 // organization must not be left to one.
 func otherOwner(b *batch.Batch, list []state.Membership, user string) bool {
 	for _, m := range list {
-		if m.Role == state.RoleOwner && m.UserID != user && access.ActiveUser(b, m.UserID) != nil {
+		if m.Role == state.RoleOwner && m.UserID != user && activeUser(b, m.UserID) != nil {
 			return true
 		}
 	}
@@ -106,11 +105,11 @@ func updateOrg(b *batch.Batch, c state.UpdateOrg) state.Result {
 	if c.Name == nil && c.Metadata == nil || c.Name != nil && !validName(*c.Name) || c.Metadata != nil && len(*c.Metadata) > maxMetadata {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org := access.LiveOrg(b, c.OrganizationID)
+	org := liveOrg(b, c.OrganizationID)
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	if _, ok := access.May(b, c.Actor, org.ID); !ok {
+	if _, ok := mayAct(b, c.Actor, org.ID); !ok {
 		return batch.Refuse(state.CodeForbidden)
 	}
 	if c.Name != nil {
@@ -126,11 +125,11 @@ func updateOrg(b *batch.Batch, c state.UpdateOrg) state.Result {
 
 // ownersOrg is an organization that actor may end or give away, or the code of the refusal.
 func ownersOrg(b *batch.Batch, actor state.Actor, id string) (*state.Organization, string) {
-	org := access.LiveOrg(b, id)
+	org := liveOrg(b, id)
 	if org == nil {
 		return nil, state.CodeNotFound
 	}
-	if _, ok := access.May(b, actor, org.ID); !ok || !isOwner(b, actor, org.ID) {
+	if _, ok := mayAct(b, actor, org.ID); !ok || !isOwner(b, actor, org.ID) {
 		return nil, state.CodeForbidden
 	}
 	if org.Personal {
@@ -169,16 +168,16 @@ func addMember(b *batch.Batch, c state.AddMember) state.Result {
 	if !batch.ValidID(m.OrganizationID) || !batch.ValidID(m.UserID) || !validRole(m.Role) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org := access.LiveOrg(b, m.OrganizationID)
+	org := liveOrg(b, m.OrganizationID)
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	grants, ok := access.May(b, c.Actor, org.ID)
+	grants, ok := mayAct(b, c.Actor, org.ID)
 	if !ok || !mayGive(b, c.Actor, grants, org.ID, m.Role) {
 		return batch.Refuse(state.CodeForbidden)
 	}
 	switch {
-	case access.ActiveUser(b, m.UserID) == nil:
+	case activeUser(b, m.UserID) == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case membership(b, org.ID, m.UserID) != nil:
 		return batch.Refuse(state.CodeAlreadyMember)
@@ -235,11 +234,11 @@ func removeMember(b *batch.Batch, c state.RemoveMember) state.Result {
 // managedMember returns a membership that the actor may remove, or change to role if that is not "". Otherwise it returns the
 // code of the refusal. Every member may leave.
 func managedMember(b *batch.Batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
-	org := access.LiveOrg(b, orgID)
+	org := liveOrg(b, orgID)
 	if org == nil {
 		return nil, nil, state.CodeNotFound
 	}
-	grants, ok := access.May(b, actor, org.ID)
+	grants, ok := mayAct(b, actor, org.ID)
 	if !ok {
 		return nil, nil, state.CodeForbidden
 	}
@@ -265,7 +264,7 @@ func transferOrg(b *batch.Batch, c state.TransferOrg) state.Result {
 		return batch.Refuse(state.CodeConflict)
 	}
 	from, to := membership(b, org.ID, c.Actor.UserID), membership(b, org.ID, c.ToUserID)
-	if from == nil || to == nil || access.ActiveUser(b, c.ToUserID) == nil {
+	if from == nil || to == nil || activeUser(b, c.ToUserID) == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	from.Role, to.Role = state.RoleAdmin, state.RoleOwner
@@ -282,7 +281,7 @@ func setPlan(b *batch.Batch, c state.SetPlan) state.Result {
 	if len(c.Plan) > maxName {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org := access.LiveOrg(b, c.OrganizationID)
+	org := liveOrg(b, c.OrganizationID)
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}

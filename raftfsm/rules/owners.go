@@ -5,10 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/state"
 )
 
@@ -32,7 +30,7 @@ func assign[T any](to, from *T) {
 }
 
 func setOrgTerms(b *batch.Batch, c state.SetOrgTerms) state.Result {
-	org := access.LiveOrg(b, c.OrganizationID)
+	org := liveOrg(b, c.OrganizationID)
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
@@ -55,10 +53,10 @@ func managedOwner(b *batch.Batch, actor state.Actor, org, id string, ifMatch []s
 	switch {
 	case !validOwner(id):
 		return nil, state.CodeInvalid
-	case !access.ManagesOwners(b, actor, org):
+	case !managesOwners(b, actor, org):
 		return nil, state.CodeForbidden
 	}
-	o := cmp.Or(access.Owner(b, org, id), &state.Owner{OrganizationID: org, ID: id})
+	o := cmp.Or(storedOwner(b, org, id), &state.Owner{OrganizationID: org, ID: id})
 	if matches := slices.Contains(ifMatch, "*") || slices.Contains(ifMatch, o.ETag()); len(ifMatch) > 0 && (!matches || !ownerExists(b, o)) {
 		return nil, state.CodePreconditionFailed
 	}
@@ -98,7 +96,7 @@ func updateOwner(b *batch.Batch, c state.UpdateOwner) state.Result {
 	}
 	replaceOwner(b, old, &o)
 	if o.Billing != old.Billing {
-		quotas.Reschedule(b, o.OrganizationID, o.ID, o.Billing)
+		reschedule(b, o.OrganizationID, o.ID, o.Billing)
 	}
 	batch.Audit(b, c.Audit)
 	return state.Result{}
@@ -153,7 +151,7 @@ func replaceOwner(b *batch.Batch, old, o *state.Owner) {
 			b.Put(ownerEnd(o), nil)
 		}
 	}
-	if org := access.LiveOrg(b, old.OrganizationID); org != nil && more != 0 {
+	if org := liveOrg(b, old.OrganizationID); org != nil && more != 0 {
 		org.Owners += more
 		b.Store(record.Org.Key(org.ID), org)
 	}
@@ -175,7 +173,7 @@ func importOwners(b *batch.Batch, c state.ImportOwners) state.Result {
 	}
 	rows := make([]byte, len(c.Rows))
 	for i := range c.Rows {
-		switch old := access.Owner(b, c.Rows[i].OrganizationID, c.Rows[i].Owner); {
+		switch old := storedOwner(b, c.Rows[i].OrganizationID, c.Rows[i].Owner); {
 		case b.Written() > ownerBytes:
 			return state.Result{Rows: string(rows[:i])}
 		case old != nil && !old.Deleted():
@@ -191,7 +189,7 @@ func importOwners(b *batch.Batch, c state.ImportOwners) state.Result {
 
 // openOwner reports whether a key's owner can gain or lose keys, which it cannot during its deletion. A deleted owner comes back.
 func openOwner(b *batch.Batch, key *state.APIKey) bool {
-	old := access.Owner(b, key.OrganizationID, key.Owner)
+	old := storedOwner(b, key.OrganizationID, key.Owner)
 	if old != nil && old.Deleted() && !old.Revoking {
 		o := *old
 		o.KeepUntil = 0
@@ -202,7 +200,7 @@ func openOwner(b *batch.Batch, key *state.APIKey) bool {
 
 func deleteOwner(b *batch.Batch, c state.DeleteOwner) state.Result {
 	if c.Continue {
-		if old := access.Owner(b, c.OrganizationID, c.Owner); old != nil && old.Revoking {
+		if old := storedOwner(b, c.OrganizationID, c.Owner); old != nil && old.Revoking {
 			return endOwner(b, old, old.KeepUntil)
 		}
 		return state.Result{}
@@ -259,7 +257,7 @@ func pruneOwners(b *batch.Batch) (more bool) {
 			return true
 		}
 		org, id, _ := strings.Cut(string(r.Key[9:]), "\x00")
-		switch old := access.Owner(b, org, id); {
+		switch old := storedOwner(b, org, id); {
 		case old != nil:
 			if endOwner(b, old, old.KeepUntil).Outcome == state.OutcomeMore {
 				return true

@@ -4,7 +4,6 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +15,7 @@ func syncQuotas(b *batch.Batch, c state.SyncQuotas) state.Result {
 	if wasRemoved(b, c.Node) {
 		return batch.Refuse(state.CodeConflict)
 	}
-	if quotas.With(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
+	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return state.Result{}
@@ -27,7 +26,7 @@ func pruneQuotas(b *batch.Batch, c state.PruneQuotas) (result state.Result) {
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	if quotas.With(b, func(rules *quota.Rules) { result.Count, err = rules.Prune(prune) }); err != nil {
+	if withQuotas(b, func(rules *quota.Rules) { result.Count, err = rules.Prune(prune) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return result
@@ -42,5 +41,5 @@ func wasRemoved(b *batch.Batch, id string) bool {
 
 // loseAllowances counts the allowances of a removed node as spent.
 func loseAllowances(b *batch.Batch, node string) {
-	quotas.With(b, func(rules *quota.Rules) { rules.Remove(node) })
+	withQuotas(b, func(rules *quota.Rules) { rules.Remove(node) })
 }

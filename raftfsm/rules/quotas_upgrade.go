@@ -8,7 +8,6 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
 )
@@ -30,13 +29,13 @@ func beginUpgrade(b *batch.Batch) {
 	slices.Sort(members)
 	members = slices.DeleteFunc(slices.Compact(members), func(id string) bool { return wasRemoved(b, id) })
 	rosters, heirs := record.QuotaShares(limiter)
-	quotas.With(b, func(rules *quota.Rules) { rules.BeginUpgrade(limiter.Horizon, rosters, members, heirs) })
+	withQuotas(b, func(rules *quota.Rules) { rules.BeginUpgrade(limiter.Horizon, rosters, members, heirs) })
 }
 
 func reportLedger(b *batch.Batch, c state.ReportLedger) state.Result {
 	report, err := quota.Decode[quota.Report](c.Report)
 	if err == nil {
-		quotas.With(b, func(rules *quota.Rules) { err = rules.Report(c.Node, report) })
+		withQuotas(b, func(rules *quota.Rules) { err = rules.Report(c.Node, report) })
 	}
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)

@@ -8,7 +8,6 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
-	"sluice/raftfsm/rules/quotas"
 	"sluice/raftfsm/state"
 )
 
@@ -56,7 +55,7 @@ func resetBucket(b *batch.Batch, c state.ResetBucket) state.Result {
 		}
 	}
 	if len(ids) > 0 {
-		quotas.With(b, func(rules *quota.Rules) {
+		withQuotas(b, func(rules *quota.Rules) {
 			for _, id := range ids {
 				rules.Reset(id)
 			}

@@ -3,7 +3,6 @@
 // Start with [Apply], which leads to one function for each command. The contract of a command stands beside its type in package
 // state. The rules read through [record.Reader] and collect their changes in a [batch.Batch], which the caller commits.
 // [PutUser] and its siblings write one entity with its index entries, for the rules and for whoever fills a store directly.
-// A subject that needs none of the functions here has its rules in a package below this folder.
 //
 // # Guarantees
 //
@@ -75,7 +74,7 @@ func clip(text string, size int) string {
 	return text[:size]
 }
 
-// covers reports whether an actor with these grants (see access.May) can give scopes away.
+// covers reports whether an actor with these grants (see mayAct) can give scopes away.
 func covers(grants *[]string, scopes []string) bool {
 	return grants == nil || state.ScopeCovers(*grants, scopes)
 }

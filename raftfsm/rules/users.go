@@ -1,14 +1,13 @@
 package rules
 
 import (
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
 func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
-	user := access.ActiveUser(b, c.UserID)
+	user := activeUser(b, c.UserID)
 	switch {
 	case user == nil:
 		return batch.Refuse(state.CodeNotFound)
@@ -53,7 +52,7 @@ func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code strin
 	}
 	looks := 0
 	for _, id := range orgs {
-		own, org := membership(b, id, user.ID), access.LiveOrg(b, id)
+		own, org := membership(b, id, user.ID), liveOrg(b, id)
 		if own == nil || org == nil {
 			dropMembership(b, id, user.ID)
 			continue

@@ -11,7 +11,6 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
-	"sluice/node/adminblocks"
 )
 
 // BlockCommand is `sluice block`.
@@ -22,7 +21,7 @@ type BlockCommand struct {
 }
 
 func checkNetwork(text string) error {
-	if _, err := adminblocks.ParseNetwork(text); err != nil {
+	if _, err := adminapi.ParseNetwork(text); err != nil {
 		return shell.Usagef("the network %v", err)
 	}
 	return nil

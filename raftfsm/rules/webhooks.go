@@ -1,5 +1,4 @@
-// Package webhooks has the rules that add and remove webhooks, and take events from their queues. [batch.Audit] fills the queues.
-package webhooks
+package rules
 
 import (
 	"slices"
@@ -9,16 +8,18 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxRemoved is how many pending events one command removes.
-const maxRemoved = 5000
+// This file has the rules that add and remove webhooks, and take events from their queues. [batch.Audit] fills the queues.
 
-// Put applies [state.PutWebhook].
-func Put(b *batch.Batch, c state.PutWebhook) state.Result {
+// maxRemovedEvents is how many pending events one command removes.
+const maxRemovedEvents = 5000
+
+// putWebhook applies [state.PutWebhook].
+func putWebhook(b *batch.Batch, c state.PutWebhook) state.Result {
 	w := c.Webhook
 	if !batch.ValidID(w.Name) || len(w.Events) == 0 || !validFilter(w.Events) || !validFilter(w.Organizations) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	list, i := find(b, w.Name)
+	list, i := findWebhook(b, w.Name)
 	switch {
 	case i >= 0:
 		list[i] = w
@@ -35,15 +36,15 @@ func validFilter(list []string) bool {
 	return len(list) <= state.MaxWebhookFilter && !slices.ContainsFunc(list, func(s string) bool { return !batch.ValidID(s) })
 }
 
-// find returns all webhooks, and the index of the one with this name or -1.
-func find(b *batch.Batch, name string) ([]state.Webhook, int) {
+// findWebhook returns all webhooks, and the index of the one with this name or -1.
+func findWebhook(b *batch.Batch, name string) ([]state.Webhook, int) {
 	list := *batch.LoadOrZero[[]state.Webhook](b, record.AtWebhooks)
 	return list, slices.IndexFunc(list, func(w state.Webhook) bool { return w.Name == name })
 }
 
-// Remove applies [state.RemoveWebhook].
-func Remove(b *batch.Batch, c state.RemoveWebhook) state.Result {
-	list, i := find(b, c.Name)
+// removeWebhook applies [state.RemoveWebhook].
+func removeWebhook(b *batch.Batch, c state.RemoveWebhook) state.Result {
+	list, i := findWebhook(b, c.Name)
 	if i < 0 {
 		return state.Result{}
 	}
@@ -53,7 +54,7 @@ func Remove(b *batch.Batch, c state.RemoveWebhook) state.Result {
 	}
 	key := record.Webhook.Key(c.Name)
 	queue := batch.LoadOrZero[state.WebhookQueue](b, key)
-	if advance(b, c.Name, queue, min(queue.Pending(), maxRemoved)); queue.Pending() == 0 {
+	if advanceQueue(b, c.Name, queue, min(queue.Pending(), maxRemovedEvents)); queue.Pending() == 0 {
 		b.Delete(key)
 		list = slices.Delete(list, i, i+1)
 	}
@@ -61,31 +62,31 @@ func Remove(b *batch.Batch, c state.RemoveWebhook) state.Result {
 	return state.Result{}
 }
 
-// Ack applies [state.AckWebhook].
-func Ack(b *batch.Batch, c state.AckWebhook) state.Result {
+// ackWebhook applies [state.AckWebhook].
+func ackWebhook(b *batch.Batch, c state.AckWebhook) state.Result {
 	if !batch.ValidID(c.Name) {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	queue := batch.LoadOrZero[state.WebhookQueue](b, record.Webhook.Key(c.Name))
 	if first := batch.Load[state.AuditEvent](b, record.WebhookEventKey(c.Name, queue.Done+1)); first != nil && first.ID == c.EventID {
-		advance(b, c.Name, queue, 1)
+		advanceQueue(b, c.Name, queue, 1)
 	}
 	return state.Result{}
 }
 
-// advance deletes the first n events of a queue.
-func advance(b *batch.Batch, name string, queue *state.WebhookQueue, n uint64) {
+// advanceQueue deletes the first n events of a queue.
+func advanceQueue(b *batch.Batch, name string, queue *state.WebhookQueue, n uint64) {
 	for range n {
 		queue.Done++
 		key := record.WebhookEventKey(name, queue.Done)
-		release(b, name, batch.LoadOrZero[state.AuditEvent](b, key).OrganizationID)
+		releaseQueued(b, name, batch.LoadOrZero[state.AuditEvent](b, key).OrganizationID)
 		b.Delete(key)
 	}
 	b.Store(record.Webhook.Key(name), queue)
 }
 
-// release takes one event from an organization's count in a queue.
-func release(b *batch.Batch, name, organization string) {
+// releaseQueued takes one event from an organization's count in a queue.
+func releaseQueued(b *batch.Batch, name, organization string) {
 	key := record.WebhookShareKey(name, organization)
 	share := batch.LoadOrZero[state.WebhookQueue](b, key)
 	if share.Pending() <= 1 {

@@ -1,4 +1,4 @@
-package quotas
+package rules
 
 import (
 	"cmp"
@@ -17,9 +17,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// EventID returns the id of the n-th event that the state machine itself makes in this entry of the log. It is the same on all
+// eventID returns the id of the n-th event that the state machine itself makes in this entry of the log. It is the same on all
 // nodes, and sorts in the order of the log. The hash of about keeps it apart from the ids of other clusters.
-func EventID(b *batch.Batch, n int, about []byte) string {
+func eventID(b *batch.Batch, n int, about []byte) string {
 	var id ulid.ULID
 	sum := sha256.Sum256(about)
 	binary.BigEndian.PutUint64(id[:], uint64(b.At.Time)<<16)
@@ -34,7 +34,7 @@ func noticeEvents(b *batch.Batch, notices []quota.Notice) (events []state.AuditE
 	for i, n := range notices {
 		of, foreign := quota.Shown(n.Subject)
 		event := state.AuditEvent{
-			ID: EventID(b, i, n.Quota[:]), OrganizationID: of.Organization, Event: "quota.reached", ActorType: "system",
+			ID: eventID(b, i, n.Quota[:]), OrganizationID: of.Organization, Event: "quota.reached", ActorType: "system",
 			SubjectType: "organization", SubjectID: cmp.Or(of.Owner, of.Key, of.User, of.Organization), Result: "success", At: b.At.Time,
 			Detail: noticeDetail(&n, of.Owner),
 		}

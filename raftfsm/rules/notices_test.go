@@ -1,4 +1,4 @@
-package quotas
+package rules
 
 import (
 	"slices"

@@ -1,5 +1,4 @@
-// Package quotas runs the rules of package quota on the replicated state, and turns their notices into audit events.
-package quotas
+package rules
 
 import (
 	"fmt"
@@ -11,17 +10,19 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// store adapts a Batch to quota.Store.
-type store struct{ *batch.Batch }
+// This file runs the rules of package quota on the replicated state, and turns their notices into audit events.
 
-func (s store) Get(key []byte) []byte { return s.Batch.Get(record.QuotaKey(key)) }
-func (s store) Put(key, value []byte) { s.Batch.Put(record.QuotaKey(key), value) }
-func (s store) Delete(key []byte)     { s.Batch.Delete(record.QuotaKey(key)) }
+// quotaStore adapts a Batch to quota.Store.
+type quotaStore struct{ *batch.Batch }
 
-// With opens the rules of quotas, advances their time to that of the log entry, and calls change. It writes the notices
+func (s quotaStore) Get(key []byte) []byte { return s.Batch.Get(record.QuotaKey(key)) }
+func (s quotaStore) Put(key, value []byte) { s.Batch.Put(record.QuotaKey(key), value) }
+func (s quotaStore) Delete(key []byte)     { s.Batch.Delete(record.QuotaKey(key)) }
+
+// withQuotas opens the rules of quotas, advances their time to that of the log entry, and calls change. It writes the notices
 // that the change has caused to the audit log.
-func With(b *batch.Batch, change func(*quota.Rules)) {
-	rules := quota.Open(store{b}, 0)
+func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
+	rules := quota.Open(quotaStore{b}, 0)
 	horizon := record.TimeOf(b.Get(record.AtHorizon))
 	if horizon == 0 {
 		horizon = batch.LoadOrZero[state.LimiterState](b, record.AtLimiter).Horizon
@@ -36,38 +37,38 @@ func With(b *batch.Batch, change func(*quota.Rules)) {
 }
 
 // Pledge and LastReset implement quota.Pledges.
-func (s store) Pledge(node string, bucket [16]byte, number, until int64) int64 {
+func (s quotaStore) Pledge(node string, bucket [16]byte, number, until int64) int64 {
 	if p := batch.Load[state.Pledge](s.Batch, record.PledgeKey(node, &state.Pledge{Bucket: bucket[:], Number: number, Until: until})); p != nil {
 		return p.Units
 	}
 	return 0
 }
 
-func (s store) LastReset(bucket [16]byte) (generation uint64, returns bool) {
+func (s quotaStore) LastReset(bucket [16]byte) (generation uint64, returns bool) {
 	if r := batch.Load[state.Reset](s.Batch, record.Reset.Key(string(bucket[:]))); r != nil {
 		return r.Generation, r.Until != 0
 	}
 	return 0, false
 }
 
-// Reschedule moves the periods of an owner's quotas. Call it in the command that stores the owner's new calendar.Billing.
-func Reschedule(b *batch.Batch, organization, owner, billing string) {
+// reschedule moves the periods of an owner's quotas. Call it in the command that stores the owner's new calendar.Billing.
+func reschedule(b *batch.Batch, organization, owner, billing string) {
 	indexed := b.Scan(record.QuotaKey(quota.IndexOf(organization, owner)), nil, math.MaxInt)
 	if len(indexed) == 0 {
 		return
 	}
-	With(b, func(rules *quota.Rules) {
+	withQuotas(b, func(rules *quota.Rules) {
 		for _, r := range indexed {
 			rules.Reschedule(r.Key[1:], billing)
 		}
 	})
 }
 
-// ImportSpent applies the command of that name.
-func ImportSpent(b *batch.Batch, c state.ImportSpent) state.Result {
+// importSpent applies the command of that name.
+func importSpent(b *batch.Batch, c state.ImportSpent) state.Result {
 	spent, err := quota.Decode[quota.Import](c.Import)
 	if err == nil {
-		With(b, func(rules *quota.Rules) { err = rules.Import(spent) })
+		withQuotas(b, func(rules *quota.Rules) { err = rules.Import(spent) })
 	}
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)

@@ -1,4 +1,4 @@
-package adminconsole_test
+package admin_test
 
 import (
 	"encoding/json"

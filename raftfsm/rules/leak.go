@@ -1,9 +1,4 @@
-// Package leak has the rules for the earlier secrets of keys that rotate themselves.
-//
-// A thief can rotate such a key any number of times. So the hashes of all its replaced secrets are kept, and the report of any one
-// disables the key. A rotation while the key is disabled cannot be the thief's. It begins a new series, so that the thief cannot
-// disable the key again with the secrets that the thief knows.
-package leak
+package rules
 
 import (
 	"sluice/raftfsm/batch"
@@ -11,8 +6,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// NoteRotation records that the present secret of a key is about to be replaced.
-func NoteRotation(b *batch.Batch, key *state.APIKey) {
+// This file has the rules for the earlier secrets of keys that rotate themselves.
+//
+// A thief can rotate such a key any number of times. So the hashes of all its replaced secrets are kept, and the report of any one
+// disables the key. A rotation while the key is disabled cannot be the thief's. It begins a new series, so that the thief cannot
+// disable the key again with the secrets that the thief knows.
+
+// noteEarlierSecret records that the present secret of a key is about to be replaced.
+func noteEarlierSecret(b *batch.Batch, key *state.APIKey) {
 	at := record.SeriesOfKey(key.ID)
 	if !key.RotatesItself && !b.Has(at) {
 		return
@@ -27,8 +28,8 @@ func NoteRotation(b *batch.Batch, key *state.APIKey) {
 	b.Store(at, series)
 }
 
-// DisableKey applies the report of an earlier secret. Each secret disables its key only once, because scanners repeat their reports.
-func DisableKey(b *batch.Batch, c state.DisableLeakedKey) state.Result {
+// disableLeakedKey applies the report of an earlier secret. Each secret disables its key only once, because scanners repeat their reports.
+func disableLeakedKey(b *batch.Batch, c state.DisableLeakedKey) state.Result {
 	series := batch.Load[record.SecretSeries](b, record.SeriesOfSecret(c.Hash))
 	if series == nil || *series != *batch.LoadOrZero[record.SecretSeries](b, record.SeriesOfKey(series.KeyID)) {
 		return batch.Refuse(state.CodeNotFound)

@@ -1,10 +1,9 @@
-package quotas
+package rules
 
 import (
 	"strconv"
 
 	"sluice/limiter/quota"
-	"sluice/raftfsm/access"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -17,30 +16,30 @@ const (
 	largeRoom = 200_000_000
 )
 
-func roomOf(trusted bool) int64 {
+func balanceRoom(trusted bool) int64 {
 	if trusted {
 		return largeRoom
 	}
 	return smallRoom
 }
 
-// ChangeBalance applies the command of that name.
-func ChangeBalance(b *batch.Batch, c state.ChangeBalance) (result state.Result) {
+// changeBalance applies the command of that name.
+func changeBalance(b *batch.Batch, c state.ChangeBalance) (result state.Result) {
 	change, err := quota.Decode[quota.BalanceChange](c.Change)
 	if err != nil || !batch.ValidID(change.Name.Organization) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org := access.LiveOrg(b, change.Name.Organization)
+	org := liveOrg(b, change.Name.Organization)
 	switch {
 	case org == nil:
 		return batch.Refuse(state.CodeNotFound)
-	case !mayChange(b, c.Actor, org, change.Name):
+	case !mayChangeBalance(b, c.Actor, org, change.Name):
 		return batch.Refuse(state.CodeForbidden)
 	case change.Create && change.Name.By == quota.ByKey && !hasKey(b, org.ID, change.Name.Subject):
 		return batch.Refuse(state.CodeNotFound)
 	}
-	With(b, func(rules *quota.Rules) {
-		outcome := rules.ChangeBalance(change, roomOf(org.Seller || c.Actor.Operator))
+	withQuotas(b, func(rules *quota.Rules) {
+		outcome := rules.ChangeBalance(change, balanceRoom(org.Seller || c.Actor.Operator))
 		if result = resultOf(outcome); outcome == quota.Done {
 			batch.Audit(b, c.Audit)
 		}
@@ -48,11 +47,11 @@ func ChangeBalance(b *batch.Batch, c state.ChangeBalance) (result state.Result) 
 	return result
 }
 
-// mayChange reports whether the actor may change a balance. An operator may change any, a seller those of its keys and owners, and
+// mayChangeBalance reports whether the actor may change a balance. An operator may change any, a seller those of its keys and owners, and
 // any organization those of its check keys. No key may change its own.
-func mayChange(b *batch.Batch, actor state.Actor, org *state.Organization, name quota.BalanceName) bool {
+func mayChangeBalance(b *batch.Batch, actor state.Actor, org *state.Organization, name quota.BalanceName) bool {
 	sells := org.Seller && (name.By == quota.ByOwner || name.By == quota.ByKey && name.Subject != actor.KeyID)
-	return actor.Operator || (sells || name.By == quota.ByCheck) && access.ManagesOwners(b, actor, org.ID)
+	return actor.Operator || (sells || name.By == quota.ByCheck) && managesOwners(b, actor, org.ID)
 }
 
 func hasKey(b *batch.Batch, org, id string) bool {
@@ -67,29 +66,29 @@ func resultOf(outcome quota.Outcome) state.Result {
 	return state.Result{Outcome: string(outcome)}
 }
 
-// ChangeHold applies the command of that name.
-func ChangeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
+// changeHold applies the command of that name.
+func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 	change, err := quota.Decode[quota.HoldChange](c.Change)
 	if err != nil || !batch.ValidID(change.Organization) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org := access.LiveOrg(b, change.Organization)
+	org := liveOrg(b, change.Organization)
 	if org == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	With(b, func(rules *quota.Rules) {
-		outcome, expiresAt := rules.ChangeHold(change, roomOf(org.Seller))
+	withQuotas(b, func(rules *quota.Rules) {
+		outcome, expiresAt := rules.ChangeHold(change, balanceRoom(org.Seller))
 		result = resultOf(outcome)
 		result.ExpiresAt = expiresAt
 	})
 	return result
 }
 
-// SweepBalances applies the command of that name.
-func SweepBalances(b *batch.Batch, c state.SweepBalances) state.Result {
+// sweepBalances applies the command of that name.
+func sweepBalances(b *batch.Batch, c state.SweepBalances) state.Result {
 	sweep, err := quota.Decode[quota.Sweep](c.Sweep)
 	if err == nil {
-		With(b, func(rules *quota.Rules) { err = rules.Sweep(sweep) })
+		withQuotas(b, func(rules *quota.Rules) { err = rules.Sweep(sweep) })
 	}
 	if err != nil {
 		return batch.Refuse(state.CodeInvalid)
@@ -110,7 +109,7 @@ func lowEvents(b *batch.Batch, lows []quota.Low) (events []state.AuditEvent) {
 			detail = append(detail, state.Pair{Name: field, Value: low.Name.Subject})
 		}
 		events = append(events, state.AuditEvent{
-			ID: EventID(b, i, id[:]), OrganizationID: low.Name.Organization, Event: "balance.low", ActorType: "system",
+			ID: eventID(b, i, id[:]), OrganizationID: low.Name.Organization, Event: "balance.low", ActorType: "system",
 			SubjectType: "balance", SubjectID: quota.FormatBalanceID(id), Result: "success", At: b.At.Time, Detail: detail,
 		})
 	}

@@ -1,8 +1,4 @@
-// Package adminaccounts serves the operators' calls about users, sessions, organizations, API keys, tokens and their use.
-//
-// [Routes] returns these calls. Each handler passes its request on to [authapi.Server], together with the operator's identity for
-// the audit log. That server checks and performs the call. Nothing here knows about the nodes of the cluster.
-package adminaccounts
+package admin
 
 import (
 	"log/slog"
@@ -18,8 +14,13 @@ import (
 	"sluice/node/adminhttp"
 )
 
-// Routes returns the calls about accounts with their handlers.
-func Routes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
+// This file serves the operators' calls about users, sessions, organizations, API keys, tokens and their use.
+//
+// [accountRoutes] returns these calls. Each handler passes its request on to [authapi.Server], together with the operator's identity for
+// the audit log. That server checks and performs the call. Nothing here knows about the nodes of the cluster.
+
+// accountRoutes returns the calls about accounts with their handlers.
+func accountRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
 	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), balanceRoutes(api), tokenRoutes(api), keyRoutes(api), usageRoutes(api, log))
 }
 

@@ -1,4 +1,4 @@
-package webhooks_test
+package rules_test
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func put(name string, events ...string) state.PutWebhook {
+func webhook(name string, events ...string) state.PutWebhook {
 	return state.PutWebhook{Webhook: state.Webhook{Name: name, Events: events, Organizations: []string{"org_a"}}}
 }
 
@@ -22,12 +22,12 @@ func happened(id, org, name string, at int64) state.AppendAudit {
 	return state.AppendAudit{Events: []state.AuditEvent{fsmtest.Event(id, org, name, at)}}
 }
 
-func start(t *testing.T, events ...string) *fsmtest.Fixture {
+func withWebhook(t *testing.T, events ...string) *fsmtest.Fixture {
 	t.Helper()
 	f := fsmtest.Fresh(t)
 	f.Must(fsmtest.InitCluster("c"))
 	f.Must(state.RaiseLevel{Level: 5})
-	f.Must(put("all", "*"))
+	f.Must(webhook("all", "*"))
 	for _, id := range events {
 		f.Must(happened(id, "org_a", "quota.reached", 1))
 	}
@@ -56,8 +56,8 @@ func wantQueue(t *testing.T, f *fsmtest.Fixture, name, want string) {
 
 func TestQueue_HasTheLogsOrderAndOutlivesPruning(t *testing.T) {
 	t.Parallel()
-	f := start(t)
-	f.Must(put("some", "quota.*", "api_key.leaked"))
+	f := withWebhook(t)
+	f.Must(webhook("some", "quota.*", "api_key.leaked"))
 	f.Must(happened("z", "org_a", "quota.reached", 9))
 	f.Must(happened("z", "org_a", "quota.reached", 9))
 	f.Must(happened("stranger", "org_b", "quota.reached", 8))
@@ -65,7 +65,7 @@ func TestQueue_HasTheLogsOrderAndOutlivesPruning(t *testing.T) {
 	f.Must(happened("y", "org_a", "api_key.created", 7))
 	f.Must(happened("x", "org_a", "api_key.leaked", 6))
 	f.Must(state.Prune{AuditBefore: 100})
-	f.Must(put("some", "balance.*"))
+	f.Must(webhook("some", "balance.*"))
 	wantQueue(t, f, "all", "z y x")
 	wantQueue(t, f, "some", "z x")
 }
@@ -94,7 +94,7 @@ func TestQueue_TakesSellersAndCountsWhatItDrops(t *testing.T) {
 func TestQueue_BoundsOneEntry(t *testing.T) {
 	t.Parallel()
 	store := recordtest.New()
-	store.Set(record.AtWebhooks, []state.Webhook{put("a", "*").Webhook, put("b", "*").Webhook})
+	store.Set(record.AtWebhooks, []state.Webhook{webhook("a", "*").Webhook, webhook("b", "*").Webhook})
 	events := make([]state.AuditEvent, 2048)
 	for i := range events {
 		events[i] = state.AuditEvent{ID: fmt.Sprint(i), OrganizationID: "org_a", SubjectID: strings.Repeat("x", 400)}
@@ -111,19 +111,19 @@ func TestQueue_BoundsOneEntry(t *testing.T) {
 
 func TestPut_Bounds(t *testing.T) {
 	t.Parallel()
-	f := start(t)
-	for _, c := range []state.Command{put("", "*"), put("a"), put("a", ""), state.AckWebhook{}} {
+	f := withWebhook(t)
+	for _, c := range []state.Command{webhook("", "*"), webhook("a"), webhook("a", ""), state.AckWebhook{}} {
 		f.Refused(state.CodeInvalid, c)
 	}
 	for i := range state.MaxWebhooks - 1 {
-		f.Must(put(fmt.Sprint(i), "*"))
+		f.Must(webhook(fmt.Sprint(i), "*"))
 	}
-	f.Refused(state.CodeConflict, put("more", "*"))
+	f.Refused(state.CodeConflict, webhook("more", "*"))
 }
 
 func TestRemove_TakesALongQueueInSteps(t *testing.T) {
 	t.Parallel()
-	f := start(t)
+	f := withWebhook(t)
 	for i := range 11 {
 		var c state.AppendAudit
 		for j := range 500 {
@@ -146,8 +146,8 @@ func TestRemove_TakesALongQueueInSteps(t *testing.T) {
 
 func TestRestore_KeepsRunningQueuesOrTakesTheBackups(t *testing.T) {
 	t.Parallel()
-	backup := fsmtest.TakeSnapshot(t, start(t, "a", "b").FSM)
-	for want, f := range map[string]*fsmtest.Fixture{"a b next": start(t), "own next": start(t, "own")} {
+	backup := fsmtest.TakeSnapshot(t, withWebhook(t, "a", "b").FSM)
+	for want, f := range map[string]*fsmtest.Fixture{"a b next": withWebhook(t), "own next": withWebhook(t, "own")} {
 		moment := fsmtest.Get[*raftfsm.Moment](t)(f.FSM.Moment())
 		var merged bytes.Buffer
 		err := moment.WriteReplaced(&merged, bytes.NewReader(backup), raftfsm.Replacement{})
@@ -166,7 +166,7 @@ func TestRestore_KeepsRunningQueuesOrTakesTheBackups(t *testing.T) {
 func TestAck_GivesTheOrganizationRoomAgain(t *testing.T) {
 	t.Parallel()
 	store := recordtest.New()
-	store.Set(record.AtWebhooks, []state.Webhook{put("a", "*").Webhook})
+	store.Set(record.AtWebhooks, []state.Webhook{webhook("a", "*").Webhook})
 	store.Set(record.WebhookShareKey("a", "org_a"), state.WebhookQueue{Queued: state.MaxWebhookQueue - 1})
 	for i, c := range []state.Command{
 		happened("x", "org_a", "a.b", 1), state.AckWebhook{Name: "a", EventID: "evt_x"}, happened("y", "org_a", "a.b", 1), happened("z", "org_a", "a.b", 1),

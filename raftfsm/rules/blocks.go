@@ -1,5 +1,4 @@
-// Package blocks has the rule that blocks networks.
-package blocks
+package rules
 
 import (
 	"net/netip"
@@ -9,13 +8,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Set applies [state.SetBlock].
-func Set(b *batch.Batch, c state.SetBlock) state.Result {
+// This file has the rule that blocks networks.
+
+// setBlock applies [state.SetBlock].
+func setBlock(b *batch.Batch, c state.SetBlock) state.Result {
 	network, err := netip.ParsePrefix(c.Block.Network)
 	if err != nil || network.Masked().String() != c.Block.Network || c.Block.ExpiresAt < 0 {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	key, left := record.Block.Key(c.Block.Network), prune(b, c.PruneAt)
+	key, left := record.Block.Key(c.Block.Network), pruneBlocks(b, c.PruneAt)
 	switch exists := b.Has(key); {
 	case c.Remove && !exists:
 		return batch.Refuse(state.CodeNotFound)
@@ -31,8 +32,8 @@ func Set(b *batch.Batch, c state.SetBlock) state.Result {
 	return state.Result{}
 }
 
-// prune removes the blocks that had expired at a time, and returns how many are left.
-func prune(b *batch.Batch, at int64) (left int) {
+// pruneBlocks removes the blocks that had expired at a time, and returns how many are left.
+func pruneBlocks(b *batch.Batch, at int64) (left int) {
 	for _, r := range b.Scan(record.Block.Prefix(), nil, state.MaxBlocks) {
 		var block state.Block
 		switch err := state.Unmarshal(r.Value, &block); {

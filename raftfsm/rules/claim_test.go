@@ -1,4 +1,4 @@
-package claim_test
+package rules_test
 
 import (
 	"testing"

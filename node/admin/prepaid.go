@@ -1,4 +1,4 @@
-package adminaccounts
+package admin
 
 import (
 	"net/http"

@@ -1,4 +1,4 @@
-package leak_test
+package rules_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package adminaccounts_test
+package admin_test
 
 import (
 	"bytes"

@@ -1,8 +1,4 @@
-// Package adminconsole serves the console on the operators' listener: its files, its sessions, and the calls that only its pages make.
-//
-// [Routes] returns these calls. The files and the sign-in are open to everyone who reaches the listener. A caller without a
-// session learns nothing about the cluster from them. [adminhttp.Access] decides what a session may do.
-package adminconsole
+package admin
 
 import (
 	"encoding/json"
@@ -24,8 +20,13 @@ import (
 	"sluice/node/settings"
 )
 
-// Config is what [Routes] needs. All fields are required.
-type Config struct {
+// This file serves the console on the operators' listener: its files, its sessions, and the calls that only its pages make.
+//
+// [consoleRoutes] returns these calls. The files and the sign-in are open to everyone who reaches the listener. A caller without a
+// session learns nothing about the cluster from them. [adminhttp.Access] decides what a session may do.
+
+// consoleConfig is what [consoleRoutes] needs. All fields are required.
+type consoleConfig struct {
 	Cluster, Node string // their names
 	PublicURL     string // where clients reach the API
 	Access        *adminhttp.Access
@@ -34,13 +35,13 @@ type Config struct {
 	API           *authapi.Server
 }
 
-type calls struct{ Config }
+type consoleCalls struct{ consoleConfig }
 
-// Routes returns the console's calls with their handlers.
-func Routes(cfg Config) []adminhttp.Route {
-	c := calls{cfg}
+// consoleRoutes returns the console's calls with their handlers.
+func consoleRoutes(cfg consoleConfig) []adminhttp.Route {
+	c := consoleCalls{cfg}
 	return []adminhttp.Route{
-		adminhttp.Raw(adminapi.ConsoleFile, file),
+		adminhttp.Raw(adminapi.ConsoleFile, consoleFile),
 		adminhttp.Get(adminapi.GetSession, c.session),
 		adminhttp.Raw(adminapi.SignIn, c.signIn),
 		adminhttp.Raw(adminapi.SignOut, c.signOut),
@@ -50,7 +51,7 @@ func Routes(cfg Config) []adminhttp.Route {
 	}
 }
 
-func file(w http.ResponseWriter, r *http.Request) error {
+func consoleFile(w http.ResponseWriter, r *http.Request) error {
 	f, ok := console.Get(r.URL.Path, r.Header.Get("Accept-Encoding"), r.Header.Get("If-None-Match"))
 	if !ok {
 		return web.NewAdminProblem(http.StatusNotFound, "not_found", "the console has no such file")
@@ -66,7 +67,7 @@ func file(w http.ResponseWriter, r *http.Request) error {
 
 var signedOut = adminapi.ConsoleSession{Door: "operators"}
 
-func (c calls) signedIn(s consolesession.Session, role adminapi.Role) adminapi.ConsoleSession {
+func (c consoleCalls) signedIn(s consolesession.Session, role adminapi.Role) adminapi.ConsoleSession {
 	in := c.Settings.InForce()
 	return adminapi.ConsoleSession{Door: signedOut.Door, SignedIn: true, ConsoleOperator: &adminapi.ConsoleOperator{
 		Name: s.Name, Role: role.String(), ExpiresAt: time.Unix(s.Expires, 0).UTC(), Cluster: c.Cluster, Node: c.Node,
@@ -74,7 +75,7 @@ func (c calls) signedIn(s consolesession.Session, role adminapi.Role) adminapi.C
 	}}
 }
 
-func (c calls) session(r *http.Request) (adminapi.ConsoleSession, error) {
+func (c consoleCalls) session(r *http.Request) (adminapi.ConsoleSession, error) {
 	if s, role, ok := c.Access.Session(r); ok {
 		return c.signedIn(s, role), nil
 	}
@@ -82,7 +83,7 @@ func (c calls) session(r *http.Request) (adminapi.ConsoleSession, error) {
 }
 
 // signIn builds its JSON handler for each request, because that handler needs w to set the cookie.
-func (c calls) signIn(w http.ResponseWriter, r *http.Request) error {
+func (c consoleCalls) signIn(w http.ResponseWriter, r *http.Request) error {
 	return adminhttp.JSON(adminapi.SignIn, func(r *http.Request, in adminapi.SignInRequest) (adminapi.ConsoleSession, error) {
 		if (in.Token == "") == (in.Link == "") {
 			return signedOut, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either token or link")
@@ -95,17 +96,17 @@ func (c calls) signIn(w http.ResponseWriter, r *http.Request) error {
 	}).Handler(w, r)
 }
 
-func (c calls) signOut(w http.ResponseWriter, r *http.Request) error {
+func (c consoleCalls) signOut(w http.ResponseWriter, r *http.Request) error {
 	c.Access.SignOut(w, r)
 	return adminhttp.Answer(w, signedOut)
 }
 
-func (c calls) newLink(r *http.Request, _ struct{}) (adminapi.ConsoleLink, error) {
+func (c consoleCalls) newLink(r *http.Request, _ struct{}) (adminapi.ConsoleLink, error) {
 	code, expires, err := c.Access.NewLink(r)
 	return adminapi.ConsoleLink{Path: console.Path + "#link=" + code, ExpiresAt: expires.UTC().Truncate(time.Second)}, err
 }
 
-func (c calls) figures(r *http.Request) (json.RawMessage, error) {
+func (c consoleCalls) figures(r *http.Request) (json.RawMessage, error) {
 	report, err := c.History.Cluster(r.Context(), r.URL.Query())
 	if err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func (c calls) figures(r *http.Request) (json.RawMessage, error) {
 	return json.Marshal(report)
 }
 
-func (c calls) why(r *http.Request, in adminapi.WhyRequest) (explain.Answer, error) {
+func (c consoleCalls) why(r *http.Request, in adminapi.WhyRequest) (explain.Answer, error) {
 	if in.OrganizationID != "" && !web.PlainID(in.OrganizationID) {
 		return explain.Answer{}, web.Invalid("organization_id", "must be the id of an organization, or be left out")
 	}

@@ -1,4 +1,4 @@
-package adminblocks_test
+package admin_test
 
 import (
 	"encoding/json"
@@ -8,8 +8,6 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
-
-func TestMain(m *testing.M) { nodetest.Main(m) }
 
 func TestBlocks(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly))

@@ -1,7 +1,4 @@
-// Package access says whether the actor of a command may make a change in an organization.
-//
-// Handlers check that too, but the actor may lose the right before the entry is applied. So the rules ask again; start with [May].
-package access
+package rules
 
 import (
 	"sluice/raftfsm/batch"
@@ -9,8 +6,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// ActiveUser loads a user that is neither deleted nor disabled.
-func ActiveUser(b *batch.Batch, id string) *state.User {
+// This file says whether the actor of a command may make a change in an organization.
+//
+// Handlers check that too, but the actor may lose the right before the entry is applied. So the rules ask again; start with [mayAct].
+
+// activeUser loads a user that is neither deleted nor disabled.
+func activeUser(b *batch.Batch, id string) *state.User {
 	user := batch.Load[state.User](b, record.User.Key(id))
 	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil
@@ -18,8 +19,8 @@ func ActiveUser(b *batch.Batch, id string) *state.User {
 	return user
 }
 
-// LiveOrg loads an organization that is not deleted.
-func LiveOrg(b *batch.Batch, id string) *state.Organization {
+// liveOrg loads an organization that is not deleted.
+func liveOrg(b *batch.Batch, id string) *state.Organization {
 	org := batch.Load[state.Organization](b, record.Org.Key(id))
 	if org == nil || org.DeletedAt != 0 {
 		return nil
@@ -27,16 +28,16 @@ func LiveOrg(b *batch.Batch, id string) *state.Organization {
 	return org
 }
 
-// May reports whether the actor may make changes in the organization. For a key, grants are the scopes that it may pass on; for
+// mayAct reports whether the actor may make changes in the organization. For a key, grants are the scopes that it may pass on; for
 // a user they are nil, because the role decides. An actor without roles or scopes has no permissions, so a forgotten check
 // fails.
-func May(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
+func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 	switch {
-	case LiveOrg(b, org) == nil:
+	case liveOrg(b, org) == nil:
 	case actor.Operator:
 		return nil, true
 	case actor.UserID != "" && actor.KeyID == "":
-		if ActiveUser(b, actor.UserID) == nil {
+		if activeUser(b, actor.UserID) == nil {
 			return nil, false
 		}
 		member := batch.Load[state.Membership](b, record.Member.Pair(org, actor.UserID))
@@ -49,7 +50,7 @@ func May(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bo
 			}
 		}
 	case actor.KeyID != "" && actor.UserID == "":
-		key, makers := BoundKey(b, actor.KeyID)
+		key, makers := boundKey(b, actor.KeyID)
 		if key == nil || key.RevokedAt != 0 || key.OrganizationID != org || key.ExpiresAt != 0 && key.ExpiresAt <= b.At.Time {
 			return nil, false
 		}
@@ -58,7 +59,7 @@ func May(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bo
 		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled || key.DisabledBy != "" {
 			return nil, false
 		}
-		if o := Owner(b, org, key.Owner); o != nil && (o.Disabled || o.Revoking) {
+		if o := storedOwner(b, org, key.Owner); o != nil && (o.Disabled || o.Revoking) {
 			return nil, false
 		}
 		return &key.Scopes, true
@@ -66,35 +67,35 @@ func May(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bo
 	return nil, false
 }
 
-// BoundKey returns a key with its makers' restrictions applied, and those restrictions. The key is nil if it is missing.
-func BoundKey(b *batch.Batch, id string) (*state.APIKey, state.Lineage) {
+// boundKey returns a key with its makers' restrictions applied, and those restrictions. The key is nil if it is missing.
+func boundKey(b *batch.Batch, id string) (*state.APIKey, state.Lineage) {
 	key := batch.Load[state.APIKey](b, record.APIKey.Key(id))
 	if key == nil {
 		return nil, state.Lineage{}
 	}
-	makers := LineageOf(b, key)
+	makers := lineageOf(b, key)
 	makers.Bind(key)
 	return key, makers
 }
 
-// LineageOf returns the restrictions that a key's makers put on it.
-func LineageOf(b *batch.Batch, key *state.APIKey) state.Lineage {
+// lineageOf returns the restrictions that a key's makers put on it.
+func lineageOf(b *batch.Batch, key *state.APIKey) state.Lineage {
 	return state.LineageOf(key.CreatedBy,
 		func(id string) *state.User { return batch.Load[state.User](b, record.User.Key(id)) },
 		func(id string) *state.APIKey { return batch.Load[state.APIKey](b, record.APIKey.Key(id)) })
 }
 
-// ManagesOwners is May for a change to an organization's customers. A test key or a key with an owner may not make one.
-func ManagesOwners(b *batch.Batch, actor state.Actor, org string) bool {
-	if _, ok := May(b, actor, org); !ok || actor.KeyID == "" {
+// managesOwners is May for a change to an organization's customers. A test key or a key with an owner may not make one.
+func managesOwners(b *batch.Batch, actor state.Actor, org string) bool {
+	if _, ok := mayAct(b, actor, org); !ok || actor.KeyID == "" {
 		return ok
 	}
 	key := batch.Load[state.APIKey](b, record.APIKey.Key(actor.KeyID))
 	return key != nil && key.Owner == "" && key.Env() == state.EnvLive
 }
 
-// Owner loads the record of an owner without its metadata, even a deleted one. id may be "".
-func Owner(b *batch.Batch, org, id string) *state.Owner {
+// storedOwner loads the record of an owner without its metadata, even a deleted one. id may be "".
+func storedOwner(b *batch.Batch, org, id string) *state.Owner {
 	if id == "" {
 		return nil
 	}

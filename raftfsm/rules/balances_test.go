@@ -1,4 +1,4 @@
-package quotas_test
+package rules_test
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package blocks_test
+package rules_test
 
 import (
 	"fmt"
