@@ -16,33 +16,53 @@ const (
 	metaSize     = 64
 	metaChecksum = 56 // FNV-1a of the bytes before it
 	metaMagic    = 0xED0CDAED
-	metaPageSize = 8 // offset of the page size
+	metaPageSize = 8  // offset of the page size
+	metaRoot     = 16 // offset of the root page's id
+	metaPages    = 40 // offset of the number of pages
+	metaCommit   = 48 // offset of the commit's number
 )
 
-func checkMeta(path string) error {
+// checkFile checks both meta pages, and the structure of the pages that the newer one leads to.
+func checkFile(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	size, err := checkMetaAt(file, 0)
+	meta, err := readMeta(file, 0)
 	if err != nil {
 		return err
 	}
-	_, err = checkMetaAt(file, int64(size))
-	return err
+	pageSize := uint64(binary.NativeEndian.Uint32(meta[metaPageSize:]))
+	second, err := readMeta(file, int64(pageSize))
+	if err != nil {
+		return err
+	}
+	if binary.NativeEndian.Uint64(second[metaCommit:]) > binary.NativeEndian.Uint64(meta[metaCommit:]) {
+		meta = second
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	pages := binary.NativeEndian.Uint64(meta[metaPages:])
+	if pageSize < pageHeader || pages > uint64(info.Size())/pageSize {
+		return fmt.Errorf("%w: the file is cut off", ErrCorrupt)
+	}
+	tree := pageTree{file: file, pageSize: pageSize, seen: make([]bool, pages)}
+	return tree.check(binary.NativeEndian.Uint64(meta[metaRoot:]), nil, nil)
 }
 
-// checkMetaAt checks the meta of the page at offset and returns the page size that it tells.
-func checkMetaAt(file io.ReaderAt, offset int64) (pageSize uint32, err error) {
+// readMeta returns the meta of the page at offset, if it is valid.
+func readMeta(file io.ReaderAt, offset int64) ([]byte, error) {
 	meta := make([]byte, metaSize)
 	if _, err := file.ReadAt(meta, offset+metaOffset); err != nil {
-		return 0, fmt.Errorf("%w: meta page at %d: %w", ErrCorrupt, offset, err)
+		return nil, fmt.Errorf("%w: meta page at %d: %w", ErrCorrupt, offset, err)
 	}
 	sum := fnv.New64a()
 	sum.Write(meta[:metaChecksum])
 	if binary.NativeEndian.Uint32(meta) != metaMagic || binary.NativeEndian.Uint64(meta[metaChecksum:]) != sum.Sum64() {
-		return 0, fmt.Errorf("%w: meta page at %d is garbled", ErrCorrupt, offset)
+		return nil, fmt.Errorf("%w: meta page at %d is garbled", ErrCorrupt, offset)
 	}
-	return binary.NativeEndian.Uint32(meta[metaPageSize:]), nil
+	return meta, nil
 }

@@ -139,12 +139,12 @@ func (s *Store) open() error {
 	case info.Size() == 0: // bbolt would begin a new log in it
 		return fmt.Errorf("%w: the file is empty", ErrCorrupt)
 	}
+	if err := checkFile(s.config.Path); err != nil {
+		return err
+	}
 	db, err := s.openOwn()
 	if err != nil {
 		return err
-	}
-	if err := checkMeta(s.config.Path); err != nil {
-		return errors.Join(err, db.Close())
 	}
 	if db, err = s.compact(db); err != nil {
 		return err
