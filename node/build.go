@@ -270,6 +270,9 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.CallDebit = n.rates.CallDebit
 	c.ReadQuotas, c.Leaderless, c.Level = n.fsm.View().Quota, n.replica.Leaderless, n.fsm.Level
 	l, err := limiter.Open(c)
+	if errors.Is(err, limiter.ErrDamaged) {
+		return nil, fmt.Errorf("%w: empty %s and start the node again; it then loses its counts of limits, as after a power cut", err, dir)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"sluice/authapi"
+	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 )
@@ -17,7 +19,10 @@ var (
 // NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory or the
 // secrets. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
 func NeedsOperator(err error) bool {
-	for _, final := range []error{ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret, raftfsm.ErrDamaged, logstore.ErrCorrupt} {
+	for _, final := range []error{
+		ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret,
+		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
+	} {
 		if errors.Is(err, final) {
 			return true
 		}

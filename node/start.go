@@ -226,7 +226,7 @@ func (n *Node) openStores() error {
 		return err
 	}
 	if err := n.data.UnfinishedRecovery(); err != nil {
-		return err
+		return n.data.ExplainDamage(err)
 	}
 	n.log = nodeLogger(n.log, n.data.NodeID, n.cfg.Name)
 	for _, note := range n.cfg.SecretFileNotes() {
@@ -257,6 +257,9 @@ func (n *Node) openStores() error {
 	}
 	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.disks.WaitForSpace}
 	c.IndexBytes = n.cfg.Auth.IndexBytes()
+	if err := n.data.Repair(n.opts.clock(), n.log); err != nil {
+		return err
+	}
 	m, err := n.data.Membership()
 	if err != nil {
 		return err
@@ -265,7 +268,7 @@ func (n *Node) openStores() error {
 		c.ClusterID = m.ClusterID
 		n.formedID.Store(&m.ClusterID)
 	}
-	if n.fsm, err = raftfsm.Open(c); err != nil {
+	if n.fsm, err = datadir.OpenState(c); err != nil {
 		return n.data.ExplainDamage(err)
 	}
 	if err := n.openMeter(); err != nil {
@@ -356,7 +359,7 @@ func (n *Node) form(ctx context.Context) error {
 	}
 	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
-		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
+		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
 	})
 	if err != nil {
 		return n.data.ExplainDamage(err)
@@ -384,6 +387,17 @@ func (n *Node) form(ctx context.Context) error {
 		return err
 	}
 	return n.startLimiter(ctx)
+}
+
+// knownPeers returns the ids of the other members as far as this node knows them, and the other addresses in its configuration.
+func (n *Node) knownPeers() []string {
+	peers := n.network.Book().Others(n.data.NodeID)
+	for _, e := range n.network.Discovery().ExpandAll(n.ctx, slices.Concat(n.cfg.Join, n.cfg.InitialMembers)) {
+		if own := n.network.Self().Peer; e.Entry != own && e.Address != own {
+			peers = append(peers, e.Address)
+		}
+	}
+	return peers
 }
 
 // followState hands on what the replicated state says about shares, addresses, settings and the keyring of gossip.

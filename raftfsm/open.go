@@ -205,6 +205,9 @@ func (f *FSM) adopt(h *handle) error {
 		if err != nil {
 			return err
 		}
+		if schema == nil {
+			return damagedf(h.dir, "its first record is missing")
+		}
 		if len(schema) != 2 || binary.BigEndian.Uint16(schema) != record.SchemaVersion {
 			return fmt.Errorf("%w: %x, this one reads %d", ErrSchema, schema, record.SchemaVersion)
 		}

@@ -202,10 +202,14 @@ func readCurrent(dir string) (string, error) {
 		return "", err
 	}
 	name := strings.TrimSpace(string(content))
-	if _, ok := dbNumber(name); !ok {
-		return "", fmt.Errorf("%s names %q, which is not a database directory", currentFile, name)
+	_, ok := dbNumber(name)
+	if ok {
+		_, err = os.Stat(filepath.Join(dir, name))
 	}
-	return name, nil
+	if !ok || errors.Is(err, fs.ErrNotExist) {
+		return "", damagedf(filepath.Join(dir, currentFile), "it names %q, which is not a database directory", name)
+	}
+	return name, err
 }
 
 func dbName(number uint64) string { return fmt.Sprintf("%s%06d", dbPrefix, number) }
@@ -242,7 +246,7 @@ func RemoveUnfinished(dir string) error {
 	if err == nil {
 		err = removeStale(dir, current)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) { // Open reports the damage
 		return nil
 	}
 	return err

@@ -2,10 +2,12 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -14,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/table"
@@ -25,8 +28,7 @@ import (
 //
 // The tables are read as files, not through Badger: it would answer from its cache, and it panics on some damage without naming the file.
 
-// ErrDamaged means that a file of the state is damaged and the node's state is lost. Remove the node from the cluster, then let
-// it join as a new one.
+// ErrDamaged means that a file of the state is damaged. After [SetAside], Raft's snapshot and log can build the state again.
 var ErrDamaged = errors.New("the replicated state is damaged")
 
 func damagedf(path, format string, args ...any) error {
@@ -44,13 +46,47 @@ func verifyStopped(dir string) error {
 	if err := verifyTables(dir, tables, min(runtime.GOMAXPROCS(0), 4)); err != nil {
 		return err
 	}
-	logs, err := os.ReadDir(dir)
-	for _, entry := range logs {
-		if err == nil && strings.HasSuffix(entry.Name(), ".mem") {
-			err = verifyMemtable(filepath.Join(dir, entry.Name()))
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		switch path := filepath.Join(dir, entry.Name()); {
+		case err != nil:
+		case strings.HasSuffix(path, ".mem"):
+			err = cmp.Or(verifyHeader(path), verifyMemtable(path))
+		case strings.HasSuffix(path, ".vlog"):
+			err = verifyHeader(path)
+		case entry.Name() == badger.KeyRegistryFileName:
+			_, err = readStart(path, keyRegistrySize)
 		}
 	}
 	return err
+}
+
+const (
+	logHeader       = 20 // of a memtable's log and a value log: the id of a key, which is 0, and its nonce
+	keyRegistrySize = 28 // without keys
+)
+
+// verifyHeader checks the header of a log. Badger would refuse a wrong one too, but its errors do not tell damage from a full disk.
+func verifyHeader(path string) error {
+	header, err := readStart(path, logHeader)
+	if err == nil && binary.BigEndian.Uint64(header) != 0 {
+		return damagedf(path, "its header names an encryption key")
+	}
+	return err
+}
+
+// readStart returns the first bytes of a file. A shorter file is damaged.
+func readStart(path string, size int) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	start := make([]byte, size)
+	if _, err = file.ReadAt(start, 0); errors.Is(err, io.EOF) {
+		return nil, damagedf(path, "it is cut off")
+	}
+	return start, err
 }
 
 // verifyRunning checks the tables of a database that is open. Those that it replaces meanwhile do not count.
@@ -78,7 +114,7 @@ func verifyRunning(dir string) error {
 func (f *FSM) verify(h *handle) error {
 	err := verifyRunning(h.dir)
 	if errors.Is(err, ErrDamaged) {
-		f.fail(err)
+		f.fail(fmt.Errorf("%w; the node rebuilds the state at its next start", err))
 	}
 	return err
 }
@@ -150,8 +186,11 @@ func verifyTable(path string, id uint64, info badger.TableManifest) (err error) 
 	if errors.Is(err, fs.ErrNotExist) {
 		return damagedf(path, "it is missing")
 	}
-	if err != nil {
+	if errors.Is(err, syscall.EIO) {
 		return damagedf(path, "%v", err)
+	}
+	if err != nil { // such as a missing permission, or too many open files
+		return err
 	}
 	defer func() {
 		if r := recover(); r != nil { // Badger's way to say that it cannot make sense of a length
@@ -176,11 +215,8 @@ func verifyMemtable(path string) error {
 	if err != nil {
 		return err
 	}
-	const (
-		fileHeader = 20 // the id of a key, which is 0, and its nonce
-		maxHeader  = 22
-	)
-	at := min(fileHeader, len(data))
+	const maxHeader = 22
+	at := min(logHeader, len(data))
 	for {
 		size, whole := walEntry(data[at:])
 		if whole {

@@ -50,6 +50,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/peer"
@@ -124,6 +126,8 @@ type StartConfig struct {
 	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
 	Member    bool               // this node has been a member before: an empty log is a lost one
 
+	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
+	Peers func() []string
 	// May is asked before a command enters the log. Its error refuses the command.
 	May   func(ctx context.Context, k *Raft, envelope []byte) error
 	Fatal func(error)             // ends the process after a failed write; nil for the log store's default
@@ -144,6 +148,9 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
 		hangUp: rp.network.HangUpRaft,
+		fetch: func(into raft.SnapshotStore, minIndex uint64) error {
+			return rp.fetchSnapshot(into, c.Peers(), minIndex)
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -246,6 +253,8 @@ func (rp *Replica) LeaderID() string {
 
 // Register adds the calls of this package to the server for peers.
 func (rp *Replica) Register(s *peer.Server) {
+	peer.Handle(s, pathSnapshot, peer.Members, peer.MaxSmallBody, rp.serveSnapshot)
+	peer.Handle(s, pathSnapshotChunk, peer.Members, peer.MaxSmallBody, rp.serveSnapshotChunk)
 	s.HandleForward(rp.serveForward)
 	s.HandleBarrier(rp.serveBarrier)
 	peer.Handle(s, pathWriteTime, peer.Members, peer.MaxSmallBody, rp.serveWriteTime)

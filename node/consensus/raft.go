@@ -58,7 +58,8 @@ type consensusConfig struct {
 	hangUp    func()                  // ends the connections that Raft has accepted
 	room      func(id string, size int64) error
 	time      *clustertime.Clock
-	standBack *atomic.Bool // nothing is dialled for Raft while it is set
+	standBack *atomic.Bool                                         // nothing is dialled for Raft while it is set
+	fetch     func(into raft.SnapshotStore, minIndex uint64) error // gets a snapshot from a peer
 }
 
 // Raft wraps this node's running Raft, and tracks the leader and the silent followers. It is safe for concurrent use.
@@ -71,6 +72,8 @@ type Raft struct {
 	times *raftTimes
 	pacer *idlePacer
 	time  *clustertime.Clock
+
+	snapshots *Snapshots
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
 
@@ -137,17 +140,17 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		}
 	}()
 	hlog := logging.NewHCLog(cfg.log, "raft")
-	files, err := openSnapshots(cfg.dir, hlog)
+	files, err := OpenSnapshots(cfg.dir, cfg.log)
 	if err != nil {
 		return nil, err
 	}
 	snaps := watchedSnapshots{files, cfg.disks, cfg.hangUp}
+	if err := prepareStores(cfg, store, files); err != nil {
+		return nil, err
+	}
 	last, snapshot, err := StoredState(store, snaps)
 	if err != nil {
 		return nil, err
-	}
-	if cfg.member && last == 0 && snapshot == 0 {
-		return nil, fmt.Errorf("%w: remove this node from the cluster, empty its data directory and join as a new node", ErrLogLost)
 	}
 	applied := cfg.fsm.AppliedIndex()
 	if applied > max(last, snapshot) {
@@ -182,7 +185,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
-		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends,
+		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
 		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, maxHandover: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
@@ -232,6 +235,10 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	})
 	k.raft.RegisterObserver(k.observer)
 	k.wg.Go(k.watch)
+	k.wg.Go(k.replaceLostSnapshots)
+	if err := cfg.fsm.RemoveAside(); err != nil {
+		cfg.log.Warn("damaged state not removed", "error", err)
+	}
 	return k, nil
 }
 

@@ -18,6 +18,7 @@
 package datadir
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -33,8 +34,6 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"sluice/node/secret"
-	"sluice/raftfsm"
-	"sluice/raftfsm/logstore"
 )
 
 // Files of the data directory. The directory is 0700 and everything in it 0600.
@@ -164,11 +163,11 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 	var left leftMark
 	gone, err := d.read(leftFile, &left)
 	if err != nil {
-		return nil, err
+		return nil, d.ExplainDamage(err)
 	}
 	if gone {
 		if rejoin, err := d.Rejoin(); err != nil {
-			return nil, err
+			return nil, d.ExplainDamage(err)
 		} else if rejoin == nil {
 			return nil, fmt.Errorf("%w at %s: empty %s, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
 		}
@@ -200,11 +199,15 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 
 // readIdentity reads a directory's identity file. found is false if the file is missing.
 func readIdentity(path string) (id identity, found bool, err error) {
-	found, err = (&Dir{path: path}).read(IdentityFile, &id)
-	if err == nil && found && (id.Version != 1 || !secret.ValidNodeID(id.NodeID)) {
-		err = fmt.Errorf("%s: unknown version or malformed node id", filepath.Join(path, IdentityFile))
+	d := &Dir{path: path}
+	switch found, err = d.read(IdentityFile, &id); {
+	case !found:
+	case id.Version > 1:
+		err = fmt.Errorf("%s: unknown version %d", filepath.Join(path, IdentityFile), id.Version)
+	case id.Version != 1 || !secret.ValidNodeID(id.NodeID):
+		err = fmt.Errorf("%w: %s: malformed version or node id", ErrDamaged, filepath.Join(path, IdentityFile))
 	}
-	return id, found, err
+	return id, found, d.ExplainDamage(err)
 }
 
 // Path returns the directory's path.
@@ -301,30 +304,38 @@ func (d *Dir) read(name string, v any) (found bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read %s: %w", name, err)
 	}
+	if _, ok := CutChecksum(text); !ok && bytes.HasPrefix(text, []byte(checksumField)) {
+		return false, fmt.Errorf("%w: %s does not match its checksum", ErrDamaged, path)
+	}
 	if err := json.Unmarshal(text, v); err != nil {
-		return false, fmt.Errorf("read %s: %w", path, err)
+		return false, fmt.Errorf("%w: %s: %w", ErrDamaged, path, err)
 	}
 	return true, nil
 }
 
-// write replaces a file durably: new file, synced, renamed, directory synced.
+// write replaces a file with a struct as JSON, and adds a checksum.
 func (d *Dir) write(name string, v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	path := filepath.Join(d.path, name)
+	return ReplaceFile(filepath.Join(d.path, name), AddChecksum(append(text, '\n')))
+}
+
+// ReplaceFile replaces a file durably: new file, synced, renamed, directory synced.
+func ReplaceFile(path string, text []byte) error {
+	name := filepath.Base(path)
 	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	_, err = f.Write(append(text, '\n'))
+	_, err = f.Write(text)
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
 		err = os.Rename(path+".new", path)
 	}
 	if err == nil {
-		err = SyncDir(d.path)
+		err = SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -339,14 +350,6 @@ func SyncDir(path string) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
-}
-
-// ExplainDamage adds advice for the operator if err means that a store is damaged.
-func (d *Dir) ExplainDamage(err error) error {
-	if errors.Is(err, raftfsm.ErrDamaged) || errors.Is(err, logstore.ErrCorrupt) {
-		return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), empty %s, and let it join", err, d.NodeID, d.path)
-	}
-	return err
 }
 
 // Close gives the lock back. The lock file stays: removing it would let two processes lock two different files.

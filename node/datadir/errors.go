@@ -13,3 +13,6 @@ var ErrLeft = errors.New("this node has left the cluster for good")
 
 // ErrRecovering means that a recovery of the data directory was interrupted.
 var ErrRecovering = errors.New("a recovery of this data directory has begun and not ended: repeat `sluice cluster recover`")
+
+// ErrDamaged means that a file of the data directory is not what the node has written.
+var ErrDamaged = errors.New("the data directory is damaged")

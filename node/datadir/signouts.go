@@ -1,5 +1,10 @@
 package datadir
 
+import (
+	"encoding/json"
+	"path/filepath"
+)
+
 const signOutsFile = "signouts.json"
 
 // SignOuts lists the ended console sessions of one operator's token. Times are Unix seconds.
@@ -15,4 +20,11 @@ func (d *Dir) SignOuts() (all map[string]SignOuts, err error) {
 }
 
 // SetSignOuts replaces the sign-outs. It may run concurrently with other methods, but not with itself.
-func (d *Dir) SetSignOuts(all map[string]SignOuts) error { return d.write(signOutsFile, all) }
+func (d *Dir) SetSignOuts(all map[string]SignOuts) error {
+	text, err := json.Marshal(all)
+	if err != nil {
+		return err
+	}
+	// There is no checksum, because earlier releases would take its field for a fingerprint.
+	return ReplaceFile(filepath.Join(d.path, signOutsFile), text)
+}

@@ -92,7 +92,7 @@ type Recovery struct {
 type recoveredStores struct {
 	data  *datadir.Dir
 	log   *logstore.Store
-	snaps raft.SnapshotStore
+	snaps *consensus.Snapshots
 	fsm   *raftfsm.FSM
 	conf  *raft.Config
 	trans raft.Transport
@@ -225,6 +225,9 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 	if err := s.data.RemoveLeftovers(); err != nil {
 		return nil, err
 	}
+	if err := s.data.Repair(now, log); err != nil {
+		return nil, err
+	}
 	fatal := func(err error) { s.fatal = err }
 	dir := filepath.Join(cfg.DataDir, datadir.RaftDir)
 	if _, err := os.Stat(filepath.Join(dir, "log.db")); err != nil {
@@ -234,8 +237,8 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 		return nil, err
 	}
 	hlog := logging.NewHCLog(log, "raft")
-	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, consensus.SnapshotsKept, hlog); err != nil {
-		return nil, fmt.Errorf("open snapshots: %w", err)
+	if s.snaps, err = consensus.OpenSnapshots(dir, log); err != nil {
+		return nil, err
 	}
 	if begun, err := s.data.ReadRecovery(new(datadir.RecoveryPlan)); err != nil {
 		return nil, err
@@ -251,8 +254,11 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 		return nil, err
 	}
 	// No cluster id is passed, because the recovery changes it.
-	if s.fsm, err = raftfsm.Open(raftfsm.Config{Dir: path, Logger: log.With("component", "state"), Fatal: fatal}); err != nil {
+	if s.fsm, err = datadir.OpenState(raftfsm.Config{Dir: path, Logger: log.With("component", "state"), Fatal: fatal}); err != nil {
 		return nil, err
+	}
+	if err := s.snaps.Prepare(s.log, 0, nil); err != nil { // a recovery restores the snapshot whatever the state holds
+		return nil, fmt.Errorf("%w: recover from another node, or restore a backup", err)
 	}
 	s.conf = raft.DefaultConfig()
 	s.conf.LocalID = raft.ServerID(s.data.NodeID)
