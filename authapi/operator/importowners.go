@@ -127,7 +127,7 @@ func (m *ownerImport) organization(id string) (org *state.Organization, err erro
 }
 
 func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
-	if err := m.owners.Writable(); err != nil {
+	if err := m.owners.Writable(ctx, state.Actor{Operator: !m.dryRun}); err != nil { // a dry run must not raise the level
 		return err
 	}
 	l := line.selling

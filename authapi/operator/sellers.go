@@ -62,7 +62,7 @@ func (s *Sellers) SetOverrides(ctx context.Context, by Operator, id string, list
 
 func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd state.SetOrgTerms, detail ...string) (Organization, error) {
 	return inOrganization(ctx, s, cmd.OrganizationID, note, func(ctx context.Context, org *state.Organization) (Organization, error) {
-		if err := s.owners.Writable(); err != nil {
+		if err := s.owners.Writable(ctx, asOperator); err != nil {
 			return Organization{}, err
 		}
 		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, cluster.KindOrganization, org.ID, detail...)}

@@ -27,10 +27,10 @@ func (c Caller) audit(name, org, id string, detail ...string) []state.AuditEvent
 }
 
 // Writable returns a 409 while some node may not know owners' records and sellers.
-func (s *Service) Writable() error {
-	if s.State.Level() < state.OwnerLevel {
-		return web.NewProblem(http.StatusConflict, state.CodeConflict,
-			"owners and sellers cannot be changed while the cluster is being upgraded; try again ten minutes after all nodes run this version")
+// For an operator, it raises the cluster's level if it can.
+func (s *Service) Writable(ctx context.Context, by state.Actor) error {
+	if err := s.Cluster.NeedLevel(ctx, by, s.State.Level(), state.OwnerLevel); err != nil {
+		return err
 	}
 	_, err := s.records()
 	return err
@@ -57,7 +57,7 @@ func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner
 
 // Update changes an owner, and makes its record if there is none. ctx must have a deadline.
 func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization, id string, fields *Fields) (Detail, error) {
-	if err := s.Writable(); err != nil {
+	if err := s.Writable(ctx, by.Actor); err != nil {
 		return Detail{}, err
 	}
 	change, err := fields.Read(s.Settings.Live(), org, id, s.Clock())
@@ -85,7 +85,7 @@ const deleteSteps = 40
 
 // Delete ends an owner's keys, and erases all but the billing day.
 func (s *Service) Delete(ctx context.Context, by Caller, org *state.Organization, id string) error {
-	if err := s.Writable(); err != nil {
+	if err := s.Writable(ctx, by.Actor); err != nil {
 		return err
 	}
 	if organization.CheckOwner(id) != "" {

@@ -49,9 +49,8 @@ func problemOf(err error) error {
 }
 
 func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
-	if s.State.Level() < state.LevelOf(state.TypeChangeBalance) {
-		return "", web.NewProblem(http.StatusConflict, state.CodeConflict,
-			"balances cannot be changed while the cluster is being upgraded; try again ten minutes after all nodes run this version")
+	if err := s.Cluster.NeedLevel(ctx, actor, s.State.Level(), state.LevelOf(state.TypeChangeBalance)); err != nil {
+		return "", err
 	}
 	c.Name, c.Dates = b.Name, cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
 	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})

@@ -106,15 +106,15 @@ func blockEvent(name string, r *http.Request, b state.Block) []state.AuditEvent 
 
 func (s *Blocks) propose(ctx context.Context, cmd state.SetBlock) error {
 	s.Cluster.CatchUpToRead()
-	if s.View.Level() < state.LevelOf(state.TypeSetBlock) { // the command would raise the level, and so prevent a rollback
-		return web.NewProblem(http.StatusConflict, "conflict", "blocks need level 5: finish the upgrade of all nodes first (docs/upgrade.md)")
-	}
 	if s.ClockConfirmed() {
 		cmd.PruneAt = cmd.Block.CreatedAt
 	}
 	ctx, cancel := context.WithTimeout(ctx, blockTimeout)
 	defer cancel()
-	_, err := s.Cluster.Propose(ctx, cmd)
+	err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, s.View.Level(), state.LevelOf(state.TypeSetBlock))
+	if err == nil {
+		_, err = s.Cluster.Propose(ctx, cmd)
+	}
 	switch {
 	case err == nil:
 		return nil
