@@ -186,6 +186,9 @@ func (n *Node) hello(caller string) peer.Hello {
 		if servers, err := k.Servers(); err == nil {
 			reply.Servers = servers
 		}
+		if k.Leads() {
+			reply.Compacted, reply.LevelRises = k.Compacted(), n.membership.LevelRises()
+		}
 	}
 	return reply
 }

@@ -46,6 +46,15 @@ func mentions(n *adminapi.NodeStatus, check, text string) bool {
 
 func behind(n *adminapi.NodeStatus) bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
 
+// needsSnapshot reports whether a node lacks entries that the leader has only in a snapshot.
+func (v survey) needsSnapshot(n *adminapi.NodeStatus) bool {
+	leader := v.seen[v.Leader].Reply
+	return n.Alive && v.seen[n.ID].Reply.Applied < min(leader.Compacted, leader.Applied)
+}
+
+// catchesUp reports whether a node is far behind. It may then lack the keys of gossip, so its silence says nothing about the network.
+func (v survey) catchesUp(n *adminapi.NodeStatus) bool { return behind(n) || v.needsSnapshot(n) }
+
 // title names the node in advice.
 func title(n *adminapi.NodeStatus) string {
 	if n.Name == "" {
@@ -153,7 +162,11 @@ func (v survey) advise() {
 }
 
 func (v survey) adviseAnswering(n *adminapi.NodeStatus) {
-	if hello := v.seen[n.ID].Reply; behind(n) && hello.TakesEntries() {
+	switch hello := v.seen[n.ID].Reply; {
+	case !hello.TakesEntries():
+	case v.needsSnapshot(n):
+		v.add("%s: it should catch up once it has the leader's snapshot; if that takes long, check its free disk space and the leader's log", title(n))
+	case behind(n):
 		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n))
 	}
 	for _, r := range remedies {
@@ -237,7 +250,11 @@ func (v survey) adviseLink(a, b *adminapi.NodeStatus) {
 	if v.misses(a, b) || v.misses(b, a) || v.lostLeader(a, b) || v.lostLeader(b, a) {
 		v.add("%s and %s: let them reach each other's peer addresses, %s and %s, by TCP", title(a), title(b), a.PeerAddress, b.PeerAddress)
 	}
-	if mentions(a, "gossip", b.ID) || mentions(b, "gossip", a.ID) {
+	// A node sends no packets until its limiter is open.
+	unheard := func(n, by *adminapi.NodeStatus) bool {
+		return mentions(by, "gossip", n.ID) && !v.catchesUp(n) && !mentions(n, "limiter", "not open yet")
+	}
+	if unheard(a, b) || unheard(b, a) {
 		v.add("%s and %s: let them reach each other's gossip addresses, %s and %s, by UDP and TCP", title(a), title(b), a.GossipAddress, b.GossipAddress)
 	}
 }

@@ -98,6 +98,13 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"followers are cut apart", 3, func(v survey) { reaches(v, "c", "b", false) }, 0, []string{"b and c: let them reach each other's peer addresses, b:7100 and c:7100"}},
 		{"cut from the leader", 3, func(v survey) { v.AnsweredBy = "b"; leaderless(v, "c") }, 0, []string{"a and c: let them reach each other's peer"}},
 		{"gossip is cut between two", 3, func(v survey) { v.say("b", "gossip: c") }, 1, []string{"b and c: let them reach each other's gossip addresses, b:7101 and c:7101"}},
+		{"waits for a snapshot", 3, func(v survey) {
+			v.observe("a", func(o *observed) { o.Reply.Applied, o.Reply.Compacted = 90, 50 })
+			v.observe("b", func(o *observed) { o.Reply.Applied = 50 })
+			v.say("c", "fresh: state never confirmed by a leader")
+			v.say("b", "gossip: c")
+		}, 0, []string{"c: it should catch up once it has the leader's snapshot"}},
+		{"unheard until its limiter runs", 3, func(v survey) { v.say("b", "gossip: c"); v.say("c", "limiter: not open yet") }, 1, []string{"A check fails"}},
 		{"no leader", 3, func(v survey) { leaderless(v, "a", "b", "c") }, 0, []string{"there is no leader"}},
 		{"no leader since disks are full", 1, func(v survey) { leaderless(v, "a"); full(v, "a") }, 0, []string{"a: check its disk"}},
 		{"a full disk", 3, func(v survey) { full(v, "c") }, 0, []string{"c: check its disk"}},

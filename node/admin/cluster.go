@@ -79,6 +79,10 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			newest = max(newest, h.Reply.Applied)
 		}
 	}
+	v := survey{&s, seen}
+	if at := seen[s.Leader].Reply.LevelRises; at != 0 {
+		s.LevelRisesAt = unixMillis(at)
+	}
 	voters, alive := 0, 0
 	for i, m := range members {
 		node := adminapi.NodeStatus{ID: m.ID, PeerAddress: m.Address, Role: "nonvoter", InRoster: slices.Contains(s.Roster.Nodes, m.ID), Problems: []string{}}
@@ -108,7 +112,9 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			node.AppliedIndex, node.Lag = &applied, &lag
 			level := membership.LevelOf(h.Reply.Level)
 			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
-			if lag > membership.MaxLag {
+			if v.needsSnapshot(&node) {
+				problem("waits for a snapshot: it is %d entries behind", lag)
+			} else if lag > membership.MaxLag {
 				problem("is %d entries behind", lag)
 			}
 			for _, text := range h.Reply.Problems[:min(len(h.Reply.Problems), peer.MaxHelloProblems)] {
@@ -123,7 +129,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 				problem("believes that %s is the leader", h.Reply.LeaderID)
 			}
 		}
-		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) {
+		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) && !v.catchesUp(&node) {
 			where := ""
 			if node.GossipTried = a.gossip.LastTriedAddress(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
@@ -152,7 +158,6 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d voters answer: no majority", alive, voters))
 	}
 	addAllowances(&s, a.settings.Quotas(), names, a.clock())
-	v := survey{&s, seen}
 	a.addShortfalls(ctx, v, members)
 	a.addCrowding(ctx, v, members)
 	if err := a.addWebhooks(ctx, &s); err != nil {

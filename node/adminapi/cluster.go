@@ -29,6 +29,8 @@ type ClusterStatus struct {
 	Nodes       []NodeStatus `json:"nodes"`  // by id
 	Leaves      []LeaveEntry `json:"leaves"` // of nodes whose shares count in windows that may be open
 	Level       uint64       `json:"level"`  // what all members' versions can read (state.Level)
+	// LevelRisesAt is when the leader will raise Level. It is set only once all members support a higher level.
+	LevelRisesAt *time.Time `json:"level_rises_at,omitempty"`
 	// Certificates is true if the nodes use certificates that the operator supplied (peer.tls_cert).
 	Certificates bool `json:"certificates"`
 	// Voters counts all voters, and VotersAnswering those that just answered. VotersWorking counts those that also take the

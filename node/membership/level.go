@@ -92,8 +92,23 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 		raise:  func(ctx context.Context, level uint64) error { return ms.RaiseLevel(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
-		return errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
+		err := errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
+		var due int64
+		if !watch.since.IsZero() {
+			due = ms.clock().Add(watch.delay - time.Since(watch.since)).UnixMilli()
+		}
+		ms.levelDue.Store(due)
+		return err
 	}
+}
+
+// LevelRises returns when this node will raise the cluster's level if it still leads then, in Unix milliseconds. It returns 0 if
+// no rise is due.
+func (ms *Membership) LevelRises() int64 {
+	if ms.fsm.Level() >= state.Level {
+		return 0
+	}
+	return ms.levelDue.Load()
 }
 
 // commonLevel returns the highest level that every member's version knows, 0 if one does not answer.
@@ -128,8 +143,11 @@ type levelWatch struct {
 // look is called again and again while this node leads.
 func (w *levelWatch) look(ctx context.Context) error {
 	now := w.now()
-	if w.level() >= state.Level || now.Sub(w.asked) < w.delay/10 {
+	if w.level() >= state.Level || now.Sub(w.asked) < w.delay/100 {
 		return nil
+	}
+	if now.Sub(w.asked) > w.delay/10 { // another node has led meanwhile, so a downgrade may have gone unnoticed
+		w.since = time.Time{}
 	}
 	w.asked = now
 	common := w.common(ctx)

@@ -113,6 +113,7 @@ type Membership struct {
 	joiner    *joiner
 	probation probation
 	cleaned   atomic.Int64 // dead members that this node removed as the leader
+	levelDue  atomic.Int64 // see LevelRises
 	demoted   atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
 	once      logging.Throttle
 	votes     sync.Mutex // held from counting the voters until the change is committed; taken after levels

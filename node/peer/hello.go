@@ -44,6 +44,10 @@ type Hello struct {
 	Storage SpaceLevel `cbor:"20,keyasint,omitempty"`
 	// Process is a random id of the process. It is nil from older versions.
 	Process []byte `cbor:"61,keyasint,omitempty"`
+	// Compacted is the index of the last entry that the node has only in a snapshot. Only the leader sets it.
+	Compacted uint64 `cbor:"90,keyasint,omitempty"`
+	// LevelRises is when the leader will raise the cluster's level, in Unix milliseconds. It is 0 if no rise is due.
+	LevelRises int64 `cbor:"91,keyasint,omitempty"`
 	// Room is the size in bytes of the largest snapshot that the node has space for. It is 0 from older versions.
 	Room int64 `cbor:"64,keyasint,omitempty"`
 	// Caller is the caller's peer address as the answering node knows it, or "".

@@ -103,6 +103,7 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 			fmt.Fprintf(w, "%s (%s) has left; %s (%s) has its share in windows that were open\n", shell.OrDash(l.Name), l.Node, shell.OrDash(l.HeirName), l.Heir)
 		}
 	}
+	writeLevel(w, s)
 	writeAllowances(w, s)
 	if s.Secrets != nil {
 		writeSealing(w, s.Secrets)
@@ -127,6 +128,29 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 		fmt.Fprintf(w, "> %s\n", a)
 	}
 	return nil
+}
+
+// writeLevel says during an upgrade until when nodes can go back to the previous version. Otherwise it writes nothing.
+func writeLevel(w io.Writer, s adminapi.ClusterStatus) {
+	var next uint64
+	var awaited []string
+	for _, n := range s.Nodes {
+		if n.Level == nil || *n.Level <= s.Level {
+			awaited = append(awaited, cmp.Or(n.Name, n.ID))
+		} else if next == 0 || *n.Level < next {
+			next = *n.Level
+		}
+	}
+	when := "in about ten minutes"
+	switch {
+	case next == 0:
+		return
+	case len(awaited) > 0:
+		when = "ten minutes after the new version also runs on " + strings.Join(awaited, ", ")
+	case s.LevelRisesAt != nil:
+		when = "at " + s.LevelRisesAt.Format(time.RFC3339)
+	}
+	fmt.Fprintf(w, "upgrade: the level rises from %d to %d %s; after that, no node can go back\n", s.Level, next, when)
 }
 
 // writeAllowances says of how many quotas each node holds units, and what was lost lately. It writes nothing if no quota is in use.

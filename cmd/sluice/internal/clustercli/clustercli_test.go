@@ -147,6 +147,20 @@ func TestClusterKeys_CallTheAdminAPI(t *testing.T) {
 	})
 }
 
+func TestStatus_SaysWhenTheLevelRises(t *testing.T) {
+	t.Parallel()
+	for fields, when := range map[string]string{
+		`"nodes":[{"level":6},{"name":"b","level":5},{"name":"c"}]`: "ten minutes after the new version also runs on b, c",
+		`"nodes":[{"level":6}]`: "in about ten minutes",
+		`"nodes":[{"level":6}],"level_rises_at":"2030-01-01T10:00:00Z"`: "at 2030-01-01T10:00:00Z",
+	} {
+		clitest.CheckExchanges(t, []clitest.Exchange{{
+			Args: []string{"cluster", "status"}, Call: "GET /v1/cluster ", Answer: `{"level":5,` + fields + `}`,
+			Stdout: "upgrade: the level rises from 5 to 6 " + when + "; after that, no node can go back\n",
+		}})
+	}
+}
+
 func TestStatus_NamesReleases(t *testing.T) {
 	t.Parallel()
 	for node, want := range map[string]string{
