@@ -25,10 +25,11 @@ var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limite
 func TestUpgrade_ExportedNames_Long(t *testing.T) {
 	t.Parallel()
 	const client = "deploy/clients/go"
+	// Each release has passed this test, so the newest one has all names of the releases in between.
 	for name, release := range map[string]promise{
 		"9294a04": {commit: "9294a04", module: ".", packages: promisedPackages, minUses: 2000},
-		"6fac684": {commit: "6fac684", module: ".", packages: promisedPackages, minUses: 2000},
-		"client":  {commit: "6fac684", module: client, packages: []string{"sluice/" + client}, minUses: 150},
+		"5638358": {commit: "5638358", module: ".", packages: promisedPackages, minUses: 2000},
+		"client":  {commit: "5638358", module: client, packages: []string{"sluice/" + client}, minUses: 150},
 	} {
 		t.Run(name, func(t *testing.T) { compileAgainst(t, release) })
 	}

@@ -22,6 +22,9 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/node"
+	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
 )
 
 const releases = "testdata/releases"
@@ -144,7 +147,8 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 				Revoked string `json:"revoked_key"`
 				Child   string `json:"child_key"` // made by the revoked one; "": none
 
-				Others []string `json:"other_keys"`
+				Others []string  `json:"other_keys"`
+				Sold   *soldData `json:"sold"` // nil below level 5
 			}
 			text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
 			if err != nil {
@@ -166,6 +170,9 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 			if keys.Child != "" { // it was good then, and stays so
 				must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
 			}
+			if keys.Sold != nil {
+				keys.Sold.check(t, c.urls[0], token, 37)
+			}
 			othersWork := func() {
 				t.Helper()
 				for _, key := range keys.Others {
@@ -176,9 +183,16 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 			register(t, c.urls[0])
 
 			before := c.status(t, 1).Level
-			c.operate(t, 1, "policy", "apply", newestSettings(t), "--yes")
-			if after := c.status(t, 1).Level; before >= 5 || after != 5 {
-				t.Errorf("new settings took the level from %d to %d, want it to rise to 5", before, after)
+			if keys.Sold == nil {
+				c.operate(t, 1, "policy", "apply", level5Settings(t), "--yes")
+			} else {
+				if err := raiseLevel(t, c.embed(t, 1)); err != nil {
+					t.Fatal(err)
+				}
+				keys.Sold.check(t, c.urls[0], token, 38)
+			}
+			if after := c.status(t, 1).Level; before >= state.Level || after != state.Level {
+				t.Errorf("the level went from %d to %d, want it to rise to %d", before, after, state.Level)
 			}
 			othersWork()
 			if len(keys.Others) == 0 {
@@ -195,8 +209,59 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 	}
 }
 
-// newestSettings returns a file of live settings that need the newest level. They also have the policies of the given quotas.
-func newestSettings(t *testing.T, quotas ...soldQuota) string {
+// soldData names what a release has sold to the owner cus_42.
+type soldData struct {
+	Organization, Balance string
+	At                    time.Time // the start of the day on which the archive was made
+}
+
+// check compares the owner's counts with the units that it has spent.
+func (d *soldData) check(t *testing.T, url, token string, spent int) {
+	t.Helper()
+	want := func(path, text string) {
+		t.Helper()
+		if res := must(t, url, request{path: "/api/v1" + path, token: token, address: newAddress()}, http.StatusOK); !strings.Contains(string(res.body), text) {
+			t.Errorf("%s: got %s, want %s", path, res.body, text)
+		}
+	}
+	const day = 24 * time.Hour
+	org := "/organizations/" + d.Organization
+	want(org+"/owners/cus_42", `"name":"Acme","plan":"pro","enabled":true,"anchor_day":15`)
+	want("/balances/"+d.Balance, fmt.Sprintf(`"granted":1000,"owed":0,"spent":%d,"held":0,"in_doubt":0`, spent))
+	if time.Since(d.At) < 17*day { // the month ends on the 15th
+		want(org+"/owners/cus_42", fmt.Sprintf(`"remaining":%d,"in_doubt":0`, 5000-spent))
+	}
+	if time.Since(d.At) < 365*day { // usage is kept for 400 days
+		want(org+"/usage?by=route&route=events&since="+d.At.Format(time.RFC3339)+"&until="+d.At.Add(day).Format(time.RFC3339), `"admitted":37,`)
+	}
+}
+
+// embed restarts a node inside the test's process, so that the test can propose commands.
+func (c *cluster) embed(t *testing.T, number int) *node.Node {
+	t.Helper()
+	c.end(t, number)
+	cfg, err := node.LoadConfig(filepath.Join(c.dir, fmt.Sprintf("node%d.toml", number)), c.cmd.Env)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := node.Open(t.Context(), cfg, node.WithLogger(node.NewLogger(cfg.Log, t.Output())), node.WithFatal(func(err error) { t.Error(err) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.Close() })
+	c.waitReadyz(t, number, readyWithin)
+	return n
+}
+
+// raiseLevel does what the leader would do after ten minutes. No call of the APIs needs the newest level.
+func raiseLevel(t *testing.T, n *node.Node) error {
+	t.Helper()
+	_, err := n.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), state.RaiseLevel{Level: state.Level})
+	return err
+}
+
+// level5Settings returns a file of live settings that need level 5.
+func level5Settings(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "newest.toml")
 	text := `[[limits.policies]]
@@ -206,9 +271,6 @@ environments = ['live']
 limit = 9000
 window = 'month'
 `
-	for _, q := range quotas {
-		text += "[[limits.policies]]\n" + strings.Join(q.policy(), "\n") + "\n"
-	}
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +324,7 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 }
 
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
-// the first one back in between. Rates and quotas go on where they were.
+// two of them back in between. Rates and quotas go on where they were.
 func TestUpgrade_Rolling_Long(t *testing.T) {
 	t.Parallel()
 	before := previousBinary(t)
@@ -323,27 +385,28 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	check("before")
 	roll(1, binary)
 	check("node1 is new")
-	if _, stderr, err := c.command(t, 1, "policy", "apply", newestSettings(t), "--yes"); err == nil || !strings.Contains(stderr, "level 5") {
-		t.Errorf("settings that two nodes cannot read: %v, %s; want a refusal that names the level", err, stderr)
-	}
-	if status := c.status(t, 1); status.Level != 4 {
-		t.Errorf("the cluster is of level %d while two nodes know only 4", status.Level)
-	}
+	c.wantLevelKept(t, "also runs on")
 	roll(1, before)
 	check("node1 is back")
 	roll(1, binary)
-	roll(2, binary)
+	embedded := c.embed(t, 2)
 	check("two are new")
+	if err := raiseLevel(t, embedded); err == nil || !strings.Contains(err.Error(), fmt.Sprint("level ", state.Level)) {
+		t.Errorf("a level that one node cannot read: %v; want a refusal that names the level", err)
+	}
 	roll(3, binary)
 	check("all are new")
+	roll(3, before) // nothing that the nodes do by themselves may close the way back
+	check("node3 is back")
+	roll(3, binary)
+	c.wantLevelKept(t, "upgrade: the level rises")
 	rising, risen := context.WithCancel(t.Context())
 	var raise sync.WaitGroup
 	defer raise.Wait()
-	newest := newestSettings(t, soldQuotas...)
 	raise.Go(func() {
 		defer risen()
-		if stdout, stderr, err := c.command(t, 2, "policy", "apply", newest, "--yes"); err != nil {
-			t.Errorf("apply settings of level 5: %v\n%s%s", err, stdout, stderr)
+		if err := raiseLevel(t, embedded); err != nil {
+			t.Errorf("raise the level: %v", err)
 		}
 	})
 	s.offer(rising, busy, 95, 5*time.Millisecond, all...)
@@ -364,6 +427,18 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	if admitted != 10 {
 		t.Errorf("%d passed over the whole upgrade, want 10", admitted)
 	}
+}
+
+// wantLevelKept checks that the cluster still has the previous release's level, and what the status says about that.
+func (c *cluster) wantLevelKept(t *testing.T, text string) {
+	t.Helper()
+	eventually(t, readyWithin, "a clean status that names the upgrade", func() error {
+		stdout, _, err := c.command(t, 1, "cluster", "status")
+		if err != nil || !strings.Contains(stdout, fmt.Sprintf("from %d to %d", state.Level-1, state.Level)) || !strings.Contains(stdout, text) {
+			return errors.Join(err, errors.New(stdout))
+		}
+		return nil
+	})
 }
 
 // offer sends requests until each quota has reached so many percent of its limit, or until ctx ends. It pauses between two requests.
