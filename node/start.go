@@ -348,7 +348,7 @@ func (n *Node) listen() error {
 func (n *Node) form(ctx context.Context) error {
 	found, err := n.membership.Find(ctx)
 	if err != nil {
-		return err
+		return n.data.ExplainDamage(err)
 	}
 	dir, err := n.data.Sub(datadir.RaftDir)
 	if err != nil {
