@@ -96,7 +96,7 @@ type Replica struct {
 	current   atomic.Pointer[Raft] // nil before Raft runs
 	standBack atomic.Bool          // set while this node may not lead; see Raft.retire
 
-	leaderless atomic.Bool
+	leaderless leaderless
 }
 
 // New returns a replica whose Raft does not run yet.
@@ -125,6 +125,7 @@ type StartConfig struct {
 	Raft      RaftSettings
 	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
 	Member    bool               // this node has been a member before: an empty log is a lost one
+	Resume    bool               // the node may have to serve without a leader; see Replica.Resumed
 
 	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
 	Peers func() []string
@@ -147,6 +148,7 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
+		resume: c.Resume,
 		hangUp: rp.network.HangUpRaft,
 		fetch: func(into raft.SnapshotStore, minIndex uint64) error {
 			return rp.fetchSnapshot(into, c.Peers(), minIndex)

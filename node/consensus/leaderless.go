@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/node/wait"
 )
 
 // ElectionTime returns how long a node is without a leader in an ordinary election. Another voter may notice the loss two
@@ -15,7 +17,42 @@ func (s RaftSettings) ElectionTime() time.Duration {
 
 // Leaderless reports whether waiting for a leader is pointless: this node has had none for longer than an ordinary election takes,
 // or no member knew one when this node started. It is false before Raft runs. Wait-free.
-func (rp *Replica) Leaderless() bool { return rp.leaderless.Load() }
+func (rp *Replica) Leaderless() bool { return rp.leaderless.since.Load() != 0 }
+
+// LeaderlessSince returns when Leaderless became true, in Unix milliseconds. It returns 0 while Leaderless is false.
+func (rp *Replica) LeaderlessSince() int64 { return rp.leaderless.since.Load() }
+
+// leaderless is what WatchLeaderless finds.
+type leaderless struct {
+	since atomic.Int64
+	ever  atomic.Bool
+	began wait.Broadcast
+}
+
+// Confirmed reports whether a leader has confirmed the state since the node started. Wait-free.
+func (f *Freshness) Confirmed() bool { return f.asOf.Load() != nil }
+
+// Resumed reports whether the node may serve from its stored state, although no leader has confirmed it: the node has waited for a
+// leader in vain, and has all that it had applied before its start. It needs StartConfig.Resume. Once true, it stays true, so that the
+// node keeps serving while it catches up. Wait-free.
+func (rp *Replica) Resumed() bool { return rp.leaderless.ever.Load() && rp.Running().resumable }
+
+// UntilLeaderless returns a context that also ends when Leaderless is true. Its cause is then the given error.
+func (rp *Replica) UntilLeaderless(ctx context.Context, cause error) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	if began := rp.leaderless.began.Wait(); rp.Leaderless() {
+		cancel(cause)
+	} else {
+		go func() {
+			select {
+			case <-began:
+				cancel(cause)
+			case <-ctx.Done():
+			}
+		}()
+	}
+	return ctx, func() { cancel(nil) }
+}
 
 // WatchLeaderless keeps Leaderless current until the node ends. Call it once the addresses of the members are known.
 func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings) {
@@ -28,14 +65,16 @@ func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings) {
 		changed := k.LeaderChanged()
 		if k.Leader() != "" {
 			overdue, patience = nil, settings.ElectionTime()
-			rp.leaderless.Store(false)
+			rp.leaderless.since.Store(0)
 		} else if overdue == nil {
 			overdue = time.After(patience)
 		}
 		select {
 		case <-changed:
 		case <-overdue:
-			rp.leaderless.Store(true)
+			rp.leaderless.since.Store(rp.time.Now().UnixMilli())
+			rp.leaderless.ever.Store(true)
+			rp.leaderless.began.Signal()
 		case <-rp.ctx.Done():
 			return
 		}

@@ -48,8 +48,9 @@ type consensusConfig struct {
 	fsm       *raftfsm.FSM
 	log       *slog.Logger
 	fatal     func(error)
-	bootstrap *datadir.Formation                                        // agreed configuration, used if the log is empty
-	member    bool                                                      // this node has been a member before: an empty log is a lost one
+	bootstrap *datadir.Formation // agreed configuration, used if the log is empty
+	member    bool               // this node has been a member before: an empty log is a lost one
+	resume    bool
 	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
 	disks     *Disks
 	wrap      func(LogStore) LogStore // nil except in tests
@@ -82,6 +83,9 @@ type Raft struct {
 	appends    *operations
 	stable     raft.StableStore
 	trial      sync.Mutex // held during a trial write, and forever after Close
+
+	commits   *commitFile
+	resumable bool // at the start, the state had all that this node had applied before
 
 	// retired is set while this node must not lead, whatever its role in Raft.
 	retired      *atomic.Bool
@@ -152,6 +156,22 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
+	commits, err := openCommitFile(cfg.dir, cfg.log)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			commits.file.Close()
+		}
+	}()
+	resumable := cfg.resume && cfg.member
+	if resumable {
+		if err := commits.replay(cfg.fsm, store, snaps); err != nil {
+			cfg.log.Warn("the state may be incomplete: this node does not serve until it has a leader", "error", err)
+			resumable = false
+		}
+	}
 	applied := cfg.fsm.AppliedIndex()
 	if applied > max(last, snapshot) {
 		return nil, fmt.Errorf("%w: the state holds entries up to %d, the log only up to %d", ErrLogLost, applied, max(last, snapshot))
@@ -186,6 +206,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
+		commits: commits, resumable: resumable,
 		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, maxHandover: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
@@ -222,7 +243,8 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	if k.raft, err = raft.NewRaft(c, measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
+	fsm := recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}
+	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	cfg.disks.installed.Store(nil) // what Raft restores at its start leaves nothing behind
@@ -238,6 +260,9 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k.wg.Go(k.replaceLostSnapshots)
 	if err := cfg.fsm.RemoveAside(); err != nil {
 		cfg.log.Warn("damaged state not removed", "error", err)
+	}
+	if cfg.resume { // other nodes leave it to the kernel, and need the file only if the operator changes on_failure in an outage
+		k.wg.Go(func() { commits.keepSynced(k.stop) })
 	}
 	return k, nil
 }
@@ -431,7 +456,7 @@ func (k *Raft) Close() error {
 		k.wg.Wait()
 		k.leadership.Signal()
 		k.trial.Lock()
-		k.closeErr = errors.Join(err, k.store.Close())
+		k.closeErr = errors.Join(err, k.store.Close(), k.commits.file.Close())
 	})
 	return k.closeErr
 }
