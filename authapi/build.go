@@ -83,7 +83,7 @@ func (s *Server) buildEdge() (err error) {
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger,
-		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, HandlerTimeout: handlerTimeout,
+		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, Console: cfg.Console, HandlerTimeout: handlerTimeout,
 		Meter: cfg.Usage.Meter, Auth: cfg.Auth, HTTP: listener,
 	})
 	return err
@@ -102,7 +102,7 @@ func (s *Server) buildHandlers() {
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.limits = ratelimit.New(ratelimit.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
-		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset, Idempotency: s.idempotency,
+		NodeID: cfg.NodeID, Health: s.servingChecks, Members: cfg.Members, MayReset: cfg.MayReset, Idempotency: s.idempotency,
 	})
 	s.exports = organization.NewExports()
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations

@@ -36,8 +36,10 @@ type Config struct {
 	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
 	// always.
 	MayReset func(limiter.BucketID) bool
-	// Started is closed when the node first becomes ready. Until then a request waits for up to two seconds. nil: no waiting.
+	// Started is closed when the node begins to serve. Until then a request waits for up to two seconds. nil: no waiting.
 	Started <-chan struct{}
+	// Unavailable reports whether the node refuses all requests except health probes. It must be wait-free. nil: never.
+	Unavailable func() bool
 	// ClockConfirmed reports whether Clock is known to be right. Until then nothing is removed because of its age. nil: always.
 	ClockConfirmed func() bool
 

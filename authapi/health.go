@@ -35,11 +35,15 @@ func handleLivez(c *edge.Call) error {
 }
 
 // handleReadyz answers load balancers. If the leader fails, all other nodes are without one at the same moment, and still decide.
-// A balancer that acts on one failed check would have no node left, so it asks with ?noleader.
+// A balancer that acts on one failed check would have no node left, so it asks with ?noleader. It adds &fresh to find the nodes
+// that it should prefer to those that serve from an old state.
 func (s *Server) handleReadyz(c *edge.Call) error {
-	list, ready := s.checks()
-	if c.HTTP.QueryArgs().Has("noleader") {
-		ready = !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Err != nil && !check.Electing })
+	list, _ := s.checks()
+	noleader, fresh := c.HTTP.QueryArgs().Has("noleader"), c.HTTP.QueryArgs().Has("fresh")
+	ready := !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Fails(noleader, fresh) })
+	if !s.cfg.Cluster.Fresh() {
+		ready = ready && !fresh
+		c.HTTP.Response.Header.Set("X-Envoy-Degraded", "1") // Envoy then prefers the other nodes
 	}
 	status, text := http.StatusOK, ""
 	if !ready {
@@ -110,6 +114,18 @@ func (s *Server) handleHealth(c *edge.Call) error {
 func (s *Server) Ready() bool {
 	_, ready := s.checks()
 	return ready
+}
+
+// Serves reports whether the node is ready, or serves without a leader. Safe for concurrent use.
+func (s *Server) Serves() bool {
+	_, serves := s.servingChecks()
+	return serves
+}
+
+// servingChecks is checks for probes that cannot ask with ?noleader, such as those of gRPC.
+func (s *Server) servingChecks() (list []HealthCheck, serves bool) {
+	list, _ = s.checks()
+	return list, !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Err != nil && !check.Tolerated })
 }
 
 // errDraining is the reason of /readyz while the node is being shut down.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/limiter"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
@@ -22,10 +23,25 @@ type apiCluster struct {
 	clusterID  func() string
 	health     func() []authapi.HealthCheck
 	spawn      func(func())
+
+	servesWithoutLeader bool
+}
+
+// bound makes ctx end once the node serves without a leader. So a request waits through an election, but not through an outage.
+func (a *apiCluster) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !a.servesWithoutLeader {
+		return ctx, func() {}
+	}
+	return a.replica.UntilLeaderless(ctx, cluster.ErrNoLeader)
 }
 
 // Propose implements authapi.Cluster.
 func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
+	if a.servesWithoutLeader && a.replica.Leaderless() {
+		return state.Result{}, cluster.ErrNoLeader
+	}
+	ctx, cancel := a.bound(ctx)
+	defer cancel()
 	if c, ok := cmd.(state.InitCluster); ok {
 		// The cluster's id follows from its first configuration, which only this package knows.
 		c.Secrets.ClusterID = a.clusterID()
@@ -52,7 +68,11 @@ func importsKeys(cmd state.Command) bool {
 }
 
 // CatchUp implements authapi.Cluster.
-func (a *apiCluster) CatchUp(ctx context.Context) error { return a.replica.Freshness().CatchUp(ctx) }
+func (a *apiCluster) CatchUp(ctx context.Context) error {
+	ctx, cancel := a.bound(ctx)
+	defer cancel()
+	return a.replica.Freshness().CatchUp(ctx)
+}
 
 // Fresh implements authapi.Cluster.
 func (a *apiCluster) Fresh() bool { return a.replica.Freshness().Fresh() }

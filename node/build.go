@@ -74,7 +74,10 @@ func (n *Node) build() {
 		}
 		return n.api
 	})
-	n.cluster = &apiCluster{replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go}
+	n.cluster = &apiCluster{
+		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
+		servesWithoutLeader: n.cfg.ServesWithoutLeader(),
+	}
 	n.webhooks = webhook.New(webhook.Config{
 		Self: n.data.NodeID, Log: n.log.With("component", "webhook"), Clock: n.opts.clock, FSM: n.fsm, Cluster: n.cluster,
 		Client: n.network.Client(), LeaderID: n.replica.LeaderID, Members: n.membership.Members,
@@ -163,7 +166,7 @@ const gossipCatchUp = 2 * time.Second
 func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) error {
 	if joining || n.fsm.GossipKeyring().Version > 0 {
 		ctx, cancel := context.WithTimeout(ctx, gossipCatchUp)
-		_ = n.replica.Freshness().CatchUp(ctx) // without it the log brings the keyring later
+		_ = n.cluster.CatchUp(ctx) // without it the log brings the keyring later
 		cancel()
 	}
 	if err := n.replica.OnFreshState(ctx, n.keyring.Check); err != nil {
@@ -250,7 +253,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Nodes, c.Console.Echo = n.inquiry, n.opts.echo
 
 	c.ClockConfirmed = n.time.Confirmed
-	c.Started = n.ready
+	c.Started, c.Unavailable = n.started, n.unavailable
 	return c, nil
 }
 

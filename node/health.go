@@ -40,7 +40,7 @@ func (n *Node) Health() []authapi.HealthCheck {
 	return []authapi.HealthCheck{
 		n.checkCluster(),
 		checkStorage(n.disks),
-		checkLeader(n.replica, &n.cfg.Auth),
+		checkLeader(n.replica, &n.cfg),
 		checkFresh(n.replica, &n.cfg.Auth),
 		checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict()),
 		checkRoster(shared.Rosters, n.data.NodeID),
@@ -51,6 +51,15 @@ func (n *Node) Health() []authapi.HealthCheck {
 		n.settings.Health(),
 		n.checkConfiguration(),
 	}
+}
+
+// unavailable reports whether the node refuses all requests. Wait-free.
+func (n *Node) unavailable() bool { return n.catchingUp() }
+
+// catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days
+// old, so it uses that state only if it finds no leader.
+func (n *Node) catchingUp() bool {
+	return n.cluster.servesWithoutLeader && !n.replica.Freshness().Confirmed() && !n.replica.Resumed()
 }
 
 func (n *Node) checkCluster() authapi.HealthCheck {
@@ -70,12 +79,13 @@ func checkStorage(disks *consensus.Disks) authapi.HealthCheck {
 	return c
 }
 
-func checkLeader(replica *consensus.Replica, auth *config.AuthConfig) authapi.HealthCheck {
+func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "leader", Detail: replica.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
 		age, known := replica.Freshness().Age(time.Now())
-		c.Electing = known && age+balancerNotice <= time.Duration(auth.MaxStaleness)
+		c.Electing = known && age+balancerNotice <= time.Duration(cfg.Auth.MaxStaleness)
+		c.Tolerated = cfg.ServesWithoutLeader()
 	}
 	return c
 }
@@ -90,6 +100,7 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) authapi.Hea
 	switch {
 	case !known:
 		err = errors.New("state never confirmed by a leader")
+		c.Tolerated = replica.Resumed()
 	case age > time.Duration(auth.MaxStaleness):
 		err = fmt.Errorf("state may be older than %s", time.Duration(auth.MaxStaleness))
 	}

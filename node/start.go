@@ -117,11 +117,12 @@ type Node struct {
 	draining atomic.Bool
 	reloads  reloads
 
-	ctx    context.Context // ends with Close or a failure; its cause is the failure
-	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // form and all the loops
-	ready  chan struct{}
-	once   logging.Throttle
+	ctx     context.Context // ends with Close or a failure; its cause is the failure
+	cancel  context.CancelCauseFunc
+	wg      sync.WaitGroup // form and all the loops
+	ready   chan struct{}
+	started chan struct{} // closed when the node begins to serve: before ready, if it starts without a leader
+	once    logging.Throttle
 
 	serveOnce sync.Once
 	stopErr   error
@@ -151,6 +152,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
 	n := &Node{cfg: cfg, opts: o, clocks: clustertime.NewPeers(o.clock), limits: settings.NewLimits(o.clock), ready: make(chan struct{})}
+	n.started = make(chan struct{})
 	n.log = n.recent.Tee(o.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := consensus.NewRequestID()
@@ -360,6 +362,7 @@ func (n *Node) form(ctx context.Context) error {
 	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
 		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
+		Resume: n.cfg.ServesWithoutLeader(),
 	})
 	if err != nil {
 		return n.data.ExplainDamage(err)
@@ -472,14 +475,21 @@ func (n *Node) startLimiter(ctx context.Context) error {
 	}
 }
 
-// watchReady closes ready once every check passes.
+// watchReady closes ready once every check passes, and started once the node serves.
 func (n *Node) watchReady() {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	var said string
 	next := time.Now().Add(10 * time.Second)
-	for {
+	for serving := false; ; {
 		err := n.healthError()
+		if !serving && (err == nil || n.cfg.ServesWithoutLeader() && n.api.Serves()) {
+			serving = true
+			close(n.started)
+			if err != nil {
+				n.log.Warn("serving from the stored state until there is a leader", "applied", n.fsm.AppliedIndex())
+			}
+		}
 		if err == nil {
 			n.log.Info("ready")
 			close(n.ready)

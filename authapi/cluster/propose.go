@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +18,9 @@ const (
 	maxRetryPause = 400 * time.Millisecond
 )
 
+// ErrNoLeader is a state.ErrUnavailable from a node that has stopped waiting for a leader.
+var ErrNoLeader = fmt.Errorf("%w: this node has no leader", state.ErrUnavailable)
+
 // Propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
 // known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
 func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
@@ -29,7 +33,11 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 			return res, state.ErrUnknown
 		case <-time.After(pause):
 		}
-		if res, err = c.cluster.Propose(ctx, id, cmd); errors.Is(err, state.ErrUnavailable) {
+		res, err = c.cluster.Propose(ctx, id, cmd)
+		if errors.Is(err, ErrNoLeader) {
+			return res, state.ErrUnknown
+		}
+		if errors.Is(err, state.ErrUnavailable) {
 			// This attempt did not happen, but the one before may have.
 			err = state.ErrUnknown
 		}

@@ -155,6 +155,14 @@ type HealthCheck struct {
 	Degraded string
 	// Electing means that Err is only a missing leader, and that the state is still fresh enough for the node to decide.
 	Electing bool
+	// Tolerated means that Err is only a missing leader or an unconfirmed state, and that the node is configured to serve anyway.
+	Tolerated bool
+}
+
+// Fails reports whether the check fails /readyz with the given query parameters.
+func (c HealthCheck) Fails(noleader, fresh bool) bool {
+	excused := noleader && (c.Electing || c.Tolerated && !fresh)
+	return c.Err != nil && !excused
 }
 
 // Clock returns the current time. It is time.Now except in tests.

@@ -94,8 +94,8 @@ func (c *Call) fail(err error) {
 	c.edge.nameResourceMetadata(c, p)
 	c.HTTP.Response.Reset()
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
-	if errors.Is(err, state.ErrUnavailable) && c.Client.Trusted && len(c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)) > 0 {
-		askForRetry(&c.HTTP.Response)
+	if offer := c.retryOffer(); errors.Is(err, state.ErrUnavailable) && len(offer) > 0 && string(offer) != web.RetryIfStale {
+		askForRetry(&c.HTTP.Response, http.StatusServiceUnavailable)
 		return
 	}
 	c.WriteProblem(p)
@@ -103,8 +103,8 @@ func (c *Call) fail(err error) {
 
 // askForRetry makes nginx send the request to another node. nginx cannot tell this node's 503 from an upstream's by the status. The
 // answer has no problem, because nginx would copy its Content-Type and Cache-Control into the next one.
-func askForRetry(response *fasthttp.Response) {
-	response.SetStatusCode(http.StatusServiceUnavailable)
+func askForRetry(response *fasthttp.Response, status int) {
+	response.SetStatusCode(status)
 	response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
 }
 

@@ -122,7 +122,7 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 
 // handleDescribed is handle for a described request. It returns where the route has credentials.
 func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) *route.Places {
-	e.AwaitStart()
+	err := e.AwaitStart()
 	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.id.generate()
@@ -131,7 +131,9 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) *route.
 	}
 	c.Client = e.acceptor.Client(ctx)
 	c.asked = d
-	err := e.verifyDescribed(c)
+	if err == nil {
+		err = e.verifyDescribed(c)
+	}
 	for errors.Is(err, policy.ErrMoved) {
 		c.again()
 		err = e.verifyDescribed(c)

@@ -68,10 +68,11 @@ type Config struct {
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	Meter   *meter.Meter
-	Tracer  trace.Tracer    // nil: requests are not traced
-	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
-	Console ConsoleConfig
+	Meter       *meter.Meter
+	Tracer      trace.Tracer    // nil: requests are not traced
+	Started     <-chan struct{} // closed when the node begins to serve; nil: no waiting
+	Unavailable func() bool     // while it is true, only health probes are answered; nil: never
+	Console     ConsoleConfig
 
 	HandlerTimeout time.Duration // the deadline of Call.Context
 

@@ -159,7 +159,14 @@ func (e *Edge) serve(c *Call) error {
 		c.id.takeFromProxy(&c.HTTP.Request.Header)
 	}
 	e.beginSpan(c)
-	e.holdUntilStart(c)
+	if err := e.holdUntilStart(c); err != nil {
+		return err
+	}
+	if e.defersToFresh(c) {
+		// A 503 would count as a failure of this node, in the proxy and in the metrics.
+		askForRetry(&c.HTTP.Response, http.StatusMisdirectedRequest)
+		return nil
+	}
 	err := e.dispatch(c)
 	for errors.Is(err, policy.ErrMoved) {
 		c.again()

@@ -3,12 +3,15 @@ package edge
 import (
 	"net/http"
 	"time"
+
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // startTimeout is how long a request waits for a node that was just started. An election takes about as long.
 const startTimeout = 2 * time.Second
 
-// hasStarted reports whether the node has ever been ready. It does not block.
+// hasStarted reports whether the node has begun to serve. It does not block.
 func (e *Edge) hasStarted() bool {
 	if e.cfg.Started == nil {
 		return true
@@ -21,29 +24,49 @@ func (e *Edge) hasStarted() bool {
 	}
 }
 
-// AwaitStart waits until the node has first become ready, for two seconds at most.
-func (e *Edge) AwaitStart() {
-	if e.hasStarted() {
-		return
+func (e *Edge) unavailable() bool { return e.cfg.Unavailable != nil && e.cfg.Unavailable() }
+
+// AwaitStart waits until the node begins to serve, for two seconds at most. If the node then refuses all requests, it returns
+// state.ErrUnavailable.
+func (e *Edge) AwaitStart() error {
+	if !e.hasStarted() {
+		select {
+		case <-e.cfg.Started:
+		case <-time.After(startTimeout):
+		}
 	}
-	timer := time.NewTimer(startTimeout)
-	defer timer.Stop()
-	select {
-	case <-e.cfg.Started:
-	case <-timer.C:
+	if e.unavailable() {
+		return state.ErrUnavailable
 	}
+	return nil
 }
 
 // holdUntilStart calls AwaitStart unless the request is a health probe. Then it reads the time and the settings again.
-func (e *Edge) holdUntilStart(c *Call) {
-	if e.hasStarted() {
-		return
+func (e *Edge) holdUntilStart(c *Call) error {
+	if e.hasStarted() && !e.unavailable() || e.isProbe(c) {
+		return nil
 	}
-	path := c.HTTP.Request.URI().PathOriginal()
-	if e.ping(path) != nil && (string(path) != "/" || string(c.HTTP.Method()) == http.MethodOptions) {
-		return
-	}
-	e.AwaitStart()
+	err := e.AwaitStart()
 	c.Now = e.clock()
 	c.use(e.routing.Load())
+	return err
+}
+
+func (e *Edge) isProbe(c *Call) bool {
+	path := c.HTTP.Request.URI().PathOriginal()
+	return e.ping(path) != nil && (string(path) != "/" || string(c.HTTP.Method()) == http.MethodOptions)
+}
+
+// retryOffer returns the value of web.HeaderRetryOffer, if a trusted proxy has sent it.
+func (c *Call) retryOffer() []byte {
+	if !c.Client.Trusted {
+		return nil
+	}
+	return c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)
+}
+
+// defersToFresh reports whether the proxy should first ask other nodes, because this one may not know of recent revocations. A proxy
+// makes no offer in its last attempt, so the request is served even if no node is fresh.
+func (e *Edge) defersToFresh(c *Call) bool {
+	return e.auth.serveStale && len(c.retryOffer()) > 0 && !e.auth.cluster.Fresh() && !e.isProbe(c)
 }

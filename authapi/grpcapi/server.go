@@ -163,7 +163,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 func (s *Server) watchHealth(served <-chan struct{}) {
 	shown := false
 	for {
-		if ready := s.api.Ready(); ready != shown {
+		if ready := s.api.Serves(); ready != shown {
 			shown = ready
 			s.showHealth(ready)
 		}

@@ -60,7 +60,9 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}
-	s.edge.AwaitStart()
+	if err := s.edge.AwaitStart(); err != nil {
+		return nil, false, err
+	}
 	for {
 		set := s.edge.Live()
 		statuses, outcome, moved := s.limitDescriptors(set, domain, list)

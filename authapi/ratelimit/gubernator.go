@@ -185,7 +185,9 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
 	}
-	s.edge.AwaitStart()
+	if err := s.edge.AwaitStart(); err != nil {
+		return nil, err
+	}
 	b.reset(n)
 	out, list := &b.out, b.list
 	var resets []*rateLimit

@@ -43,6 +43,10 @@ const (
 // all X-Forwarded-* headers, it does not reach upstreams.
 var HeaderRetryOffer = []byte("X-Forwarded-Retry")
 
+// RetryIfStale is the value of HeaderRetryOffer from a proxy that retries after a 503 by itself. The offer then applies only to a
+// node that would serve from an old state.
+const RetryIfStale = "stale"
+
 // A node takes the offer by answering with this header and value. The gateway drops them from an upstream's answer.
 const (
 	HeaderAccelRedirect = "X-Accel-Redirect"

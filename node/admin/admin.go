@@ -159,8 +159,8 @@ func New(c Config) *Server {
 	return a
 }
 
-func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
-	text, ready := readiness(a)
+func (a *Server) readyz(w http.ResponseWriter, r *http.Request) error {
+	text, ready := readiness(a, r.URL.Query().Has("noleader"))
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	if !ready {
@@ -171,7 +171,7 @@ func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 }
 
 // readiness lists every check, always: an operator asked.
-func readiness(a *Server) (text string, ready bool) {
+func readiness(a *Server, noleader bool) (text string, ready bool) {
 	checks := a.health()
 	if check, ok := a.api.ProxyCheck(); ok {
 		checks = append(checks, check)
@@ -181,7 +181,8 @@ func readiness(a *Server) (text string, ready bool) {
 		mark, rest := "+", "ok"
 		switch {
 		case c.Err != nil:
-			ready, mark, rest = false, "-", c.Err.Error()
+			mark, rest = "-", c.Err.Error()
+			ready = ready && !c.Fails(noleader, false)
 		case c.Degraded != "":
 			mark, rest = "!", c.Degraded
 		}

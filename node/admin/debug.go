@@ -46,7 +46,7 @@ func Views(a *Server) diagnosis.Sources {
 			return encoder.Encode(status)
 		},
 		"readiness.txt": func(_ context.Context, w io.Writer) error {
-			text, _ := readiness(a)
+			text, _ := readiness(a, false)
 			_, err := io.WriteString(w, text)
 			return err
 		},
