@@ -203,6 +203,8 @@ func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
 		holder := shares.StandInFor(&limits, d.self).Holder
 		// The stand-in goes on until this node can take its place: with a leader, the current state, a horizon and gossip.
 		switch {
+		case d.replica.Leaderless() && d.replica.Resumed():
+			return nil, nil // this node must serve now
 		case d.replica.LeaderID() == "":
 		case !caughtUp:
 			deadline = time.Now().Add(takeBackTimeout)
