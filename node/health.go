@@ -50,11 +50,12 @@ func (n *Node) Health() []authapi.HealthCheck {
 		n.rates.Health(),
 		n.settings.Health(),
 		n.checkConfiguration(),
+		checkDoubt(n.doubt()),
 	}
 }
 
 // unavailable reports whether the node refuses all requests. Wait-free.
-func (n *Node) unavailable() bool { return n.catchingUp() }
+func (n *Node) unavailable() bool { return n.catchingUp() || n.disks.RefusesRequests() }
 
 // catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days
 // old, so it uses that state only if it finds no leader.
@@ -246,7 +247,7 @@ func (n *Node) problems() []string {
 			text = c.Err.Error()
 		}
 		// A loss belongs to the whole cluster, so the status lists it once, and not for each node.
-		if text != "" && c.Name != rates.Check && len(list) < peer.MaxHelloProblems {
+		if text != "" && c.Name != rates.Check && c.Name != doubtCheck && len(list) < peer.MaxHelloProblems {
 			list = append(list, c.Name+": "+logging.Clip(text, 200))
 		}
 	}

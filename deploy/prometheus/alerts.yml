@@ -196,7 +196,7 @@ groups:
       # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/metrics.md
       # lists what can be.
       - alert: SluiceDegraded
-        expr: sluice_degraded{check!~"configuration|shares"} == 1 # these have SluiceReloadFailed and SluiceSharesLost
+        expr: sluice_degraded{check!~"configuration|shares|doubt"} == 1 # these have their own alerts
         for: 2m
         labels:
           severity: ticket
@@ -329,6 +329,20 @@ groups:
           description: "The newest is {{ $value | humanizeDuration }} old."
           action: "Search the log for 'backup failed' (sluice_backup_failures_total). Check backup.dir, backup.key_file and that there is a leader. The node retries within five minutes (sluice_backup_last_success_timestamp_seconds); meanwhile run sluice backup."
           runbook_url: "https://docs.example.com/sluice/runbook.md#backups-fail"
+
+      # With on_failure = "serve", a node goes on without a leader, or spends shares that are lost or out of reach.
+      - alert: SluiceServesInDoubt
+        expr: sluice_doubt_since_timestamp_seconds > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} serves in doubt"
+          description: >-
+            Limits may be exceeded since {{ $value | humanizeTimestamp }}. Units admitted in doubt since the node started:
+            {{ range printf "sluice_doubt_admitted_units_total{job=%q,instance=%q}" $labels.job $labels.instance | query }}{{ .Value | humanize }}{{ end }}.
+          action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # No node leads: nothing can be written anywhere, and within limits.lease no new window opens.
       - alert: SluiceNoLeader

@@ -1005,3 +1005,23 @@ tests:
               action: "sluice webhook list names the receiver. Repair it, then give it the missed events from the audit log."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
       - {eval_time: 90m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}
+
+  - name: a node serves in doubt for ten minutes
+    interval: 1m
+    input_series:
+      - series: 'sluice_doubt_since_timestamp_seconds{job="sluice",instance="a"}'
+        values: '0x4 300x10 0x10'
+      - series: 'sluice_doubt_admitted_units_total{job="sluice",instance="a"}'
+        values: '0x4 42x21'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: SluiceServesInDoubt, exp_alerts: []}
+      - eval_time: 10m
+        alertname: SluiceServesInDoubt
+        exp_alerts:
+          - exp_labels: {instance: a, job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "a serves in doubt"
+              description: "Limits may be exceeded since 1970-01-01 00:05:00 +0000 UTC. Units admitted in doubt since the node started: 42."
+              action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+      - {eval_time: 20m, alertname: SluiceServesInDoubt, exp_alerts: []}

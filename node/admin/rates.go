@@ -32,6 +32,11 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 			slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.ID == a.self && mentions(&n, "gossip", id) })
 	}
 	v.Shortfalls, v.IdleShares, v.Warnings = account.Shortfalls(), account.IdleShares(), []string{}
+	for _, n := range v.Nodes {
+		if doubt := v.seen[n.ID].Reply.Doubt; doubt != "" {
+			v.Warnings = append(v.Warnings, title(&n)+" "+doubt)
+		}
+	}
 	for _, f := range v.Shortfalls {
 		if f.Cause == adminapi.CauseBrief || f.Cause == adminapi.CauseDoubt {
 			v.Warnings = append(v.Warnings, f.Detail)

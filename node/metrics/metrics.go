@@ -69,6 +69,7 @@ type Sources struct {
 	API               *authapi.Server
 	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
+	Doubt             func() limiter.Doubt
 	Draining          func() bool          // reports whether the node is going down
 	GRPC              *grpcapi.Server      // nil if that listener is off
 	Tracing           *tracing.Tracing     // nil if nothing is traced

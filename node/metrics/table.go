@@ -29,6 +29,12 @@ var metrics = []metric{
 			out.add("", fmt.Sprintf("check=%q", c.Name), flag(c.Degraded != ""))
 		}
 	}},
+	{"sluice_doubt_since_timestamp_seconds", kindGauge, "When this node began to serve in doubt; 0 if it is not in doubt.", one(func(s *scrape) float64 {
+		return float64(s.Doubt().SinceMillis / 1000)
+	})},
+	{"sluice_doubt_admitted_units_total", kindCounter, "Units of rates and quotas that this node admitted in doubt, beyond its shares and allowances.", one(func(s *scrape) float64 {
+		return float64(s.Doubt().Units)
+	})},
 
 	{"sluice_raft_is_leader", kindGauge, "Whether this node is the leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leads()) })},
 	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leader() != "") })},

@@ -34,6 +34,8 @@ type Hello struct {
 	Now     int64            `cbor:"12,keyasint"` // its clock, Unix nanoseconds
 	// Problems are the reasons why the node is not ready, as text for people.
 	Problems []string `cbor:"13,keyasint"`
+	// Doubt says since when the node serves in doubt, as text for people. It is "" if the node is not in doubt.
+	Doubt string `cbor:"83,keyasint,omitempty"`
 	// Settings is the version of the settings in force on the node.
 	Settings uint64 `cbor:"14,keyasint"`
 	// Level is the state.Level of the node's version. Versions without levels send 0, which means 1.
