@@ -26,11 +26,12 @@ func Slots(name string, limit int64, by ...authapi.Dimension) authapi.Policy {
 	return PolicyBy(name, limiter.Rule{Algorithm: limiter.Slots, Limit: limit}, by...)
 }
 
-// UseLog gives a configuration from [NewConfig] a real limiter, whose quotas, balances and slots are in the fake cluster's log.
+// UseLog gives a configuration from [NewConfig] the limiter that a node has. Its quotas, balances and slots are in the
+// fake cluster's log. [Start] calls it if the settings have such a limit.
 func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *limiter.Limiter {
 	tb.Helper()
 	cluster := c.Cluster.(*authtest.Cluster)
-	cfg := limiter.Config{NodeID: "a", Dir: tb.TempDir(), Clock: c.Clock, ReadQuotas: cluster.Quota}
+	cfg := limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock, ReadQuotas: cluster.Quota}
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -59,6 +60,7 @@ func UseLog(tb testing.TB, c *authapi.Config, change ...func(*limiter.Config)) *
 			tb.Error(err)
 		}
 	})
+	cluster.Clock.OnAdvance = func() { awaitClock(tb, l) }
 	c.Limits = l
 	return l
 }
@@ -87,15 +89,14 @@ func (e *API) Statement(name quota.BalanceName) balance.Statement {
 	return s
 }
 
-// Advance moves the clock of a server with [UseLog]. After a jump, a real limiter decides no rate until it has raised its high-water
-// mark in the background, so Advance waits for that.
-func (e *API) Advance(d time.Duration) {
-	e.T.Helper()
-	e.Clock.Advance(d)
+// awaitClock waits until l has followed a jump of the clock. It decides no rate until it has raised its high-water mark
+// in the background.
+func awaitClock(tb testing.TB, l *limiter.Limiter) {
 	deadline := time.Now().Add(Timeout)
-	for tick := time.Tick(time.Millisecond); policy.LimiterOf(e.limits).Stats().Held; <-tick {
+	for tick := time.Tick(time.Millisecond); l.Stats().Held; <-tick {
 		if time.Now().After(deadline) {
-			e.T.Fatal("the limiter has not followed the clock")
+			tb.Error("the limiter has not followed the clock")
+			return
 		}
 	}
 }

@@ -3,6 +3,7 @@ package apitest
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/authtest"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 )
@@ -55,8 +57,9 @@ func ManyPolicies(n int) []authapi.Policy {
 	return out
 }
 
-// RealLimits returns the real limiter of a cluster of one node. It closes when the test ends.
-func RealLimits(tb testing.TB, clock authapi.Clock) *limiter.Limiter {
+// LimitsWithoutLog returns the real limiter of one node below level 5. It closes when the test ends. Most tests want
+// [UseLog].
+func LimitsWithoutLog(tb testing.TB, clock authapi.Clock) *limiter.Limiter {
 	tb.Helper()
 	l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: clock})
 	if err != nil {
@@ -136,9 +139,34 @@ func Monthly(limit int64) limiter.Rule {
 	return limiter.Rule{Limit: limit, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}
 }
 
-// UseQuotas makes the quotas of a configuration from [NewConfig] wait for the log.
-func UseQuotas(c *authapi.Config) *authtest.Quotas {
-	q := &authtest.Quotas{Limits: c.Limits.(*authtest.Limits)}
+// UseQuotas is [UseLog] for a test that makes quotas wait or refuse.
+func UseQuotas(tb testing.TB, c *authapi.Config) *authtest.Quotas {
+	tb.Helper()
+	q := &authtest.Quotas{Limiter: UseLog(tb, c)}
 	c.Limits = q
 	return q
+}
+
+// needsLog reports whether the settings have a quota, a balance or slots.
+func needsLog(c *authapi.LimitConfig) bool {
+	rules := []limiter.Rule{c.Anonymous, c.APIKey, c.User, c.SignIn}
+	for _, r := range c.Plans {
+		rules = append(rules, r)
+	}
+	for _, p := range c.Policies {
+		rules = append(rules, p.Rule)
+	}
+	return slices.ContainsFunc(rules, func(r limiter.Rule) bool {
+		return r.Algorithm == limiter.Balance || r.Algorithm == limiter.Slots || r.IsQuota(true)
+	})
+}
+
+// Limiter returns the server's limiter. It is not the fake in Limits if the server has a real one.
+func (e *API) Limiter() authapi.Limits { return e.limits }
+
+// Spent returns what an organization has been charged under a configured policy by organization, debts included.
+func (e *API) Spent(name string, r limiter.Rule, organization string) int64 {
+	of := policy.Tenant{ID: organization, Account: true}
+	v := e.limits.Peek(policy.NewCharge(e.limits, "policy/"+name+"/organization", r, []byte(organization), of, 1))
+	return r.Limit - v.Remaining + v.Debt
 }

@@ -63,6 +63,9 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 		now = time.Now
 		clock.Advance(time.Now().Truncate(time.Minute).Add(7 * time.Second).Sub(clock.Now()))
 	}
+	if cfg.Limits == authapi.Limits(limits) && needsLog(&cfg.Limit) {
+		UseLog(t, &cfg)
+	}
 	srv, err := authapi.New(cfg)
 	if err != nil {
 		t.Fatalf("New: %v", err)
@@ -83,6 +86,9 @@ func Start(t *testing.T, change func(*authapi.Config)) *API {
 		}
 		if err := <-done; err != nil {
 			t.Errorf("Serve: %v", err)
+		}
+		if limits.TookQuota.Load() {
+			t.Error("the fake limiter has counted a quota, which no node does in that way: call apitest.UseLog")
 		}
 	})
 	return &API{T: t, Server: srv, Cluster: cluster, Limits: limits, Clock: clock, now: now, limits: cfg.Limits, Addr: ln.Addr().String(),

@@ -11,7 +11,11 @@ import (
 )
 
 // Clock is a clock that tests set. It stands still otherwise. Safe for concurrent use.
-type Clock struct{ nanos atomic.Int64 }
+type Clock struct {
+	nanos atomic.Int64
+	// OnAdvance runs at the end of Advance. Set it before the first request.
+	OnAdvance func()
+}
 
 // NewClock makes a clock that shows t.
 func NewClock(t time.Time) *Clock {
@@ -24,7 +28,12 @@ func NewClock(t time.Time) *Clock {
 func (c *Clock) Now() time.Time { return time.Unix(0, c.nanos.Load()).UTC() }
 
 // Advance moves the clock on.
-func (c *Clock) Advance(d time.Duration) { c.nanos.Add(int64(d)) }
+func (c *Clock) Advance(d time.Duration) {
+	c.nanos.Add(int64(d))
+	if c.OnAdvance != nil {
+		c.OnAdvance()
+	}
+}
 
 // Sealer encrypts under its own random keys. Safe for concurrent use.
 type Sealer struct {

@@ -3,6 +3,7 @@ package authtest
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -18,6 +19,8 @@ type Limits struct {
 	Undecided atomic.Bool
 	// WouldWait makes TryTake leave every decision to Take.
 	WouldWait atomic.Bool
+	// TookQuota becomes true if Take gets the charge of a quota. Such a test needs the real limiter.
+	TookQuota atomic.Bool
 
 	mu      sync.Mutex
 	used    map[limiter.BucketID]counter
@@ -51,6 +54,9 @@ func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limite
 func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if slices.ContainsFunc(charges, isQuota) {
+		l.TookQuota.Store(true)
+	}
 	outcome := limiter.Admitted
 	for i, c := range charges {
 		verdicts[i] = l.verdictLocked(c)

@@ -9,9 +9,9 @@ import (
 	"sluice/limiter"
 )
 
-// Quotas is a Limits whose quotas always have to wait for the log. Rates pass through. It is safe for concurrent use.
+// Quotas is a real limiter whose quotas always have to wait for the log. Rates pass through. It is safe for concurrent use.
 type Quotas struct {
-	*Limits
+	*limiter.Limiter
 	// Refuse is a limiter.Reason. Unless it is 0, every quota refuses with it, although the quota may have units.
 	Refuse atomic.Uint32
 
@@ -54,20 +54,20 @@ func (q *Quotas) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 	if slices.ContainsFunc(charges, isQuota) {
 		return limiter.Refused, true
 	}
-	return q.Limits.TryTake(charges, verdicts)
+	return q.Limiter.TryTake(charges, verdicts)
 }
 
 // Take implements authapi.Limits.
 func (q *Quotas) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	if !slices.ContainsFunc(charges, isQuota) {
-		return q.Limits.Take(charges, verdicts)
+		return q.Limiter.Take(charges, verdicts)
 	}
 	outcome, reason := limiter.Refused, limiter.Reason(q.Refuse.Load())
 	if !q.committed() {
 		outcome, reason = limiter.Undecided, limiter.ReasonDraw
 	}
 	if reason == 0 {
-		return q.Limits.Take(charges, verdicts)
+		return q.Limiter.Take(charges, verdicts)
 	}
 	for i, c := range charges {
 		if verdicts[i] = q.Peek(c); isQuota(c) {

@@ -123,7 +123,7 @@ func TestSeveral_AllocateNothingOverTheLimiter(t *testing.T) {
 	for _, refused := range []bool{false, true} {
 		cfg, cluster, _, _ := apitest.NewConfig(severalPolicies)
 		cfg.Limit.APIKey = apitest.Rule(1e12)
-		cfg.Limits = apitest.RealLimits(t, cfg.Clock)
+		apitest.UseLog(t, &cfg)
 		if refused {
 			cfg.Limit.Policies[2].Rule.Limit = 0
 			cfg.Limit.Policies[4].Rule.Limit = 0
@@ -160,7 +160,7 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 			c.Limit.Policies = []authapi.Policy{{Name: "named", By: []authapi.Dimension{authapi.ByCheck}, Rule: apitest.Rule(1e12)}}
 		})
 		cfg.Limit.APIKey = apitest.Rule(1e12)
-		cfg.Limits = apitest.RealLimits(t, cfg.Clock)
+		apitest.UseLog(t, &cfg)
 		srv, err := authapi.New(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -180,7 +180,7 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 
 // The tests above call the handler. This one includes the connection and the HTTP library.
 func TestVerify_AllocatesNothingOnAKeptConnection(t *testing.T) {
-	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock) })
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.UseLog(t, c) })
 	for _, method := range []string{"GET", "HEAD"} {
 		request := method + " /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.PutKey(nil) + "\r\n\r\n"
 		if n := allocationsAt(t, e.Addr, request, "HTTP/1.1 200"); n != 0 {
@@ -191,7 +191,7 @@ func TestVerify_AllocatesNothingOnAKeptConnection(t *testing.T) {
 
 // If fasthttp streams bodies, it allocates a reader after each request with a body, to drain what is left. A check adds nothing.
 func TestCheck_AddsNoAllocationOnAKeptConnection(t *testing.T) {
-	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.RealLimits(t, c.Clock) })
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.UseLog(t, c) })
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func allocationsAt(t *testing.T, addr, request, want string) float64 {
 
 func TestKeyVerify_AllocatesNothing(t *testing.T) {
 	cfg, cluster, _, _ := apitest.NewConfig(nil)
-	cfg.Limit.APIKey, cfg.Limits = apitest.Rule(1e12), apitest.RealLimits(t, cfg.Clock)
+	cfg.Limit.APIKey, cfg.Limits = apitest.Rule(1e12), apitest.UseLog(t, &cfg)
 	srv, err := authapi.New(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -54,7 +54,7 @@ func TestBalance_ForwardAuth(t *testing.T) {
 func TestBalance_UnavailableUntilTheLogKeepsIt(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limits, c.Limit.Policies = apitest.RealLimits(t, c.Clock), []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+		c.Limits, c.Limit.Policies = apitest.LimitsWithoutLog(t, c.Clock), []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
 	})
 	e.Want(e.Verify("X-API-Key", e.PutKey(ownedByAcme, "*")), 503, "cluster_unavailable")
 }

@@ -83,7 +83,10 @@ func TestManaging_WorksWhenTheQuotaIsUsedUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			e := apitest.StartAccounts(t, func(c *authapi.Config) { tc.limits(&c.Limit) })
+			e := apitest.StartAccounts(t, func(c *authapi.Config) {
+				apitest.UseLog(t, c)
+				tc.limits(&c.Limit)
+			})
 			p := e.Register()
 			org, _ := e.Cluster.Organization(p.Org)
 			org.Plan = "sold"
@@ -186,7 +189,7 @@ func TestManaging_HasAShortLimit(t *testing.T) {
 	if err != nil || i < 0 {
 		t.Fatalf("the key is explained as %+v, %v", subject, err)
 	}
-	if left, _ := subject.Buckets[i].Left(e.Limits, e.Clock.Now().Unix()); left != 0 {
+	if left, _ := subject.Buckets[i].Left(e.Limiter(), e.Clock.Now().Unix()); left != 0 {
 		t.Errorf("the explained bucket has %d left, so it is not the one that refused", left)
 	}
 	e.Clock.Advance(time.Minute)

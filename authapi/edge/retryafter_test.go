@@ -44,7 +44,7 @@ func TestReset_OfARefusalIsWhenItPasses(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(apitest.Epoch.Add(900 * time.Millisecond)))
 			cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
-				c.Clock, c.Limits, c.Limit.Anonymous = time.Now, apitest.RealLimits(t, nil), r
+				c.Clock, c.Limits, c.Limit.Anonymous = time.Now, apitest.LimitsWithoutLog(t, nil), r
 			})
 			set, err := policy.Compile(cfg.Limit, nil, nil, nil)
 			if err != nil {

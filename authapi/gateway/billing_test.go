@@ -22,8 +22,8 @@ func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *apitest
 	t.Cleanup(up.Close)
 	r := apitest.Window(1000, 86400)
 	e = apitest.Start(t, func(c *authapi.Config) {
-		l := apitest.RealLimits(t, c.Clock)
-		c.Limits, c.Limit.Anonymous = l, apitest.Rule(100)
+		l := apitest.UseLog(t, c)
+		c.Limit.Anonymous = apitest.Rule(100)
 		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 5}}}}
 		c.Limit.Policies = []authapi.Policy{{
 			Name: "tokens", By: []authapi.Dimension{authapi.ByRoute}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,

@@ -18,16 +18,15 @@ import (
 )
 
 // newHeld is a gateway whose route costs 5, and whose policy holds 600 of a key's 1,000 tokens. spent returns what the key has been
-// charged under that policy. If limits is nil, the limiter is a real one.
+// charged under that policy. limits may be nil.
 func newHeld(t *testing.T, shadow bool, limits func(*authapi.Config), upstream http.HandlerFunc) (e *apitest.API, key string, spent func() int64) {
 	up := httptest.NewServer(upstream)
 	t.Cleanup(up.Close)
 	r := apitest.Window(1000, 86400)
 	e = apitest.Start(t, func(c *authapi.Config) {
-		if apitest.TrustLoopback(c); limits != nil {
+		apitest.TrustLoopback(c)
+		if limits != nil {
 			limits(c)
-		} else {
-			c.Limits = apitest.RealLimits(t, c.Clock)
 		}
 		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{
 			{Methods: []string{"GET"}, Cost: 5}, {Methods: []string{"POST"}, Scopes: []string{"events:write"}, Cost: 5},
@@ -36,12 +35,8 @@ func newHeld(t *testing.T, shadow bool, limits func(*authapi.Config), upstream h
 			Name: "tokens", By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
 			Cost: authapi.CostSource{Header: "x-cost"}, Hold: 600,
 		}}
-		l := c.Limits
-		spent = func() int64 {
-			return r.Limit - l.Peek(limiter.Charge{Bucket: l.Bucket("policy/tokens/organization", r, []byte("org_1")), Rule: r, Cost: 1}).Remaining
-		}
 	})
-	return e, e.PutKey(nil, "events:read"), spent
+	return e, e.PutKey(nil, "events:read"), func() int64 { return e.Spent("tokens", r, "org_1") }
 }
 
 func costing(cost string) http.HandlerFunc {
@@ -92,11 +87,10 @@ func TestHold_IsOnlyThatPolicysAndOnlyInTheGateway(t *testing.T) {
 
 func TestHold_ShadowQuotaThatWouldWaitPaysOnlyTheCost(t *testing.T) {
 	t.Parallel()
-	var quotas *authtest.Quotas
-	e, key, spent := newHeld(t, true, func(c *authapi.Config) { quotas = apitest.UseQuotas(c) }, costing("70"))
+	e, key, spent := newHeld(t, true, func(c *authapi.Config) { apitest.UseQuotas(t, c) }, costing("70"))
 	e.Want(e.Send("GET", "/llm", key, nil), 200, "")
-	if counts := e.Server.ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 || quotas.Refunded() != 0 {
-		t.Errorf("%d spent, %d refunded, %+v; want 70 for one request", spent(), quotas.Refunded(), counts)
+	if counts := e.Server.ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 {
+		t.Errorf("%d spent, %+v; want 70 for one request", spent(), counts)
 	}
 }
 
@@ -167,7 +161,7 @@ func TestHold_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 	up := httptest.NewServer(costing("70"))
 	defer up.Close()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		limits.Quotas = apitest.UseQuotas(c)
+		limits.Quotas = apitest.UseQuotas(t, c)
 		c.Limits = limits
 		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 5}}}}
 		c.Limit.Policies = []authapi.Policy{{

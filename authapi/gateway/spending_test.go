@@ -11,7 +11,6 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/limiter"
 )
 
 // TestSpending checks what a request spends from a quota of requests and from a quota of tokens, and that usage reports the same.
@@ -64,10 +63,8 @@ func TestSpending(t *testing.T) {
 			} else if tt.status == 504 {
 				r.Timeout = 300 * time.Millisecond
 			}
-			var limits authapi.Limits
 			day := apitest.Window(1000, 86400)
 			e := apitest.StartMetered(t, func(c *authapi.Config) {
-				limits = apitest.UseQuotas(c)
 				requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
 				requests.Routes, requests.Refund = []string{"llm"}, []string{"5xx"}
 				tokens := requests
@@ -80,8 +77,7 @@ func TestSpending(t *testing.T) {
 				t.Fatalf("got %d %s, want %d", a.Status, a.Body, tt.status)
 			}
 			for name, want := range map[string]int64{"requests": tt.requests, "tokens": tt.tokens} {
-				bucket := limits.Bucket("policy/"+name+"/organization", day, []byte(e.Ada.Org))
-				if spent := day.Limit - limits.Peek(limiter.Charge{Bucket: bucket, Rule: day, Cost: 1}).Remaining; spent != want {
+				if spent := e.Spent(name, day, e.Ada.Org); spent != want {
 					t.Errorf("%s: %d spent, want %d", name, spent, want)
 				}
 				var report struct {

@@ -14,7 +14,7 @@ import (
 // newSold starts a server on which each key has 50 units a month. It returns the key of a service too.
 func newSold(t *testing.T) (e *apitest.API, quotas *authtest.Quotas, service string) {
 	e = apitest.StartAccounts(t, func(c *authapi.Config) {
-		quotas = apitest.UseQuotas(c)
+		quotas = apitest.UseQuotas(t, c)
 		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), authapi.ByKey)}
 	})
 	return e, quotas, e.PutKey(nil, "tokens:introspect")

@@ -43,7 +43,7 @@ func subjectEdge(t *testing.T) *apitest.API {
 // used lists what the subject's buckets have counted: "policy@route=units", those with nothing left out.
 func used(e *apitest.API, s authapi.Subject) (out []string) {
 	for _, b := range s.Buckets {
-		v := e.Limits.Peek(limiter.Charge{Bucket: b.Bucket, Rule: b.Rule, Cost: 1})
+		v := e.Limiter().Peek(limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Cost: 1})
 		if used := b.Rule.Limit - v.Remaining; used > 0 {
 			name := b.Policy
 			if b.Route != "" {

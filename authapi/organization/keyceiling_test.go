@@ -19,6 +19,7 @@ import (
 func newCeilings(t *testing.T, plan string, exempt authapi.KeyCeiling) (*apitest.API, apitest.Person) {
 	t.Helper()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
 		c.Limit.APIKey, c.Limit.KeyCeiling = apitest.Rule(5), exempt
 		c.Limit.Plans = map[string]limiter.Rule{"free": apitest.Rule(3), "fixed": {Limit: 4, Window: 60, Algorithm: limiter.FixedWindow}}
 		c.Limit.Policies = apitest.ManyPolicies(authapi.MaxCharges - 1) // the ceiling needs room besides these
@@ -164,7 +165,7 @@ func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {
 
 func TestCalendar_KeyLimit(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartAccounts(t, nil)
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
 	p := e.Register()
 	e.PutOrganization("org_1", "")
 	e.Join(p, "org_1", "owner")

@@ -54,7 +54,12 @@ func TestCustomersKeys_ShareTheirMakersLimit(t *testing.T) {
 			c.Limit.Policies = []authapi.Policy{{Name: "key", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Rule(10)}}
 		}},
 	} {
-		e := apitest.StartAccounts(t, c.config)
+		e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
+			apitest.UseLog(t, cfg)
+			if c.config != nil {
+				c.config(cfg)
+			}
+		})
 		p := e.Register()
 		key := e.KeyWith(p.Token, p.Org, object{"owner": "a", "rate_limit": c.own})
 		child := e.KeyWith(apitest.SecretOf(key), p.Org, nil)
@@ -68,7 +73,10 @@ func TestCustomersKeys_ShareTheirMakersLimit(t *testing.T) {
 
 func TestCustomersKeys_NarrowerLimitsAreSharedToo(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.Policies = apitest.ManyPolicies(authapi.MaxCharges - 1) })
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Limit.Policies = apitest.ManyPolicies(authapi.MaxCharges - 1)
+	})
 	p := e.Register()
 	chain := []object{e.KeyWith(p.Token, p.Org, object{"owner": "a", "rate_limit": perMonth(20)})}
 	for limit := 19; limit >= 5; limit-- { // as long as a chain can be
@@ -94,7 +102,10 @@ func TestCustomersKeys_ManageAtTheirFullRate(t *testing.T) {
 
 func TestCustomersKeys_FollowTheirMaker(t *testing.T) {
 	t.Parallel()
-	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.ForwardedMetadata = []string{"plan"} })
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Auth.ForwardedMetadata = []string{"plan"}
+	})
 	p := e.Register()
 	key := e.KeyWith(p.Token, p.Org, object{"owner": "a", "rate_limit": perMonth(5), "metadata": object{"plan": "pro"}})
 	child := e.KeyWith(apitest.SecretOf(key), p.Org, nil)

@@ -28,6 +28,7 @@ func wantNoAllocations(t *testing.T, basic limiter.Rule) {
 	}})
 	const check = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nX-Forwarded-Uri: /geo\r\nX-Forwarded-Method: %s\r\n\r\n"
 	planless := s.PutKey(func(*state.APIKey) {})
+	s.Want(s.VerifyBearer(planless), 200, "") // a node reads the state for a quota that it has never spent from
 	body := apitest.Encode(object{"credential": s.key, "route": "geo", "method": "GET", "tag": "small"})
 	for name, request := range map[string]string{
 		"paid":        fmt.Sprintf(check, s.key, "GET"),

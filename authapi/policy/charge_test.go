@@ -188,7 +188,7 @@ func TestShadow_QuotasWaitTogether(t *testing.T) {
 	t.Parallel()
 	const requests = 20
 	e := apitest.Start(t, func(c *authapi.Config) {
-		apitest.UseQuotas(c).Gather(requests)
+		apitest.UseQuotas(t, c).Gather(requests)
 		c.Limit.Policies = []authapi.Policy{{Name: "trial", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Monthly(5), Shadow: true}}
 	})
 	for range requests {
@@ -201,7 +201,7 @@ func TestRefusal_SaysWhy(t *testing.T) {
 	t.Parallel()
 	var quotas *authtest.Quotas
 	e := apitest.Start(t, func(c *authapi.Config) {
-		quotas = apitest.UseQuotas(c)
+		quotas = apitest.UseQuotas(t, c)
 		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(50), authapi.ByKey)}
 	})
 	key := e.PutKey(nil, "events:read")

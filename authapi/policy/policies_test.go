@@ -290,7 +290,7 @@ func TestNew_RefusesPolicies(t *testing.T) {
 func TestPolicies_OverTheLimiter(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, func(c *authapi.Config) {
-		c.Limits = apitest.RealLimits(t, c.Clock)
+		apitest.UseLog(t, c)
 		c.Limit.APIKey = apitest.Window(6, 60)
 		c.Limit.Policies = []authapi.Policy{
 			{Name: "second", By: []authapi.Dimension{authapi.ByKey}, Rule: apitest.Window(3, 1)},
@@ -338,7 +338,7 @@ func TestLimits_TokenBucketHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {
 			c.Limit.Anonymous = limiter.Rule{Limit: 2, Window: 7200, Algorithm: limiter.TokenBucket, Burst: 3}
-			c.Limits = apitest.RealLimits(t, c.Clock)
+			apitest.UseLog(t, c)
 		})
 		srv, err := authapi.New(cfg)
 		if err != nil {

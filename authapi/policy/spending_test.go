@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +76,8 @@ func last(list any) any { return list.([]any)[len(list.([]any))-1] }
 
 func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	t.Parallel()
-	s := newShop(t, nil)
+	limits := new(provisional)
+	s := newShop(t, func(c *authapi.Config, _ *authapi.Policy) { limits.Limiter, c.Limits = apitest.UseLog(t, c), limits })
 	s.WantEveryWay("without the plan", s.EveryWay("PUT", "/geo", "X-API-Key", s.key), 403, "forbidden")
 	s.want("PATCH /geo", 405, "api_key=49 month=40")
 	s.want("GET /geo", 200, "api_key=39 month=30")
@@ -86,7 +88,7 @@ func TestSpending_ADeniedRequestNeverTakesAQuota(t *testing.T) {
 	s.want("GET /geo", 200, "api_key=0")
 	s.want("PUT /geo", 429, "api_key=0 api_key.managing=98") // limits come before permissions
 	s.want("DELETE /geo", 200, "api_key=0 api_key.managing=97")
-	if n := s.Limits.Refunded(); n != 0 {
+	if n := limits.refunded.Load(); n != 0 {
 		t.Errorf("%d units were taken and refunded, which a crash could interrupt", n)
 	}
 }
@@ -157,6 +159,7 @@ type provisional struct {
 	*limiter.Limiter
 	mu          sync.Mutex
 	taken, open int
+	refunded    atomic.Int64 // units
 }
 
 func (p *provisional) add(n int, charges ...limiter.Charge) {
@@ -177,14 +180,23 @@ func (p *provisional) Take(charges []limiter.Charge, verdicts []limiter.Verdict)
 	return outcome
 }
 
-func (p *provisional) Refund(charges []limiter.Charge)      { p.add(-1, charges...) }
-func (p *provisional) Settle(paid *limiter.Charge, _ int64) { p.add(-1, *paid) }
+func (p *provisional) Refund(charges []limiter.Charge) {
+	for i := range charges {
+		p.Settle(&charges[i], 0)
+	}
+}
+
+func (p *provisional) Settle(paid *limiter.Charge, cost int64) {
+	p.add(-1, *paid)
+	p.refunded.Add(max(paid.Cost-cost, 0))
+	p.Limiter.Settle(paid, cost)
+}
 
 func TestSpending_EachProvisionalChargeEndsOnce(t *testing.T) {
 	t.Parallel()
 	limits := new(provisional)
 	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
-		limits.Limiter, c.Limits = apitest.RealLimits(t, c.Clock), limits
+		limits.Limiter, c.Limits = apitest.UseLog(t, c), limits
 		month.Rule, month.Refund = apitest.Daily(1000), []string{"5xx"}
 		tokens := *month
 		tokens.Name, tokens.Cost, tokens.Hold = "tokens", authapi.CostSource{Header: "X-Cost"}, 20

@@ -161,10 +161,10 @@ func TestBalance_RefillsAndExpiresWithTheClock(t *testing.T) {
 	key := s.key(object{"owner": "acme"})
 	b := "/balances/" + idOf(s.call("POST", "/balances", object{"policy": "credits", "owner": "acme", "refill": object{"amount": 7, "window": "day"}}, 201))
 	s.call("POST", b+"/grants", object{"amount": 5, "reference": "brief", "expires_at": s.Clock.Now().Add(30 * time.Second)}, 201)
-	s.Advance(time.Minute)
+	s.Clock.Advance(time.Minute)
 	s.Want(s.VerifyBearer(key), 200, "")
 	s.wantFigures(b, object{"granted": 12, "spent": 1, "expired": 5, "remaining": 6})
-	s.Advance(24 * time.Hour)
+	s.Clock.Advance(24 * time.Hour)
 	s.Want(s.VerifyBearer(key), 200, "")
 	s.wantFigures(b, object{"granted": 19, "spent": 2, "expired": 11, "remaining": 6})
 }

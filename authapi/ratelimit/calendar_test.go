@@ -5,11 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
 )
 
 func TestCalendar_Check(t *testing.T) {
 	t.Parallel()
-	e, key := newChecks(t, nil)
+	e, key := newChecks(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
 	e.Clock.Advance(time.Date(2040, 2, 10, 12, 0, 0, 0, time.UTC).Sub(e.Clock.Now()))
 	for want, body := range map[string]object{
 		"2040-03-01T00:00:00Z": {"window": "month"},

@@ -416,7 +416,7 @@ func TestCheck_WaitsForOthers(t *testing.T) {
 // Over the real limiter, many at once: no more than the limit, and all of it.
 func TestCheck_OverTheLimiter(t *testing.T) {
 	t.Parallel()
-	e, key := newChecks(t, func(c *authapi.Config) { c.Limits = apitest.RealLimits(t, c.Clock) })
+	e, key := newChecks(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
 	var passed [3]atomic.Int64
 	var all sync.WaitGroup
 	for range 8 {
@@ -455,7 +455,7 @@ func TestCheck_ChargeAfter(t *testing.T) {
 	t.Parallel()
 	var l *limiter.Limiter
 	e, key := newChecks(t, func(c *authapi.Config) {
-		l = apitest.RealLimits(t, c.Clock)
+		l = apitest.UseLog(t, c)
 		c.Limits = l
 	})
 	for name := range apitest.EveryAlgorithm(100, 86400) {
@@ -489,7 +489,7 @@ func TestRefusal_NamesNoTimeIfNoWaitHelps(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []int64{0, 100} {
 		for name, r := range apitest.EveryAlgorithm(limit, 60) {
-			e := apitest.Start(t, func(c *authapi.Config) { c.Limits, c.Limit.APIKey = apitest.RealLimits(t, c.Clock), r })
+			e := apitest.Start(t, func(c *authapi.Config) { c.Limits, c.Limit.APIKey = apitest.UseLog(t, c), r })
 			a := e.Do("GET", "/api/v1/auth/verify?cost=200", "", "X-API-Key", e.PutKey(nil))
 			want := "costs 200 and the limit is " + strconv.FormatInt(limit, 10)
 			if a.Status != 429 || a.Header.Get("Retry-After") != "" || strings.Contains(a.Body, "retry_after") || !strings.Contains(a.Problem(t).Detail, want) {
@@ -497,7 +497,7 @@ func TestRefusal_NamesNoTimeIfNoWaitHelps(t *testing.T) {
 			}
 		}
 	}
-	e, key := newChecks(t, func(c *authapi.Config) { c.Limits = apitest.RealLimits(t, c.Clock) })
+	e, key := newChecks(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
 	for name := range apitest.EveryAlgorithm(0, 60) {
 		if got := checkOne(e, key, object{"key": "k", "limit": 0, "window_seconds": 60, "algorithm": name}); got.allowed || got.wait != 0 {
 			t.Errorf("a check with a %s of 0: %+v", name, got)

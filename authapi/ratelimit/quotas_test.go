@@ -15,7 +15,7 @@ import (
 
 func newQuotaChecks(t *testing.T) (e *apitest.API, quotas *authtest.Quotas, key string) {
 	e, key = newChecks(t, func(c *authapi.Config) {
-		quotas = apitest.UseQuotas(c)
+		quotas = apitest.UseQuotas(t, c)
 		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("sold", apitest.Monthly(5), authapi.ByDescriptor)}
 		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "d", Entries: []authapi.DescriptorEntry{{Key: "k"}}, Policy: "sold"}}
 	})
@@ -103,7 +103,7 @@ func (l roomless) Prepare(c limiter.Charge) limiter.Verdict {
 
 func TestCheckMany_WithoutRoomChargesNothing(t *testing.T) {
 	t.Parallel()
-	e, key := newChecks(t, func(c *authapi.Config) { c.Limits = roomless{apitest.RealLimits(t, c.Clock)} })
+	e, key := newChecks(t, func(c *authapi.Config) { c.Limits = roomless{apitest.UseLog(t, c)} })
 	a := e.Send("POST", checksPath, key, object{"checks": []object{
 		{"key": "k", "limit": 5, "window": "day"},
 		{"key": "k", "limit": 5, "window": "day", "charge": "after"},

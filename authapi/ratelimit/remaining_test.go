@@ -14,7 +14,7 @@ func TestRemaining_IfOnlyTheCostIsTooHigh(t *testing.T) {
 	for algorithm, rule := range apitest.EveryAlgorithm(50, 60) {
 		t.Run(algorithm, func(t *testing.T) {
 			t.Parallel()
-			e, service := newChecks(t, func(c *authapi.Config) { c.Limits, c.Limit.APIKey = apitest.RealLimits(t, c.Clock), rule })
+			e, service := newChecks(t, func(c *authapi.Config) { c.Limits, c.Limit.APIKey = apitest.UseLog(t, c), rule })
 			forwarded, verified, verifier := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read"), e.PutKey(nil, "tokens:introspect")
 			gubernator := "TOKEN_BUCKET"
 			if rule.Burst > 0 {
