@@ -286,6 +286,17 @@ func deadAddress(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+	// An open connection keeps the system from giving the port to another test's listener.
+	client, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	server, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { server.Close() })
 	return ln.Addr().String()
 }
 
