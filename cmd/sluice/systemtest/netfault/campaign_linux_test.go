@@ -33,7 +33,7 @@ const patience = 2 * time.Minute
 type member struct {
 	name         string
 	machine      int
-	leavesOnStop bool // it has membership.leave_on_stop
+	leavesOnStop bool // it has leave_on_stop
 	// These describe what the campaign has done to the node since the last clean status.
 	down     bool // it was killed or told to stop, and not started again
 	paused   bool
@@ -221,12 +221,12 @@ func (c *campaign) addNode(joinSettings string) {
 	replace("[limits]\n", "[limits]\nallowance = 0.1\n")    // nodes also draw ahead of small quotas
 	replace("[auth]\n", "[auth]\ntoken_ttl = \"24h\"\n")
 	replace("on_isolation = \"strict\"\n", "")
-	replace("[http]\n", fmt.Sprintf("on_failure = %q\n[http]\n", *onFailure))
+	replace("[http]\n", fmt.Sprintf("on_failure = %q\nleave_on_stop = %v\n[http]\n", *onFailure, m.leavesOnStop))
 	if joinSettings != "" {
 		replace("cluster = \"netfault\"\n", joinSettings)
 		replace("initial_members =", "# initial_members =")
 	}
-	config += fmt.Sprintf("[membership]\nstabilization_time = \"2s\"\nleave_on_stop = %v\n", m.leavesOnStop)
+	config += "[membership]\nstabilization_time = \"2s\"\n"
 	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+limitTables()+balanceTable+c.load.slotTables()+c.load.probeTables()))
 	c.load.record(func(h *checker.History) {
 		h.Members = append(h.Members, checker.Member{Name: m.name, From: time.Now()})

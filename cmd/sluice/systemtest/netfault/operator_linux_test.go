@@ -133,7 +133,7 @@ var remedies = []struct {
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
 	{regexp.MustCompile("^give the lost shares back with `sluice limits restore --yes`"), (*campaign).restoreLimits},
 	// The campaign has already repaired the network and the disks.
-	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full")},
+	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full|its disk is too slow")},
 	// The advice is to wait.
 	{advice: regexp.MustCompile("an election takes a second or two|such problems end within seconds|it should catch up|start it again once it has stopped")},
 }
