@@ -64,8 +64,8 @@ func (h *History) sharesInDoubt(l *Limit, faults []Fault, period Span) (lost, un
 		whole := l.capacity(&f, period)
 		share, others := whole, whole
 		if members-healthy == 1 && !includes(earlier, Joining, Leaving) {
-			// The shares are equal. Each node may round its part up.
-			share, others = whole/members+members, whole-whole/members
+			// The shares are equal, but for rounding.
+			share, others = whole/members+1, whole-whole/members
 		}
 		once := func(units int64) int64 {
 			if l.Algorithm == TokenBucket { // it has no windows

@@ -11,7 +11,7 @@ func TestCheck_Excess(t *testing.T) {
 	tokens := Limit{Algorithm: TokenBucket, Units: 1, Window: time.Minute, Burst: 60}
 	month := Limit{Algorithm: Fixed, Units: 60, Window: Month, Quota: true}
 	down, cut, loss := fault(Down, "a", 10, 20), fault(CutOff, "a", 10, 20), fault(DataLost, "a", 10, 20)
-	const share = 20 + 3 // with rounding
+	const share = 20 + 1 // with rounding
 	for _, c := range []struct {
 		name   string
 		limit  Limit

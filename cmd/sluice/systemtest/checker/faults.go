@@ -23,7 +23,7 @@ const (
 	Delayed   Harm = "delayed"    // packets are late, and a few are lost
 	FullDisk  Harm = "full disk"  // this may end the process
 	SlowDisk  Harm = "slow disk"  // a sync takes up to three seconds
-	SlowDisks Harm = "slow disks" // a sync takes half a second, on every node
+	SlowDisks Harm = "slow disks" // on every node, a sync takes a twentieth of limits.lease
 	Joining   Harm = "joining"
 	Leaving   Harm = "leaving"
 )

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"sluice/cmd/sluice/systemtest/checker"
 )
@@ -17,7 +18,7 @@ func (c *campaign) scaleUp() {
 		c.wantNoCrash()
 		return expect(http.StatusOK)(send(m.machine, request{path: "/readyz"}))
 	})
-	c.load.noteRepair(m.name, checker.Joining)
+	c.load.noteRepair(m.name, time.Now(), checker.Joining)
 }
 
 // scaleDown stops a node with SIGTERM, and discards its machine. It takes m if m has the wanted leave_on_stop, and otherwise the

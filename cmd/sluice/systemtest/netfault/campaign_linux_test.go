@@ -279,7 +279,7 @@ func (c *campaign) restart(m *member) {
 	c.logf("%s starts again", m.name)
 	m.down = false
 	c.start(c.t, m.machine)
-	c.load.noteRepair(m.name, checker.Down, checker.DataLost)
+	c.load.noteStart(target{m.name, m.machine}, c.running[m.machine])
 }
 
 // readBack lists the acknowledged writes at every node, and reads the usage and the balances at one.
@@ -302,9 +302,8 @@ func (c *campaign) check() []checker.Violation {
 
 // wantWholeLimit holds the clean status to its word: no share is missing, so a new client gets all of a day's rate.
 func (c *campaign) wantWholeLimit() {
-	use := c.load.useWholeDay
+	c.await("a new client gets its whole limit, as the clean status says", c.load.useWholeDay)
 	if serves() {
-		use = c.load.exhaustLimits
+		c.await("new clients have used up their limits", c.load.exhaustLimits)
 	}
-	c.await("a new client gets its whole limit, as the clean status says", use)
 }

@@ -106,7 +106,7 @@ func deck() []*faultKind {
 		{name: "slow disks of all", whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
 			c.load.noteFault("", checker.SlowDisks)
 			for _, m := range c.members {
-				c.slowDown(m, 500*time.Millisecond)
+				c.slowDown(m, lease/20) // half a second is promised with the default lease of ten
 			}
 		}},
 		{name: "lost machine", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
@@ -286,7 +286,7 @@ func (c *campaign) heal() {
 			c.load.noteFault(m.name, checker.Down)
 		}
 	}
-	c.load.noteRepair("", checker.Paused, checker.CutOff, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
+	c.load.noteRepair("", time.Now(), checker.Paused, checker.CutOff, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
 	c.logf("healed")
 }
 

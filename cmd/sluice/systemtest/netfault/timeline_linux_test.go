@@ -14,12 +14,31 @@ func (l *load) noteFault(node string, harm checker.Harm) {
 	})
 }
 
-// noteRepair tells the checker that these kinds of harm to a node have ended. The name "" stands for all nodes.
-func (l *load) noteRepair(node string, harms ...checker.Harm) {
+// noteRepair tells the checker that these kinds of harm to a node have ended, if they began before the given time. The name ""
+// stands for all nodes.
+func (l *load) noteRepair(node string, before time.Time, harms ...checker.Harm) {
 	l.record(func(h *checker.History) {
 		for i, f := range h.Faults {
-			if f.Repaired.IsZero() && f.Recovered.IsZero() && (node == "" || f.Node == node) && slices.Contains(harms, f.Harm) {
+			if f.From.Before(before) && f.Repaired.IsZero() && f.Recovered.IsZero() && (node == "" || f.Node == node) && slices.Contains(harms, f.Harm) {
 				h.Faults[i].Repaired = time.Now()
+			}
+		}
+	})
+}
+
+// noteStart repairs a node's earlier stops once its new process answers anything. Sluice promises no time for loading the program.
+func (l *load) noteStart(node target, p *process) {
+	started := time.Now()
+	l.all.Go(func() {
+		for l.pause(50 * time.Millisecond) {
+			select {
+			case <-p.done:
+				return
+			default:
+			}
+			if _, err := send(node.machine, request{path: "/readyz"}); err == nil {
+				l.noteRepair(node.name, started, checker.Down, checker.DataLost)
+				return
 			}
 		}
 	})
