@@ -25,10 +25,10 @@ import (
 const (
 	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
 	horizonInterval = timeouts.Renewal
-	// rosterKeep is how long a superseded roster is kept: twice the longest window, which is a year. Below level 4 the longest
-	// is 31 days.
-	rosterKeep    = 2 * 367 * 24 * time.Hour
-	oldRosterKeep = 62 * 24 * time.Hour
+	// rosterKeep is how long a superseded roster is kept: twice the longest window of a rate. At levels 4 and 5, the shares of a
+	// year's quota may still depend on rosters.
+	rosterKeep      = 62 * 24 * time.Hour
+	quotaRosterKeep = 2 * 367 * 24 * time.Hour
 	// abdicateInterval keeps a leader with a bad clock from doing nothing but handing over.
 	abdicateInterval = 10 * time.Second
 )
@@ -300,8 +300,8 @@ func (ll *leaderLoop) silence(id string) time.Duration {
 
 // keep returns how long a superseded roster is kept.
 func (ll *leaderLoop) keep() time.Duration {
-	if ll.fsm.Level() < 4 {
-		return oldRosterKeep
+	if level := ll.fsm.Level(); level == 4 || level == 5 {
+		return quotaRosterKeep
 	}
 	return rosterKeep
 }
