@@ -385,7 +385,7 @@ groups:
       # One more voter lost, and nothing can be written.
       - alert: SluiceQuorumAtRisk
         expr: >
-          max by (job) (sluice_raft_voters) - count by (job) (sluice_raft_peer_silent_seconds > 10)
+          max by (job) (sluice_raft_voters) - count by (job) (sluice_raft_peer_silent_seconds > 10 unless sluice_raft_peer_voter == 0)
           <= floor(max by (job) (sluice_raft_voters) / 2) + 1
         for: 2m
         labels:
@@ -393,7 +393,7 @@ groups:
         annotations:
           summary: "The cluster cannot lose another voter"
           description: "{{ $value }} voters answer."
-          action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members. Silent non-voters count in this alert too."
+          action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
 
       # Gossip sees fewer nodes than the cluster has: one is down, or its gossip port (UDP and TCP) is out of reach.

@@ -551,7 +551,7 @@ tests:
             exp_annotations:
               summary: "The cluster cannot lose another voter"
               description: "2 voters answer."
-              action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members. Silent non-voters count in this alert too."
+              action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceMembersMissing
@@ -1025,3 +1025,15 @@ tests:
               action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - {eval_time: 20m, alertname: SluiceServesInDoubt, exp_alerts: []}
+
+  # A member that has lost its vote does not endanger the majority.
+  - interval: 1m
+    input_series:
+      - series: 'sluice_raft_voters{job="sluice",instance="a"}'
+        values: '3x10'
+      - series: 'sluice_raft_peer_silent_seconds{job="sluice",instance="a",peer="b"}'
+        values: '0+60x10'
+      - series: 'sluice_raft_peer_voter{job="sluice",instance="a",peer="b"}'
+        values: '0x10'
+    alert_rule_test:
+      - {eval_time: 10m, alertname: SluiceQuorumAtRisk, exp_alerts: []}

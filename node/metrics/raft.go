@@ -29,6 +29,18 @@ var storageMetrics = []metric{
 		}
 		return float64(n)
 	})},
+	{"sluice_raft_peer_voter", kindGauge, "On the leader: whether a member has a vote.", func(s *scrape, out *samples) {
+		if s.raft == nil || !s.raft.Leads() {
+			return
+		}
+		for _, m := range s.Membership.Members() {
+			votes := 0.0
+			if m.Voter {
+				votes = 1
+			}
+			out.add("", fmt.Sprintf("peer=%q", m.ID), votes)
+		}
+	}},
 	{"sluice_raft_peer_silent_seconds", kindGauge, "On the leader: seconds for which a member has not answered heartbeats; 0 if it answers.", func(s *scrape, out *samples) {
 		if s.raft == nil || !s.raft.Leads() {
 			return
