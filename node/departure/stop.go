@@ -3,12 +3,14 @@ package departure
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"sluice/limiter"
 	"sluice/node/membership"
 	"sluice/node/wait"
 	"sluice/raftfsm/shares"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -16,6 +18,10 @@ const (
 	stopTimeout = 25 * time.Second
 	// handoffTime is the part of stopTimeout that is kept for the handoff and the removal.
 	handoffTime = 5 * time.Second
+	// rosterGap is the least time from a roster that adds a node to the one that drops this node. For some seconds after each change,
+	// a node has only the smaller of its two shares of a token bucket. If those periods overlapped, neither the new nodes nor the old
+	// ones would have a share.
+	rosterGap = 6 * time.Second
 )
 
 // LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving. rules are
@@ -58,6 +64,11 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, rules []
 	if err := d.membership.GiveUpVote(ctx); err != nil {
 		return err
 	}
+	limits := d.fsm.Limiter() // the next roster takes effect at the horizon
+	gap := time.Duration(limits.Horizon-lastGrowth(limits.Rosters)) * time.Millisecond
+	if err := d.linger(ctx, min(rosterGap-gap, rosterGap)); err != nil {
+		return err
+	}
 	from, err := d.membership.LeaveRoster(ctx)
 	switch {
 	case err != nil:
@@ -68,19 +79,30 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, rules []
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
 	until := from.Add(longestShortWindow(rules) + time.Second)
-	for {
-		left := min(until.Sub(d.clock()), latest.Sub(d.clock()))
-		if left <= 0 {
-			return nil
-		}
-		if !wait.Pause(ctx, min(left, time.Second)) {
+	return d.linger(ctx, min(until.Sub(d.clock()), latest.Sub(d.clock())))
+}
+
+// linger waits. It fails if the rest of the cluster begins to stop too, because the counts are then better kept in this node's files.
+func (d *Departure) linger(ctx context.Context, duration time.Duration) error {
+	for end := time.Now().Add(duration); time.Now().Before(end); {
+		if !wait.Pause(ctx, min(time.Until(end), time.Second)) {
 			return context.Cause(ctx)
 		}
-		// If the rest of the cluster has begun to stop too, the counts are better kept in this node's files.
 		if err := d.membership.GiveUpVote(ctx); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// lastGrowth returns when the last roster takes effect that has added a node, in Unix milliseconds, or 0.
+func lastGrowth(rosters []state.Roster) int64 {
+	for i := len(rosters) - 1; i > 0; i-- {
+		if slices.ContainsFunc(rosters[i].Nodes, func(id string) bool { return !slices.Contains(rosters[i-1].Nodes, id) }) {
+			return rosters[i].From
+		}
+	}
+	return 0
 }
 
 // longestShortWindow returns the longest window under a minute, and at least a second.
