@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"sluice/node/departure"
 	"sluice/node/peer"
 )
 
@@ -27,10 +28,11 @@ func (n *Node) Run(ctx context.Context) error {
 // leaves the cluster. The caller must still call Close. The error says what did not finish in time. If ctx ends, Drain stops waiting.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
+		deadline := time.Now().Add(n.cfg.HTTP.DrainDelay.D() + n.cfg.HTTP.DrainTimeout.D() + departure.LeaveTime)
 		n.drainErr = n.stopServing(ctx)
 		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
 		if n.cfg.LeaveOnStop {
-			if n.departure.LeaveOnStop(ctx, n.limits.RulesSeen()) {
+			if n.departure.LeaveOnStop(ctx, deadline, n.longestShortWindow()) {
 				return
 			}
 		} else if n.membership.Votes() {
@@ -49,6 +51,18 @@ func (n *Node) Drain(ctx context.Context) error {
 		}
 	})
 	return n.drainErr
+}
+
+// longestShortWindow returns the longest window under a minute that is configured or that a request has used, and at least a second.
+func (n *Node) longestShortWindow() time.Duration {
+	cfg := n.settings.InForce()
+	seconds := max(1, n.limits.ShortWindowSeen())
+	for _, rule := range cfg.Rates() {
+		if rule.Window < 60 {
+			seconds = max(seconds, rule.Window)
+		}
+	}
+	return time.Duration(seconds) * time.Second
 }
 
 // stopServing makes the node unready and finishes its requests. It is idempotent.

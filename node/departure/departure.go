@@ -216,6 +216,10 @@ func (d *Departure) Resume(ctx context.Context) {
 // leave does steps 2 to 6 of the package comment. It gives up only if ctx ends or left.json cannot be written.
 func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
+	if resumed && d.membership.IsRemoved(ctx) { // the cluster would take no last counts, however long this node tried
+		heir = d.membership.HeirOf(d.self)
+		return heir, d.markLeft(heir)
+	}
 	if err := d.stopServing(ctx); err != nil {
 		d.log.Info("requests not finished in time", "error", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/wait"
 	"sluice/raftfsm/shares"
@@ -14,29 +15,32 @@ import (
 )
 
 const (
-	// stopTimeout bounds LeaveOnStop. With the default drain, the stop then fits into the 45 s of the shipped unit and chart.
-	stopTimeout = 25 * time.Second
-	// handoffTime is the part of stopTimeout that is kept for the handoff and the removal.
-	handoffTime = 5 * time.Second
+	// LeaveTime is what leaving may add to the longest drain. By default, a stop then fits into the 45 s of the shipped unit and chart.
+	LeaveTime = 25 * time.Second
+	// handoffTime is the time before the deadline that is kept for the handoff and the removal.
+	handoffTime = 10 * time.Second
+	// turnTimeout is how long a node waits for the handoffs of others.
+	turnTimeout = 3 * time.Second
 	// rosterGap is the least time from a roster that adds a node to the one that drops this node. For some seconds after each change,
 	// a node has only the smaller of its two shares of a token bucket. If those periods overlapped, neither the new nodes nor the old
 	// ones would have a share.
 	rosterGap = 6 * time.Second
 )
 
-// LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving. rules are
-// the rates in use. If it returns false, the node is still a member, and the caller goes on with a normal stop.
-func (d *Departure) LeaveOnStop(ctx context.Context, rules []limiter.Rule) bool {
-	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+// LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving. window is
+// the longest window under a minute that is in use. If it returns false, the caller goes on with a normal stop.
+func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window time.Duration) bool {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	if d.Begun() {
 		return d.leaving.wait(ctx) == nil
 	}
 	lim, voted := d.limiter(), d.membership.Votes()
-	if err := d.phaseOut(ctx, lim, rules); err != nil {
+	if err := d.phaseOut(ctx, lim, deadline.Add(-handoffTime), window); err != nil {
 		d.log.Info("this node stays a member", "reason", err)
 		return false
 	}
+	d.awaitTurn(ctx)
 	if !d.leaving.begin() { // an operator has removed the node meanwhile
 		return d.leaving.wait(ctx) == nil
 	}
@@ -49,7 +53,7 @@ func (d *Departure) LeaveOnStop(ctx context.Context, rules []limiter.Rule) bool 
 	}
 	if d.leaving.end(err); err != nil {
 		d.log.Error("could not leave: start this node again, or remove it", "error", err)
-		return false
+		return ctx.Err() != nil // there is no time left for a normal stop
 	}
 	d.log.Info("left the cluster", "heir", heir)
 	return true
@@ -59,8 +63,7 @@ func (d *Departure) LeaveOnStop(ctx context.Context, rules []limiter.Rule) bool 
 //
 // An heir gets nothing of the open windows that are shorter than a minute. So the node goes on lending its shares until those
 // windows have ended, as far as the time allows.
-func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, rules []limiter.Rule) error {
-	latest := d.clock().Add(stopTimeout - handoffTime)
+func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest time.Time, window time.Duration) error {
 	if err := d.membership.GiveUpVote(ctx); err != nil {
 		return err
 	}
@@ -78,8 +81,8 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, rules []
 	case lim == nil || lim.StandIns().Away():
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
-	until := from.Add(longestShortWindow(rules) + time.Second)
-	return d.linger(ctx, min(until.Sub(d.clock()), latest.Sub(d.clock())))
+	until := from.Add(window + time.Second)
+	return d.linger(ctx, min(until.Sub(d.clock()), time.Until(latest)))
 }
 
 // linger waits. It fails if the rest of the cluster begins to stop too, because the counts are then better kept in this node's files.
@@ -105,15 +108,21 @@ func lastGrowth(rosters []state.Roster) int64 {
 	return 0
 }
 
-// longestShortWindow returns the longest window under a minute, and at least a second.
-func longestShortWindow(rules []limiter.Rule) time.Duration {
-	longest := time.Second
-	for _, r := range rules {
-		if r.Window > 0 && r.Window < 60 {
-			longest = max(longest, time.Duration(r.Window)*time.Second)
+// awaitTurn lets nodes that leave together hand over in the order of their ids. No client can use a share during its handoff, and
+// these nodes may hold all shares of a long window. Each also sees the heirs of the others, so the shares stay spread.
+func (d *Departure) awaitTurn(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	defer cancel()
+	for {
+		limits := d.fsm.Limiter()
+		named := shares.Named(limits)
+		earlier := slices.ContainsFunc(d.membership.Members(), func(m datadir.Member) bool {
+			return m.ID < d.self && named[m.ID] && d.gossip.IsAlive(m.ID) && !slices.Contains(limits.Rosters[len(limits.Rosters)-1].Nodes, m.ID)
+		})
+		if !earlier || !wait.Pause(ctx, membership.RemovePoll) {
+			return
 		}
 	}
-	return longest
 }
 
 // withdraw removes a node that has never had shares.

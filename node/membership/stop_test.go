@@ -3,6 +3,8 @@ package membership_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -177,4 +179,36 @@ func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
 	nodetest.WaitRoles(t, c.Members[1], 1, 1)
 	stopTogether(t, c, 1)
 	nodetest.WaitRoles(t, c.Members[0], 1, 0)
+}
+
+// A member may be restarting at another address while a new node gets its old one.
+func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 3, func(*node.Config) {})
+	moved := c.Followers()[0]
+	stopTogether(t, c, moved)
+	joined := c.Add()
+	c.Absent(joined)
+	old, fresh := &c.Members[moved].Config.Peer, &c.Members[joined].Config.Peer
+	old.Listen, fresh.Listen = fresh.Listen, old.Listen
+	startAll(c, joined)
+	nodetest.WaitRoles(t, c.Members[joined], 3, 1)
+	startAll(c, moved)
+	nodetest.WaitRoles(t, c.Members[joined], 4, 0)
+}
+
+// The node ends after its removal, but before it has recorded that.
+func TestLeaveOnStop_Interrupted_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
+	stopTogether(t, c, 0)
+	if err := os.Remove(filepath.Join(c.Members[0].Dir, "left.json")); err != nil {
+		t.Fatal(err)
+	}
+	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, node.ErrRejoin) {
+		t.Fatalf("the node ends with %v, want ErrRejoin", err)
+	}
+	c.Stop(0)
+	startAll(c, 0)
+	nodetest.WaitRoles(t, c.Members[1], 4, 0)
 }
