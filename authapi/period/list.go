@@ -117,6 +117,7 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
 		}
 		unreported, final := h.Pending(s.Part, mark)
+		final = final && !h.Book.AwaitsBookings(until, mark)
 		if s.Served+s.InDoubt+unreported == 0 {
 			continue
 		}

@@ -49,6 +49,7 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 		return nil
 	}
 	s := &quota.Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
+	s.Books = n.Available && n.mayBook()
 	// The first Sync is empty. Until it is applied, the last Sync of the previous process could still return units.
 	if n.number > 0 {
 		n.tidy(t)

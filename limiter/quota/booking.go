@@ -1,6 +1,9 @@
 package quota
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // BookingsLevel is the level that a cluster must have before a node sends a Booking.
 const BookingsLevel = 6
@@ -29,6 +32,23 @@ type Booking struct {
 // Precedes reports whether the booking belongs to the time before a reset of r. It then counts only in its calendar period.
 func (b *Booking) Precedes(r *Record) bool {
 	return b.Since != r.Since && (r.Reset || b.Units < 0 && b.Since != 0)
+}
+
+// noteBooks updates BooksFrom. A node answers a recount only when the log has all its bookings.
+func (h *Holder) noteBooks(c *Sync, now int64) {
+	switch {
+	case c.Counted == 0 && h.BooksFrom != 0:
+	case c.Books:
+		h.BooksFrom = cmp.Or(c.At, now)
+	default:
+		h.BooksFrom = 0
+	}
+}
+
+// AwaitsBookings reports whether a node that has answered no recount after the mark may have bookings for a time before until.
+// Such a node needs no allowance to add to a period.
+func (b *Book) AwaitsBookings(until int64, mark uint64) bool {
+	return slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.Counted <= mark && h.BooksFrom != 0 && h.BooksFrom < until })
 }
 
 // booking applies an item with a Booking. If it returns false, the node must send this booking and all later ones again.

@@ -53,3 +53,9 @@ func TestEncode_Golden(t *testing.T) {
 		Rise: quota.Units{Part: 18, Units: 19}, Late: quota.Units{Part: 20, Units: -21}, RefundRise: 22,
 	}}}, "a701010202030304040581af015818060000000000000000000000000000000000000000000000025007000000000000000000000000000000030804a20109020a050b060c070d080e090f0a100b110cf50da2011202130ea2011402340f1606f50705")
 }
+
+func TestEncode_GoldenBookings(t *testing.T) {
+	id := quota.BookingID{Incarnation: 1, Number: 2}
+	checkGolden(t, &quota.Booking{ID: id, Part: 3, Units: -4, Since: 5}, "a401a201010202020303230405")
+	checkGolden(t, &quota.Holder{Booked: id, BooksFrom: 3}, "a7010002600300040005001850a201010202185103")
+}

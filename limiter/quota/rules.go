@@ -31,6 +31,8 @@ type Sync struct {
 	Counted uint64 `cbor:"7,keyasint,omitempty"`
 	// Lease is how long after sending this Sync the node may use slots. It is 0 if the node has neither slots nor balances.
 	Lease time.Duration `cbor:"75,keyasint,omitempty"`
+	// Books is true if the node serves while the log does not answer, and sends a Booking afterwards.
+	Books bool `cbor:"80,keyasint,omitempty"`
 }
 
 // Item reports on the node's allowance of one quota, and resizes it.
@@ -171,16 +173,14 @@ func (s *Rules) Sync(node string, c *Sync) error {
 		return nil
 	}
 	if h == nil || h.File != c.File && !s.off.Lacks(NewFileLoses) {
-		var booked BookingID
-		if h != nil {
-			booked = h.Booked
-		}
+		old := *cmp.Or(h, new(Holder))
 		b.lose(node, CauseFile)
-		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File, Booked: booked})
+		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File, Booked: old.Booked, BooksFrom: old.BooksFrom})
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
 	}
 	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
 	h.Lease, h.Lapsed = c.Lease, false
+	h.noteBooks(c, b.Time)
 	s.tidyUpgrade()
 	inOrder := true
 	for i := range c.Items {

@@ -56,8 +56,10 @@ type Holder struct {
 	Lease     time.Duration `cbor:"75,keyasint,omitempty"`
 	Lapsed    bool          `cbor:"76,keyasint,omitempty"`
 	LastLapse uint64        `cbor:"77,keyasint,omitempty"`
-	// Booked is the node's last Booking that the log has counted. The node's next holder inherits it.
-	Booked BookingID `cbor:"80,keyasint,omitzero"`
+	// Booked is the node's last Booking that the log has counted. If BooksFrom is not 0, the node may have further bookings for
+	// the time since then. The node's next holder inherits both.
+	Booked    BookingID `cbor:"80,keyasint,omitzero"`
+	BooksFrom int64     `cbor:"81,keyasint,omitempty"`
 }
 
 // LostHolder is a holder that can no longer report what it has spent.
