@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -75,7 +76,8 @@ type cluster struct {
 	stderr lockedBuffer
 
 	mu     sync.Mutex
-	byHand map[int]process // nodes that were started by startNode
+	byHand map[int]process          // nodes that were started by startNode
+	disks  map[int]*sluicetest.Disk // startNode runs these nodes on a disk that can be slowed
 }
 
 // process is a node that was started by hand; done is closed when it has ended.
@@ -283,7 +285,14 @@ func (c *cluster) startProgram(t *testing.T, program string, node int) *exec.Cmd
 	cmd := exec.Command(program, "node", "--config", filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node)))
 	cmd.Env = append(cleanEnvironment(), c.cmd.Env[len(cleanEnvironment()):]...)
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
+	if disk := c.disks[node]; disk != nil {
+		err = disk.Start(cmd)
+	} else {
+		err = cmd.Start()
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		t.Skip(err)
+	} else if err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})

@@ -1,0 +1,205 @@
+package systemtest
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/cmd/sluice/sluicetest"
+)
+
+var allSlowDisks = flag.Bool("all-slow-disks", false, "whether TestSlowDisk_Long tries every delay, for a minute each")
+
+const (
+	// diskSettles is how long requests may fail after one disk has become slow.
+	diskSettles = 15 * time.Second
+	// diskPace is the time between two requests of a client: 60 % of 300 a minute.
+	diskPace = time.Second / 3
+)
+
+// diskFault says whose syncs are delayed: those of the "leader", of a "follower", or of "all" nodes.
+type diskFault struct {
+	who   string
+	delay time.Duration
+}
+
+// TestSlowDisk_Long delays the syncs of nodes with default time-outs, behind the shipped files for HAProxy and nginx. It runs
+// alone, because every disk is slow on an overloaded machine.
+func TestSlowDisk_Long(t *testing.T) {
+	const ms = time.Millisecond
+	faults, lasts := []diskFault{{"leader", 800 * ms}, {"all", 500 * ms}}, diskSettles+7*time.Second
+	if *allSlowDisks {
+		faults, lasts = faults[1:], time.Minute
+		for _, delay := range []time.Duration{300 * ms, 800 * ms, 1200 * ms, 3000 * ms, time.Hour} {
+			faults = append(faults, diskFault{"leader", delay}, diskFault{"follower", delay})
+		}
+	}
+	for _, fault := range faults {
+		t.Run(fmt.Sprint(fault.who, " ", fault.delay), func(t *testing.T) {
+			t.Parallel()
+			fault.try(t, lasts)
+		})
+	}
+}
+
+func (f diskFault) try(t *testing.T, lasts time.Duration) {
+	c, clients := startOnDisks(t)
+	leader := c.leader(t)
+	if leader == 0 {
+		t.Fatal("no node leads")
+	}
+	slow := map[string][]int{"leader": {leader}, "follower": {leader%3 + 1}, "all": {1, 2, 3}}[f.who]
+	setDelay := func(delay time.Duration) {
+		for _, node := range slow {
+			c.disks[node].SetDelay(delay)
+		}
+	}
+	setDelay(f.delay)
+	defer setDelay(0)
+	var running sync.WaitGroup
+	for _, client := range clients {
+		running.Go(func() { client.run(lasts) })
+	}
+	running.Wait()
+	for _, client := range clients {
+		client.judge(t, f.who == "all")
+	}
+	now := c.leader(t)
+	if now == 0 || (now != leader) != (f.who == "leader") {
+		t.Fatalf("node%d led before, and node%d leads now", leader, now)
+	}
+	status, _, _ := c.command(t, now, "cluster", "status")
+	t.Log(status)
+	for node := 1; node <= 3; node++ {
+		named := slices.ContainsFunc(strings.Split(status, "\n"), func(line string) bool {
+			return strings.HasPrefix(line, fmt.Sprintf("> node%d ", node)) && strings.Contains(line, "its disk is too slow")
+		})
+		if named != slices.Contains(slow, node) {
+			t.Errorf("the nodes %v are slow, and whether the status names the disk of node%d is %t", slow, node, named)
+		}
+	}
+	setDelay(0)
+	eventually(t, 3*readyWithin, "the status is clean", func() error {
+		if stdout, _, err := c.command(t, now, "cluster", "status"); err != nil {
+			return fmt.Errorf("%w: %s", err, stdout)
+		}
+		return nil
+	})
+}
+
+// startOnDisks starts three nodes and the proxies, and returns a client for each proxy and kind of request.
+func startOnDisks(t *testing.T) (*cluster, []*diskClient) {
+	p := &protected{app: startApp(t)}
+	c := startCluster(t, options{variables: []string{
+		fmt.Sprintf(`SLUICE_ROUTES=[
+		  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
+		  { name = "rate", path = "/rate", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
+		  { name = "quota", path = "/quota", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
+		  { name = "balance", path = "/balance", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
+		]`, "http://"+p.app.address),
+		`SLUICE_LIMITS__POLICIES=[
+		  { name = "monthly", by = ["owner"], routes = ["quota"], limit = 300, window = "month" },
+		  { name = "credits", by = ["owner"], routes = ["balance"], algorithm = "balance" },
+		]`,
+		"SLUICE_LIMITS__API_KEY__LIMIT=300", "SLUICE_LIMITS__USER__LIMIT=10000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000",
+		"SLUICE_TRUSTED_PROXIES=127.0.0.1",
+	}})
+	p.cluster, p.owner = c, register(t, c.urls[0])
+	c.stop()
+	c.disks = map[int]*sluicetest.Disk{1: {}, 2: {}, 3: {}}
+	for node := range c.disks {
+		c.startNode(t, node)
+	}
+	for node := range c.disks {
+		c.waitReadyz(t, node, 3*readyWithin)
+	}
+	c.operate(t, 1, "org", "set-seller", p.owner.organization)
+	var clients []*diskClient
+	for _, kind := range proxyFiles() {
+		if slices.Contains([]string{"nginx", "HAProxy"}, strings.TrimPrefix(kind.name, "gateway ")) {
+			clients = append(clients, newDiskClients(t, p, kind)...)
+		}
+	}
+	return c, clients
+}
+
+func newDiskClients(t *testing.T, p *protected, proxy proxyKind) (clients []*diskClient) {
+	base, url, customer := p.cluster.urls[0], proxy.start(t, p, false), unique("customer")
+	service := p.owner.newKey(t, base, 0, "balances:*").secret
+	newBalance := func(owner string) request {
+		return request{method: "POST", path: "/api/v1/balances", key: service, body: map[string]any{"policy": "credits", "owner": owner}}
+	}
+	for _, kind := range []string{"rate", "quota", "balance"} {
+		key := must(t, base, request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, body: map[string]any{
+			"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:read"}, "owner": customer,
+		}}, http.StatusCreated).field(t, "key")
+		next := func() request { return request{path: "/" + kind, key: key} }
+		clients = append(clients, &diskClient{proxy: proxy.name, kind: kind, url: url, next: next})
+	}
+	id := must(t, base, newBalance(customer), http.StatusCreated).field(t, "id")
+	must(t, base, request{method: "POST", path: "/api/v1/balances/" + id + "/grants", key: service, body: map[string]any{
+		"amount": 300, "reference": unique("order"),
+	}}, http.StatusCreated)
+	if proxy.gateway {
+		next := func() request { return newBalance(unique("customer")) }
+		clients = append(clients, &diskClient{proxy: proxy.name, kind: "write", url: url, next: next})
+	}
+	return clients
+}
+
+// diskClient sends one kind of request through one proxy.
+type diskClient struct {
+	proxy, kind, url string
+	next             func() request
+
+	mu           sync.Mutex
+	sent, failed int
+	lastFailedAt time.Duration // when the last failed request was sent
+	lastFailure  string
+	slowest      time.Duration // of the requests after diskSettles
+}
+
+// run sends requests at a fixed rate, and waits for their answers.
+func (d *diskClient) run(lasts time.Duration) {
+	var sent sync.WaitGroup
+	defer sent.Wait()
+	tick := time.NewTicker(diskPace)
+	defer tick.Stop()
+	for began := time.Now(); time.Since(began) < lasts; <-tick.C {
+		sent.Go(func() {
+			at := time.Since(began)
+			res, err := send(d.url, d.next())
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.sent++
+			if at > diskSettles {
+				d.slowest = max(d.slowest, time.Since(began)-at)
+			}
+			if err == nil && res.status/100 == 2 {
+				return
+			}
+			d.failed++
+			if at > d.lastFailedAt {
+				d.lastFailedAt, d.lastFailure = at, fmt.Sprintf("%v, %v, from %s", res, err, res.header.Get("X-Served-By"))
+			}
+		})
+	}
+}
+
+func (d *diskClient) judge(t *testing.T, allSlow bool) {
+	t.Helper()
+	t.Logf("%-15s %-7s %3d of %d failed, the last at %4.1f s; in the end the slowest took %v",
+		d.proxy, d.kind, d.failed, d.sent, d.lastFailedAt.Seconds(), d.slowest.Round(time.Millisecond))
+	if allSlow && d.kind != "rate" {
+		return
+	}
+	const onePercent = int(time.Minute/diskPace) / 100
+	if d.lastFailedAt > diskSettles || d.kind == "rate" && d.failed > onePercent {
+		t.Errorf("%s, %s: requests failed too often or too late, at last with %s", d.proxy, d.kind, d.lastFailure)
+	}
+}
