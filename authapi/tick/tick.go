@@ -12,12 +12,3 @@ func Next(every time.Duration) <-chan time.Time {
 	now := time.Now()
 	return time.After(now.Truncate(every).Add(every).Sub(now))
 }
-
-// About is like [time.After], but ends up to 50 ms early if the clock reaches a quarter of a second then.
-func About(d time.Duration) <-chan time.Time {
-	end := time.Now().Add(d)
-	if early := end.Sub(end.Truncate(250 * time.Millisecond)); early <= 50*time.Millisecond {
-		d -= early
-	}
-	return time.After(d)
-}
