@@ -99,9 +99,10 @@ func (c *commitFile) replay(fsm *raftfsm.FSM, logs raft.LogStore, snaps raft.Sna
 		return errors.New("the commit index is missing or damaged")
 	}
 	if applied < snapshot {
-		if applied, err = restoreNewest(fsm, snaps); err != nil {
-			return err
+		if err := restoreNewest(fsm, snaps); err != nil {
+			return fmt.Errorf("restore the snapshot: %w", err)
 		}
+		applied = snapshot
 	}
 	if last.index <= applied {
 		return nil
@@ -114,21 +115,18 @@ func (c *commitFile) replay(fsm *raftfsm.FSM, logs raft.LogStore, snaps raft.Sna
 	return applyRange(fsm, logs, applied+1, last.index)
 }
 
-// restoreNewest restores the newest readable snapshot, and returns its index. At least one snapshot must exist.
-func restoreNewest(fsm *raftfsm.FSM, snaps raft.SnapshotStore) (uint64, error) {
-	list, failed := snaps.List()
-	for _, meta := range list {
-		_, source, err := snaps.Open(meta.ID)
-		if err == nil {
-			err = fsm.Restore(source)
-			source.Close()
-		}
-		if err == nil {
-			return meta.Index, nil
-		}
-		failed = errors.Join(failed, err)
+// restoreNewest replaces the state with the newest snapshot, if there is one.
+func restoreNewest(fsm *raftfsm.FSM, snaps raft.SnapshotStore) error {
+	list, err := snaps.List()
+	if err != nil || len(list) == 0 {
+		return err
 	}
-	return 0, fmt.Errorf("restore a snapshot: %w", failed)
+	_, source, err := snaps.Open(list[0].ID)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return fsm.Restore(source)
 }
 
 // applyRange applies the entries from first to last, inclusive. Like Raft, it passes on only commands and configurations.
