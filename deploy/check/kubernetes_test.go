@@ -182,7 +182,7 @@ func TestKubernetes(t *testing.T) {
 		seen[e.Name] = true
 	}
 
-	for what, probe := range map[string]*core.Probe{"/livez": c.LivenessProbe, "/livez ": c.StartupProbe, "/readyz": c.ReadinessProbe} {
+	for what, probe := range map[string]*core.Probe{"/livez": c.LivenessProbe, "/livez ": c.StartupProbe, "/readyz?noleader": c.ReadinessProbe} {
 		if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != strings.TrimSpace(what) || ports[probe.HTTPGet.Port.StrVal].ContainerPort != 7102 {
 			t.Errorf("no probe of %s on the admin port", what)
 		}

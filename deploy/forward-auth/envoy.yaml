@@ -128,6 +128,8 @@ static_resources:
           http_health_check: { path: "/readyz?noleader" } # stays 200 while the nodes elect a leader
       load_assignment:
         cluster_name: sluice
+        # A node that serves without a leader reports itself as degraded. This factor keeps checks from it while any node is healthy.
+        policy: { overprovisioning_factor: 10000 }
         endpoints:
           - lb_endpoints:
               - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 8080 } } }

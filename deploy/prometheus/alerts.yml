@@ -108,7 +108,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "Load balancers leave it out; /readyz?verbose says why."
+          description: "Load balancers leave it out, unless it serves in doubt; /readyz?verbose says why."
           action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 

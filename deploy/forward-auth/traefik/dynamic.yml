@@ -72,20 +72,32 @@ http:
       loadBalancer:
         servers:
           - url: "http://127.0.0.1:9000"
+    # Nodes that are in touch with a leader come first. With on_failure = "serve", the others answer if there is no such node.
     sluice:
-      loadBalancer:
+      failover:
+        service: sluice-fresh
+        fallback: sluice-stale
+    sluice-fresh:
+      loadBalancer: &nodes
         servers:
           - url: "http://127.0.0.1:8080"
           - url: "http://127.0.0.1:8081"
           - url: "http://127.0.0.1:8082"
         healthCheck:
-          path: /readyz?noleader # stays 200 while the nodes elect a leader
+          path: /readyz?noleader&fresh # stays 200 while the nodes elect a leader
           interval: 500ms
           timeout: 1s
         serversTransport: sluice
         # Keep this. If Traefik flushes an answer that retry discards, it sends a 200, and forwardAuth takes that for permission.
         responseForwarding:
           flushInterval: 1h
+    sluice-stale:
+      loadBalancer:
+        <<: *nodes
+        healthCheck:
+          path: /readyz?noleader
+          interval: 500ms
+          timeout: 1s
 
   serversTransports:
     sluice:

@@ -172,7 +172,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, {{ include "sluice.probe" . }} }
+            # Plain /readyz fails on all pods during an election, and the Service would have no endpoint.
+            httpGet: { path: "/readyz?noleader", {{ include "sluice.probe" . }} }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1
