@@ -21,10 +21,11 @@ const (
 	handoffTime = 10 * time.Second
 	// turnTimeout is how long a node waits for the handoffs of others.
 	turnTimeout = 3 * time.Second
-	// rosterGap is the least time from a roster that adds a node to the one that drops this node. For some seconds after each change,
-	// a node has only the smaller of its two shares of a token bucket. If those periods overlapped, neither the new nodes nor the old
-	// ones would have a share.
-	rosterGap = 6 * time.Second
+	// rosterGap is the time from the previous roster to the one that drops this node. For about that long after each change, a node has
+	// only the smaller of its two shares of a token bucket. If those periods overlapped, most of the refill would belong to no node.
+	rosterGap = 5 * time.Second
+	// lingerTries is how many checks in a row must fail before the node gives up leaving.
+	lingerTries = 3
 )
 
 // LeaveOnStop leaves the cluster if the other nodes can do without this one. Call it when the node has stopped serving. window is
@@ -40,7 +41,6 @@ func (d *Departure) LeaveOnStop(ctx context.Context, deadline time.Time, window 
 		d.log.Info("this node stays a member", "reason", err)
 		return false
 	}
-	d.awaitTurn(ctx)
 	if !d.leaving.begin() { // an operator has removed the node meanwhile
 		return d.leaving.wait(ctx) == nil
 	}
@@ -67,12 +67,7 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	if err := d.membership.GiveUpVote(ctx); err != nil {
 		return err
 	}
-	limits := d.fsm.Limiter() // the next roster takes effect at the horizon
-	gap := time.Duration(limits.Horizon-lastGrowth(limits.Rosters)) * time.Millisecond
-	if err := d.linger(ctx, min(rosterGap-gap, rosterGap)); err != nil {
-		return err
-	}
-	from, err := d.membership.LeaveRoster(ctx)
+	from, err := d.leaveRoster(ctx, latest)
 	switch {
 	case err != nil:
 		return err
@@ -81,31 +76,56 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	case lim == nil || lim.StandIns().Away():
 		return errors.New("it has not finished its start, so it cannot hand over its counts")
 	}
-	until := from.Add(window + time.Second)
-	return d.linger(ctx, min(until.Sub(d.clock()), time.Until(latest)))
-}
-
-// linger waits. It fails if the rest of the cluster begins to stop too, because the counts are then better kept in this node's files.
-func (d *Departure) linger(ctx context.Context, duration time.Duration) error {
-	for end := time.Now().Add(duration); time.Now().Before(end); {
-		if !wait.Pause(ctx, min(time.Until(end), time.Second)) {
-			return context.Cause(ctx)
-		}
-		if err := d.membership.GiveUpVote(ctx); err != nil {
-			return err
-		}
+	needed, left := from.Add(window+time.Second).Sub(d.clock()), time.Until(latest)
+	if err := d.linger(ctx, min(needed, left)); err != nil {
+		return err
+	}
+	if needed > left { // otherwise rosterGap has kept the nodes apart
+		d.awaitTurn(ctx)
 	}
 	return nil
 }
 
-// lastGrowth returns when the last roster takes effect that has added a node, in Unix milliseconds, or 0.
-func lastGrowth(rosters []state.Roster) int64 {
-	for i := len(rosters) - 1; i > 0; i-- {
-		if slices.ContainsFunc(rosters[i].Nodes, func(id string) bool { return !slices.Contains(rosters[i-1].Nodes, id) }) {
-			return rosters[i].From
+// leaveRoster takes this node out of the roster, and returns from when it has no share of new windows. It keeps rosterGap unless that
+// time would then be after latest. The leader does not put a draining node back.
+func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Time, error) {
+	for ctx.Err() == nil {
+		err := d.replica.UpToDate(ctx)
+		limits, pause := d.fsm.Limiter(), leavePause
+		if err == nil && len(limits.Rosters) > 0 {
+			roster := limits.Rosters[len(limits.Rosters)-1]
+			from, next := time.UnixMilli(roster.From), time.UnixMilli(limits.Horizon)
+			if !slices.Contains(roster.Nodes, d.self) {
+				return from, nil
+			}
+			early := min(rosterGap-next.Sub(from), time.Until(latest)-next.Sub(d.clock()))
+			others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == d.self })
+			if early <= 0 && d.commit(ctx, state.SetRoster{Nodes: others, PreviousIndex: roster.Index}) == nil {
+				continue
+			}
+			pause = max(pause, early)
+		}
+		if err := d.linger(ctx, pause); err != nil {
+			return time.Time{}, err
 		}
 	}
-	return 0
+	return time.Time{}, context.Cause(ctx)
+}
+
+// linger waits. It fails if the rest of the cluster begins to stop too, because the counts are then better kept in this node's files.
+func (d *Departure) linger(ctx context.Context, duration time.Duration) error {
+	end := time.Now().Add(duration)
+	for failures := 0; failures > 0 || time.Now().Before(end); {
+		if !wait.Pause(ctx, min(max(time.Until(end), leavePause), time.Second)) {
+			return context.Cause(ctx)
+		}
+		if err := d.membership.GiveUpVote(ctx); err == nil {
+			failures = 0
+		} else if failures++; failures == lingerTries {
+			return err
+		}
+	}
+	return nil
 }
 
 // awaitTurn lets nodes that leave together hand over in the order of their ids. No client can use a share during its handoff, and

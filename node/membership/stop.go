@@ -3,11 +3,9 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
-	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/node/wait"
@@ -66,17 +64,18 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 	}
 }
 
-// leaderExpected reports whether a majority of the voters answers, and some member is not stopping.
+// leaderExpected reports whether a majority of the voters runs, and some member is not stopping.
 func (ms *Membership) leaderExpected(ctx context.Context) bool {
 	members := slices.DeleteFunc(ms.Members(), func(m datadir.Member) bool { return !m.Voter && !ms.gossip.IsAlive(m.ID) })
-	answering, stays := 0, false
+	running, stays := 0, false
 	for i, h := range ms.AskMembers(ctx, members) {
-		if h.Err == nil && members[i].Voter {
-			answering++
+		runs := h.Err == nil || ms.gossip.IsAlive(members[i].ID) // a busy machine may answer too late
+		if runs && members[i].Voter {
+			running++
 		}
-		stays = stays || h.Err == nil && !h.Reply.Stopping()
+		stays = stays || runs && !h.Reply.Stopping()
 	}
-	return stays && answering > votersOf(members)/2
+	return stays && running > votersOf(members)/2
 }
 
 // serveStop demotes a stopping node if the cluster can do without its vote, as the leader. Standbys are promoted first if they
@@ -104,39 +103,19 @@ func (ms *Membership) serveStop(ctx context.Context, caller string, req stopRequ
 	if target.due = req.Leaves || ms.canStandBy(caller); !target.due {
 		return &peer.RefusedError{Reason: errLevel.Error()}
 	}
+	// A voter that stalls, lags or has just died may look different in a moment, and a refusal is final for the caller.
+	unclear := func(m memberHealth) bool { return m.Voter && m.condition < stopping && !m.due && ms.canStandBy(m.ID) }
 	switch err := ms.moveVotes(ctx, k, health); {
 	case err != nil:
 		return err
 	case !target.Voter && health.survives(ms.cfg.Membership.MinVoters):
 		return nil
-	case health.find(func(m memberHealth) bool { return m.Voter && m.condition == silent && !m.due && ms.canStandBy(m.ID) }) != nil:
-		return &peer.NotYetError{Reason: "a voter answers heartbeats, but no calls"} // it has stalled or just died
+	case health.find(unclear) != nil:
+		return &peer.NotYetError{Reason: "a voter answers heartbeats, but is not healthy"}
 	case target.Voter:
 		return errTooFewVoters
 	}
 	return errClusterStops
-}
-
-// LeaveRoster takes this node out of the roster, and returns from when it has no share of new windows. The node must be draining,
-// or the leader would put it back.
-func (ms *Membership) LeaveRoster(ctx context.Context) (time.Time, error) {
-	for {
-		if err := ms.replica.UpToDate(ctx); err != nil {
-			return time.Time{}, err
-		}
-		roster := ms.newestRoster()
-		if !slices.Contains(roster.Nodes, ms.self) {
-			return time.UnixMilli(roster.From), nil
-		}
-		others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == ms.self })
-		result, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.SetRoster{Nodes: others, PreviousIndex: roster.Index})
-		if err != nil {
-			return time.Time{}, fmt.Errorf("set roster: %w", err)
-		}
-		if result.Refused != "" && !wait.Pause(ctx, RemovePoll) { // another change came first
-			return time.Time{}, fmt.Errorf("set roster: %w", &state.Refusal{Code: result.Refused})
-		}
-	}
 }
 
 // PrepareRejoin stores how this node joins again after it has left. voted tells whether it had a vote when its stop began.
