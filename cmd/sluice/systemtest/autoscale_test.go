@@ -1,0 +1,305 @@
+package systemtest
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"sluice/cmd/sluice/sluicetest"
+)
+
+var autoscaleRounds = flag.Int("autoscale-rounds", 0,
+	"how often the TestAutoscale tests replace all three machines one by one, with the default times; 0: one machine, with short times")
+
+// groupSlots is the most machines that run at once. Each slot is one address in the proxies' files.
+const groupSlots = 6
+
+// scalingGroup starts and stops machines as an autoscaler does: it reads only /readyz, and runs no command of Sluice.
+type scalingGroup struct {
+	*seller
+	slots   []string // public addresses
+	running []int    // nodes, the oldest first
+	proxies []string // URLs
+	reloads []func() // tell the proxies without health checks which machines run
+}
+
+// groupRates are the clients' limits. Each has a route and a policy of its name.
+var groupRates = []struct {
+	name, algorithm string
+	limit           int
+	window          time.Duration
+}{
+	{"fixed", "fixed_window", 10, time.Second},
+	{"sliding", "sliding_window", 10, time.Second},
+	{"bucket", "token_bucket", 10, time.Second},
+	{"five", "sliding_window", 25, 5 * time.Second},
+	{"minute", "sliding_window", 300, time.Minute},
+	{"refill", "token_bucket", 300, time.Minute},
+	{"hour", "sliding_window", 18_000, time.Hour},
+}
+
+func startGroup(t *testing.T, variables ...string) *scalingGroup {
+	t.Helper()
+	nginx, haproxy := needProgram(t, "nginx"), needProgram(t, "haproxy")
+	app := serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	var routes, policies []string
+	for _, r := range groupRates {
+		routes = append(routes, fmt.Sprintf(`{ name = %q, path = "/%[1]s", upstreams = [%q], rules = [{ methods = ["*"] }] }`, r.name, app.URL))
+		policies = append(policies, fmt.Sprintf(`{ name = %q, routes = [%[1]q], by = ["owner"], limit = %d, window = "%.0fs", algorithm = %q }`,
+			r.name, r.limit, r.window.Seconds(), r.algorithm))
+	}
+	variables = append(variables, "SLUICE_ROUTES=["+strings.Join(routes, ",")+"]", "SLUICE_LIMITS__POLICIES=["+strings.Join(policies, ",")+"]",
+		"SLUICE_HTTP__DRAIN_DELAY=2s", "SLUICE_LIMITS__ANONYMOUS__WINDOW="+longWindow())
+	if *autoscaleRounds > 0 {
+		variables = append(variables, "SLUICE_MEMBERSHIP__STABILIZATION_TIME=10s")
+	}
+	g := &scalingGroup{seller: startSeller(t, 3, variables...), running: []int{1, 2, 3}}
+	g.stop() // the group starts its nodes itself, so that it sees them end
+	for _, node := range g.running {
+		g.startNode(t, node)
+		g.slots = append(g.slots, strings.TrimPrefix(g.urls[node-1], "http://"))
+	}
+	for _, node := range g.running {
+		g.waitReadyz(t, node, 3*readyWithin)
+	}
+	for len(g.slots) < groupSlots {
+		g.slots = append(g.slots, g.freeAddress())
+	}
+	for _, dir := range []string{"", "forward-auth"} {
+		c := proxyConfig{example: filepath.Join(dir, "nginx.conf"), replace: []string{"127.0.0.1:9000", app.Listener.Addr().String()}}
+		g.proxies = append(g.proxies, runProxy(t, c, func(dir, config string) *exec.Cmd {
+			shipped, cmd := string(read(t, config)), nginxCommand(nginx)(dir, config)
+			g.listServers(config, shipped, g.inService())
+			g.reloads = append(g.reloads, func() {
+				g.listServers(config, shipped, g.inService())
+				cmd.Process.Signal(syscall.SIGHUP)
+			})
+			return cmd
+		}))
+		c.example, c.beside, c.ports = filepath.Join(dir, "haproxy.cfg"), []string{"forward-auth/haproxy.lua"}, []string{"127.0.0.1:8001"}
+		g.proxies = append(g.proxies, runProxy(t, c, func(dir, config string) *exec.Cmd {
+			g.listServers(config, string(read(t, config)), g.slots)
+			cmd := exec.Command(haproxy, "-db", "-f", config)
+			cmd.Dir = dir
+			return cmd
+		}))
+	}
+	key := g.newKey(1, "probe", ampleQuota)
+	for _, url := range g.proxies {
+		eventually(t, readyWithin, "the proxy has found the empty slots", func() error {
+			for range 2 * groupSlots {
+				if res, err := send(url, request{path: "/hour", key: key.secret}); err != nil || res.status != http.StatusOK {
+					return fmt.Errorf("got %v, %v", res, err)
+				}
+			}
+			return nil
+		})
+	}
+	return g
+}
+
+func (g *scalingGroup) freeAddress() string {
+	port, err := sluicetest.Ports(1)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return fmt.Sprintf("127.0.0.1:%d", port)
+}
+
+// inService returns the public addresses of the running machines.
+func (g *scalingGroup) inService() (addresses []string) {
+	for _, node := range g.running {
+		addresses = append(addresses, strings.TrimPrefix(g.urls[node-1], "http://"))
+	}
+	return addresses
+}
+
+// listServers writes a shipped file with these addresses in place of its three nodes.
+func (g *scalingGroup) listServers(path, shipped string, addresses []string) {
+	text := regexp.MustCompile(`(?m)^ *server .*:808[0-2]\b.*\n`).ReplaceAllStringFunc(shipped, func(line string) (lines string) {
+		if !strings.Contains(line, ":8080") {
+			return ""
+		}
+		for i, address := range addresses {
+			lines += strings.NewReplacer("127.0.0.1:8080", address, "node1", fmt.Sprintf("node%d", i+1)).Replace(line)
+		}
+		return lines
+	})
+	// nginx may still be reading the file for its last reload.
+	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
+		g.t.Fatal(err)
+	}
+	if err := os.Rename(path+".new", path); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func (g *scalingGroup) setRunning(nodes []int) {
+	g.running = nodes
+	for _, reload := range g.reloads {
+		reload()
+	}
+	g.t.Logf("%s: nodes %v are in service", time.Now().UTC().Format(time.StampMilli), nodes)
+}
+
+// grow starts new machines together, and waits until they are ready.
+func (g *scalingGroup) grow(count int) {
+	t := g.t
+	join := fmt.Sprintf("join = [%q]", nodeSetting(t, g.cluster, g.running[0], "peer"))
+	image := regexp.MustCompile(`initial_members = .*`).ReplaceAllString(string(read(t, filepath.Join(g.dir, "node1.toml"))), join)
+	var added []int
+	for range count {
+		node, public := len(g.urls)+1, g.slots[len(g.urls)%groupSlots]
+		own := []string{`"node1"`, fmt.Sprintf(`"node%d"`, node)}
+		for table, address := range map[string]string{"http": public, "peer": g.freeAddress(), "gossip": g.freeAddress(), "admin": g.freeAddress()} {
+			own = append(own, fmt.Sprintf("listen = %q", nodeSetting(t, g.cluster, 1, table)), fmt.Sprintf("listen = %q", address))
+		}
+		if err := os.WriteFile(filepath.Join(g.dir, fmt.Sprintf("node%d.toml", node)), []byte(strings.NewReplacer(own...).Replace(image)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		g.urls, added = append(g.urls, "http://"+public), append(added, node)
+		g.startNode(t, node)
+	}
+	for _, node := range added {
+		g.waitReadyz(t, node, 2*time.Minute) // a full cluster may wait a minute before it removes a dead member
+	}
+	g.setRunning(slices.Concat(g.running, added))
+}
+
+// shrink sends a signal to the oldest machines at the same moment, and waits until they have ended.
+func (g *scalingGroup) shrink(count int, signal syscall.Signal) {
+	ending := g.running[:count]
+	for _, node := range ending {
+		g.byHand[node].cmd.Process.Signal(signal)
+	}
+	g.setRunning(g.running[count:])
+	for _, node := range ending {
+		select {
+		case <-g.byHand[node].done:
+		case <-time.After(45 * time.Second): // as the shipped unit and chart wait
+			g.t.Fatalf("node%d does not stop", node)
+		}
+		if state := g.byHand[node].cmd.ProcessState; signal == syscall.SIGTERM && !state.Success() {
+			g.t.Errorf("node%d ended with %v", node, state)
+		}
+	}
+}
+
+// churn goes from three machines to six and back, and then replaces machines one by one.
+func (g *scalingGroup) churn() {
+	g.grow(3)
+	g.shrink(3, syscall.SIGTERM)
+	for range max(1, 3**autoscaleRounds) {
+		g.grow(1)
+		g.shrink(1, syscall.SIGTERM)
+	}
+}
+
+// waitThreeVoters waits until the three running machines are the voters. If clean is set, the status must also show no problem.
+func (g *scalingGroup) waitThreeVoters(clean bool) {
+	g.t.Helper()
+	eventually(g.t, 30*time.Second, "the running nodes are the voters", func() error {
+		stdout, stderr, err := g.command(g.t, g.running[0], "cluster", "status")
+		if !strings.Contains(stdout, "3 of 3 voters answer, 1 more may fail") || clean && (err != nil || strings.Contains(stdout, "note:")) {
+			return fmt.Errorf("%v: %s%s", err, stdout, stderr)
+		}
+		return nil
+	})
+}
+
+// TestAutoscale_LeaveOnStop_Long replaces machines while clients use 60 % of their limits through the shipped proxy files.
+func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
+	t.Parallel()
+	g := startGroup(t, "SLUICE_LEAVE_ON_STOP=true")
+	exact := map[string]request{
+		"rate":  {path: "/api/v1/auth/verify", address: newAddress()},
+		"quota": {path: "/hour", key: g.newKey(1, "exact", soldQuota{limit: 10, window: "month"}.rateLimit()).secret},
+	}
+	spend := func(tries, want int) {
+		for name, r := range exact {
+			passed := 0
+			for i := range tries {
+				if passes(t, g.urls[g.running[i%3]-1], r) {
+					passed++
+				}
+			}
+			if passed != want {
+				t.Errorf("%d of %d requests passed under a %s of 10, want %d", passed, tries, name, want)
+			}
+		}
+	}
+	spend(4, 4)
+
+	clients, stop := map[string]*steadyClient{}, make(chan struct{})
+	var load sync.WaitGroup
+	end := sync.OnceFunc(func() {
+		close(stop)
+		load.Wait()
+	})
+	defer end()
+	for _, r := range groupRates {
+		key, c := g.newKey(1, r.name, ampleQuota), &steadyClient{window: r.window, perWindow: r.limit * 6 / 10}
+		clients[key.id] = c
+		load.Go(func() {
+			c.run(stop, func(object) bool {
+				proxy := c.sent % len(g.proxies)
+				res, err := send(g.proxies[proxy], request{path: "/" + r.name, key: key.secret})
+				if err != nil || res.status != http.StatusOK {
+					t.Errorf("%s: /%s through proxy %d: %v, %v", time.Now().UTC().Format(time.StampMilli), r.name, proxy, res, err)
+					return false
+				}
+				return true
+			})
+		})
+	}
+	g.churn()
+	g.waitThreeVoters(true)
+	end()
+	ended := time.Now()
+
+	spend(12, 6)
+	var rows map[string]used
+	eventually(t, usagePatience, "the usage report is complete", func() (err error) {
+		r := request{path: "/v1/usage?by=key", header: map[string]string{"Sluice-Operator": "1"}}
+		rows, err = usageByKey("http://"+nodeSetting(t, g.cluster, g.running[0], "admin"), r, ended)
+		return err
+	})
+	for id, c := range clients {
+		t.Logf("%d in %v: %d of %d requests failed", c.perWindow, c.window, c.refused, c.sent)
+		if int(rows[id].Admitted) != c.sent-c.refused {
+			t.Errorf("the usage report has %+v, and the client counted %d", rows[id], c.sent-c.refused)
+		}
+	}
+}
+
+// TestAutoscale_Defaults_Long replaces machines that take their counts with them. The majority must hold all the same.
+func TestAutoscale_Defaults_Long(t *testing.T) {
+	t.Parallel()
+	g := startGroup(t)
+	key := g.newKey(1, "customer", ampleQuota)
+	g.churn()
+	g.waitThreeVoters(false)
+	for range min(3, 1+*autoscaleRounds) {
+		g.grow(1)
+		g.shrink(1, syscall.SIGKILL)
+		g.waitThreeVoters(false)
+	}
+	for _, url := range g.proxies {
+		eventually(t, 3*readyWithin, "a request passes", func() error {
+			if res, err := send(url, request{path: "/fixed", key: key.secret}); err != nil || res.status != http.StatusOK {
+				return fmt.Errorf("got %v, %v", res, err)
+			}
+			return nil
+		})
+	}
+}
