@@ -104,6 +104,7 @@ var (
 	notInNames     = regexp.MustCompile(`\W`)
 	qualifiedName  = regexp.MustCompile(`\bp_\w+\.\w+`)
 	unexportedType = regexp.MustCompile(`\w\.[a-z]`)
+	internalType   = regexp.MustCompile(`var _ .*\bp_\w+_internal_.* = `)
 )
 
 func (p *exportsProgram) qualify(pkg *types.Package) string {
@@ -178,6 +179,7 @@ func (p *exportsProgram) useType(typ types.Type, name string) {
 func (p *exportsProgram) String() string {
 	// A type may move between packages that are not promised, so the program knows it by its alias.
 	body := qualifiedName.ReplaceAllStringFunc(strings.Join(p.lines, "\n"), func(name string) string { return cmp.Or(p.aliases[name], name) })
+	body = internalType.ReplaceAllString(body, "var _ = ") // without an alias, no other program can write such a type
 	var head strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(p.imports)) {
 		if strings.Contains(body, name+".") {
