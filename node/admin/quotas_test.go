@@ -117,7 +117,7 @@ func TestQuota_SilentAndLostNode(t *testing.T) {
 	}
 	advised(t, asked, 0, "start it again", "allowances of 1 quota are in doubt")
 
-	pages, err := filepath.Glob(filepath.Join(lost.Dir, datadir.LimiterDir, "limits.quotas-*"))
+	pages, err := filepath.Glob(filepath.Join(lost.Dir, datadir.LimiterDir, "limits.quotas-?"))
 	if err != nil || len(pages) != 1 || os.Remove(pages[0]) != nil {
 		t.Fatalf("remove %v: %v", pages, err)
 	}
