@@ -352,26 +352,31 @@ func (l *load) useWholeDay() error {
 // exhaustLimits asks all nodes in turn for more than each limit, in new buckets. With "serve", few other buckets are used up between
 // two faults, which is when limits must be exact.
 func (l *load) exhaustLimits() error {
+	var clients sync.WaitGroup
+	defer clients.Wait()
 	for i := range loadLimits {
-		limit := &loadLimits[i]
-		if !limit.Greedy {
-			continue
-		}
-		b, err := l.newBucket(limit, l.target(i))
-		if err != nil {
-			return err
-		}
-		var admitted int64
-		cost := max(limit.Units/15, 1)
-		for turn, refusals := 0, 0; refusals < machines && admitted < 2*limit.Units; turn++ {
-			if l.ask(limit, b, cost, l.target(turn)) {
-				admitted, refusals = admitted+cost, 0
-			} else {
-				cost, refusals = 1, refusals+1
+		if limit := &loadLimits[i]; limit.Greedy {
+			b, err := l.newBucket(limit, l.target(i))
+			if err != nil {
+				return err
 			}
+			clients.Go(func() { l.exhaust(limit, b) })
 		}
 	}
 	return nil
+}
+
+// exhaust spends from a bucket until every node refuses, or until it has got twice the limit.
+func (l *load) exhaust(limit *loadLimit, b loadBucket) {
+	var admitted int64
+	cost := max(limit.Units/15, 1)
+	for turn, refusals := 0, 0; refusals < machines && admitted < 2*limit.Units; turn++ {
+		if l.ask(limit, b, cost, l.target(turn)) {
+			admitted, refusals = admitted+cost, 0
+		} else {
+			cost, refusals = 1, refusals+1
+		}
+	}
 }
 
 // useWholeBurst empties a new token bucket, and fails if the checker still finds that limit untested. The other clients may never

@@ -18,9 +18,9 @@ type faultKind struct {
 	name string
 	// whole says that the fault concerns the cluster as a whole. A group has at most one such fault.
 	whole bool
-	// last says that the fault ends its group, because it leaves no victim for another one.
-	last   bool
-	inject func(c *campaign, victim *member, f plannedFault)
+	// first and last say that the fault begins or ends its group. One that leaves no victim for another fault must be last.
+	first, last bool
+	inject      func(c *campaign, victim *member, f plannedFault)
 }
 
 // plannedFault is a fault with all that the seed decides about it.
@@ -99,9 +99,12 @@ func deck() []*faultKind {
 			m.starved = true
 			c.undo = append(c.undo, fillDisk(c.t, c.disk(m.machine)))
 		}},
-		{name: "slow disk", inject: func(c *campaign, m *member, f plannedFault) {
-			c.load.noteFault(m.name, checker.SlowDisk)
-			c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond)
+		{name: "slow disk", inject: slowDisk},
+		// This fault stands alone and lasts long, so that every seed has a fault during which all answers are owed.
+		{name: "slow disk of the leader", first: true, last: true, inject: func(c *campaign, _ *member, f plannedFault) {
+			f.leader = true
+			slowDisk(c, c.victim(f), f)
+			c.load.pause(12 * time.Second)
 		}},
 		{name: "slow disks of all", whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
 			c.load.noteFault("", checker.SlowDisks)
@@ -170,6 +173,11 @@ func (c *campaign) cutPower(m *member) {
 	write(c.t, c.bootIDs[m.machine], fmt.Appendf(nil, "%08x-0000-4000-8000-%012x\n", rand.Uint32(), rand.Uint64()>>16))
 }
 
+func slowDisk(c *campaign, m *member, f plannedFault) {
+	c.load.noteFault(m.name, checker.SlowDisk)
+	c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond)
+}
+
 // slowDown makes each sync on a node's machine take this long.
 func (c *campaign) slowDown(m *member, delay time.Duration) {
 	c.logf("a sync of %s takes %v", m.name, delay)
@@ -218,7 +226,7 @@ func (s *schedule) next() (group []plannedFault) {
 	}
 	for size := []int{1, 2, 2, 3, 3}[s.rng.IntN(5)]; len(group) < size && len(s.left) > 0; s.left = s.left[1:] {
 		f := plannedFault{s.left[0], s.rng.IntN(2) == 0, s.rng.IntN(1 << 20), time.Duration(500+s.rng.IntN(4000)) * time.Millisecond}
-		if f.whole && slices.ContainsFunc(group, func(f plannedFault) bool { return f.whole }) {
+		if f.first && len(group) > 0 || f.whole && slices.ContainsFunc(group, func(f plannedFault) bool { return f.whole }) {
 			break
 		}
 		switch {
@@ -296,8 +304,8 @@ func TestSchedule_DealsEveryKindFromTheSeed(t *testing.T) {
 		for dealt := 0; dealt < len(deck()); {
 			group, whole := s.next(), 0
 			for i, f := range group {
-				if f.name == shrinking && !seen[growth] || f.last && i < len(group)-1 {
-					t.Errorf("seed %d: %s comes too early", seed, f.name)
+				if f.name == shrinking && !seen[growth] || f.last && i < len(group)-1 || f.first && i > 0 {
+					t.Errorf("seed %d: %s is out of order", seed, f.name)
 				}
 				if f.whole {
 					whole++
