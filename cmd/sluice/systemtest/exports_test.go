@@ -143,11 +143,11 @@ func (p *exportsProgram) use(object types.Object) {
 	}
 }
 
-// instantiate gives a type or function with one type parameter the argument int. It returns any other unchanged.
+// instantiate gives a type or function with one type parameter the argument string. It returns any other unchanged.
 func instantiate(typ types.Type, name string) (types.Type, string) {
 	if generic, ok := typ.(interface{ TypeParams() *types.TypeParamList }); ok && generic.TypeParams().Len() == 1 {
-		typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.Int]}, false) // without validation it cannot fail
-		name += "[int]"
+		typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.String]}, false) // without validation it cannot fail
+		name += "[string]"
 	}
 	return typ, name
 }
