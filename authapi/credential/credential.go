@@ -85,10 +85,7 @@ func New(cfg Config) (*Store, error) {
 	for _, prefix := range cfg.Auth.ImportedKeyPrefixes {
 		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
 	}
-	var err error
-	if s.tokens, err = newTokens(cfg); err != nil {
-		return nil, err
-	}
+	s.tokens = newTokens(cfg)
 	s.issuers = issuer.New(issuer.Config{Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, NoCache: cfg.Auth.NoCredentialCache})
 	return s, nil
 }

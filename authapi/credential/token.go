@@ -110,7 +110,6 @@ type verified struct {
 type Tokens struct {
 	ringHolder
 	issuer  string
-	shape   tokenShape
 	ttl     time.Duration
 	noCache bool
 	// seen spares the signature (some 90 µs for an asymmetric one) when the caller's own cache was emptied by a change
@@ -118,19 +117,15 @@ type Tokens struct {
 	seen [verifiedSlots]atomic.Pointer[verified]
 }
 
-func newTokens(cfg Config) (*Tokens, error) {
+func newTokens(cfg Config) *Tokens {
 	issuer := strings.TrimSuffix(cfg.HTTP.PublicURL, "/")
 	if issuer == "" {
 		issuer = defaultIssuer
 	}
-	shape, err := newTokenShape(issuer)
-	if err != nil {
-		return nil, fmt.Errorf("issuer: %w", err)
-	}
 	return &Tokens{
 		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.Auth.NoCredentialCache,
-		issuer: issuer, shape: shape, ttl: max(min(cfg.Auth.TokenTTL, MaxTokenTTL), time.Second),
-	}, nil
+		issuer: issuer, ttl: max(min(cfg.Auth.TokenTTL, MaxTokenTTL), time.Second),
+	}
 }
 
 // Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
@@ -213,26 +208,20 @@ func (t *Tokens) verifiedUntil(raw []byte) (int64, error) {
 func (t *Tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (Claims, *signingKey, error) {
 	header, _, _ := bytes.Cut(raw, []byte("."))
 	key := ring.byHeader[string(header)]
-	verifies := key != nil && key.verifiesAt(now.UnixMilli())
-	if verifies {
-		if cl, ours, err := t.verifyOwn(key, raw, now); ours {
-			return cl, key, err
-		}
-	}
 	switch {
 	case !TokenForm(raw):
 		return Claims{}, nil, ErrTokenInvalid
 	case key == nil && couldBeOurs(string(header), ring):
 		return Claims{}, nil, ErrUnknownKey
-	case !verifies:
+	case key == nil || !key.verifiesAt(now.UnixMilli()):
 		return Claims{}, nil, ErrTokenInvalid
 	}
-	cl, err := t.verifyOther(key, string(raw), now)
+	cl, err := t.verifyWith(key, string(raw), now)
 	return cl, key, err
 }
 
-// verifyOther verifies a token of key with the JWT library, whatever the layout of its claims.
-func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Claims, error) {
+// verifyWith verifies the signature and the claims of a token of key.
+func (t *Tokens) verifyWith(key *signingKey, token string, now time.Time) (Claims, error) {
 	var ac accessClaims
 	_, err := jwt.NewParser(
 		jwt.WithValidMethods([]string{key.record.Algorithm}),

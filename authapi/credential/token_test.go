@@ -106,9 +106,7 @@ func newTokenBench(t testing.TB) *tokenBench {
 	t.Helper()
 	b := &tokenBench{sealer: plainSealer{}, state: &keyState{}}
 	var err error
-	if b.tokens, err = newTokens(Config{State: b.state, Sealer: b.sealer, Auth: apiconfig.Auth{TokenTTL: time.Hour}}); err != nil {
-		t.Fatal(err)
-	}
+	b.tokens = newTokens(Config{State: b.state, Sealer: b.sealer, Auth: apiconfig.Auth{TokenTTL: time.Hour}})
 	for alg, into := range map[string]*state.SigningKey{"EdDSA": &b.ed, "ES256": &b.es} {
 		if *into, err = GenerateSigningKey(b.sealer, alg, start, start); err != nil {
 			t.Fatal(err)
