@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/issuer"
 	"sluice/node/issuers"
+	"sluice/node/tomlfile"
 )
 
 func issuerKey(i int) string { return fmt.Sprintf("auth.issuers[%d]", i) }
@@ -53,12 +54,12 @@ func (v *validator) issuers(own []issuers.Entry) {
 }
 
 // issuerValues is the part of liveValues for auth.issuers.
-func (c *Config) issuerValues() (list []liveValue) {
+func (c *Config) issuerValues() (list []tomlfile.Value) {
 	for _, e := range c.Auth.Issuers {
 		values := e.Values()
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			if value := values[name]; value != `""` && value != "[]" {
-				list = append(list, liveValue{fmt.Sprintf("auth.issuers.%q.%s", e.Issuer, name), value})
+				list = append(list, tomlfile.Value{Key: fmt.Sprintf("auth.issuers.%q.%s", e.Issuer, name), Text: value})
 			}
 		}
 	}

@@ -218,111 +218,63 @@ func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
 	}
 }
 
-// liveValue is one setting of those that change live, as a configuration would say it.
-type liveValue struct {
-	key   string // entries of lists and tables by their names: "plans.gold.limit"
-	value string // as in TOML
-}
-
-// liveValues lists what is in force, in the order of liveSections.
-func (c *Config) liveValues() []liveValue {
-	var list []liveValue
-	add := func(key, format string, args ...any) {
-		list = append(list, liveValue{key, fmt.Sprintf(format, args...)})
-	}
+// liveValues lists what is in force, in the order of liveSections. Entries go by their names, as in "plans.gold.limit".
+func (c *Config) liveValues() (list []tomlfile.Value) {
+	add := func(key, text string) { list = append(list, tomlfile.Value{Key: key, Text: text}) }
 	rule := func(key string, r RuleConfig) {
-		if r.Algorithm != "balance" {
-			add(key+".limit", "%d", r.Limit)
-		}
-		if !r.windowless() {
-			add(key+".window", "%q", r.Window.String())
-		}
-		if r.Window.IsPeriod() {
-			add(key+".time_zone", "%q", r.TimeZone)
-			add(key+".anchor_day", "%d", r.AnchorDay)
-		}
-		add(key+".algorithm", "%q", r.Algorithm)
-		if r.Algorithm == "token_bucket" {
-			add(key+".burst", "%d", r.Burst)
-		}
+		l := tomlfile.NewListing(key+".", r)
+		listRule(l, r)
+		list = append(list, l.Values()...)
 	}
-	words := func(key string, list []string) {
-		if len(list) > 0 {
-			add(key, "%s", wordsText(list))
-		}
-	}
-	l := c.Limits
-	rule("limits.anonymous", l.Anonymous)
-	rule("limits.api_key", l.APIKey)
-	rule("limits.user", l.User)
-	rule("limits.documents", l.Documents)
-	rule("limits.sign_in", l.SignIn)
-	words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments)
-	words("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
+	rule("limits.anonymous", c.Limits.Anonymous)
+	rule("limits.api_key", c.Limits.APIKey)
+	rule("limits.user", c.Limits.User)
+	rule("limits.documents", c.Limits.Documents)
+	rule("limits.sign_in", c.Limits.SignIn)
+	list = append(list, tomlfile.NewListing("limits.key_ceiling.", c.Limits.KeyCeiling).Values()...)
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		rule("plans."+name, c.Plans[name])
 	}
-	for _, p := range l.Policies {
-		key := "limits.policies." + p.Name
-		add(key+".by", "%s", wordsText(p.By))
-		words(key+".layers", p.Layers)
-		words(key+".routes", p.Routes)
-		words(key+".plans", p.Plans)
-		words(key+".environments", p.Environments)
-		words(key+".methods", p.Methods)
-		rule(key, p.RuleConfig)
-		for _, plan := range slices.Sorted(maps.Keys(p.PlanLimits)) {
-			add(key+".plan_limits."+plan, "%d", p.PlanLimits[plan])
-		}
-		words(key+".refund", p.Refund)
-		if len(p.NotifyAt) > 0 {
-			add(key+".notify_at", "%s", strings.ReplaceAll(fmt.Sprint(p.NotifyAt), " ", ", "))
-		}
-		if p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0 {
-			add(key+".cost_header", "%q", p.CostHeader)
-			words(key+".cost_fields", p.CostFields)
-			if len(p.CostPerMillion) > 0 {
-				add(key+".cost_per_million", "%s", strings.ReplaceAll(fmt.Sprint(p.CostPerMillion), " ", ", "))
-			}
-			add(key+".cost_default", "%d", p.CostDefault)
-		}
-		if p.Hold != 0 {
-			add(key+".hold", "%d", p.Hold)
-		}
-		if p.HoldPerKiB != 0 {
-			add(key+".hold_per_kib", "%d", p.HoldPerKiB)
-		}
-		if p.LowAt != 0 {
-			add(key+".low_at", "%d", p.LowAt)
-		}
-		if p.Charge != "" {
-			add(key+".charge", "%q", p.Charge)
-		}
-		if p.Shadow {
-			add(key+".shadow", "true")
-		}
+	for _, p := range c.Limits.Policies {
+		list = append(list, policyValues(p)...)
 	}
-	for i, d := range l.Descriptors {
+	for i, d := range c.Limits.Descriptors {
 		key := fmt.Sprintf("limits.descriptors[%d]", i)
-		add(key+".domain", "%q", d.Domain)
+		add(key+".domain", tomlfile.Text(d.Domain))
 		for j, entry := range d.Entries {
-			add(fmt.Sprintf("%s.entries[%d]", key, j), "{ key = %q, value = %q }", entry.Key, entry.Value)
+			add(fmt.Sprintf("%s.entries[%d]", key, j), fmt.Sprintf("{ key = %q, value = %q }", entry.Key, entry.Value))
 		}
-		add(key+".policy", "%q", d.Policy)
-		add(key+".unlimited", "%v", d.Unlimited)
+		l := tomlfile.NewListing(key+".", d)
+		l.Skip("domain")
+		l.Always("policy", "unlimited")
+		list = append(list, l.Values()...)
 	}
-	routes.Values(c.Routes, add, words)
-	add("scopes.resources", "%s", wordsText(c.Scopes.Resources))
-	add("oauth.redirect_uris", "%s", wordsText(c.OAuth.RedirectURIs))
+	list = append(list, routes.Values(c.Routes)...)
+	add("scopes.resources", tomlfile.Text(c.Scopes.Resources))
+	add("oauth.redirect_uris", tomlfile.Text(c.OAuth.RedirectURIs))
 	return append(list, c.issuerValues()...)
 }
 
-func wordsText(list []string) string {
-	quoted := make([]string, len(list))
-	for i, word := range list {
-		quoted[i] = fmt.Sprintf("%q", word)
-	}
-	return "[" + strings.Join(quoted, ", ") + "]"
+// listRule lists the settings that apply to the rule's algorithm and window.
+func listRule(l *tomlfile.Listing, r RuleConfig) {
+	l.If(r.Algorithm != "balance", "limit")
+	l.If(!r.windowless(), "window")
+	l.If(r.Window.IsPeriod(), "time_zone", "anchor_day")
+	l.Always("algorithm")
+	l.If(r.Algorithm == "token_bucket", "burst")
+}
+
+func policyValues(p PolicyConfig) []tomlfile.Value {
+	l := tomlfile.NewListing("limits.policies."+p.Name+".", p)
+	l.Skip("name")
+	l.Always("by")
+	l.IfSet("layers", "routes", "plans", "environments", "methods")
+	listRule(l, p.RuleConfig)
+	l.IfSet("plan_limits", "refund", "notify_at")
+	priced := p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0
+	l.If(priced, "cost_header", "cost_fields", "cost_per_million", "cost_default")
+	l.IfSet("hold", "hold_per_kib", "low_at", "charge")
+	return l.Values()
 }
 
 // LiveChanges returns the live settings that differ in next: changed and removed ones in c's order, then new ones.
@@ -330,22 +282,22 @@ func (c *Config) LiveChanges(next *Config) []adminapi.SettingChange {
 	changes := []adminapi.SettingChange{}
 	after := map[string]string{}
 	for _, v := range next.liveValues() {
-		after[v.key] = v.value
+		after[v.Key] = v.Text
 	}
 	before := map[string]bool{}
 	for _, v := range c.liveValues() {
-		before[v.key] = true
-		to, ok := after[v.key]
+		before[v.Key] = true
+		to, ok := after[v.Key]
 		switch {
 		case !ok:
-			changes = append(changes, adminapi.SettingChange{Key: v.key, From: &v.value})
-		case to != v.value:
-			changes = append(changes, adminapi.SettingChange{Key: v.key, From: &v.value, To: &to})
+			changes = append(changes, adminapi.SettingChange{Key: v.Key, From: &v.Text})
+		case to != v.Text:
+			changes = append(changes, adminapi.SettingChange{Key: v.Key, From: &v.Text, To: &to})
 		}
 	}
 	for _, v := range next.liveValues() {
-		if !before[v.key] {
-			changes = append(changes, adminapi.SettingChange{Key: v.key, To: &v.value})
+		if !before[v.Key] {
+			changes = append(changes, adminapi.SettingChange{Key: v.Key, To: &v.Text})
 		}
 	}
 	return changes

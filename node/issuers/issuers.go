@@ -13,7 +13,6 @@ package issuers
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -134,39 +133,18 @@ func (in *Introspection) secret() (string, error) {
 
 // Values returns the settings by their keys, written as in TOML. It leaves out the name of the issuer.
 func (e *Entry) Values() map[string]string {
-	in := e.Introspection
-	values := map[string]string{"audience": wordsText(e.Audience), "algorithms": wordsText(e.Algorithms), "claims.scopes": wordsText(e.Claims.Scopes)}
-	texts := map[string]string{
-		"jwks_url": e.JWKSURL, "jwks_token_file": e.JWKSTokenFile, "ca_file": e.CAFile, "refresh_interval": e.RefreshInterval.String(),
-		"claims.user": e.Claims.User, "claims.organization": e.Claims.Organization, "claims.plan": e.Claims.Plan,
-		"claims.machine": e.Claims.Machine, "claims.audience": e.Claims.Audience,
-		"introspection.url": in.URL, "introspection.client_id": in.ClientID, "introspection.client_secret_file": in.ClientSecretFile,
-		"introspection.prefix": in.Prefix,
-	}
-	if in.URL != "" {
-		texts["introspection.cache_time"] = in.CacheTime.String()
-	}
-	if in.AssumeAccessToken {
-		values["introspection.assume_access_token"] = "true"
-	}
-	for name, required := range e.Require {
-		values["require."+name] = wordsText(required)
-	}
-	for name, claim := range e.Settings().Headers {
-		texts["headers."+name] = claim
-	}
-	for name, text := range texts {
-		values[name] = fmt.Sprintf("%q", text)
+	merged := *e
+	merged.Headers = e.Settings().Headers
+	l := tomlfile.NewListing("", merged)
+	l.Skip("issuer", "claims.headers")
+	l.If(e.Introspection.URL != "", "introspection.cache_time")
+	l.IfSet("introspection.assume_access_token")
+	l.Always(l.Rest()...)
+	values := map[string]string{}
+	for _, v := range l.Values() {
+		values[v.Key] = v.Text
 	}
 	return values
-}
-
-func wordsText(list []string) string {
-	quoted := make([]string, len(list))
-	for i, word := range list {
-		quoted[i] = fmt.Sprintf("%q", word)
-	}
-	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
 // CheckHeaders calls fail for each header that a claim cannot fill. key is the entry's place in the configuration.

@@ -209,64 +209,30 @@ func Load(list []Entry) ([]authapi.Route, error) {
 	return routes, nil
 }
 
-// Values passes each setting of the routes, with its key, to add. It passes lists to words.
-func Values(list []Entry, add func(key, format string, args ...any), words func(key string, list []string)) {
+// Values lists the settings of the routes, each below "routes." and its name.
+func Values(list []Entry) (values []tomlfile.Value) {
 	named := map[string]int{}
 	for _, r := range list {
 		name := cmp.Or(r.Name, r.Path)
 		if named[name]++; named[name] > 1 {
 			name += fmt.Sprintf("#%d", named[name])
 		}
-		key := "routes." + name
-		add(key+".path", "%q", r.Path)
-		if r.CaseSensitive {
-			add(key+".case_sensitive", "true")
-		}
-		for _, part := range append([]setting{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}}, r.modelSettings()...) {
-			if part.value != "" {
-				add(key+"."+part.name, "%q", part.value)
-			}
-		}
-		words(key+".credentials", r.Credentials)
-		if r.Cookies {
-			add(key+".cookies", "true")
-		}
-		if r.PreserveHost {
-			add(key+".preserve_host", "true")
-		}
-		words(key+".upstreams", r.Upstreams)
-		if r.gateway() {
-			add(key+".strip_prefix", "%v", r.StripPrefix)
-			add(key+".timeout", "%q", r.Timeout.String())
-			add(key+".max_body_bytes", "%d", r.MaxBodyBytes)
-			add(key+".max_answer_bytes", "%d", r.MaxAnswerBytes)
-			add(key+".connect_timeout", "%q", r.ConnectTimeout.String())
-			add(key+".idle_timeout", "%q", r.IdleTimeout.String())
-			add(key+".max_requests", "%d", r.MaxRequests)
-			add(key+".retries", "%d", r.Retries)
-			add(key+".max_fails", "%d", r.MaxFails)
-			add(key+".eject_time", "%q", r.EjectTime.String())
-		}
-		if r.WebSocket {
-			add(key+".websocket", "true")
-			add(key+".websocket_idle_timeout", "%q", r.WebSocketIdle.String())
-			add(key+".max_websockets", "%d", r.MaxWebSockets)
-		}
-		if len(r.CORS.Origins) > 0 {
-			words(key+".cors.origins", r.CORS.Origins)
-			words(key+".cors.headers", r.CORS.Headers)
-			words(key+".cors.expose", r.CORS.Expose)
-			add(key+".cors.credentials", "%v", r.CORS.Credentials)
-			add(key+".cors.max_age", "%q", r.CORS.MaxAge.String())
-		}
-		for i, rr := range r.Rules {
-			at := fmt.Sprintf("%s.rules[%d]", key, i)
-			words(at+".methods", rr.Methods)
-			words(at+".scopes", rr.Scopes)
-			words(at+".plans", rr.Plans)
-			words(at+".environments", rr.Environments)
-			add(at+".anonymous", "%v", rr.Anonymous)
-			add(at+".cost", "%d", rr.Cost)
+		l := tomlfile.NewListing("routes."+name+".", r)
+		l.Skip("name")
+		l.Always("path")
+		l.IfSet("case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
+			"credentials", "cookies", "preserve_host", "upstreams")
+		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
+			"max_requests", "retries", "max_fails", "eject_time")
+		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
+		l.If(len(r.CORS.Origins) > 0, "cors.origins", "cors.headers", "cors.expose", "cors.credentials", "cors.max_age")
+		values = append(values, l.Values()...)
+		for i, rule := range r.Rules {
+			l := tomlfile.NewListing(fmt.Sprintf("routes.%s.rules[%d].", name, i), rule)
+			l.IfSet("methods", "scopes", "plans", "environments")
+			l.Always("anonymous", "cost")
+			values = append(values, l.Values()...)
 		}
 	}
+	return values
 }
