@@ -46,7 +46,7 @@ var layers = []area{
 			"issuers peer privilege routes",
 			"adminapi",
 			"datadir netname tomlfile",
-			"backupfile clustertime logging secret timeouts tracing wait",
+			"backupfile clustertime durable logging secret timeouts tracing wait",
 		},
 	},
 	{

@@ -14,7 +14,7 @@ import (
 
 	"sluice/node/backupfile"
 	"sluice/node/config"
-	"sluice/node/datadir"
+	"sluice/node/durable"
 )
 
 const (
@@ -180,16 +180,12 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	out := &boundedWriter{file: file, ctx: ctx}
-	_, err = s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)
-	err = errors.Join(err, file.Sync(), file.Close())
-	if err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("write %s: %w", filepath.Base(path), err), os.Remove(file.Name()))
-	}
-	if err := datadir.SyncDir(s.config.Dir); err != nil {
+	err = durable.Replace(path, file, func() error {
+		_, err := s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)
 		return err
+	})
+	if err != nil {
+		return fmt.Errorf("write %s: %w", filepath.Base(path), err)
 	}
 	s.written.Store(&written)
 	s.last.Store(now.UnixMilli())

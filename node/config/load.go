@@ -3,7 +3,6 @@ package config
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/durable"
 	"sluice/node/netname"
 	"sluice/node/routes"
 	"sluice/node/secret"
@@ -367,12 +367,8 @@ func SetListen(path, address string) error {
 		return nil
 	}
 	lines[p.Line-1] = []byte(changed)
-	partial := path + ".partial"
-	if err := os.WriteFile(partial, bytes.Join(lines, nil), 0o600); err != nil {
+	if err := durable.WriteFile(path, ".partial", bytes.Join(lines, nil)); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
-	}
-	if err := os.Rename(partial, path); err != nil {
-		return errors.Join(fmt.Errorf("write configuration: %w", err), os.Remove(partial))
 	}
 	return nil
 }

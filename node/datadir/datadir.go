@@ -33,6 +33,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/node/durable"
 	"sluice/node/secret"
 )
 
@@ -322,34 +323,12 @@ func (d *Dir) write(name string, v any) error {
 	return ReplaceFile(filepath.Join(d.path, name), AddChecksum(append(text, '\n')))
 }
 
-// ReplaceFile replaces a file durably: new file, synced, renamed, directory synced.
+// ReplaceFile replaces a file of a data directory durably.
 func ReplaceFile(path string, text []byte) error {
-	name := filepath.Base(path)
-	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err == nil {
-		err = SyncDir(filepath.Dir(path))
-	}
-	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+	if err := durable.WriteFile(path, ".new", text); err != nil {
+		return fmt.Errorf("write %s: %w", filepath.Base(path), err)
 	}
 	return nil
-}
-
-// SyncDir makes a rename in a directory durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // Close gives the lock back. The lock file stays: removing it would let two processes lock two different files.

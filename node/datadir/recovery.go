@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"sluice/node/durable"
 )
 
 // recoveryFile exists while a recovery is under way.
@@ -47,7 +49,7 @@ func (d *Dir) CopyAside(now time.Time) (path string, err error) {
 	if err := os.Rename(partial, path); err != nil {
 		return "", err
 	}
-	return path, SyncDir(d.path)
+	return path, durable.SyncDir(d.path)
 }
 
 // copyTree copies a file or a directory, durably. What is not there is left out.
@@ -81,7 +83,7 @@ func copyFile(from, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, out.Close(), SyncDir(filepath.Dir(to))) }()
+	defer func() { err = errors.Join(err, out.Close(), durable.SyncDir(filepath.Dir(to))) }()
 	if _, err := io.Copy(out, in); err != nil {
 		return err
 	}
@@ -93,7 +95,7 @@ func (d *Dir) remove(name string) error {
 	if err := os.Remove(filepath.Join(d.path, name)); err != nil {
 		return fmt.Errorf("remove %s: %w", name, err)
 	}
-	return SyncDir(d.path)
+	return durable.SyncDir(d.path)
 }
 
 // UnfinishedRecovery returns [ErrRecovering] if a recovery was interrupted.

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"sluice/node/durable"
 )
 
 const rejoinFile = "rejoin.json"
@@ -48,7 +50,7 @@ func (d *Dir) removeNode() error {
 			return fmt.Errorf("delete the data of the node that has left: %w", err)
 		}
 	}
-	return SyncDir(d.path)
+	return durable.SyncDir(d.path)
 }
 
 // emptyOrRemove removes a file, or a directory's contents. The directory itself may be a mount point or a link to another disk.
@@ -60,5 +62,5 @@ func emptyOrRemove(path string) error {
 	for _, e := range entries {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
 	}
-	return errors.Join(err, SyncDir(path))
+	return errors.Join(err, durable.SyncDir(path))
 }

@@ -16,6 +16,7 @@ import (
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/durable"
 )
 
 // The calls of the public API that concern the caller. Its OpenAPI document describes them.
@@ -71,13 +72,12 @@ func (l *savedLogin) obtain(ctx context.Context, env shell.Env, client *Client, 
 	if err != nil {
 		return err
 	}
-	if err = client.Do(ctx, call, nil, body, &l.Tokens); err == nil {
-		err = errors.Join(json.NewEncoder(file).Encode(l), file.Sync())
-	}
-	if err = errors.Join(err, file.Close()); err != nil {
-		return errors.Join(err, os.Remove(file.Name()))
-	}
-	return os.Rename(file.Name(), path)
+	return durable.Replace(path, file, func() error {
+		if err := client.Do(ctx, call, nil, body, &l.Tokens); err != nil {
+			return err
+		}
+		return json.NewEncoder(file).Encode(l)
+	})
 }
 
 // authorize gives the client the saved access token, after renewing it if necessary.

@@ -6,7 +6,6 @@ package backupcli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -21,6 +20,7 @@ import (
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
+	"sluice/node/durable"
 )
 
 // backupTimeout is how long a backup or a restore may take unless --timeout says otherwise.
@@ -109,27 +109,12 @@ func saveBackup(stdout io.Writer, path string, from io.Reader) (backupfile.Heade
 	if err != nil {
 		return backupfile.Header{}, err
 	}
-	header, err := copyBackup(&backupfile.Paced{File: file}, from) // it may be on a node's disk
-	if err == nil {
-		err = file.Sync()
-	}
-	err = errors.Join(err, file.Close())
-	if err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err != nil {
-		return header, errors.Join(err, os.Remove(file.Name()))
-	}
-	return header, syncDir(filepath.Dir(path))
-}
-
-// syncDir makes a new name in a directory durable.
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
+	var header backupfile.Header
+	err = durable.Replace(path, file, func() (err error) {
+		header, err = copyBackup(&backupfile.Paced{File: file}, from) // it may be on a node's disk
 		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	})
+	return header, err
 }
 
 func copyBackup(to io.Writer, from io.Reader) (backupfile.Header, error) {

@@ -18,6 +18,7 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/durable"
 )
 
 // transferTimeout is how long an import or export may take unless --timeout says otherwise.
@@ -65,17 +66,14 @@ func (c *ExportCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(file, from)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(file.Name(), c.File)
-	}
+	err = durable.Replace(c.File, file, func() error {
+		_, err := io.Copy(file, from)
+		return err
+	})
 	if err != nil {
-		return errors.Join(fmt.Errorf("export: %w", err), os.Remove(file.Name()))
+		return fmt.Errorf("export: %w", err)
 	}
-	return syncDir(filepath.Dir(c.File))
+	return nil
 }
 
 // ImportCommand is `sluice import`.

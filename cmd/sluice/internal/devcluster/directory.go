@@ -15,6 +15,7 @@ import (
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
+	"sluice/node/durable"
 	"sluice/node/secret"
 )
 
@@ -166,12 +167,8 @@ func (c *devCluster) write(name, text string) error {
 }
 
 func replaceFile(path, text string) error {
-	partial := path + ".partial"
-	if err := os.WriteFile(partial, []byte(text), 0o600); err != nil {
+	if err := durable.WriteFile(path, ".partial", []byte(text)); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
-	}
-	if err := os.Rename(partial, path); err != nil {
-		return errors.Join(fmt.Errorf("write configuration: %w", err), os.Remove(partial))
 	}
 	return nil
 }
