@@ -33,7 +33,7 @@ var layers = []area{
 		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
 		testsUse: "docs/docstest raftfsm/fsmtest",
 		rows: []string{
-			"nodetest tracing/tracingtest",
+			"clustertest nodetest tracing/tracingtest",
 			".",
 			"metrics",
 			"admin",
@@ -46,7 +46,7 @@ var layers = []area{
 			"issuers peer privilege routes",
 			"adminapi",
 			"datadir netname tomlfile",
-			"backupfile clustertime durable logging secret timeouts tracing wait",
+			"backupfile clustertime durable leaktest logging secret timeouts tracing wait",
 		},
 	},
 	{

@@ -3,7 +3,7 @@ package settings_test
 import (
 	"testing"
 
-	"sluice/node/nodetest"
+	"sluice/node/leaktest"
 )
 
-func TestMain(m *testing.M) { nodetest.Main(m) }
+func TestMain(m *testing.M) { leaktest.Main(m) }

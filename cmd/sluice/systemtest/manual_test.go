@@ -28,7 +28,7 @@ var claims = []claim{
 	{"docs/clients.md", "go", "deploy/clients/go/manual_test.go", 0},
 	{"docs/clients.md", "sh", "deploy/clients/go/manual_test.go", 1},
 	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
-	{"docs/envoy.md", "yaml", "authapi/grpcapi/docs_test.go", 4},
+	{"docs/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
 	{"docs/first-cluster.md", "sh", "deploy/check/installed", 0},
 	{"docs/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},

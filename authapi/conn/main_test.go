@@ -1,9 +1,0 @@
-package conn_test
-
-import (
-	"testing"
-
-	"sluice/authapi/apitest"
-)
-
-func TestMain(m *testing.M) { apitest.Main(m) }

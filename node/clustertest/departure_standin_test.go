@@ -1,0 +1,126 @@
+package clustertest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+)
+
+// perMinute gives anonymous clients 12 requests in a sliding window of a minute.
+func perMinute(i int, cfg *node.Config) {
+	nodetest.Monthly(i, cfg)
+	cfg.Limits.Anonymous = node.RuleConfig{Limit: 12, Window: node.Duration(time.Minute), Algorithm: "sliding_window"}
+}
+
+// drain stops a member in order, and expects that a stand-in has got its shares.
+func drain(t *testing.T, c *nodetest.Cluster, i int) {
+	t.Helper()
+	const given = "shares given to a stand-in"
+	before := strings.Count(c.Log(), given)
+	if err := c.Members[i].Node.Drain(nodetest.Context(t)); err != nil || strings.Count(c.Log(), given) == before {
+		t.Fatalf("node %d has found no stand-in: %v", i, err)
+	}
+	c.Stop(i)
+}
+
+// waitLevel waits until the cluster has risen to the level of its members, and each of them knows that.
+func waitLevel(t *testing.T, c *nodetest.Cluster) {
+	t.Helper()
+	nodetest.WaitFor(t, "level 5", func() error {
+		for _, m := range c.Members {
+			if s, err := nodetest.ClusterStatus(m); err != nil || s.Level < 5 {
+				return fmt.Errorf("level %d, %w", s.Level, err)
+			}
+		}
+		return nil
+	})
+}
+
+func TestStandIn_KeepsSharesInUse(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(perMinute))
+	waitLevel(t, c)
+	spend := func(when, client string, n, want int, at ...int) {
+		t.Helper()
+		if got := nodetest.Spend(t, c, client, n, at...); got != want {
+			t.Errorf("%s: %d of %d admitted for %s, want %d", when, got, n, client, want)
+		}
+	}
+	spend("before", "203.0.113.1", 2, 2, 0)
+	drain(t, c, 0)
+	spend("while the node is down", "203.0.113.1", 14, 10, 1, 2)
+	spend("while the node is down", "203.0.113.2", 10, 10, 1, 2)
+	c.Start(0)
+	c.WaitReady()
+	spend("after the restart", "203.0.113.1", 3, 0, 0, 1, 2)
+	spend("after the restart", "203.0.113.2", 6, 2, 0, 1, 2)
+
+	// The stand-in stops too, and keeps the shares on its disk.
+	spend("before all stop", "203.0.113.3", 5, 5, 0)
+	drain(t, c, 0)
+	for _, i := range []int{1, 2} {
+		c.Stop(i)
+	}
+	for i := range 3 {
+		c.Start(i)
+	}
+	c.WaitReady()
+	spend("after all have stopped", "203.0.113.3", 12, 7, 0, 1, 2)
+}
+
+func TestStandIn_PassesSharesOn_Long(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 5, nodetest.WithConfig(perMinute))
+	waitLevel(t, c)
+	nodetest.WaitRoles(t, c.Members[0], 5, 0)
+	drain(t, c, 0)
+	var holder int
+	var others []int
+	for i := 1; i < 5; i++ {
+		if strings.Contains(c.Log(), "stand_in="+c.Members[i].Node.ID()) {
+			holder = i
+		} else {
+			others = append(others, i)
+		}
+	}
+	if holder == 0 {
+		t.Fatal("the log names no stand-in")
+	}
+	drain(t, c, holder)
+	if got := nodetest.Spend(t, c, "203.0.113.1", 15, others...); got != 12 {
+		t.Errorf("%d admitted while two nodes are down, want 12", got)
+	}
+	c.Start(0)
+	c.Start(holder)
+	c.WaitReady()
+	if got := nodetest.Spend(t, c, "203.0.113.1", 4, 0, holder); got != 0 {
+		t.Errorf("%d more admitted after their return, want 0", got)
+	}
+}
+
+// A node that is slow to catch up with the log leaves its shares in use at the stand-in, and gets them back afterwards.
+func TestStandIn_LendsWhileTheNodeCatchesUp_Long(t *testing.T) {
+	t.Parallel()
+	disks := make(nodetest.Disks, 3)
+	c := nodetest.Start(t, 3, nodetest.WithConfig(perMinute), nodetest.WithOptions(disks.Options))
+	waitLevel(t, c)
+	slow := c.Followers()[0]
+	drain(t, c, slow)
+	unblock := disks.Block(slow)
+	defer unblock()
+	<-time.After(time.Duration(c.Members[slow].Config.Limits.Lease)) // the node is down until its horizon has passed
+	c.Start(slow)
+	<-time.After(7 * time.Second) // catching up takes longer than a node waits for a leader or a stand-in
+	if got := nodetest.Spend(t, c, "203.0.113.1", 14, (slow+1)%3, (slow+2)%3); got != 12 {
+		t.Errorf("%d admitted while the node catches up, want 12", got)
+	}
+	unblock()
+	c.WaitReady()
+	if got := nodetest.Spend(t, c, "203.0.113.2", 14, 0, 1, 2); got != 12 {
+		t.Errorf("%d admitted after it has caught up, want 12", got)
+	}
+}

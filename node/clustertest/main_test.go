@@ -1,0 +1,9 @@
+package clustertest_test
+
+import (
+	"testing"
+
+	"sluice/node/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }

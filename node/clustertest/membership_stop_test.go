@@ -1,0 +1,214 @@
+package clustertest_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
+)
+
+// startLevelled starts a cluster with admin listeners, and waits until it has the newest level.
+func startLevelled(t *testing.T, n int, change func(*node.Config)) *nodetest.Cluster {
+	t.Helper()
+	c := nodetest.Start(t, n, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Monthly(i, cfg)
+		cfg.Limits.Lease = node.Duration(nodetest.ShortLease)
+		cfg.HTTP.DrainDelay = node.Duration(200 * time.Millisecond)
+		change(cfg)
+	}))
+	nodetest.WaitFor(t, "the newest level", func() error {
+		if s, err := nodetest.ClusterStatus(c.Members[c.Leader()]); err != nil || s.Level < state.Level {
+			return fmt.Errorf("level %d, %v", s.Level, err)
+		}
+		return nil
+	})
+	return c
+}
+
+// stopTogether stops members in order, all at the same moment.
+func stopTogether(t *testing.T, c *nodetest.Cluster, members ...int) {
+	t.Helper()
+	var wg sync.WaitGroup
+	for _, i := range members {
+		n := c.Members[i].Node
+		wg.Go(func() {
+			if err := errors.Join(n.Drain(t.Context()), n.Close()); err != nil {
+				t.Errorf("stop of member %d: %v", i, err)
+			}
+		})
+	}
+	wg.Wait()
+	for _, i := range members {
+		c.Stop(i)
+	}
+}
+
+func startAll(c *nodetest.Cluster, members ...int) {
+	for _, i := range members {
+		c.Start(i)
+	}
+	c.WaitReady()
+}
+
+func demote(t *testing.T, asked *nodetest.Member, name string) {
+	t.Helper()
+	if err := nodetest.AdminPost(asked, "/v1/cluster/demote", node.ChangeVote{Node: name}, new(node.ChangedVote)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestVotes_FollowHealthyNodes_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 3, func(*node.Config) {})
+	startAll(c, c.Add(), c.Add(), c.Add())
+	asked := c.Members[3]
+	stopTogether(t, c, 0, 1, 2)
+	nodetest.WaitRoles(t, asked, 3, 3)
+	nodetest.MustRegister(t, asked.Node, "anna")
+
+	demote(t, asked, "node1") // while it is down
+	startAll(c, 0, 1, 2)
+	nodetest.WaitRoles(t, asked, 5, 1)
+	c.Stop(1)
+	c.Stop(2)
+	nodetest.WaitRoles(t, asked, 3, 3)
+	stopTogether(t, c, 4)
+	if s := nodetest.WaitRoles(t, asked, 3, 3); roleOf(s, c.Members[0].Node.ID()) != "nonvoter" {
+		t.Errorf("the node that an operator has demoted votes: %+v", s)
+	}
+	nodetest.MustRegister(t, asked.Node, "bert")
+}
+
+// A new node has no shares before its limiter runs. It need not be stable to replace a voter that stops.
+func TestVotes_NewNodeOnDemand_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 3, func(cfg *node.Config) { cfg.Membership.StabilizationTime = node.Duration(time.Hour) })
+	joining := c.Start(c.Add())
+	nodetest.WaitFor(t, "a standby", func() error {
+		s, err := nodetest.ClusterStatus(c.Members[0])
+		if !slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return n.Standby }) {
+			return fmt.Errorf("%+v, %v", s, err)
+		}
+		return nil
+	})
+	horizon := joining.Rosters().Horizon
+	nodetest.WaitFor(t, "some rounds of the leader", func() error {
+		if joining.Rosters().Horizon < horizon+2000 {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	if rosters := joining.Rosters().Rosters; len(rosters) != 1 {
+		t.Errorf("the rosters are %v before the new node can spend", rosters)
+	}
+	stopTogether(t, c, c.Leader())
+	c.WaitReady()
+	if s := nodetest.WaitRoles(t, c.Members[3], 3, 1); roleOf(s, joining.ID()) == "nonvoter" {
+		t.Errorf("the new node does not vote: %+v", s)
+	}
+}
+
+func TestStop_WholeCluster_Long(t *testing.T) {
+	t.Parallel()
+	for _, leave := range []bool{false, true} {
+		t.Run(fmt.Sprintf("leave_on_stop=%t", leave), func(t *testing.T) {
+			t.Parallel()
+			c := startLevelled(t, 5, func(cfg *node.Config) { cfg.LeaveOnStop = leave })
+			all := []int{0, 1, 2, 3, 4}
+			spent := nodetest.Spend(t, c, "203.0.113.9", 4, all...)
+			began := time.Now()
+			stopTogether(t, c, all...)
+			if took := time.Since(began); took > 12*time.Second+nodetest.Stall || strings.Contains(c.Log(), "vote changed") {
+				t.Errorf("the stop took %v; want a short one that changes no vote", took)
+			}
+			t.Logf("all stopped within %v", time.Since(began))
+			startAll(c, all...)
+			for _, i := range all { // with leave_on_stop, the first two leave
+				stopTogether(t, c, i)
+			}
+			if left := strings.Count(c.Log(), "left the cluster"); left != map[bool]int{true: 2}[leave] {
+				t.Errorf("%d nodes have left", left)
+			}
+			startAll(c, all...)
+			nodetest.WaitRoles(t, c.Members[0], 5, 0)
+			if spent += nodetest.Spend(t, c, "203.0.113.9", 10, all...); spent != 10 {
+				t.Errorf("%d of 10 passed", spent)
+			}
+		})
+	}
+}
+
+// A node that joins again keeps what an operator has decided about it.
+func TestLeaveOnStop_OperatorPrevails_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
+	asked := c.Members[1]
+	demote(t, asked, "node1")
+	stopTogether(t, c, 0)
+	nodetest.WaitRoles(t, asked, 3, 0)
+	startAll(c, 0)
+	nodetest.WaitRoles(t, asked, 3, 1)
+	if err := nodetest.AdminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: "node1"}, new(node.RemovedNode)); err != nil {
+		t.Fatal(err)
+	}
+	if err := nodetest.WaitEnded(t, c.Members[0].Node); err != nil {
+		t.Fatal(err)
+	}
+	c.Stop(0)
+	if _, err := c.Open(0); !errors.Is(err, node.ErrLeft) {
+		t.Errorf("the start of a removed node: %v, want ErrLeft", err)
+	}
+}
+
+func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 1, func(cfg *node.Config) {
+		cfg.LeaveOnStop = true
+		cfg.Membership.StabilizationTime = node.Duration(time.Hour)
+	})
+	c.Start(c.Add())
+	nodetest.WaitRoles(t, c.Members[1], 1, 1)
+	stopTogether(t, c, 1)
+	nodetest.WaitRoles(t, c.Members[0], 1, 0)
+}
+
+// A member may be restarting at another address while a new node gets its old one.
+func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 3, func(*node.Config) {})
+	moved := c.Followers()[0]
+	stopTogether(t, c, moved)
+	joined := c.Add()
+	c.Absent(joined)
+	old, fresh := &c.Members[moved].Config.Peer, &c.Members[joined].Config.Peer
+	old.Listen, fresh.Listen = fresh.Listen, old.Listen
+	startAll(c, joined)
+	nodetest.WaitRoles(t, c.Members[joined], 3, 1)
+	startAll(c, moved)
+	nodetest.WaitRoles(t, c.Members[joined], 4, 0)
+}
+
+// The node ends after its removal, but before it has recorded that.
+func TestLeaveOnStop_Interrupted_Long(t *testing.T) {
+	t.Parallel()
+	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
+	stopTogether(t, c, 0)
+	if err := os.Remove(filepath.Join(c.Members[0].Dir, "left.json")); err != nil {
+		t.Fatal(err)
+	}
+	if err := nodetest.WaitEnded(t, c.Start(0)); !errors.Is(err, node.ErrRejoin) {
+		t.Fatalf("the node ends with %v, want ErrRejoin", err)
+	}
+	c.Stop(0)
+	startAll(c, 0)
+	nodetest.WaitRoles(t, c.Members[1], 4, 0)
+}

@@ -1,0 +1,56 @@
+package clustertest_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+)
+
+// Checking and applying settings refuse the same documents, and warn of the same consequences.
+func TestSettings_RefusalsAndNotes(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
+	m := c.Members[0]
+	version := put(t, m, 0, "[plans.pro]\nlimit = 600\n[plans.unused]\nlimit = 1\n").Version
+	for name, plan := range map[string]string{"anna": "pro", "ben": "pro", "cleo": ""} {
+		user := nodetest.Register(name)
+		user.Organization.Plan = plan
+		if _, err := m.Node.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), user); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, test := range []struct{ text, refusal, note string }{
+		{text: "[plans.pro]\nwindow = \"1m\"\n", refusal: "plans.pro.limit: is missing"},
+		{text: "", refusal: "sluice settings rollback 0"},
+		{text: "\ufeff# nothing\n\n", refusal: "sluice settings rollback 0"},
+		{text: "[plans.pro]\nlimit = 0\n", note: "plans.pro has a limit of 0"},
+		{text: "[plans.pro]\nlimit = 0 # still\n", note: "plans.pro has a limit of 0"},
+		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan"},
+		{text: "[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n", note: "rules differ by host"},
+	} {
+		var checked, applied node.SettingsApplied
+		for _, p := range []node.AdminProblem{
+			settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: &test.text}, &checked),
+			settingsCall(t, m, http.MethodPut, "/v1/settings", node.SettingsPut{Text: &test.text, ExpectedVersion: &version}, &applied),
+		} {
+			if (p.Code != "") != (test.refusal != "") || !strings.Contains(p.Detail, test.refusal) {
+				t.Fatalf("%q: got the refusal %q, want %q", test.text, p.Detail, test.refusal)
+			}
+		}
+		if test.refusal != "" {
+			continue
+		}
+		version = applied.Version
+		for _, notes := range [][]string{checked.Notes, applied.Notes} {
+			if len(notes) != 1 || !strings.Contains(notes[0], test.note) {
+				t.Errorf("%q: got the notes %q, want one with %q", test.text, notes, test.note)
+			}
+		}
+	}
+	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", node.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
+		t.Errorf("rollback to version 0: %s", p.Error())
+	}
+}
