@@ -1,35 +1,39 @@
-package clock_test
+package clock
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"sluice/limiter/internal/clock"
-	"sluice/limiter/internal/sim"
 )
 
 // The high-water mark in the file is ahead of the clock at every decision; a torn copy leaves the one before.
 func TestMark_TornWrite(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	m, fresh, err := clock.OpenHighWater(dir)
+	m, fresh, err := OpenHighWater(dir)
 	if err != nil || !fresh {
 		t.Fatalf("fresh %v, %v", fresh, err)
 	}
 	for i := range int64(5) {
-		if err := m.Write(3, &clock.History{Epochs: []clock.Epoch{{To: 1000 + i, Boot: 7}}}); err != nil {
+		if err := m.Write(3, &History{Epochs: []Epoch{{To: 1000 + i, Boot: 7}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := sim.Scribble(filepath.Join(dir, clock.HighWaterName), clock.CopyStride*1+20); err != nil { // generation 5 is the newest, at 1
+	path := filepath.Join(dir, HighWaterName)
+	data, err := os.ReadFile(path)
+	if err != nil {
 		t.Fatal(err)
 	}
-	m, fresh, err = clock.OpenHighWater(dir)
-	if err != nil || fresh || m.Inc != 3 || !slices.Equal(m.Past, []clock.Epoch{{To: 1003, Boot: 7}}) {
+	copy(data[copyStride*1+20:], "garbage!") // generation 5 is the newest, at 1
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m, fresh, err = OpenHighWater(dir)
+	if err != nil || fresh || m.Inc != 3 || !slices.Equal(m.Past, []Epoch{{To: 1003, Boot: 7}}) {
 		t.Fatalf("fresh %v, incarnation %d, %+v, %v; want the copy before the torn one", fresh, m.Inc, m.Past, err)
 	}
 	if err := m.Close(); err != nil {

@@ -74,7 +74,7 @@ func TestWire_RefusesEveryCut(t *testing.T) {
 			t.Fatalf("type %d with a byte too many was not refused", packet[1])
 		}
 		bad := bytes.Clone(packet)
-		bad[0] = wire.WireVersion + 1
+		bad[0]++
 		l.Receive(rule.Instant{Millis: 1_700_000_040_000}, "a", bad, &out)
 		if l.Malformed.Load() != before+2 {
 			t.Fatalf("type %d of an unknown version was not refused", packet[1])

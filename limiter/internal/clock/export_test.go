@@ -1,3 +1,0 @@
-package clock
-
-const CopyStride = copyStride
