@@ -120,7 +120,7 @@ func playSchedules(t *testing.T, shop bool, count uint64) {
 // Without any one of the safeguards, some schedule breaks a promise. With it, the same schedule does not.
 func TestSimulator_NeedsEverySafeguard(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes minutes with the race detector")
+		t.Skip("searches thousands of schedules")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {

@@ -68,7 +68,7 @@ func (c *tellers) gossip(i, budget int) {
 // MiB a second, asks and answers included, and of those near their limit the others know everything at once.
 func TestGossip_HundredThousandBuckets(t *testing.T) {
 	t.Parallel()
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("some seconds; one goroutine, so nothing for the race detector")
 	}
 	const (

@@ -12,7 +12,7 @@ import (
 // the number of nodes.
 func TestLedger_Scale_Long(t *testing.T) {
 	t.Parallel()
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("one goroutine, so nothing for the race detector")
 	}
 	const limit, buckets = 100, 4

@@ -68,7 +68,7 @@ func (s *Script) Charges(rules []rule.Rule, ids []rule.BucketID) (charges []rule
 func RandomScripts(t *testing.T, seed uint64, check func(*testing.T, []byte)) {
 	rng := rand.New(rand.NewPCG(seed, seed+1))
 	data := make([]byte, 600)
-	for range 3000 / (1 + 9*Btoi(RaceEnabled)) {
+	for range 3000 / (1 + 9*Btoi(Short())) {
 		for i := range data {
 			data[i] = byte(rng.Uint32())
 		}

@@ -85,7 +85,7 @@ const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.Rep
 // Each safeguard is missed when it is switched off: the simulator can see what it looks for.
 func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 	t.Parallel()
-	if RaceEnabled || testing.Short() {
+	if Short() {
 		t.Skip("tests the simulator, not the ledger; slow with the race detector")
 	}
 	for s := rule.Safeguards(1); s < rule.SafeguardsEnd; s <<= 1 {

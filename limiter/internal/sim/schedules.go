@@ -67,10 +67,10 @@ func RunSchedules(
 	return failed, failure, total
 }
 
-// ClusterSizes returns the cluster sizes on which tests measure how much of a limit a client can use. With the race detector, it
-// leaves out the larger sizes. They would take minutes, and a simulation on one goroutine has no races to find.
+// ClusterSizes returns the cluster sizes on which tests measure how much of a limit a client can use. A short run leaves out
+// the larger sizes.
 func ClusterSizes() []int {
-	if RaceEnabled {
+	if Short() {
 		return []int{2, 3}
 	}
 	return []int{2, 3, 5, 10, 20}

@@ -116,7 +116,7 @@ func pour(nodes int, limit int64, alg rule.Algorithm, pick func(s *Sim, i int) i
 // parts of units on each node, and hardly a refusal waits.
 func TestLedger_SlidingSteadyState(t *testing.T) {
 	t.Parallel()
-	if RaceEnabled || testing.Short() {
+	if Short() {
 		t.Skip("half a million requests; one goroutine, so nothing for the race detector")
 	}
 	for _, limit := range []int64{3, 10, 100} {

@@ -239,7 +239,7 @@ func TestStandIn_NeverOver(t *testing.T) {
 	t.Parallel()
 	var held, strays int
 	count := 200
-	if RaceEnabled {
+	if Short() {
 		count = 20
 	}
 	for seed := range uint64(count) {
@@ -403,7 +403,7 @@ func rollingRestart(nodes int, downMillis int64, orderly bool) *restarts {
 
 func TestStandIn_RollingRestartRefusesNobody_Long(t *testing.T) {
 	t.Parallel()
-	if RaceEnabled {
+	if Short() {
 		t.Skip("uses one goroutine; slow with the race detector")
 	}
 	for _, c := range []struct {

@@ -159,7 +159,7 @@ func idealTokenSchedule(seed uint64, off rule.Safeguards) *tokenClient {
 // On a connected cluster, a client gets what one ideal bucket gives, within 5 % and one token.
 func TestTokens_LikeAnIdealBucket(t *testing.T) {
 	t.Parallel()
-	if RaceEnabled {
+	if Short() {
 		t.Skip("one goroutine, so nothing for the race detector")
 	}
 	for seed := range uint64(max(*SimSchedules/40, 48)) {

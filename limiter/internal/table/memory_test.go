@@ -202,7 +202,7 @@ func (f *filling) inTokens(tb testing.TB) {
 // A million live token buckets take no more than windows may: spent from twice, so that what has accrued since is in
 // fractions of a unit.
 func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("some seconds; the race detector takes memory of its own")
 	}
 	const buckets = 1_000_000
@@ -228,7 +228,7 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 
 // A million live buckets take less than 100 bytes each, the file and what two peers said of them included.
 func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("some seconds; the race detector takes memory of its own")
 	}
 	const buckets = 1_000_000
@@ -319,7 +319,7 @@ func BenchmarkMemory(b *testing.B) {
 // A flood of addresses fills what one policy may have and no more; the limits of others are exact meanwhile; and when the
 // windows have ended, the memory is given back a little at a time.
 func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("some seconds; the race detector takes memory of its own")
 	}
 	const most = 100_000

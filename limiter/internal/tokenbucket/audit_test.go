@@ -34,7 +34,7 @@ func tellAgain(s *sim.Sim) {
 // every schedule of the simulator holds.)
 func TestAudit_FindsTokenOverAdmission(t *testing.T) {
 	t.Parallel()
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger.Ledger){

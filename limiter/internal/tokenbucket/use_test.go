@@ -71,7 +71,7 @@ func TestTokens_NothingWasted_Long(t *testing.T) {
 // Under an attack that goes on, hardly a refusal waits for a message: of the nodes that could each gather a token, one does.
 func TestTokens_RefusalsHardlyWait(t *testing.T) {
 	t.Parallel()
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("some million requests; one goroutine, so nothing for the race detector")
 	}
 	for name, pick := range sim.LoadPatterns {

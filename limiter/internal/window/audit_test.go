@@ -35,7 +35,7 @@ func aftermath(s *sim.Sim) (found uint64) {
 // simulator holds.) Of what goes wrong at restarts it sees the windows that follow.
 func TestAudit_FindsOverAdmission_Long(t *testing.T) {
 	t.Parallel()
-	if sim.RaceEnabled || testing.Short() {
+	if sim.Short() {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger.Ledger){

@@ -41,7 +41,7 @@ func TestHeadroom_ChangesNoSchedule(t *testing.T) {
 func TestHeadroom_ChangesNoVerdictAndNoPacket(t *testing.T) {
 	t.Parallel()
 	all, none := 0, 0
-	for seed := range uint64(60 - 50*sim.Btoi(sim.RaceEnabled)) {
+	for seed := range uint64(60 - 50*sim.Btoi(sim.Short())) {
 		with, covered := sim.BusyBuckets(seed, nil)
 		without, spared := sim.BusyBuckets(seed, withoutHeadroom)
 		wantSame(t, seed, with, without)
