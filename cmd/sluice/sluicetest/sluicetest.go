@@ -20,7 +20,7 @@ func Named() bool { return flag.Lookup("test.run").Value.String() != "" }
 
 // Build makes the program under test.
 func Build(path string) error {
-	build := exec.Command("go", "build", "-o", path, "sluice/cmd/sluice")
+	build := exec.Command("go", "build", "-ldflags=-w", "-o", path, "sluice/cmd/sluice") // debug information is slow to link
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("build the program: %w", err)
