@@ -23,7 +23,7 @@ const quotaPrefix = "limits.quotas-"
 // checksSuffix ends the name of the file with a page's checksums. They have their own file, so that release 0.5.0 can use the pages.
 const checksSuffix = ".sums"
 
-// The first slot of each page is its header. Only the first page has the words from headerBoot on.
+// The first file record of each page is its header. Only the first page has the words from headerBoot on.
 const (
 	headerID    = 0 // allowance.File.ID
 	headerBoot  = 1 // two words: the boot for which the pages are valid (see clock.CleanShutdown)
@@ -116,7 +116,7 @@ func (f *quotaFile) load(boot [2]uint64, previous uint64) (err error) {
 		if checked {
 			mapChecks = f.mapExisting
 		}
-		if p.Checks, err = mapChecks(f.path(i)+checksSuffix, pageBytes(i)/allowance.SlotWords); err != nil {
+		if p.Checks, err = mapChecks(f.path(i)+checksSuffix, pageBytes(i)/allowance.RecordWords); err != nil {
 			return err
 		}
 		if checked && !p.Intact() {
@@ -163,7 +163,7 @@ func (f *quotaFile) create(path string, size int64) ([]uint64, error) {
 // grow adds a page, and returns it without its header.
 func (f *quotaFile) grow() (p allowance.Page, err error) {
 	i, before := len(f.pages), len(f.unmaps)
-	if p.Checks, err = f.create(f.path(i)+checksSuffix, pageBytes(i)/allowance.SlotWords); err != nil {
+	if p.Checks, err = f.create(f.path(i)+checksSuffix, pageBytes(i)/allowance.RecordWords); err != nil {
 		return allowance.Page{}, err
 	}
 	if p.Words, err = f.create(f.path(i), pageBytes(i)); err != nil {
@@ -178,7 +178,7 @@ func (f *quotaFile) grow() (p allowance.Page, err error) {
 }
 
 func withoutHeader(p allowance.Page) allowance.Page {
-	return allowance.Page{Words: p.Words[allowance.SlotWords:], Checks: p.Checks[1:]}
+	return allowance.Page{Words: p.Words[allowance.RecordWords:], Checks: p.Checks[1:]}
 }
 
 // counts returns the file as package allowance uses it.

@@ -42,12 +42,12 @@ func TestQuotaFile_NoticesEveryWrongBit(t *testing.T) {
 		defer again.close()
 		return again.load(boot, 1) == nil
 	}
-	// In each page: the header, a slot in use, and a free one.
+	// In each page: the header, a file record in use, and a free one.
 	for number, page := range slices.Backward(f.pages) {
-		for word := range allowance.SlotWords {
-			page.Set(allowance.SlotWords+word, 37)
+		for word := range allowance.RecordWords {
+			page.Set(allowance.RecordWords+word, 37)
 		}
-		for bit := range 3 * allowance.SlotWords * 64 {
+		for bit := range 3 * allowance.RecordWords * 64 {
 			page.Words[bit/64] ^= 1 << (bit % 64)
 			if loads() {
 				t.Fatalf("page %d, word %d: bit %d goes unnoticed", number, bit/64, bit%64)
@@ -62,7 +62,7 @@ func TestQuotaFile_NoticesEveryWrongBit(t *testing.T) {
 
 func TestQuota_DamagedCountIsNotBilled(t *testing.T) {
 	t.Parallel()
-	// spent returns the total of the only slot in use, which is the last.
+	// spent returns the total of the only file record in use, which is the last.
 	spent := func(page []byte) []byte { return page[len(page)-4*8:] }
 	wrongBit := func(page []byte) []byte {
 		binary.NativeEndian.PutUint64(spent(page), binary.NativeEndian.Uint64(spent(page))|1<<20)

@@ -39,7 +39,7 @@ func (l *Limiter) takeWithQuotas(charges []Charge, verdicts []Verdict, mayWait b
 	defer splits.Put(s)
 	s.divide(l, charges)
 	t := l.instant()
-	outcome, wouldWait = s.hold(l, t, false)
+	outcome, wouldWait = s.reserve(l, t, false)
 	// Do not draw for a request that a rate refuses.
 	if outcome != Admitted || wouldWait {
 		for i, c := range s.rates {
@@ -100,8 +100,8 @@ func (s *split) join(charges []Charge, verdicts []Verdict, waited bool) {
 	}
 }
 
-// hold calls Hold for each quota that is not decided yet. It returns the worst outcome so far, and whether any quota needs a draw.
-func (s *split) hold(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome, waits bool) {
+// reserve calls Hold for each quota that is not decided yet. It returns the worst outcome so far, and whether any quota needs a draw.
+func (s *split) reserve(l *Limiter, t rule.Instant, mayWait bool) (outcome Outcome, waits bool) {
 	outcome = Admitted
 	for i := range s.quotas {
 		if s.waits[i] = s.waits[i] && l.quotas.node.Hold(t, &s.quotas[i], mayWait); !s.waits[i] {
@@ -142,7 +142,7 @@ func (s *split) waitInTurn(l *Limiter) Outcome {
 // wait draws for all quotas at once. It returns when all hold their units, or when one has not admitted the request.
 func (s *split) wait(l *Limiter) Outcome {
 	defer s.timer.Stop()
-	for outcome, _ := s.hold(l, l.instant(), true); ; {
+	for outcome, _ := s.reserve(l, l.instant(), true); ; {
 		t, next := l.instant(), rule.Forever
 		for i := range s.quotas {
 			if !s.waits[i] {

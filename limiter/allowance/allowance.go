@@ -100,16 +100,16 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.epoch.Store(1)
 	n.sentAt.Store(rule.Forever)
 	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
-	var refunds []*slot
+	var refunds []*fileRecord
 	for _, page := range c.File.Pages {
-		for _, s := range page.slots() {
+		for _, s := range page.fileRecords() {
 			if id := s.quota(); id.IsZero() {
 				n.tenants.free = append(n.tenants.free, s)
 			} else if s.words[wordAllowance] == refundMark {
 				refunds = append(refunds, s)
 			} else {
 				n.shardOf(id).add(&entry{
-					id: id, tenant: n.tenants.join(t, id), slot: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
+					id: id, tenant: n.tenants.join(t, id), fileRecord: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
 				})
 			}
 		}

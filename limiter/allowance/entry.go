@@ -9,11 +9,11 @@ import (
 
 // entry is one quota on one node. Its shard's lock guards it. Times without a unit are monotonic nanoseconds.
 type entry struct {
-	id     quota.ID
-	bucket rule.BucketID
-	tenant *tenant
-	slot   *slot
-	index  int // in shard.all
+	id         quota.ID
+	bucket     rule.BucketID
+	tenant     *tenant
+	fileRecord *fileRecord
+	index      int // in shard.all
 	terms
 
 	// The node's copy of the replicated state.
@@ -26,9 +26,9 @@ type entry struct {
 
 	// The allowance. A request passes if spent + carry + held + its cost ≤ ceiling.
 	ceiling         int64
-	spent, refunded int64 // totals, which only rise; the slot has them too
+	spent, refunded int64 // totals, which only rise; the file record has them too
 	held            int64 // by requests that other limits may still refuse, and by running requests for a balance or slots
-	// carry is what was charged while no allowance could take it. It is in the slot too, and waits for the next allowance.
+	// carry is what was charged while no allowance could take it. It is in the file record too, and waits for the next allowance.
 	carry int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
 	refunds []refund
@@ -97,8 +97,8 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 		e.setCarry(0) // no allowance will ever take it
 	}
 	if a := e.dropped(); a != nil && !e.caughtUp { // the previous process could not report on it
-		e.addLate(a.Part, max(e.slot.get(wordSpent)-a.Spent, 0))
-		e.addLate(e.slot.get(wordRefundPart), min(a.Refunded-e.slot.get(wordRefunded), 0))
+		e.addLate(a.Part, max(e.fileRecord.get(wordSpent)-a.Spent, 0))
+		e.addLate(e.fileRecord.get(wordRefundPart), min(a.Refunded-e.fileRecord.get(wordRefunded), 0))
 	}
 	e.caughtUp = true
 	if mine.ID != e.mine.ID {
@@ -121,23 +121,23 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 // the entry continues from them.
 func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	e.addLate(e.mine.Part, e.spent-e.reported.spent)
-	e.addLate(e.slot.get(wordRefundPart), e.reported.refunded-e.refunded)
+	e.addLate(e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
 	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
 	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
-	if a.ID != 0 && (e.slot.words[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
-		e.spent, e.refunded = max(e.spent, e.slot.get(wordSpent)), max(e.refunded, e.slot.get(wordRefunded))
+	if a.ID != 0 && (e.fileRecord.words[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
+		e.spent, e.refunded = max(e.spent, e.fileRecord.get(wordSpent)), max(e.refunded, e.fileRecord.get(wordRefunded))
 	}
 	if e.dropped() != nil {
 		return // the file keeps its totals until an item has reported them
 	}
-	e.slot.set(wordSpent, e.spent)
-	e.slot.set(wordRefunded, e.refunded)
-	e.slot.set(wordAllowance, int64(a.ID))
+	e.fileRecord.set(wordSpent, e.spent)
+	e.fileRecord.set(wordRefunded, e.refunded)
+	e.fileRecord.set(wordAllowance, int64(a.ID))
 }
 
 // dropped returns the allowance that the file names, if it is in Record.Dropped. Otherwise it returns nil.
 func (e *entry) dropped() *quota.Allowance {
-	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.slot.words[wordAllowance] }); i >= 0 {
+	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.fileRecord.words[wordAllowance] }); i >= 0 {
 		return &e.record.Dropped[i]
 	}
 	return nil
@@ -158,13 +158,13 @@ func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
 func (n *Node) spend(e *entry, units int64) {
 	e.spent = min(e.spent+units, quota.MaxUnits)
 	if !n.Off.Lacks(quota.CountInFile) {
-		e.slot.set(wordSpent, e.spent)
+		e.fileRecord.set(wordSpent, e.spent)
 	}
 }
 
 func (e *entry) setCarry(units int64) {
 	e.carry = min(max(units, 0), quota.MaxUnits)
-	e.slot.set(wordCarry, e.carry)
+	e.fileRecord.set(wordCarry, e.carry)
 }
 
 // addLate queues units that count in what a calendar period has served, but not against the limit.
@@ -196,7 +196,7 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 		t.Allow(e.mine.Part, -max(rest-e.held, 0))
 	}
 	if e.refunded > e.mine.Refunded {
-		t.Book(e.slot.get(wordRefundPart), e.mine.Refunded-e.refunded)
+		t.Book(e.fileRecord.get(wordRefundPart), e.mine.Refunded-e.refunded)
 	}
 	for _, r := range e.refunds {
 		t.Book(r.units().Part, -r.units().Units)

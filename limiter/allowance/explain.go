@@ -14,9 +14,9 @@ func (n *Node) Explain(t rule.Instant, id quota.ID, bucket rule.BucketID, limit 
 	sh := n.shardOf(id)
 	sh.mu.Lock()
 	closed := sh.closed
-	if e := sh.byID[id]; e != nil && !closed { // the slot has the totals even before a new process has applied its first Sync
-		v.Allowance, v.Spent, v.Refunded = e.slot.words[wordAllowance], e.slot.get(wordSpent), e.slot.get(wordRefunded)
-		v.RefundPart, v.Carry, v.Held = e.slot.get(wordRefundPart), e.carry, e.held
+	if e := sh.byID[id]; e != nil && !closed { // the file record has the totals even before a new process has applied its first Sync
+		v.Allowance, v.Spent, v.Refunded = e.fileRecord.words[wordAllowance], e.fileRecord.get(wordSpent), e.fileRecord.get(wordRefunded)
+		v.RefundPart, v.Carry, v.Held = e.fileRecord.get(wordRefundPart), e.carry, e.held
 		v.Carry += n.unbooked(e, e.parts().At(t.Millis), n.leaderless())
 		for _, r := range e.refunds {
 			v.Refunds = append(v.Refunds, r.units())

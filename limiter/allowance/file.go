@@ -18,33 +18,37 @@ type File struct {
 	Grow func() (Page, error)
 }
 
-// SlotWords is the size of one quota's counts in a File.
-const SlotWords = 8
+// RecordWords is the size of one quota's counts in a File.
+const RecordWords = 8
 
-// Page is a piece of a File. Checks has one checksum.Word for each slot of Words.
+// Page is a piece of a File. Checks has one checksum.Word for each file record of Words.
 type Page struct{ Words, Checks []uint64 }
 
 // NewPage returns a page of zeros in plain memory.
-func NewPage(slots int) Page { return Page{make([]uint64, slots*SlotWords), make([]uint64, slots)} }
-
-func (p Page) slot(i int) *slot {
-	return &slot{(*[SlotWords]uint64)(p.Words[i*SlotWords:]), (*checksum.Word)(&p.Checks[i])}
+func NewPage(records int) Page {
+	return Page{make([]uint64, records*RecordWords), make([]uint64, records)}
 }
 
-func (p Page) slots() (slots []*slot) {
+func (p Page) fileRecord(i int) *fileRecord {
+	return &fileRecord{(*[RecordWords]uint64)(p.Words[i*RecordWords:]), (*checksum.Word)(&p.Checks[i])}
+}
+
+func (p Page) fileRecords() (records []*fileRecord) {
 	for i := range p.Checks {
-		slots = append(slots, p.slot(i))
+		records = append(records, p.fileRecord(i))
 	}
-	return slots
+	return records
 }
 
 // Set changes a word together with its checksum.
-func (p Page) Set(word int, value uint64) { p.slot(word/SlotWords).set(word%SlotWords, int64(value)) }
+func (p Page) Set(word int, value uint64) {
+	p.fileRecord(word/RecordWords).set(word%RecordWords, int64(value))
+}
 
 // Intact reports whether all words fit their checksums.
 func (p Page) Intact() bool {
 	for i := range p.Checks {
-		if s := p.slot(i); !s.check.Fits(checksum.Of(s.words[:])) {
+		if s := p.fileRecord(i); !s.check.Fits(checksum.Of(s.words[:])) {
 			return false
 		}
 	}
@@ -54,18 +58,18 @@ func (p Page) Intact() bool {
 // Accept computes the checksums from the words as they are.
 func (p Page) Accept() {
 	for i := range p.Checks {
-		s := p.slot(i)
+		s := p.fileRecord(i)
 		s.check.Reset(checksum.Of(s.words[:]))
 	}
 }
 
-// slot holds one quota's counts. The process can end between any two stores, so they are atomic and their order matters.
-type slot struct {
-	words *[SlotWords]uint64
+// fileRecord holds one quota's counts. The process can end between any two stores, so they are atomic and their order matters.
+type fileRecord struct {
+	words *[RecordWords]uint64
 	check *checksum.Word
 }
 
-// The words of a slot. The quota's ID comes first. Its last word is 0 if the slot is free.
+// The words of a file record. The quota's ID comes first. Its last word is 0 if the file record is free.
 const (
 	wordInUse      = 2
 	wordAllowance  = 3 // the ID of the allowance that the next three words belong to
@@ -75,25 +79,25 @@ const (
 	wordCarry      = 7
 )
 
-func (s *slot) get(word int) int64 { return int64(s.words[word]) }
+func (s *fileRecord) get(word int) int64 { return int64(s.words[word]) }
 
-func (s *slot) set(word int, value int64) {
+func (s *fileRecord) set(word int, value int64) {
 	if old := s.words[word]; old != uint64(value) {
 		s.check.Change(word, old, uint64(value), func() { atomic.StoreUint64(&s.words[word], uint64(value)) })
 	}
 }
 
-// quota returns the ID of the slot's quota. It is zero if the slot is free.
-func (s *slot) quota() (id quota.ID) {
+// quota returns the ID of the file record's quota. It is zero if the file record is free.
+func (s *fileRecord) quota() (id quota.ID) {
 	for i := range wordInUse + 1 {
 		binary.LittleEndian.PutUint64(id[8*i:], s.words[i])
 	}
 	return id
 }
 
-// assign gives a free slot to a quota, with the counts in words. The last word of the ID comes last, and marks the slot as used.
-func (s *slot) assign(id quota.ID, words [SlotWords]uint64) {
-	for i := wordInUse + 1; i < SlotWords; i++ {
+// assign gives a free file record to a quota, with the counts in words. The last word of the ID comes last, and marks the file record as used.
+func (s *fileRecord) assign(id quota.ID, words [RecordWords]uint64) {
+	for i := wordInUse + 1; i < RecordWords; i++ {
 		s.set(i, int64(words[i]))
 	}
 	for i := range wordInUse + 1 {

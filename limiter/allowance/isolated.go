@@ -52,8 +52,8 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
 // even before a new process has applied its first Sync.
 func (e *entry) overdrawn() int64 {
 	for _, a := range e.record.Allowances {
-		if a.ID == e.slot.words[wordAllowance] {
-			return max(e.slot.get(wordSpent)-a.Spent-a.Out, 0)
+		if a.ID == e.fileRecord.words[wordAllowance] {
+			return max(e.fileRecord.get(wordSpent)-a.Spent-a.Out, 0)
 		}
 	}
 	return 0

@@ -165,7 +165,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	it.Running, it.Label, e.label = e.unsettled(), e.label, nil
 	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
 	if e.refunded > e.mine.Refunded {
-		it.RefundPart = e.slot.get(wordRefundPart)
+		it.RefundPart = e.fileRecord.get(wordRefundPart)
 	}
 	if rise := e.spent - e.mine.Spent; e.dirty() && quota.HasPeriods(e.id) {
 		it.Rise, it.RefundRise = quota.Units{Part: e.mine.Part, Units: rise}, e.refunded-e.mine.Refunded

@@ -7,14 +7,14 @@ import (
 	"sluice/limiter/quota"
 )
 
-// refund is a refund that waits, because the node has no allowance, or has an unreported refund for another part. It has its own slot
+// refund is a refund that waits, because the node has no allowance, or has an unreported refund for another part. It has its own file record
 // in the file, so it survives the process.
 type refund struct {
-	*slot
+	*fileRecord
 	inFile bool // false if the file could not grow
 }
 
-// The slot of a refund has refundMark in wordAllowance. It uses wordRefunded and wordRefundPart, and these words.
+// The file record of a refund has refundMark in wordAllowance. It uses wordRefunded and wordRefundPart, and these words.
 const (
 	refundMark = math.MaxUint64
 	wordMoved  = wordSpent // if not 0: the refund is part of the allowance's total once that total has this value
@@ -28,13 +28,13 @@ func (r refund) units() quota.Units {
 // takesRefunds reports whether the allowance's total can take a refund. All unreported refunds in that total must be for one part.
 // A refund waits for the carry, which may include its advance.
 func (e *entry) takesRefunds(part int64) bool {
-	return e.mine.ID != 0 && !e.closing && e.carry == 0 && (e.refunded == e.mine.Refunded || part == e.slot.get(wordRefundPart))
+	return e.mine.ID != 0 && !e.closing && e.carry == 0 && (e.refunded == e.mine.Refunded || part == e.fileRecord.get(wordRefundPart))
 }
 
 func (e *entry) addRefund(u quota.Units) {
 	e.refunded = min(e.refunded+u.Units, quota.MaxUnits)
-	e.slot.set(wordRefundPart, u.Part)
-	e.slot.set(wordRefunded, e.refunded)
+	e.fileRecord.set(wordRefundPart, u.Part)
+	e.fileRecord.set(wordRefunded, e.refunded)
 }
 
 // refund writes a refund to the file.
@@ -54,11 +54,11 @@ func (n *Node) refund(e *entry, u quota.Units) {
 func (n *Node) newRefund(e *entry, part int64) refund {
 	n.tenants.mu.Lock()
 	defer n.tenants.mu.Unlock()
-	s, err := n.takeSlot()
+	s, err := n.takeFileRecord()
 	if err != nil {
-		s = NewPage(1).slots()[0]
+		s = NewPage(1).fileRecords()[0]
 	}
-	s.assign(e.id, [SlotWords]uint64{wordAllowance: refundMark, wordRefundPart: uint64(part), wordSince: e.record.Since})
+	s.assign(e.id, [RecordWords]uint64{wordAllowance: refundMark, wordRefundPart: uint64(part), wordSince: e.record.Since})
 	return refund{s, err == nil}
 }
 
@@ -66,7 +66,7 @@ func (n *Node) freeRefund(r refund) {
 	if r.set(wordInUse, 0); r.inFile {
 		n.tenants.mu.Lock()
 		defer n.tenants.mu.Unlock()
-		n.tenants.free = append(n.tenants.free, r.slot)
+		n.tenants.free = append(n.tenants.free, r.fileRecord)
 	}
 }
 
@@ -88,10 +88,10 @@ func (n *Node) moveRefunds(e *entry) {
 }
 
 // loadRefund gives a refund from the file to its entry, unless the previous process had already moved it.
-func (n *Node) loadRefund(s *slot) {
+func (n *Node) loadRefund(s *fileRecord) {
 	r, moved := refund{s, true}, s.get(wordMoved)
 	e := n.shardOf(s.quota()).byID[s.quota()]
-	if e == nil || r.units().Units == 0 || moved != 0 && e.slot.get(wordRefunded) >= moved {
+	if e == nil || r.units().Units == 0 || moved != 0 && e.fileRecord.get(wordRefunded) >= moved {
 		n.freeRefund(r)
 		return
 	}

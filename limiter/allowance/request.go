@@ -85,7 +85,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 			first, end = g.First(e.mine.Part), g.End(g.Last(e.mine.Part))
 		}
 		remaining := limit - e.used - e.unreported()
-		if e.refunded > e.mine.Refunded && e.slot.get(wordRefundPart) < first { // that refund goes to an earlier window
+		if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < first { // that refund goes to an earlier window
 			remaining -= e.refunded - e.mine.Refunded
 		}
 		e.hold(r, e.mine.Part, min(remaining, limit), end)

@@ -37,7 +37,7 @@ type tenants struct {
 
 	mu    sync.Mutex
 	byID  map[uint64]*tenant
-	free  []*slot
+	free  []*fileRecord
 	turns [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
 }
 
@@ -64,7 +64,7 @@ func (ts *tenants) join(t rule.Instant, id quota.ID) *tenant {
 	return owner
 }
 
-// admit gives a new entry its tenant and its slot, or returns why it cannot. isNew means that the quota has no record yet. admitted
+// admit gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
 // means that the entry is for a request that has passed already, so no bound applies.
 //
 // A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
@@ -85,10 +85,10 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 		return rule.Refused, rule.ReasonQueue
 	}
 	var err error
-	if e.slot, err = n.takeSlot(); err != nil {
+	if e.fileRecord, err = n.takeFileRecord(); err != nil {
 		return rule.Undecided, rule.ReasonRoom
 	}
-	e.slot.assign(e.id, [SlotWords]uint64{})
+	e.fileRecord.assign(e.id, [RecordWords]uint64{})
 	e.tenant = ts.join(t, e.id)
 	if e.tenant.pay(t); ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
@@ -96,26 +96,26 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 	return 0, 0
 }
 
-// takeSlot returns a free slot, and grows the file if there is none. The caller holds tenants.mu.
-func (n *Node) takeSlot() (s *slot, err error) {
+// takeFileRecord returns a free file record, and grows the file if there is none. The caller holds tenants.mu.
+func (n *Node) takeFileRecord() (s *fileRecord, err error) {
 	ts := &n.tenants
 	if len(ts.free) == 0 {
 		page, err := n.File.Grow()
 		if err != nil {
 			return nil, err
 		}
-		ts.free = page.slots()
+		ts.free = page.fileRecords()
 	}
 	s, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
 	return s, nil
 }
 
-// leave frees an entry's slot, and no longer counts the entry for its tenant.
+// leave frees an entry's file record, and no longer counts the entry for its tenant.
 func (ts *tenants) leave(e *entry) {
-	e.slot.set(wordInUse, 0)
+	e.fileRecord.set(wordInUse, 0)
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	ts.free = append(ts.free, e.slot)
+	ts.free = append(ts.free, e.fileRecord)
 	ts.entries.Add(-1)
 	if quota.Windowless(e.id) {
 		ts.windowless.Add(-1)

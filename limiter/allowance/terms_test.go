@@ -247,7 +247,7 @@ func TestRefund_SurvivesTheProcess(t *testing.T) {
 				waiting := e.refunds[0]
 				x.sync("a")
 				if waiting.assign(paid.Quota, *waiting.words); writes == 1 {
-					e.slot.set(wordRefunded, 0)
+					e.fileRecord.set(wordRefunded, 0)
 				}
 			}
 			x.kill("a")

@@ -72,7 +72,7 @@ func (co *Collector) PackNotes(t rule.Instant, kind uint8, notes []wire.DebtNote
 func (co *Collector) sendPayment(t rule.Instant, id rule.BucketID, rl rule.Rule, to []uint16) {
 	led, p := co.Ledger, table.UpdatePacket{Kind: wire.TypeUpdates}
 	if rl.Algorithm == rule.TokenBucket {
-		p.Kind = wire.TypeLevels
+		p.Kind = wire.TypeTokenUpdates
 	}
 	v, sh := led.View.Load(), &led.Shards[rule.ShardOf(&id)]
 	id = v.Name(id, rl.Window, t.Millis)

@@ -150,7 +150,7 @@ func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.O
 			understood = l.Tokens.Receive(t, from, h, r, out)
 		case wire.TypeUpdates:
 			understood = l.onUpdates(t, from, h, r)
-		case wire.TypeRelay, wire.TypeLevels:
+		case wire.TypeRelay, wire.TypeTokenUpdates:
 			understood = l.onRelay(t, from, h, r)
 		}
 	}

@@ -94,7 +94,7 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 // is 1 if the receiver must forward the updates to other nodes, and 0 otherwise.
 func (l *Ledger) TokenUpdates(t rule.Instant, budget int, mustForward uint8, emit func(packet []byte)) (bytes int) {
 	v := l.View.Load()
-	p := table.UpdatePacket{Kind: wire.TypeLevels, Pass: mustForward}
+	p := table.UpdatePacket{Kind: wire.TypeTokenUpdates, Pass: mustForward}
 	flush := func() {
 		if p.Count == 0 {
 			return

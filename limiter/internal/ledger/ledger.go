@@ -48,10 +48,10 @@ type Ledger struct {
 // and store a high-water mark in Ledger.History.
 func New(c table.Config) *Ledger {
 	l := &Ledger{Table: table.New(&c)}
-	l.Relay.Updates.kind, l.Relay.levels.kind = wire.TypeRelay, wire.TypeLevels
-	l.Tokens.Restore(l.Table, &c)
+	l.Relay.Updates.kind, l.Relay.tokens.kind = wire.TypeRelay, wire.TypeTokenUpdates
+	l.Tokens.Load(l.Table, &c)
 	l.Sweep = l.SweepShard
-	l.Windows.Restore(l.Table, &c)
+	l.Windows.Load(l.Table, &c)
 	return l
 }
 

@@ -20,7 +20,7 @@ const maxQueuedBytes = 1 << 16
 // relays instead of 24 peers.
 type relay struct {
 	Updates relayQueue // window counters to forward
-	levels  relayQueue // token bucket levels (the tokens held) to forward
+	tokens  relayQueue // updates of token buckets to forward
 
 	// Only the goroutine that calls Gossip uses the fields below.
 
@@ -92,7 +92,7 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 	l.Relay.own = min(l.Relay.own+each, each)
 	l.Relay.credit = min(l.Relay.credit+max(budget, 1), max(budget, 1))
 	l.Relay.Updates.take()
-	l.Relay.levels.take()
+	l.Relay.tokens.take()
 	emit := func(q *relayQueue) func(packet []byte) {
 		return func(packet []byte) {
 			for _, p := range relays {
@@ -103,19 +103,19 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 			q.cuts = append(q.cuts, len(q.Sending))
 		}
 	}
-	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, emit(&l.Relay.levels))
+	l.Relay.own -= l.TokenUpdates(t, l.Relay.own/2, 1, emit(&l.Relay.tokens))
 	l.Relay.own -= l.Updates(t, l.Relay.own, wire.TypeRelay, emit(&l.Relay.Updates))
 	// Divide the remaining byte budget so that neither kind of update starves. First the token buckets' updates (the queue
-	// l.Relay.levels) may use half of it. Then the windows' updates may use the rest. The token buckets get whatever is still
+	// l.Relay.tokens) may use half of it. Then the windows' updates may use the rest. The token buckets get whatever is still
 	// left.
 	rest := l.Relay.credit / 2
 	l.Relay.credit -= rest
-	l.forward(t, &l.Relay.levels, mates, send)
+	l.forward(t, &l.Relay.tokens, mates, send)
 	l.Relay.credit += rest
 	l.forward(t, &l.Relay.Updates, mates, send)
-	l.forward(t, &l.Relay.levels, mates, send)
+	l.forward(t, &l.Relay.tokens, mates, send)
 	l.Relay.Updates.shed()
-	l.Relay.levels.shed()
+	l.Relay.tokens.shed()
 }
 
 // SendHeartbeats sends a heartbeat to each peer that has had no recent gossip from this node. Large clusters use a longer
@@ -271,8 +271,8 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 		return true
 	}
 	v, queue := l.View.Load(), &l.Relay.Updates
-	if h.Kind == wire.TypeLevels {
-		queue = &l.Relay.levels
+	if h.Kind == wire.TypeTokenUpdates {
+		queue = &l.Relay.tokens
 	}
 	for range count {
 		rest := r.B
@@ -287,8 +287,8 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 // are for windows or for token buckets. The updates are skipped if they are this node's own, or if their node is in neither of
 // v's two newest rosters. The result is true if any update was accepted.
 func (l *Ledger) mergeGroup(t rule.Instant, kind uint8, r *wire.Reader, v *roster.View) (merged bool) {
-	if kind == wire.TypeLevels {
-		r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {
+	if kind == wire.TypeTokenUpdates {
+		r.TokenGroup(func(g wire.Header, mono int64, e wire.PeerTokens) {
 			if peer, known := find(v, g.Sender); known && g.Sender != l.SelfHash {
 				l.Tokens.Merge(t, peer, g, mono, &e)
 				merged = true

@@ -57,7 +57,7 @@ func unaware(s *sim.Sim) (count int) {
 	return count
 }
 
-// unawareOfTokens says whether what n believes that all hold of a token bucket is off by more than half a token: for levels are
+// unawareOfTokens says whether what n believes that all hold of a token bucket is off by more than half a token: for reports are
 // heard some milliseconds after they were true.
 func unawareOfTokens(s *sim.Sim, n *sim.SimNode, b int) bool {
 	c := s.One(b).Charges[0]
@@ -108,7 +108,7 @@ func TestRelay_ReachesEveryone_Long(t *testing.T) {
 }
 
 // The same of token buckets, of which most nodes cannot know by themselves what is left.
-func TestRelay_LevelsReachEveryone_Long(t *testing.T) {
+func TestRelay_TokensReachEveryone_Long(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{tokenbucket.MaxDirectPeers + 1, 50, 101} {
 		if sim.RaceEnabled && nodes > 50 {

@@ -60,8 +60,8 @@ func SamplePackets() [][]byte {
 			&wire.LeaseAnswer{Receiver: b, TokenName: lease, ReceiverInc: 1, Ask: 9, Lent: 900, Content: 33}),
 		wire.AppendLeaseEnd(nil, wire.Header{Kind: wire.TypeLeaseEnd, Sender: a, Inc: 1, Seq: 7, Clock: 0},
 			&wire.LeaseEnd{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
-		AppendLevels(nil, wire.Header{Kind: wire.TypeLevels, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9,
-			&wire.LevelEntry{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.LevelEntry{TokenName: lease}),
+		AppendTokenUpdates(nil, wire.Header{Kind: wire.TypeTokenUpdates, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9,
+			&wire.PeerTokens{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.PeerTokens{TokenName: lease}),
 		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0},
 			&wire.ClockMessage{Receiver: b, Mono: 1e9}),
 		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0},
@@ -238,13 +238,13 @@ var LoadPatterns = map[string]func(s *Sim, i int) int{
 	"in turn":     func(s *Sim, i int) int { return i / 40 % len(s.Nodes) },
 }
 
-// AppendLevels appends to b a packet in which a node reports how many tokens its token buckets hold. mono is the sender's
+// AppendTokenUpdates appends to b a packet in which a node reports how many tokens its token buckets hold. mono is the sender's
 // monotonic time.
-func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntry) []byte {
+func AppendTokenUpdates(b []byte, h wire.Header, mono int64, reports ...*wire.PeerTokens) []byte {
 	b = wire.AppendGroup(append(wire.AppendHeader(b, h), 0, 1), h)
-	b = append(binary.LittleEndian.AppendUint64(b, uint64(mono)), byte(len(levels)))
-	for _, e := range levels {
-		b = wire.AppendLevelEntry(b, e)
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(mono)), byte(len(reports)))
+	for _, e := range reports {
+		b = wire.AppendPeerTokens(b, e)
 	}
 	return b
 }

@@ -320,8 +320,8 @@ func Counting(b *table.Bucket) (nodes int) {
 	}
 	nodes = Btoi(b.Tokens.Counted > 0)
 	if b.Tokens.Loans != nil {
-		for i := range b.Tokens.Loans.Levels {
-			nodes += Btoi(b.Tokens.Loans.Levels[i].Counted > 0)
+		for i := range b.Tokens.Loans.Peers {
+			nodes += Btoi(b.Tokens.Loans.Peers[i].Counted > 0)
 		}
 	}
 	return nodes

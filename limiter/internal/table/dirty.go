@@ -82,14 +82,14 @@ func (sh *Shard) Crowded() bool { return len(sh.Slab)-len(sh.Free) > UnpackedPer
 
 // UpdatePacket is a gossip packet under construction. It has one entry for each bucket that it reports.
 type UpdatePacket struct {
-	Kind  uint8  // the packet type: wire.TypeUpdates, wire.TypeRelay or wire.TypeLevels
-	Pass  uint8  // 1 if the receiver must forward the packet, otherwise 0; only for token buckets (wire.TypeLevels)
+	Kind  uint8  // the packet type: wire.TypeUpdates, wire.TypeRelay or wire.TypeTokenUpdates
+	Pass  uint8  // 1 if the receiver must forward the packet, otherwise 0; only for token buckets (wire.TypeTokenUpdates)
 	Buf   []byte // the bytes encoded so far
 	Lead  int    // the offset in Buf of the byte that holds the number of entries
 	Count uint8  // the number of entries so far
 }
 
-// BeginPacket appends the packet's headers to p.Buf. A packet that peers may forward (wire.TypeRelay or wire.TypeLevels) can
+// BeginPacket appends the packet's headers to p.Buf. A packet that peers may forward (wire.TypeRelay or wire.TypeTokenUpdates) can
 // carry entries from several nodes, in one group for each node. For such a packet, BeginPacket also starts this node's group.
 func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	seq := tb.Seq.Add(1)
@@ -98,7 +98,7 @@ func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	switch p.Kind {
 	case wire.TypeRelay:
 		p.Buf = wire.AppendGroup(append(p.Buf, 1, 1), h)
-	case wire.TypeLevels:
+	case wire.TypeTokenUpdates:
 		p.Buf = wire.AppendGroup(append(p.Buf, p.Pass, 1), h)
 		p.Buf = binary.LittleEndian.AppendUint64(p.Buf, uint64(t.Mono))
 	}

@@ -83,7 +83,7 @@ func (f *filling) spend(tb testing.TB, buckets int) {
 // hear takes in what the peers spent of each bucket.
 func (f *filling) hear(buckets int) {
 	if f.rule.Algorithm == rule.TokenBucket {
-		f.hearLevels(buckets)
+		f.hearTokens(buckets)
 		return
 	}
 	var out wire.Outbox
@@ -111,23 +111,23 @@ func (f *filling) hear(buckets int) {
 	}
 }
 
-// hearLevels is hear for token buckets.
-func (f *filling) hearLevels(buckets int) {
+// hearTokens is hear for token buckets.
+func (f *filling) hearTokens(buckets int) {
 	var out wire.Outbox
 	var packet []byte
-	var levels []*wire.LevelEntry
+	var reports []*wire.PeerTokens
 	for seq, peer := range f.peers {
 		p := f.l.Peers.At(uint16(1 + seq))
 		tokenbucket.SetClockBound(p, roster.ClockBound{Inc: 2, Mine: f.now.Mono, Theirs: f.now.Mono + 1e12}, f.now.Mono)
 		for i := range buckets {
-			levels = append(levels, &wire.LevelEntry{
+			reports = append(reports, &wire.PeerTokens{
 				TokenName: wire.TokenName{ID: f.id(i), Rule: f.rule}, Content: 1 + f.rng.Int64N(33*rule.Unit), Counted: 1 + f.rng.Int64N(16), Age: 1234,
 			})
-			if len(levels) == 30 || i == buckets-1 {
+			if len(reports) == 30 || i == buckets-1 {
 				f.now.Mono += 1_234_567
-				h := wire.Header{Kind: wire.TypeLevels, Sender: rule.NodeHash(peer), Inc: 2, Seq: uint64(seq + i + 10_000_000), Clock: f.now.Millis}
-				packet = sim.AppendLevels(packet[:0], h, f.now.Mono+1e12, levels...)
-				levels = levels[:0]
+				h := wire.Header{Kind: wire.TypeTokenUpdates, Sender: rule.NodeHash(peer), Inc: 2, Seq: uint64(seq + i + 10_000_000), Clock: f.now.Millis}
+				packet = sim.AppendTokenUpdates(packet[:0], h, f.now.Mono+1e12, reports...)
+				reports = reports[:0]
 				f.l.Receive(f.now, peer, packet, &out)
 			}
 		}
@@ -400,7 +400,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 	c := sim.SampleCounters()
 	tokens := rule.Rule{Limit: 1_000_000_000, Window: 60, Algorithm: rule.TokenBucket, Burst: 1_000_000_000}
 	charges[2] = rule.Charge{Bucket: rule.NewBucketID(&[16]byte{1}, "p", tokens, []byte{2}), Rule: tokens, Cost: 1}
-	level := wire.LevelEntry{TokenName: wire.TokenName{ID: charges[2].Bucket, Rule: tokens}, Content: 5 * rule.Unit, Counted: 3, Age: 1000}
+	report := wire.PeerTokens{TokenName: wire.TokenName{ID: charges[2].Bucket, Rule: tokens}, Content: 5 * rule.Unit, Counted: 3, Age: 1000}
 	var packet []byte
 	seq := uint64(0)
 	if n := testing.AllocsPerRun(2000, func() {
@@ -411,7 +411,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 		packet = append(wire.AppendHeader(packet[:0], wire.Header{Kind: wire.TypeUpdates, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}), 1)
 		packet = wire.AppendCounters(wire.AppendBucket(packet, &name), &c)
 		l.Receive(now, "b", packet, &out)
-		packet = sim.AppendLevels(packet[:0], wire.Header{Kind: wire.TypeLevels, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}, now.Mono, &level)
+		packet = sim.AppendTokenUpdates(packet[:0], wire.Header{Kind: wire.TypeTokenUpdates, Sender: rule.NodeHash("b"), Inc: 1, Seq: seq, Clock: now.Millis}, now.Mono, &report)
 		l.Receive(now, "b", packet, &out)
 		now.Mono += int64(1e6)
 	}); n != 0 {

@@ -9,7 +9,7 @@ import (
 
 // An idle token bucket is packed: it is serialized into a few bytes to save memory. The format follows. "·" separates fields, "|"
 // combines bits, and a number in parentheses is a size in bytes. Other integers are varints (see packed.go). Capitalized names
-// are fields of the structs Tokens, TokenLoans, Lease and Level, which tokens.go explains. Unlike a window, a token bucket has no
+// are fields of the structs Tokens, TokenLoans, Lease and PeerTokens, which tokens.go explains. Unlike a window, a token bucket has no
 // slot in the records file that could supply its ID, so the ID is always stored.
 //
 //	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent | packedOwn (1) · ID (16) ·
@@ -23,10 +23,10 @@ import (
 //	        always: each peer
 //	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
-//	        with levelHeard: Content · Heard, in milliseconds after the previous peer's Heard or after At · Inc · Seq ·
-//	        with levelServed: Seq − ServedSeq · ServedInc, unless levelServedInc is set ·
-//	        with levelDenied: Denied (1) ·
-//	        with levelCounted: Counted · Heard − CountFrom in milliseconds
+//	        with reportHeard: Content · Heard, in milliseconds after the previous peer's Heard or after At · Inc · Seq ·
+//	        with reportServed: Seq − ServedSeq · ServedInc, unless reportServedInc is set ·
+//	        with reportDenied: Denied (1) ·
+//	        with reportCounted: Counted · Heard − CountFrom in milliseconds
 //
 // The format has no place for leases that this node has borrowed, because the node returns them in the next gossip interval.
 
@@ -49,14 +49,14 @@ const (
 	manyPeers     = 7      // Three bits hold a number of peers or a peer's number. 7 means that it follows as a varint.
 )
 
-// These constants describe the first byte of a packed Level (a peer's report on a token bucket).
+// These constants describe the first byte of a packed PeerTokens (a peer's report on a token bucket).
 const (
-	levelHeard     = 1 << 0 // The peer has reported its tokens.
-	levelServed    = 1 << 1 // This node has answered a request for a lease from the peer.
-	levelServedInc = 1 << 2 // One process of the peer sent both its report and its request, so Level.ServedInc is omitted.
-	levelDenied    = 1 << 3 // The peer denied the last request for a lease (Level.Denied is not 0).
-	levelCounted   = 1 << 4 // The peer has reported admissions for the auditor (Level.Counted is not 0).
-	levelPeer      = 5      // The peer's number is stored above the flags, shifted left by this many bits.
+	reportHeard     = 1 << 0 // The peer has reported its tokens.
+	reportServed    = 1 << 1 // This node has answered a request for a lease from the peer.
+	reportServedInc = 1 << 2 // One process of the peer sent both its report and its request, so PeerTokens.ServedInc is omitted.
+	reportDenied    = 1 << 3 // The peer denied the last request for a lease (PeerTokens.Denied is not 0).
+	reportCounted   = 1 << 4 // The peer has reported admissions for the auditor (PeerTokens.Counted is not 0).
+	reportPeer      = 5      // The peer's number is stored above the flags, shifted left by this many bits.
 )
 
 // MakeTokens sets b.Tokens to an empty state and returns it. To save an allocation, it reuses the struct in b.Spare, if any.
@@ -67,7 +67,7 @@ func (b *Bucket) MakeTokens() *Tokens {
 	}
 	loans := tk.Loans
 	if loans != nil {
-		*loans = TokenLoans{In: loans.In[:0], Out: loans.Out[:0], Levels: loans.Levels[:0]}
+		*loans = TokenLoans{In: loans.In[:0], Out: loans.Out[:0], Peers: loans.Peers[:0]}
 	}
 	*tk = Tokens{Loans: loans}
 	b.Tokens, b.Spare = tk, nil
@@ -99,8 +99,8 @@ func (b *Bucket) tokensPackable(mono int64) bool {
 		return false
 	}
 	now := max(mono, tk.At)
-	for i := range tk.Loans.Levels {
-		k := &tk.Loans.Levels[i]
+	for i := range tk.Loans.Peers {
+		k := &tk.Loans.Peers[i]
 		if k.BackoffUntil > mono || k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos || k.Content >= maxPacked {
 			return false
 		}
@@ -116,12 +116,12 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		return p
 	}
 	p[first] |= tokensHeld
-	var levels []Level
+	var reports []PeerTokens
 	var out []Lease
 	if tk.Loans != nil {
-		levels, out = tk.Loans.Levels, tk.Loans.Out
+		reports, out = tk.Loans.Peers, tk.Loans.Out
 	}
-	flags := byte(min(len(levels), manyPeers)) << tokPeers
+	flags := byte(min(len(reports), manyPeers)) << tokPeers
 	if tk.Burst == tk.Limit {
 		flags |= tokBurst
 	}
@@ -141,8 +141,8 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		flags |= tokCounted
 	}
 	p = append(p, flags)
-	if len(levels) >= manyPeers {
-		p = binary.AppendUvarint(p, uint64(len(levels)))
+	if len(reports) >= manyPeers {
+		p = binary.AppendUvarint(p, uint64(len(reports)))
 	}
 	p = binary.AppendUvarint(p, uint64(tk.Limit))
 	if flags&tokBurst == 0 {
@@ -166,7 +166,7 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	}
 	if flags&tokCounted != 0 {
 		p = binary.AppendUvarint(p, uint64(tk.Counted))
-		p = binary.AppendVarint(p, tk.At/wire.LevelNanos-tk.CountFrom/wire.LevelNanos)
+		p = binary.AppendVarint(p, tk.At/wire.TickNanos-tk.CountFrom/wire.TickNanos)
 	}
 	if tk.Loans != nil && tk.Loans.FailedBorrows > 0 {
 		p[first] |= tokensLost
@@ -179,10 +179,10 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 			p = appendLoan(p, &out[i], tk.At)
 		}
 	}
-	before := rule.CeilDiv(tk.At, wire.LevelNanos)
-	for i := range levels {
-		p = appendLevel(p, &levels[i], before)
-		before = levels[i].Heard / wire.LevelNanos
+	before := rule.CeilDiv(tk.At, wire.TickNanos)
+	for i := range reports {
+		p = appendPeerTokens(p, &reports[i], before)
+		before = reports[i].Heard / wire.TickNanos
 	}
 	return p
 }
@@ -228,47 +228,47 @@ func appendLoan(p []byte, o *Lease, at int64) []byte {
 	return binary.AppendUvarint(p, uint64(o.Peer))
 }
 
-// appendLevel serializes k, a peer's report on its tokens, and appends it to p. The report's arrival time is stored as an offset
+// appendPeerTokens serializes k, a peer's report on its tokens, and appends it to p. The report's arrival time is stored as an offset
 // from a base time. The parameter before is that base, in monotonic milliseconds.
-func appendLevel(p []byte, k *Level, before int64) []byte {
+func appendPeerTokens(p []byte, k *PeerTokens, before int64) []byte {
 	var flags byte
 	if k.Seq != 0 || k.Inc != 0 {
-		flags |= levelHeard
+		flags |= reportHeard
 	}
 	if k.ServedSeq != 0 || k.ServedInc != 0 {
-		flags |= levelServed
+		flags |= reportServed
 		if k.ServedInc == k.Inc {
-			flags |= levelServedInc
+			flags |= reportServedInc
 		}
 	}
 	if k.Denied != 0 {
-		flags |= levelDenied
+		flags |= reportDenied
 	}
 	if k.Counted != 0 {
-		flags |= levelCounted
+		flags |= reportCounted
 	}
-	p = append(p, flags|byte(min(k.Peer, manyPeers))<<levelPeer)
+	p = append(p, flags|byte(min(k.Peer, manyPeers))<<reportPeer)
 	if k.Peer >= manyPeers {
 		p = binary.AppendUvarint(p, uint64(k.Peer))
 	}
-	if flags&levelHeard != 0 {
+	if flags&reportHeard != 0 {
 		p = appendMilliunits(p, k.Content)
-		p = binary.AppendVarint(p, k.Heard/wire.LevelNanos-before)
+		p = binary.AppendVarint(p, k.Heard/wire.TickNanos-before)
 		p = binary.AppendUvarint(p, k.Inc)
 		p = binary.AppendUvarint(p, k.Seq)
 	}
-	if flags&levelServed != 0 {
+	if flags&reportServed != 0 {
 		p = binary.AppendVarint(p, int64(k.Seq-k.ServedSeq))
-		if flags&levelServedInc == 0 {
+		if flags&reportServedInc == 0 {
 			p = binary.AppendUvarint(p, k.ServedInc)
 		}
 	}
-	if flags&levelDenied != 0 {
+	if flags&reportDenied != 0 {
 		p = append(p, k.Denied)
 	}
-	if flags&levelCounted != 0 {
+	if flags&reportCounted != 0 {
 		p = binary.AppendUvarint(p, uint64(k.Counted))
-		p = binary.AppendUvarint(p, uint64(k.Heard-k.CountFrom)/uint64(wire.LevelNanos))
+		p = binary.AppendUvarint(p, uint64(k.Heard-k.CountFrom)/uint64(wire.TickNanos))
 	}
 	return p
 }
@@ -306,9 +306,9 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	if flags&tokGeneration != 0 {
 		tk.Generation = u.uvarint()
 	}
-	if tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos; flags&tokCounted != 0 {
+	if tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos; flags&tokCounted != 0 {
 		tk.Counted = int64(u.uvarint())
-		tk.CountFrom -= u.varint() * wire.LevelNanos
+		tk.CountFrom -= u.varint() * wire.TickNanos
 	}
 	if kind&tokensLost != 0 {
 		loans := tk.EnsureLoans()
@@ -322,37 +322,37 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 			})
 		}
 	}
-	before := rule.CeilDiv(tk.At, wire.LevelNanos)
+	before := rule.CeilDiv(tk.At, wire.TickNanos)
 	for range peers {
 		loans := tk.EnsureLoans()
-		loans.Levels = append(loans.Levels, Level{})
-		k := &loans.Levels[len(loans.Levels)-1]
-		unpackLevel(u, k, before)
-		before = k.Heard / wire.LevelNanos
+		loans.Peers = append(loans.Peers, PeerTokens{})
+		k := &loans.Peers[len(loans.Peers)-1]
+		unpackPeerTokens(u, k, before)
+		before = k.Heard / wire.TickNanos
 	}
 }
 
-func unpackLevel(u *unpacker, k *Level, before int64) {
+func unpackPeerTokens(u *unpacker, k *PeerTokens, before int64) {
 	flags := u.byte()
-	if k.Peer = uint16(flags >> levelPeer); k.Peer == manyPeers {
+	if k.Peer = uint16(flags >> reportPeer); k.Peer == manyPeers {
 		k.Peer = uint16(u.uvarint())
 	}
-	if flags&levelHeard != 0 {
+	if flags&reportHeard != 0 {
 		k.Content = u.milliunits()
-		k.Heard = (before + u.varint()) * wire.LevelNanos
+		k.Heard = (before + u.varint()) * wire.TickNanos
 		k.Inc, k.Seq = u.uvarint(), u.uvarint()
 	}
-	if flags&levelServed != 0 {
+	if flags&reportServed != 0 {
 		k.ServedSeq = k.Seq - uint64(u.varint())
-		if k.ServedInc = k.Inc; flags&levelServedInc == 0 {
+		if k.ServedInc = k.Inc; flags&reportServedInc == 0 {
 			k.ServedInc = u.uvarint()
 		}
 	}
-	if flags&levelDenied != 0 {
+	if flags&reportDenied != 0 {
 		k.Denied = u.byte()
 	}
-	if flags&levelCounted != 0 {
+	if flags&reportCounted != 0 {
 		k.Counted = int64(u.uvarint())
-		k.CountFrom = k.Heard - int64(u.uvarint())*wire.LevelNanos
+		k.CountFrom = k.Heard - int64(u.uvarint())*wire.TickNanos
 	}
 }

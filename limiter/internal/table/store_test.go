@@ -282,11 +282,11 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 			if some(4) {
 				tk.Generation = wide()
 			}
-			if tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos; some(2) {
+			if tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos; some(2) {
 				tk.Counted = 1 + rng.Int64N(1<<rng.IntN(56))
-				tk.CountFrom -= rng.Int64N(1<<rng.IntN(40)) * wire.LevelNanos
+				tk.CountFrom -= rng.Int64N(1<<rng.IntN(40)) * wire.TickNanos
 			} else if some(4) {
-				tk.CountFrom += (1 + rng.Int64N(1<<rng.IntN(40))) * wire.LevelNanos
+				tk.CountFrom += (1 + rng.Int64N(1<<rng.IntN(40))) * wire.TickNanos
 			}
 			if some(4) {
 				tk.EnsureLoans().FailedBorrows, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
@@ -296,20 +296,20 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				tr.Out = append(tr.Out, table.Lease{Amount: grain(), End: tk.At + rng.Int64N(rule.LeaseNanos), Inc: wide(), Seq: wide(), Peer: uint16(rng.IntN(roster.MaxPeers))})
 			}
 			for range rng.IntN(20) / (1 + rng.IntN(10)) {
-				k := table.Level{Peer: uint16(rng.IntN(roster.MaxPeers)), Denied: uint8(rng.IntN(2) * rng.IntN(9))}
+				k := table.PeerTokens{Peer: uint16(rng.IntN(roster.MaxPeers)), Denied: uint8(rng.IntN(2) * rng.IntN(9))}
 				if !some(4) {
 					k.Merge(grain(), wide()|1, wide()|1, rng.Int64N(1<<62))
 				}
 				if some(2) {
 					k.Counted = 1 + rng.Int64N(1<<rng.IntN(56))
-					k.CountFrom = k.Heard - rng.Int64N(1<<rng.IntN(40))*wire.LevelNanos
+					k.CountFrom = k.Heard - rng.Int64N(1<<rng.IntN(40))*wire.TickNanos
 				}
 				if some(2) {
 					k.ServedInc, k.ServedSeq = k.Inc, wide()
 				} else if some(2) {
 					k.ServedInc, k.ServedSeq = wide(), wide()
 				}
-				tk.EnsureLoans().Levels = append(tk.Loans.Levels, k)
+				tk.EnsureLoans().Peers = append(tk.Loans.Peers, k)
 			}
 		}
 		if !b.Packable(0) {
@@ -329,7 +329,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 			continue
 		}
 		gotTrade, wantTrade := got.Tokens.EnsureLoans(), b.Tokens.EnsureLoans()
-		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Levels, wantTrade.Levels) || len(gotTrade.In) > 0 || gotTrade.Listed ||
+		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Peers, wantTrade.Peers) || len(gotTrade.In) > 0 || gotTrade.Listed ||
 			gotTrade.FailedBorrows != wantTrade.FailedBorrows || gotTrade.YieldTo != wantTrade.YieldTo {
 			t.Fatalf("step %d: got %+v, want %+v", step, gotTrade, wantTrade)
 		}
@@ -348,16 +348,16 @@ func TestPacked_TokensInUse(t *testing.T) {
 		"a loan from another": func(b *table.Bucket) { b.Tokens.Loans.In = append(b.Tokens.Loans.In, table.Lease{Amount: 1}) },
 		"a loan to return":    func(b *table.Bucket) { b.Tokens.Loans.Listed = true },
 		"an ask under way": func(b *table.Bucket) {
-			tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskSeq, tokenbucket.EnsureLevel(b.Tokens.Loans, 1).AskMono = 1, now-rule.LeaseNanos+1
+			tokenbucket.EnsurePeer(b.Tokens.Loans, 1).AskSeq, tokenbucket.EnsurePeer(b.Tokens.Loans, 1).AskMono = 1, now-rule.LeaseNanos+1
 		},
-		"a pause":        func(b *table.Bucket) { tokenbucket.EnsureLevel(b.Tokens.Loans, 1).BackoffUntil = now + 1 },
+		"a pause":        func(b *table.Bucket) { tokenbucket.EnsurePeer(b.Tokens.Loans, 1).BackoffUntil = now + 1 },
 		"a pause of all": func(b *table.Bucket) { b.Ask.BackoffUntil = now + 1 },
 		"a request that waits": func(b *table.Bucket) {
 			b.AddWaiter(&table.Waiter{}, 1)
 		},
 	} {
 		b := &table.Bucket{Alg: rule.TokenBucket, Span: 60_000}
-		tokenbucket.EnsureLevel(b.MakeTokens().EnsureLoans(), 1)
+		tokenbucket.EnsurePeer(b.MakeTokens().EnsureLoans(), 1)
 		if !b.Packable(now) {
 			t.Fatal("a bucket left alone is not packable")
 		}

@@ -57,7 +57,7 @@ type Tokens struct {
 	// Counted is the number of units admitted since CountFrom. The auditor uses it (see tokenbucket/audit.go).
 	Counted int64
 	// CountFrom is when the count in the field Counted began, in monotonic nanoseconds. It is rounded to whole milliseconds
-	// (wire.LevelNanos). A time in the future means that counting is paused until then.
+	// (wire.TickNanos). A time in the future means that counting is paused until then.
 	CountFrom int64
 	// Loans is nil until the bucket needs state about peers.
 	Loans *TokenLoans
@@ -69,8 +69,8 @@ type TokenLoans struct {
 	In []Lease
 	// Out holds the leases that this node has given to peers.
 	Out []Lease
-	// Levels holds each peer's last report on the bucket, sorted by the peer's number.
-	Levels []Level
+	// Peers holds each peer's last report on the bucket, sorted by the peer's number.
+	Peers []PeerTokens
 	// Listed is true while the bucket is in Shard.Borrowers, the list of buckets that may have borrowed tokens to give back.
 	Listed bool
 	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
@@ -99,12 +99,12 @@ func (tk *Tokens) EnsureLoans() *TokenLoans {
 	return tk.Loans
 }
 
-// Level holds a peer's last report on its portion of a token bucket. It also tracks the requests for a lease between this node
+// PeerTokens holds a peer's last report on its portion of a token bucket. It also tracks the requests for a lease between this node
 // and that peer. A report helps to choose whom to ask. It never gives this node a right to spend.
-type Level struct {
+type PeerTokens struct {
 	// Content is the amount of tokens that the peer reported holding, in milliunits.
 	Content int64
-	// Heard is when the report arrived, in this node's monotonic nanoseconds, rounded up to a multiple of wire.LevelNanos.
+	// Heard is when the report arrived, in this node's monotonic nanoseconds, rounded up to a multiple of wire.TickNanos.
 	Heard int64
 	// Inc is the number of the peer's process that sent the report. The number rises with each restart of the peer.
 	Inc uint64
@@ -145,17 +145,17 @@ type Level struct {
 // Merge stores a peer's report on its tokens. The parameter content is the reported amount in milliunits. The parameters inc and
 // seq identify the packet, and mono is its monotonic arrival time. Merge returns false, and changes nothing, unless the report is
 // newer than the stored one.
-func (k *Level) Merge(content int64, inc, seq uint64, mono int64) bool {
+func (k *PeerTokens) Merge(content int64, inc, seq uint64, mono int64) bool {
 	if inc < k.Inc || inc == k.Inc && seq <= k.Seq {
 		return false
 	}
-	k.Content, k.Heard, k.Inc, k.Seq = content, rule.CeilDiv(mono, wire.LevelNanos)*wire.LevelNanos, inc, seq
+	k.Content, k.Heard, k.Inc, k.Seq = content, rule.CeilDiv(mono, wire.TickNanos)*wire.TickNanos, inc, seq
 	return true
 }
 
 // AskPending reports whether the peer's answer to a recent request for a lease may still be on the way. The parameter mono is the
 // current time in monotonic nanoseconds.
-func (k *Level) AskPending(mono int64) bool {
+func (k *PeerTokens) AskPending(mono int64) bool {
 	return k.AskSeq != 0 && mono-k.AskSent < AskAgainNanos
 }
 

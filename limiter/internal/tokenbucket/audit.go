@@ -110,7 +110,7 @@ func count(tk *table.Tokens, units, nanos int64) {
 		return
 	}
 	if !tk.Spent || tk.At-tk.CountFrom > max(countNanos, fillNanos(tk, nanos, countFills)) {
-		tk.CountFrom, tk.Counted = tk.At/wire.LevelNanos*wire.LevelNanos, 0
+		tk.CountFrom, tk.Counted = tk.At/wire.TickNanos*wire.TickNanos, 0
 	}
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
 }
@@ -141,7 +141,7 @@ func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 	}
 	// Lent tokens can stay in use for two lease durations. If the lender's answer is lost, the lender may send it again for one
 	// duration. The borrower may then hold the tokens for another.
-	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.LevelNanos) * wire.LevelNanos
+	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.TickNanos) * wire.TickNanos
 	tk.CountFrom, tk.Counted = max(tk.CountFrom, till), 0
 }
 
@@ -149,8 +149,8 @@ func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 // old rule.
 func forgetCounts(tk *table.Tokens) {
 	if tk.Loans != nil {
-		for i := range tk.Loans.Levels {
-			tk.Loans.Levels[i].Counted = 0
+		for i := range tk.Loans.Peers {
+			tk.Loans.Peers[i].Counted = 0
 		}
 	}
 }
@@ -158,7 +158,7 @@ func forgetCounts(tk *table.Tokens) {
 // countAge returns how long this node has been counting admissions for the auditor, in milliseconds, rounded up. The parameter
 // mono is the current monotonic time.
 func countAge(tk *table.Tokens, mono int64) int64 {
-	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.LevelNanos), 0)
+	return max(rule.CeilDiv(max(mono, tk.At)-tk.CountFrom, wire.TickNanos), 0)
 }
 
 // mergeCount stores in k how many units a peer has admitted, for the auditor. The parameter counted is the number of units, and
@@ -167,7 +167,7 @@ func countAge(tk *table.Tokens, mono int64) int64 {
 //
 // The count is ignored if the peer's limit or burst differs from b's, because the auditor cannot tell which rule applied. It is
 // also ignored until the peer has reported its clock, which is needed to convert the count's start to this node's time.
-func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, counted, age, theirs int64) {
+func (bs *Buckets) mergeCount(b *table.Bucket, k *table.PeerTokens, rl *rule.Rule, counted, age, theirs int64) {
 	p := bs.Peers.At(k.Peer)
 	k.Counted = 0
 	if !p.WantClock.Load() {
@@ -182,7 +182,7 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.Level, rl *rule.Rule, co
 		p.Bound.CompareAndSwap(c, nil)
 		return
 	}
-	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.LevelNanos), wire.LevelNanos)*wire.LevelNanos, k.Heard)
+	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.TickNanos), wire.TickNanos)*wire.TickNanos, k.Heard)
 }
 
 // Audit checks whether the nodes together have admitted more than b's rule allows. It notes any excess in the shard's statistics.
@@ -197,8 +197,8 @@ func (bs *Buckets) Audit(sh *table.Shard, b *table.Bucket) {
 		most = excess(b, tk.CountFrom)
 		tried++
 	}
-	for i := range tk.Loans.Levels {
-		if k := &tk.Loans.Levels[i]; k.Counted > 0 && tried < auditStarts {
+	for i := range tk.Loans.Peers {
+		if k := &tk.Loans.Peers[i]; k.Counted > 0 && tried < auditStarts {
 			most = max(most, excess(b, k.CountFrom))
 			tried++
 		}
@@ -217,13 +217,13 @@ func excess(b *table.Bucket, start int64) int64 {
 	if tk.Counted > 0 && tk.CountFrom >= start {
 		sum, end = tk.Counted, max(end, tk.At)
 	}
-	for i := range tk.Loans.Levels {
-		if k := &tk.Loans.Levels[i]; k.Counted > 0 && k.CountFrom >= start {
+	for i := range tk.Loans.Peers {
+		if k := &tk.Loans.Peers[i]; k.Counted > 0 && k.CountFrom >= start {
 			sum, end = min(sum+k.Counted, table.MaxSum/rule.Unit), max(end, k.Heard)
 		}
 	}
 	t := end - start
-	if t += t/roster.DriftDivisor + wire.LevelNanos; t < 0 || sum <= tk.Burst {
+	if t += t/roster.DriftDivisor + wire.TickNanos; t < 0 || sum <= tk.Burst {
 		return 0
 	}
 	hi, lo := bits.Mul64(uint64(t), uint64(tk.Limit*rule.Unit))

@@ -34,21 +34,21 @@ const (
 	denyTokensMaxNanos = int64(80e6)
 )
 
-// level returns this node's entry about peer, or nil if tr has none. The entry holds the peer's last reported tokens, and the
+// peerTokens returns this node's entry about peer, or nil if tr has none. The entry holds the peer's last reported tokens, and the
 // state of the loan requests between the two nodes.
-func level(tr *table.TokenLoans, peer uint16) *table.Level {
-	if i := levelAt(tr, peer); i < len(tr.Levels) && tr.Levels[i].Peer == peer {
-		return &tr.Levels[i]
+func peerTokens(tr *table.TokenLoans, peer uint16) *table.PeerTokens {
+	if i := peerTokensAt(tr, peer); i < len(tr.Peers) && tr.Peers[i].Peer == peer {
+		return &tr.Peers[i]
 	}
 	return nil
 }
 
-// levelAt returns the index in tr.Levels at which peer's entry is, or would be inserted. The entries are sorted by peer, because
+// peerTokensAt returns the index in tr.Peers at which peer's entry is, or would be inserted. The entries are sorted by peer, because
 // in a large cluster a single decision looks up every peer.
-func levelAt(tr *table.TokenLoans, peer uint16) int {
-	lo, hi := 0, len(tr.Levels)
+func peerTokensAt(tr *table.TokenLoans, peer uint16) int {
+	lo, hi := 0, len(tr.Peers)
 	for lo < hi {
-		if mid := (lo + hi) / 2; tr.Levels[mid].Peer < peer {
+		if mid := (lo + hi) / 2; tr.Peers[mid].Peer < peer {
 			lo = mid + 1
 		} else {
 			hi = mid
@@ -57,15 +57,15 @@ func levelAt(tr *table.TokenLoans, peer uint16) int {
 	return lo
 }
 
-// EnsureLevel returns this node's entry about peer, and creates the entry if necessary. Creating an entry invalidates pointers to
+// EnsurePeer returns this node's entry about peer, and creates the entry if necessary. Creating an entry invalidates pointers to
 // the other entries.
-func EnsureLevel(tr *table.TokenLoans, peer uint16) *table.Level {
-	if k := level(tr, peer); k != nil {
+func EnsurePeer(tr *table.TokenLoans, peer uint16) *table.PeerTokens {
+	if k := peerTokens(tr, peer); k != nil {
 		return k
 	}
-	i := levelAt(tr, peer)
-	tr.Levels = slices.Insert(tr.Levels, i, table.Level{Peer: peer})
-	return &tr.Levels[i]
+	i := peerTokensAt(tr, peer)
+	tr.Peers = slices.Insert(tr.Peers, i, table.PeerTokens{Peer: peer})
+	return &tr.Peers[i]
 }
 
 // portionOf returns a node's share of the given units, in milliunits. The node is at position pos of the roster r. The share is
@@ -81,7 +81,7 @@ func portionOf(r *roster.Version, pos int, units int64) int64 {
 // expected estimates the milliunits that the peer at roster position pos holds at the monotonic time mono. The estimate is the
 // content in the peer's last update, k, plus the refill since then. If the peer has sent no update for the bucket, k may be nil,
 // and the peer counts as full.
-func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
+func expected(b *table.Bucket, r *roster.Version, pos int, k *table.PeerTokens, rl *rule.Rule, mono int64) int64 {
 	if rl.Limit == 0 {
 		return 0
 	}
@@ -97,7 +97,7 @@ func expected(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *r
 // expectedAtMost is an optimistic estimate of the milliunits that a peer holds. It adds one milliunit to the result of
 // [expected], because peers round their reports down. In a large cluster, updates arrive later because other nodes relay them.
 // There it also adds the tokens that the peer gains in two gossip intervals.
-func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.Level, rl *rule.Rule, mono int64) int64 {
+func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.PeerTokens, rl *rule.Rule, mono int64) int64 {
 	if len(r.Peers) > MaxDirectPeers+1 && k != nil && mono-k.Heard > table.StaleNanos {
 		mono += 2 * int64(rule.DefaultGossipInterval)
 	}
@@ -113,18 +113,18 @@ func HeldElsewhere(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64
 	}
 	for pos, peer := range r.Peers {
 		if pos != r.Self && !r.Left(pos) {
-			sum += expected(b, r, pos, levelOf(b.Tokens, peer), rl, mono)
+			sum += expected(b, r, pos, peerTokensOf(b.Tokens, peer), rl, mono)
 		}
 	}
 	return sum
 }
 
-// levelOf returns this node's entry about peer, or nil if there is none. Unlike [level], it accepts a bucket whose Loans is nil.
-func levelOf(tk *table.Tokens, peer uint16) *table.Level {
+// peerTokensOf returns this node's entry about peer, or nil if there is none. Unlike [peerTokens], it accepts a bucket whose Loans is nil.
+func peerTokensOf(tk *table.Tokens, peer uint16) *table.PeerTokens {
 	if tk.Loans == nil {
 		return nil
 	}
-	return level(tk.Loans, peer)
+	return peerTokens(tk.Loans, peer)
 }
 
 // forgettable reports whether b's entries about the peers can be dropped. That requires that every peer's share is estimated to
@@ -135,8 +135,8 @@ func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 	if tk.Loans.Listed {
 		return false
 	}
-	for i := range tk.Loans.Levels {
-		k := &tk.Loans.Levels[i]
+	for i := range tk.Loans.Peers {
+		k := &tk.Loans.Peers[i]
 		if k.AskSeq != 0 && tk.At < k.AskMono+rule.LeaseNanos {
 			return false
 		}
@@ -168,7 +168,7 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 		if pos == r.Self || r.Left(pos) {
 			continue
 		}
-		k := levelOf(b.Tokens, peer)
+		k := peerTokensOf(b.Tokens, peer)
 		spare := expected(b, r, pos, k, rl, now)
 		if withinLimit {
 			spare = expectedAtMost(b, r, pos, k, rl, now)
@@ -265,8 +265,8 @@ func (bs *Buckets) askLenders(
 		return
 	}
 	r, tr := ps.Roster(), b.Tokens.EnsureLoans()
-	for i := range tr.Levels {
-		k := &tr.Levels[i]
+	for i := range tr.Peers {
+		k := &tr.Peers[i]
 		switch {
 		case k.AskPending(t.Mono):
 			need -= k.AskWant
@@ -298,7 +298,7 @@ func (bs *Buckets) askLenders(
 		more = 0
 	}
 	for pos, peer := range r.Peers {
-		k := level(tr, peer)
+		k := peerTokens(tr, peer)
 		if search && k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos &&
 			!r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
 			bs.askTokens(sh, b, r, pos, rl, need, 0, t, out)
@@ -316,7 +316,7 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 	var buf [maxAsks]lender
 	best, _ := bs.lenders(b, r, rl, t, buf[:0])
 	for _, c := range best {
-		if k := levelOf(b.Tokens, r.Peers[c.pos]); k == nil || t.Mono-k.AskSent > table.StaleNanos {
+		if k := peerTokensOf(b.Tokens, r.Peers[c.pos]); k == nil || t.Mono-k.AskSent > table.StaleNanos {
 			bs.askTokens(sh, b, r, c.pos, rl, 1, 0, t, out)
 		}
 	}
@@ -330,7 +330,7 @@ func (bs *Buckets) askTokens(
 	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
 ) {
 	peer := r.Peers[pos]
-	k := EnsureLevel(b.Tokens.EnsureLoans(), peer)
+	k := EnsurePeer(b.Tokens.EnsureLoans(), peer)
 	now := max(t.Mono, b.Tokens.At)
 	if k.AskSeq == 0 || now >= k.AskMono+rule.LeaseNanos/2 {
 		k.Replaced, k.AskSeq, k.AskMono = max(k.Replaced, k.AskSeq), bs.Seq.Add(1), now

@@ -141,7 +141,7 @@ func lackElsewhere(b *table.Bucket, r *roster.Version, mono int64) (sum int64) {
 // lackOf estimates the milliunits that the peer at roster position pos lacks to be full. It ignores errors of rounding.
 func lackOf(b *table.Bucket, r *roster.Version, pos int, mono int64) int64 {
 	rl := tokenName(b).Rule
-	lack := portionOf(r, pos, rl.Burst) - expected(b, r, pos, levelOf(b.Tokens, r.Peers[pos]), &rl, mono)
+	lack := portionOf(r, pos, rl.Burst) - expected(b, r, pos, peerTokensOf(b.Tokens, r.Peers[pos]), &rl, mono)
 	return lack * int64(rule.Bit(lack > int64(r.Size)))
 }
 

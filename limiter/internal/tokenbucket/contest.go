@@ -115,8 +115,8 @@ func (bs *Buckets) NoteWin(charges []rule.Charge) {
 
 // borrowing reports whether this node holds borrowed tokens of the bucket, or has requested a loan and awaits the answer.
 func borrowing(tr *table.TokenLoans) bool {
-	for i := range tr.Levels {
-		if tr.Levels[i].AskSeq != 0 {
+	for i := range tr.Peers {
+		if tr.Peers[i].AskSeq != 0 {
 			return true
 		}
 	}

@@ -53,8 +53,8 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 			Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Amount),
 		})
 	}
-	for i := range tr.Levels {
-		k := &tr.Levels[i]
+	for i := range tr.Peers {
+		k := &tr.Peers[i]
 		p := bs.Peers.At(k.Peer)
 		view := rule.PeerView{
 			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,

@@ -74,7 +74,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 
 // Merge stores a peer's update e about one token bucket, unless a newer update is already known. g is the header that the peer
 // sent with the update, and mono is the peer's monotonic clock at the time of sending.
-func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64, e *wire.LevelEntry) {
+func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64, e *wire.PeerTokens) {
 	sh := &bs.Shards[rule.ShardOf(&e.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
@@ -91,7 +91,7 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 	if b.Tokens == nil {
 		bs.refill(b, ps, &e.Rule, t.Mono)
 	}
-	k := EnsureLevel(b.Tokens.EnsureLoans(), from)
+	k := EnsurePeer(b.Tokens.EnsureLoans(), from)
 	if k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At)) {
 		bs.mergeCount(b, k, &e.Rule, e.Counted, e.Age, mono)
 		bs.watch(b, ps, max(t.Mono, b.Tokens.At))
@@ -113,11 +113,11 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 		bs.refill(b, ps, &name.Rule, t.Mono) // The bucket has gained tokens while the update was queued.
 		bs.watch(b, ps, b.Tokens.At)
 	}
-	e := wire.LevelEntry{TokenName: name, Content: b.Tokens.Content}
+	e := wire.PeerTokens{TokenName: name, Content: b.Tokens.Content}
 	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {
 		e.Counted, e.Age = tk.Counted, countAge(tk, t.Mono)
 	}
-	p.Buf = wire.AppendLevelEntry(p.Buf, &e)
+	p.Buf = wire.AppendPeerTokens(p.Buf, &e)
 	p.Count++
 	p.Buf[p.Lead] = p.Count
 	return true

@@ -27,7 +27,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	if ps := bs.Governing(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
 		own := bs.refill(b, ps, &m.Rule, t.Mono)
 		current := underCurrentName(bs, v, b, t)
-		k := EnsureLevel(b.Tokens.EnsureLoans(), from)
+		k := EnsurePeer(b.Tokens.EnsureLoans(), from)
 		if h.Inc < k.ServedInc || h.Inc == k.ServedInc && m.Ask < k.ServedSeq {
 			sh.Mu.Unlock()
 			return
@@ -117,7 +117,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 		return
 	}
 	tk := b.Tokens
-	k := EnsureLevel(tk.EnsureLoans(), from)
+	k := EnsurePeer(tk.EnsureLoans(), from)
 	k.Merge(m.Content, h.Inc, h.Seq, tk.At)
 	if k.AskSeq != m.Ask || t.Mono-k.AskMono >= table.AskAgainNanos {
 		bs.AnsweredLate(b, t)

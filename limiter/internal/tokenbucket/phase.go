@@ -29,10 +29,10 @@ type timeline struct {
 	Phases atomic.Pointer[roster.Phases]
 }
 
-// Restore initializes bs when the node starts. After a restart, peers may still hold tokens that the previous process lent them.
+// Load initializes bs when the node starts. After a restart, peers may still hold tokens that the previous process lent them.
 // So the node's buckets stay empty until those leases have ended. Then each bucket gets only the tokens that are provably
 // unspent, according to the file in which the node records its token buckets.
-func (bs *Buckets) Restore(tb *table.Table, c *table.Config) {
+func (bs *Buckets) Load(tb *table.Table, c *table.Config) {
 	bs.Table, bs.tb = tb, tb
 	bs.Evidence.tb, bs.Evidence.timeline, bs.Evidence.TokenFile = tb, &bs.timeline, c.Tokens
 	mono := c.StartMono

@@ -145,7 +145,7 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		bs.chargeOverflow(b, ps)
 		bs.Evidence.announceRestored(b)
 		tk.Spilled = min(tk.Spilled, tk.At-bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
-		tk.CountFrom = tk.At / wire.LevelNanos * wire.LevelNanos
+		tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos
 	}
 	tk := b.Tokens
 	now := max(mono, tk.At)

@@ -59,7 +59,7 @@ func waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int
 		held, rate := own.Content, ownRate*int64(rule.Bit(own.Missing > 0))
 		for pos, peer := range r.Peers {
 			if pos != r.Self && !r.Left(pos) {
-				has := expected(b, r, pos, levelOf(tk, peer), &rl, tk.At+wait)
+				has := expected(b, r, pos, peerTokensOf(tk, peer), &rl, tk.At+wait)
 				held += has
 				rate += portionOf(r, pos, rl.Limit) * int64(rule.Bit(has < portionOf(r, pos, rl.Burst)))
 			}

@@ -102,7 +102,7 @@ func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.R
 		return
 	}
 	tk := b.Tokens
-	if !EnsureLevel(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At) || tk.Limit != e.Rule.Limit {
+	if !EnsurePeer(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At) || tk.Limit != e.Rule.Limit {
 		return
 	}
 	x := min(e.Amount, tk.Missing)

@@ -22,7 +22,7 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Restore] before any other method.
+// Buckets implements the token bucket algorithm for the buckets of a table. Call [Buckets.Load] before any other method.
 type Buckets struct {
 	*table.Table
 	timeline

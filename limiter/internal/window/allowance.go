@@ -18,8 +18,8 @@ import (
 // The max(0, …) ties a loan to its subwindow. If a node borrows 5 units in a subwindow and uses 3, that subwindow counts as 0,
 // not as −2. So the 2 unused units cannot be spent in other subwindows.
 
-// allowance says how much this node may spend in one subwindow under the share rule above. Amounts are in milliunits.
-type allowance struct {
+// spendable says how much this node may spend in one subwindow under the share rule above. Amounts are in milliunits.
+type spendable struct {
 	// base is this node's share in the subwindow, before its spending is subtracted. A restart or a roster change can reduce it.
 	base int64
 	// available is how much the node may spend or lend now. If it is negative, the node must borrow that much before it can
@@ -37,7 +37,7 @@ type allowance struct {
 	overdrawn bool
 }
 
-func undecided(why rule.Reason) allowance { return allowance{undecided: true, undecidedBy: why} }
+func undecided(why rule.Reason) spendable { return spendable{undecided: true, undecidedBy: why} }
 
 // blockedBy returns the reason why this node may not act in subwindow n, or 0 if it may.
 func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n int64, t rule.Instant) rule.Reason {
@@ -61,7 +61,7 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 
 // evaluate returns how much this node may spend in subwindow n of b. The amount fits the node's share in every window that
 // contains n.
-func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) allowance {
+func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) spendable {
 	if why := ws.blockedBy(sh, v, b, n, t); why != 0 {
 		return undecided(why)
 	}
@@ -69,13 +69,13 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	if wait := ws.LostFor(v, b, n); wait > 0 && (ws.Disabled&rule.InheritWithCounters == 0 || len(v.InheritedLeaves) == 0) {
 		// The node has lost its counters, so it must assume that it has spent its whole share. For the same reason, it cannot use
 		// the shares that it has inherited from removed nodes.
-		s := allowance{lost: true, wait: wait}
+		s := spendable{lost: true, wait: wait}
 		if w := b.Find(n); w != nil {
 			s.available = -w.Net()
 		}
 		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok {
 			base := ownShare(b, v.Governing(g.Begin(n)), limit) - taken
-			s = allowance{base: base, available: s.available + base}
+			s = spendable{base: base, available: s.available + base}
 		}
 		return s
 	}
@@ -85,7 +85,7 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	}
 	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
 	// same roster, and so the same share. They hold no more usage, because no subwindow after n has counters.
-	s := allowance{base: ownShare(b, r, limit)}
+	s := spendable{base: ownShare(b, r, limit)}
 	free := s.base
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
 		if w := &b.Subwindows[i]; w.N == n {
@@ -108,7 +108,7 @@ func ownCountersOnly(v *roster.View, b *table.Bucket, n int64) bool {
 
 // evaluateAll is the general case of evaluate: it checks every window that contains subwindow n. It handles roster changes,
 // counters in later subwindows, inherited shares, and usage under the temporary ID that a reset gives a bucket.
-func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (s allowance) {
+func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (s spendable) {
 	g := b.Grid()
 	var usage usageBySubwindow
 	ws.collectUsage(&usage, sh, v, b, n)

@@ -21,8 +21,8 @@ import (
 const recheckNanos = int64(1e9)
 
 // overdrawn reports whether this node or a peer may have taken more than its share of limit, in the window that ends with
-// subwindow n. The parameter s is this node's allowance in n.
-func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *allowance, n, limit int64) bool {
+// subwindow n. The parameter s is what this node may spend in n.
+func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *spendable, n, limit int64) bool {
 	if ws.Disabled&rule.CountOverdrawn != 0 {
 		return false
 	}
@@ -40,8 +40,8 @@ func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *allowance, n, l
 }
 
 // exceedsLowered reports whether cost more milliunits in subwindow n would exceed a lowered limit, according to the peers'
-// reports. The parameter s is this node's allowance in n.
-func (ws *Windows) exceedsLowered(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit, cost int64) bool {
+// reports. The parameter s is what this node may spend in n.
+func (ws *Windows) exceedsLowered(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64) bool {
 	if !ws.overdrawn(v, b, s, n, limit) {
 		return false
 	}
@@ -51,7 +51,7 @@ func (ws *Windows) exceedsLowered(sh *table.Shard, v *roster.View, b *table.Buck
 
 // loweredRetryMillis returns when so much of the cluster's usage has left the window that cost milliunits fit into a lowered
 // limit. The result is in Unix milliseconds, or 0 if they fit in subwindow n.
-func (ws *Windows) loweredRetryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit, cost int64) int64 {
+func (ws *Windows) loweredRetryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64) int64 {
 	if !ws.exceedsLowered(sh, v, b, s, n, limit, cost) {
 		return 0
 	}

@@ -27,7 +27,7 @@ const MaxHolderSilence = int64(time.Second)
 //   - According to their gossip, the running nodes have at least half of the limit left, and enough for c. Lost shares
 //     do not count.
 func (ws *Windows) waitsWithoutShare(
-	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n int64, c *rule.Charge, t rule.Instant,
+	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *spendable, n int64, c *rule.Charge, t rule.Instant,
 ) bool {
 	g := b.Grid()
 	if first := v.Governing(g.Begin(g.First(n))); r.Self >= 0 && (first == nil || first.Self >= 0) || s.available < 0 {

@@ -290,8 +290,8 @@ func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 }
 
 // ownForecast returns how much of this node's share will be free in subwindow n and in the following ones. The parameter s is the
-// node's allowance in n.
-func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast) {
+// node's spendable in n.
+func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64) (f Forecast) {
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
 	o := peerShare{Base: s.base, full: s.base, wait: s.wait}
@@ -303,8 +303,8 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 }
 
 // forecast returns how much of the whole limit will be free in subwindow n and in the following ones, if all nodes answer. The
-// parameter s is this node's allowance in n. The result lost is true if the forecast lacks a lost share.
-func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *allowance, n, limit int64) (f Forecast, lost bool) {
+// parameter s is what this node may spend in n. The result lost is true if the forecast lacks a lost share.
+func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64) (f Forecast, lost bool) {
 	g := b.Grid()
 	r := v.Governing(g.Begin(n))
 	f, lost = ws.ownForecast(sh, v, b, s, n, limit), s.lost && r != nil && r.Self >= 0 // a node without a share has lost none

@@ -44,7 +44,7 @@ func (k *PledgeBook) needsPledge(b *table.Bucket) bool { return b.Span.Pledged()
 // The caller wants to take the milliunits in the parameter need. If that would nearly use up the pledge, pledgedAvailable queues
 // a higher one. A node never pledges more than it could take: what it has taken so far, plus s.available.
 func (k *PledgeBook) pledgedAvailable(
-	sh *table.Shard, b *table.Bucket, n, need int64, s *allowance, t rule.Instant,
+	sh *table.Shard, b *table.Bucket, n, need int64, s *spendable, t rule.Instant,
 ) (available int64, late bool) {
 	var net int64
 	if w := b.Find(n); w != nil {
@@ -78,7 +78,7 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 // tryPledged checks a cost, in milliunits, against this node's committed pledge. The caller has already checked the cost against
 // the node's share. If the pledge is too low, the outcome is Refused, and the request may wait for a higher pledge. If the higher
 // pledge is overdue or the request cannot wait, the outcome is Undecided.
-func (k *PledgeBook) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *allowance, t rule.Instant) rule.Outcome {
+func (k *PledgeBook) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *spendable, t rule.Instant) rule.Outcome {
 	switch available, late := k.pledgedAvailable(sh, b, n, cost, s, t); {
 	case cost <= available:
 		return rule.Admitted
@@ -91,7 +91,7 @@ func (k *PledgeBook) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64,
 // awaitsPledge reports whether a request should wait for a pledge. It should if this node and its responsive peers together have
 // enough free units, because then only a missing pledge can be holding it back. The parameter need is the milliunits required.
 func (ws *Windows) awaitsPledge(
-	v *roster.View, b *table.Bucket, r *roster.Version, s *allowance, n, limit, need int64, t rule.Instant,
+	v *roster.View, b *table.Bucket, r *roster.Version, s *spendable, n, limit, need int64, t rule.Instant,
 ) bool {
 	need -= s.available
 	for pos, peer := range r.Peers {

@@ -5,12 +5,12 @@ import (
 	"sluice/limiter/internal/table"
 )
 
-// Restore initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
-func (ws *Windows) Restore(tb *table.Table, c *table.Config) {
+// Load initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
+func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 	ws.Table, ws.Book.tb = tb, tb
 	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
 	// A sliding window's records can have two formats. The current one (r.Sliding is true) has a count for each subwindow. The
-	// old one has a single count for the whole window. Restore the current format first, because an old count is merged into the
+	// old one has a single count for the whole window. Load the current format first, because an old count is merged into the
 	// restored subwindows.
 	for _, sliding := range [...]bool{true, false} {
 		for _, r := range c.Restored {
@@ -109,7 +109,7 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 		case table.CountLent:
 			w.Given += x
 		case table.CountBorrowed:
-			// Restore borrowed units only if all records of the window have survived. Otherwise a missing record might have shown
+			// Load borrowed units only if all records of the window have survived. Otherwise a missing record might have shown
 			// that the units were spent, and the node would spend them twice.
 			if b.Grid().Aligned(w.N) > tb.LostThrough {
 				w.Received += x

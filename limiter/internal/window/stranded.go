@@ -80,7 +80,7 @@ func guests(v *roster.View, g rule.Grid, n int64, visit func(peer uint16)) {
 // request needs, and left is what the cluster has not used, both in milliunits. Enough must be left without the units that are
 // out of reach: those of nodes that have lost their counters, and of peers that cannot be asked now. During the pause after a
 // failed search, the result is false.
-func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *allowance, n, limit, left, need int64, t rule.Instant) bool {
+func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *spendable, n, limit, left, need int64, t rule.Instant) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
 	}

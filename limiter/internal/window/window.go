@@ -1,5 +1,5 @@
 // Package window decides for fixed and sliding windows, and moves their shares between nodes. Start at [Windows.Try], then read
-// allowance.go and borrow.go.
+// spendable.go and borrow.go.
 //
 // The guarantees:
 //   - No fixed window, and no 16 consecutive subwindows of a sliding one, admit more than the limit in the whole cluster.

@@ -17,7 +17,7 @@ import (
 //	answer  header · receiver's node hash (8) · token · asker's incarnation · ask's sequence number · flags (1) ·
 //	        lent amount · sender's content
 //	end     header · receiver's node hash (8) · token · ask's sequence number · returned amount · flags (1)
-//	levels  header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
+//	tokens  header · 1 if the receiver should forward the packet, otherwise 0 (1) · number of groups (1) · each group
 //	group   origin's node hash (8) · origin's incarnation · sequence number · origin's clock (zigzag) ·
 //	        origin's monotonic clock (8) · number of entries (1) · each entry
 //	entry   token · content · counted units · milliseconds since the counting began
@@ -25,16 +25,16 @@ import (
 //	        0 in a question, otherwise the asker's monotonic clock when it asked (8) · sender's monotonic clock (8)
 //
 // An ask is a request for a lease, and the donor is the node that lends. An ask keeps its sequence number when it is sent again,
-// so the donor recognizes the repetition. A node's content is the amount of tokens that it holds. A levels packet carries gossip:
+// so the donor recognizes the repetition. A node's content is the amount of tokens that it holds. A tokens packet carries gossip:
 // each group holds the updates of one node, the group's origin. The counted units are the admissions that the auditor adds up.
 
 // These are the packet types for token buckets.
 const (
-	TypeLeaseAsk    = 5 // a [LeaseAsk]
-	TypeLeaseAnswer = 6 // a [LeaseAnswer]
-	TypeLeaseEnd    = 7 // a [LeaseEnd]
-	TypeLevels      = 8 // gossip about the tokens that nodes hold, as [LevelEntry] values
-	TypeClock       = 9 // a [ClockMessage]
+	TypeLeaseAsk     = 5 // a [LeaseAsk]
+	TypeLeaseAnswer  = 6 // a [LeaseAnswer]
+	TypeLeaseEnd     = 7 // a [LeaseEnd]
+	TypeTokenUpdates = 8 // gossip about the tokens that nodes hold, as [PeerTokens] values
+	TypeClock        = 9 // a [ClockMessage]
 )
 
 // FlagInexact in a [LeaseAnswer] or a [LeaseEnd] warns that the auditor may have counted the tokens as spent already. This
@@ -42,9 +42,9 @@ const (
 // while, so that the tokens are not counted twice. See audit.go in package tokenbucket.
 const FlagInexact = 2
 
-// LevelNanos is one millisecond. Two times of a token bucket are rounded to it: when a peer's update arrived, and when a node
+// TickNanos is one millisecond. Two times of a token bucket are rounded to it: when a peer's update arrived, and when a node
 // began to count admissions for the auditor. Finer times would take more bytes when an idle bucket is serialized.
-const LevelNanos = int64(1e6)
+const TickNanos = int64(1e6)
 
 // TokenName identifies a token bucket in a packet. It includes the whole rule, so that the receiver can create the bucket.
 type TokenName struct {
@@ -93,8 +93,8 @@ type ClockMessage struct {
 	Mono        int64  // the sender's monotonic clock in nanoseconds
 }
 
-// LevelEntry is a node's update about its own share of one token bucket.
-type LevelEntry struct {
+// PeerTokens is a node's update about its own share of one token bucket.
+type PeerTokens struct {
 	TokenName
 	Content int64 // the milliunits that the node holds
 	Counted int64 // the units that the node has admitted in the last Age milliseconds, or 0 if it has no exact count
@@ -144,8 +144,8 @@ func AppendClock(b []byte, h Header, m *ClockMessage) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(m.Mono))
 }
 
-// AppendLevelEntry appends e, a node's update about one token bucket, to b. Packets of type TypeLevels carry such entries.
-func AppendLevelEntry(b []byte, e *LevelEntry) []byte {
+// AppendPeerTokens appends e, a node's update about one token bucket, to b. Packets of type TypeTokenUpdates carry such entries.
+func AppendPeerTokens(b []byte, e *PeerTokens) []byte {
 	b = binary.AppendUvarint(appendToken(b, &e.TokenName), uint64(e.Content))
 	b = binary.AppendUvarint(b, uint64(e.Counted))
 	return binary.AppendUvarint(b, uint64(e.Age))
@@ -223,19 +223,19 @@ func (r *Reader) reading() int64 {
 	return v
 }
 
-// LevelGroup reads one group from a TypeLevels packet, and returns the group's header. A group is a batch of one node's updates
-// about token buckets. LevelGroup calls the function visit for each update. It passes the header as g, and that node's monotonic
+// TokenGroup reads one group from a TypeTokenUpdates packet, and returns the group's header. A group is a batch of one node's updates
+// about token buckets. TokenGroup calls the function visit for each update. It passes the header as g, and that node's monotonic
 // clock reading as mono.
-func (r *Reader) LevelGroup(visit func(g Header, mono int64, e LevelEntry)) Header {
-	g := Header{Kind: TypeLevels, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
+func (r *Reader) TokenGroup(visit func(g Header, mono int64, e PeerTokens)) Header {
+	g := Header{Kind: TypeTokenUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
 	if g.Inc == 0 {
 		r.fail()
 	}
 	mono := r.reading()
 	for range r.Byte() {
-		e := LevelEntry{
+		e := PeerTokens{
 			TokenName: r.token(), Content: r.Bounded(rule.MaxWireUnit), Counted: r.Bounded(rule.MaxWireUnit),
-			Age: r.Bounded(maxReading / LevelNanos),
+			Age: r.Bounded(maxReading / TickNanos),
 		}
 		if r.Bad {
 			break

@@ -58,18 +58,18 @@ func TestTokenWire_Golden(t *testing.T) {
 	if got := r.Refill(new([wire.MaxRefillEntries]wire.RefillEntry)); !reflect.DeepEqual(got, refill) || !r.Done() {
 		t.Fatalf("got %+v, want %+v", got, refill)
 	}
-	level := wire.LevelEntry{TokenName: name, Content: 300, Counted: 5, Age: 700}
-	r = check(sim.AppendLevels(nil, h(wire.TypeLevels), 258, &level), head("08")+"00"+"01"+
+	report := wire.PeerTokens{TokenName: name, Content: 300, Counted: 5, Age: 700}
+	r = check(sim.AppendTokenUpdates(nil, h(wire.TypeTokenUpdates), 258, &report), head("08")+"00"+"01"+
 		"0500000000000000"+"02"+"8407"+"8404"+"0201000000000000"+"01"+bucket+"ac02"+"05"+"bc05")
 	if r.Byte() != 0 || r.Byte() != 1 {
 		t.Fatal("not one group that goes no further")
 	}
-	g := r.LevelGroup(func(g wire.Header, mono int64, e wire.LevelEntry) {
-		if e != level || mono != 258 || g != h(wire.TypeLevels) {
-			t.Fatalf("got %+v at %d of %+v, want %+v", e, mono, g, level)
+	g := r.TokenGroup(func(g wire.Header, mono int64, e wire.PeerTokens) {
+		if e != report || mono != 258 || g != h(wire.TypeTokenUpdates) {
+			t.Fatalf("got %+v at %d of %+v, want %+v", e, mono, g, report)
 		}
 	})
-	if g != h(wire.TypeLevels) || !r.Done() {
+	if g != h(wire.TypeTokenUpdates) || !r.Done() {
 		t.Fatalf("a group of %+v", g)
 	}
 }
@@ -96,7 +96,7 @@ func TestTokenWire_RefusesNonsense(t *testing.T) {
 		"a question that answers":    wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Echo: 1, Mono: 1}),
 		"a clock before its start":   wire.AppendClock(nil, wire.Header{wire.TypeClock, a, 1, 1, 0}, &wire.ClockMessage{Receiver: b, Mono: -1}),
 		"a claim for no bucket":      wire.AppendRefill(nil, wire.Header{wire.TypeRefill, a, 1, 1, 0}, &wire.RefillMessage{Receiver: b}),
-		"levels cut short":           sim.AppendLevels(nil, wire.Header{wire.TypeLevels, a, 1, 1, 0}, 5, &wire.LevelEntry{TokenName: name})[:100],
+		"reports cut short":          sim.AppendTokenUpdates(nil, wire.Header{wire.TypeTokenUpdates, a, 1, 1, 0}, 5, &wire.PeerTokens{TokenName: name})[:100],
 		"an unknown type":            wire.AppendHeader(nil, wire.Header{wire.TypeClock + 1, a, 1, 1, 0}),
 	} {
 		l := sim.NewTestLedger("b", 1)
