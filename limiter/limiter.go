@@ -179,8 +179,9 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.quotas.lockLedger(charges) {
 		outcome := l.takeRates(charges, verdicts)
+		l.quotas.upgrade.deciding.RUnlock()
 		// If the log has taken over meanwhile, the request may have waited in vain for a loan or a pledge.
-		if l.quotas.upgrade.deciding.RUnlock(); outcome == Admitted || !l.quotas.active.Load() {
+		if outcome == Admitted || !l.quotas.active.Load() {
 			return outcome
 		}
 	}

@@ -58,7 +58,8 @@ func (q *QuotaLog) lockLedger(charges []Charge) bool {
 	if q.node == nil || q.active.Load() || !slices.ContainsFunc(charges, func(c Charge) bool { return !c.Quota.IsZero() }) {
 		return false
 	}
-	if q.upgrade.deciding.RLock(); q.active.Load() {
+	q.upgrade.deciding.RLock()
+	if q.active.Load() {
 		q.upgrade.deciding.RUnlock()
 		return false
 	}
