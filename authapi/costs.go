@@ -2,7 +2,7 @@ package authapi
 
 import (
 	"sluice/authapi/policy"
-	"sluice/authapi/price"
+	"sluice/authapi/policy/price"
 )
 
 // Spender is implemented by Limits that keep the debts of charges after the answer.

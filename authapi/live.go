@@ -3,7 +3,7 @@ package authapi
 import (
 	"fmt"
 
-	"sluice/authapi/oauth"
+	"sluice/authapi/account/oauth"
 	"sluice/authapi/policy"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 	"sluice/limiter"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 )
 
 // TestOpenAPI_IsTheRouteTable compares the served document with the routes, both ways.

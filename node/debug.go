@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"sluice/node/admin"
-	"sluice/node/diagnosis"
+	"sluice/node/admin/diagnosis"
 )
 
 // debugSources returns the node's text files in the archive of `sluice debug`.

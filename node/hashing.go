@@ -2,7 +2,7 @@ package node
 
 import (
 	"sluice/authapi"
-	"sluice/authapi/hashworker"
+	"sluice/authapi/account/hashworker"
 )
 
 // startHashing moves password hashing to a separate process, if WithHashWorker named one.

@@ -13,9 +13,9 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/limits/rates"
 	"sluice/node/logging"
 	"sluice/node/peer"
-	"sluice/node/rates"
 	"sluice/raftfsm/state"
 )
 

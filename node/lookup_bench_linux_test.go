@@ -18,7 +18,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/limiter"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"

@@ -32,7 +32,7 @@
 //
 //   - [sluice/node/metrics]: the figures for Prometheus.
 //   - [sluice/node/admin]: the operators' listener, and the handlers of its calls.
-//   - [sluice/node/adminhttp]: who may call that listener, and how requests and answers are encoded.
+//   - [sluice/node/admin/adminhttp]: who may call that listener, and how requests and answers are encoded.
 //   - [backup]: taking, scheduling and restoring backups.
 //   - [settings]: putting the settings of the replicated log into force.
 //   - [rotation]: replacing the key that encrypts stored secrets.
@@ -47,7 +47,7 @@
 //   - [issuers]: the settings of other issuers of tokens.
 //   - [privilege]: operators' tokens.
 //   - [adminapi]: the declaration of each call of the operators' listener.
-//   - [sluice/node/netname]: addresses, networks and URLs as operators write them.
+//   - [sluice/node/config/netname]: addresses, networks and URLs as operators write them.
 //   - [tomlfile]: reading TOML and the environment, with the place of each problem.
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
@@ -66,14 +66,14 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/backup"
 	"sluice/node/config"
+	"sluice/node/config/routes"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/issuers"
 	"sluice/node/membership"
+	"sluice/node/membership/recovery"
 	"sluice/node/peer"
 	"sluice/node/privilege"
-	"sluice/node/recovery"
-	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/node/trust"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 	"sluice/node"
 	"sluice/node/nodetest"
 )

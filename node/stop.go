@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"sluice/node/departure"
+	"sluice/node/limits/departure"
 	"sluice/node/peer"
 )
 

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/meter"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
 	"sluice/node/datadir"
+	"sluice/node/limits/quotas"
 	"sluice/node/peer"
-	"sluice/node/quotas"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

@@ -36,13 +36,13 @@ package account
 import (
 	"log/slog"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/idempotency"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/organization"
-	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 	"sluice/authapi/web"
 )
 

@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
-	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

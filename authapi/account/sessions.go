@@ -3,11 +3,11 @@ package account
 import (
 	"net/http"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
-	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

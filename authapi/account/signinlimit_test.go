@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 )
 
 // TestSignInLimit: with the default limits everybody in an office gets in, whatever its scripts do.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"sluice/authapi/password"
+	"sluice/authapi/account/password"
 	"sluice/authapi/web"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"sluice/authapi/identity"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/web"
 )
 

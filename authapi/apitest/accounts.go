@@ -21,7 +21,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/credential"
 	"sluice/authapi/internal/testhook"
 	"sluice/raftfsm/state"

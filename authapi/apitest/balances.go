@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/balance"

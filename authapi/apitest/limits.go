@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"

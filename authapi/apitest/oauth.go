@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 )
 
 // PublicURL is the server's address in [StartOAuth]. ReturnTo is the application's address after a sign-in.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge"
 	"sluice/authapi/internal/testhook"
-	"sluice/authapi/meter"
+	"sluice/authapi/usage/meter"
 )
 
 // API is a Server on a real listener, with fakes behind it.

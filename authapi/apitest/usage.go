@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/meter"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
 	"sluice/raftfsm/state"
 )
 

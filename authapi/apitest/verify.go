@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/issuer"
 )
 

@@ -14,7 +14,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"sluice/authapi/queue"
+	"sluice/authapi/internal/queue"
 )
 
 // Client changes the replicated state and waits for this node to catch up with it. It is safe for concurrent use.

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/queue"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

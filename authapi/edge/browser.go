@@ -3,8 +3,8 @@ package edge
 import (
 	"net/http"
 
-	"sluice/authapi/browser"
-	"sluice/authapi/route"
+	"sluice/authapi/edge/browser"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

@@ -8,11 +8,11 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/conn"
 	"sluice/authapi/credential"
-	"sluice/authapi/meter"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 )
 

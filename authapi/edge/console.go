@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

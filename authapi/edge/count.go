@@ -7,8 +7,8 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/meter"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

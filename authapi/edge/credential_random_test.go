@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/raftfsm/state"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/identity"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

@@ -44,15 +44,15 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
-	"sluice/authapi/conn"
 	"sluice/authapi/credential"
-	"sluice/authapi/identity"
-	"sluice/authapi/meter"
+	"sluice/authapi/edge/browser"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
-	"sluice/authapi/route"
+	"sluice/authapi/usage/meter"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.

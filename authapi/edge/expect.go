@@ -6,7 +6,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/conn"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/web"
 )
 

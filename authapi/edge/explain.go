@@ -9,7 +9,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

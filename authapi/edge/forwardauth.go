@@ -6,7 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

@@ -2,7 +2,7 @@ package edge
 
 import (
 	"sluice/authapi/credential"
-	"sluice/authapi/identity"
+	"sluice/authapi/edge/identity"
 	"sluice/authapi/web"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // hotBearer returns a check of a token at the server of beside. It has passed once.

@@ -17,7 +17,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 )

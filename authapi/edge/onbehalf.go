@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

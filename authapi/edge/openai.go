@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )

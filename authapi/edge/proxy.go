@@ -10,11 +10,11 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 )
 
 const (

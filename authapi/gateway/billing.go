@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/meter"
 	"sluice/authapi/policy"
-	"sluice/authapi/price"
+	"sluice/authapi/policy/price"
+	"sluice/authapi/usage/meter"
 )
 
 // maxDrain bounds how long an answer is read for its cost after the client has gone.

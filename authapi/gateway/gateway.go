@@ -46,11 +46,11 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/apiconfig"
-	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/browser"
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.

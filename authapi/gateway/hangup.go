@@ -3,7 +3,7 @@ package gateway
 import (
 	"time"
 
-	"sluice/authapi/conn"
+	"sluice/authapi/edge/conn"
 )
 
 // hangupEvery is how long it may take until a client that went away is noticed while its request waits for an upstream.

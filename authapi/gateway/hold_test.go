@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/limiter"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"sluice/authapi/conn"
-	"sluice/authapi/route"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/policy/route"
 )
 
 // connPool opens connections to one upstream and keeps the idle ones. It is safe for concurrent use.

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/conn"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

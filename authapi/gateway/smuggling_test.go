@@ -16,7 +16,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 )
 
 // statuses sends bytes and lists the statuses of all answers until the connection ends, "-" for none.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"sluice/authapi/histogram"
-	"sluice/authapi/queue"
+	"sluice/authapi/internal/queue"
 )
 
 // UpstreamCount holds the counters of one upstream of a route.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi/histogram"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 )
 
 // longestEjection is how often a repeated ejection doubles.

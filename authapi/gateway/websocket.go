@@ -15,7 +15,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

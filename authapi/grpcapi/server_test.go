@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"sluice/authapi"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/gubernatorpb"
 	"sluice/limiter"

@@ -21,7 +21,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 type m = issuertest.M

@@ -3,7 +3,7 @@ package issuer
 import (
 	"testing"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // want checks a token's subject, or why it is refused.

@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/meter"
+	"sluice/authapi/usage/meter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"sluice/authapi/account"
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
-	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"sluice/authapi/account"
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
-	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

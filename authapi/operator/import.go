@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/importfile"
+	"sluice/authapi/operator/importfile"
 	"sluice/authapi/organization"
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"strings"
 
-	"sluice/authapi/importfile"
+	"sluice/authapi/operator/importfile"
 	"sluice/authapi/web"
 )
 

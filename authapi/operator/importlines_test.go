@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/importfile"
+	"sluice/authapi/operator/importfile"
 )
 
 // What is wrong with one line is told in the words of whoever wrote it.

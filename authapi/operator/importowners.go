@@ -12,8 +12,8 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/owner"
-	"sluice/authapi/period"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/period"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

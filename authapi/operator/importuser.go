@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 
 	"sluice/authapi/account"
-	"sluice/authapi/importfile"
+	"sluice/authapi/operator/importfile"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"

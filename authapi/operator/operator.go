@@ -27,13 +27,13 @@ import (
 	"time"
 
 	"sluice/authapi/account"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
-	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
-	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
 

@@ -15,7 +15,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/queue"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

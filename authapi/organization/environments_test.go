@@ -10,7 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // keyIn creates a key of an environment. more holds further fields of the request.

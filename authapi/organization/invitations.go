@@ -6,7 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/idempotency"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

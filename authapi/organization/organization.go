@@ -39,9 +39,9 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/idempotency"
+	"sluice/authapi/edge/idempotency"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/policy"
-	"sluice/authapi/queue"
 	"sluice/raftfsm/state"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
-	"sluice/authapi/period"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/period"
 	"sluice/authapi/web"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"slices"
 
-	"sluice/authapi/price"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

@@ -9,10 +9,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
-	"sluice/authapi/route"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"sluice/authapi/price"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"

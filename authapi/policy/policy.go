@@ -31,7 +31,7 @@ import (
 	"maps"
 	"slices"
 
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 )
 

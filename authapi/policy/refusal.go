@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )

@@ -3,7 +3,7 @@ package policy
 import (
 	"slices"
 
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 )
 
 const balancesResource = "balances"

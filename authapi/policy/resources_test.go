@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"sluice/authapi/policy"
-	"sluice/authapi/route"
+	"sluice/authapi/policy/route"
 	"sluice/raftfsm/state"
 )
 

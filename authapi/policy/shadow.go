@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/queue"
+	"sluice/authapi/internal/queue"
 	"sluice/limiter"
 )
 

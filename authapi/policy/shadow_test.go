@@ -5,7 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/raftfsm/state"

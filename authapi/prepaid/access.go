@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/meter"
 	"sluice/authapi/organization"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"

@@ -13,10 +13,10 @@ import (
 	"strconv"
 
 	"sluice/authapi/cluster"
-	"sluice/authapi/idempotency"
-	"sluice/authapi/meter"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"

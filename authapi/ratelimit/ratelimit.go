@@ -32,9 +32,9 @@ package ratelimit
 import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/idempotency"
+	"sluice/authapi/edge/idempotency"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/policy"
-	"sluice/authapi/queue"
 	"sluice/limiter"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/meter"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
 	"sluice/raftfsm/state"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/period"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/period"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/limiter/quota"

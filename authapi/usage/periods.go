@@ -9,8 +9,8 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
-	"sluice/authapi/period"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/period"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

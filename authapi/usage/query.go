@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/meter"
 	"sluice/authapi/organization"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"sluice/authapi/meter"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"sluice/authapi/meter"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

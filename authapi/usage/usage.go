@@ -36,10 +36,10 @@ import (
 
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
-	"sluice/authapi/meter"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
-	"sluice/authapi/queue"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

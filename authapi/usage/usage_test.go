@@ -16,9 +16,9 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/authtest/issuertest"
-	"sluice/authapi/meter"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )

@@ -10,8 +10,8 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 // This file serves the operators' calls about users, sessions, organizations, API keys, tokens and their use.

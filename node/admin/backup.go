@@ -10,7 +10,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/authapi/web"
-	"sluice/node/adminhttp"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/backupfile"
 	"sluice/node/peer"

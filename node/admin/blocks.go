@@ -9,8 +9,8 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

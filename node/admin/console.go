@@ -13,10 +13,10 @@ import (
 	"sluice/authapi/console"
 	"sluice/authapi/explain"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
+	"sluice/node/admin/consolesession"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
-	"sluice/node/consolesession"
-	"sluice/node/history"
+	"sluice/node/metrics/history"
 	"sluice/node/settings"
 )
 

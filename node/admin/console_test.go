@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi/explain"
 	"sluice/node"
-	"sluice/node/history"
+	"sluice/node/metrics/history"
 	"sluice/node/nodetest"
 )
 

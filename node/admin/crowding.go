@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"sluice/authapi/explain"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/node/datadir"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
+	"sluice/node/admin/diagnosis"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
-	"sluice/node/diagnosis"
 )
 
 // debugArchive serves `sluice debug`.

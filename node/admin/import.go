@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
-	"sluice/node/adminhttp"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/membership"
 	"sluice/raftfsm"
 )

@@ -10,9 +10,9 @@ import (
 	refused "sluice/authapi/refusal"
 	"sluice/limiter"
 	"sluice/node/adminapi"
+	"sluice/node/limits/rates"
 	"sluice/node/membership"
 	"sluice/node/peer"
-	"sluice/node/rates"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )

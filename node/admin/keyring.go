@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"

@@ -8,8 +8,8 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 func keyRoutes(api *authapi.Server) []adminhttp.Route {

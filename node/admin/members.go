@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 func (a *Server) removeNode(r *http.Request, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {

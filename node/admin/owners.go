@@ -7,8 +7,8 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/owner"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 func ownerRoutes(api *authapi.Server) []adminhttp.Route {

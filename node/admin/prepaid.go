@@ -6,8 +6,8 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/operator"
 	"sluice/authapi/prepaid"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 func balanceRoutes(api *authapi.Server) []adminhttp.Route {

@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"time"
 
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 // maxProfileTime bounds what a profile may take, its own seconds included.

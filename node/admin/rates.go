@@ -12,10 +12,10 @@ import (
 	"sluice/authapi/explain"
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/node/datadir"
-	"sluice/node/rates"
+	"sluice/node/limits/rates"
 )
 
 func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 // routes returns every call of the listener with its handler. A call that changes something requires a majority.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/node/privilege"
 	"sluice/node/trust"
 )

@@ -7,8 +7,8 @@ import (
 
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 	"sluice/node/config"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"

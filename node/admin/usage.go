@@ -8,8 +8,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/usage"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
-	"sluice/node/adminhttp"
 )
 
 func usageRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 
 	"sluice/authapi/operator"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 )
 
 // The calls about blocked networks. The list has one page.

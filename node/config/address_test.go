@@ -3,7 +3,7 @@ package config
 import (
 	"testing"
 
-	"sluice/node/netname"
+	"sluice/node/config/netname"
 )
 
 func TestWithPort(t *testing.T) {

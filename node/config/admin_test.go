@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/netname"
+	"sluice/node/config/netname"
 	"sluice/node/secret"
 )
 

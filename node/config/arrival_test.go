@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
-	"sluice/authapi/meter"
+	"sluice/authapi/usage/meter"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/node/peer"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/credential"
-	"sluice/authapi/password"
 	"sluice/node/issuers"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"

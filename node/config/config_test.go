@@ -16,7 +16,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/authapi"
-	"sluice/node/netname"
+	"sluice/node/config/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/node/trust"

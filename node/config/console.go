@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"sluice/authapi"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 )
 
 // ConsoleConfig says where users get the console. Operators always get it on their own listener.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 )
 
 // CheckCosts returns a *ConfigError if a route costs more than one of its limits can ever admit. It is not part of Validate,

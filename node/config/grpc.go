@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 )
 
 // GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.

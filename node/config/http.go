@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
-	"sluice/node/netname"
+	"sluice/node/config/netname"
 	"sluice/node/tomlfile"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 	"sluice/raftfsm/state"
 )
 

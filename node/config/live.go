@@ -11,7 +11,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/node/adminapi"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )

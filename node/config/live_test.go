@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 	"sluice/raftfsm/state"
 )
 

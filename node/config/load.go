@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/config/netname"
+	"sluice/node/config/routes"
 	"sluice/node/durable"
-	"sluice/node/netname"
-	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )

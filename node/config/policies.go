@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/config/routes"
 	"sluice/node/logging"
-	"sluice/node/routes"
 	"sluice/node/tomlfile"
 )
 

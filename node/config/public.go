@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/node/config/routes"
 	"sluice/node/logging"
-	"sluice/node/routes"
 )
 
 // KeyCeilingConfig names the keys whose own limit may be above their plan.

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"sluice/authapi/policy"
+	"sluice/node/config/routes"
 	"sluice/node/logging"
-	"sluice/node/routes"
 )
 
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.

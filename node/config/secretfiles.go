@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"sluice/node/backupfile"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 	"sluice/node/secret"
 	"sluice/node/webhook"
 )

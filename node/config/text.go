@@ -6,8 +6,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/node/webhook"

@@ -3,8 +3,8 @@ package config
 import (
 	"cmp"
 
-	"sluice/authapi/meter"
 	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
 	"sluice/node/tomlfile"
 )
 

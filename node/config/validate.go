@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )

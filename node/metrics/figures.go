@@ -11,7 +11,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/consensus"
-	"sluice/node/history"
+	"sluice/node/metrics/history"
 	"sluice/node/peer"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/docs/docstest"
 	"sluice/node"
 	"sluice/node/nodetest"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/node/netname"
+	"sluice/node/config/netname"
 )
 
 const (

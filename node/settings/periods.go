@@ -3,7 +3,7 @@ package settings
 import (
 	"context"
 
-	"sluice/authapi/period"
+	"sluice/authapi/usage/period"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )

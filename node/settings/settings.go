@@ -40,7 +40,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/config"
-	"sluice/node/routes"
+	"sluice/node/config/routes"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )

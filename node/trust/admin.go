@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 	"sluice/node/privilege"
 	"sluice/node/secret"
 )

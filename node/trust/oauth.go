@@ -11,8 +11,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/textfile"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"

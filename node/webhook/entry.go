@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"sluice/authapi/textfile"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
-	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"

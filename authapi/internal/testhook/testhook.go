@@ -9,13 +9,13 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
-	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/password"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/internal/queue"
 	"sluice/authapi/policy"
-	"sluice/authapi/queue"
 )
 
 // Parts are the parts of a server that tests drive directly, mostly so that they need not wait for a timer.

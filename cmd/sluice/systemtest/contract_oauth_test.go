@@ -14,7 +14,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest/idp"
+	"sluice/authapi/apitest/authtest/idp"
 	"sluice/cmd/sluice/sluicetest"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 )
 
 // protected is a cluster whose routes are rules for checks alone, and the application that a proxy guards with them.

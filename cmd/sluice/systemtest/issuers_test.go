@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // TestManual_Issuers_Long follows the walk-through of issuers.md, with the page's own file and the commands in its sentences.

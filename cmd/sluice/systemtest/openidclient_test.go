@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // TestOpenIDClient_Long lets the library openid-client use the OAuth endpoints of `sluice dev`.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // proxyFiles are all shipped configurations that a real program runs.

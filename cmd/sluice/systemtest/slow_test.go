@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 )
 
 // TestSlowClients_Long attacks a node with 2,000 connections that drip headers and bodies, while a good client goes on.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi/authtest"
+	"sluice/authapi/apitest/authtest"
 )
 
 // rawStatuses sends bytes and lists the statuses of what comes back until nothing has come for a while, "-" for none.

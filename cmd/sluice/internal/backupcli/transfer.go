@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"time"
 
-	"sluice/authapi/importfile"
 	"sluice/authapi/operator"
+	"sluice/authapi/operator/importfile"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"

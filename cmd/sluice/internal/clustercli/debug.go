@@ -11,8 +11,8 @@ import (
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/admin/diagnosis"
 	"sluice/node/adminapi"
-	"sluice/node/diagnosis"
 )
 
 // DebugCommand is `sluice debug`.

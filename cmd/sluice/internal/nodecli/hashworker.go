@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"sluice/authapi/hashworker"
+	"sluice/authapi/account/hashworker"
 	"sluice/cmd/sluice/internal/shell"
 )
 

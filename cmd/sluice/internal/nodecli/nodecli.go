@@ -15,7 +15,7 @@ import (
 	"strings"
 	"syscall"
 
-	"sluice/authapi/password"
+	"sluice/authapi/account/password"
 	"sluice/cmd/sluice/internal/devcluster"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/recovery"
+	"sluice/node/membership/recovery"
 )
 
 // RecoverCommand is `sluice cluster recover`.

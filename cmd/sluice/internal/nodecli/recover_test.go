@@ -10,8 +10,8 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/membership/recovery"
 	"sluice/node/nodetest"
-	"sluice/node/recovery"
 	"sluice/node/secret"
 )
 

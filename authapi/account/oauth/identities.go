@@ -1,0 +1,128 @@
+package oauth
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"sluice/authapi/account"
+	"sluice/authapi/account/password"
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+func (s *Service) handleListIdentities(c *edge.Call) error {
+	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	s.cluster.CatchUpToRead()
+	identities, err := s.state.IdentitiesOf(c.Principal.UserID)
+	if err != nil {
+		return err
+	}
+	list, next := []account.IdentityBody{}, ""
+	for i := range identities {
+		if identities[i].Provider <= after {
+			continue
+		}
+		if len(list) == limit {
+			next = list[limit-1].Provider
+			break
+		}
+		list = append(list, account.NewIdentityBody(&identities[i]))
+	}
+	return c.WritePage(list, next)
+}
+
+// finishLink links the identity to the user who began the link. The state machine refuses if that session has ended meanwhile.
+func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
+	user, err := s.state.User(st.UserID)
+	if err != nil {
+		return err
+	}
+	if user == nil {
+		return account.SessionEnded()
+	}
+	// The address only helps people to tell their accounts apart, so the link succeeds without it.
+	email, err := who.address(ctx)
+	if err != nil || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
+		email = ""
+	}
+	if normal, ok := web.NormalEmail(email); ok {
+		email = normal // as the account's own address is
+	}
+	identity := s.newIdentity(c, p, who, user.ID, email)
+	_, err = s.cluster.Propose(ctx, state.LinkIdentity{
+		Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
+	})
+	if cluster.RefusedWith(err, state.CodeConflict) {
+		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
+	}
+	if err != nil {
+		return err
+	}
+	if st.Return != "" {
+		returnTo(c, st, "linked", p.Name)
+		return nil
+	}
+	return c.WriteJSON(http.StatusOK, account.NewIdentityBody(&identity))
+}
+
+type unlinkRequest struct {
+	Password string `json:"password"`
+}
+
+// handleUnlink takes an identity away. It works for providers that are not configured any more. It needs what linking
+// needs: otherwise whoever has a token could lock the owner out.
+func (s *Service) handleUnlink(c *edge.Call) error {
+	name := c.Param(0)
+	if !providerName.MatchString(name) {
+		return web.NotFound()
+	}
+	var req unlinkRequest
+	if err := c.DecodeOptional(&req); err != nil {
+		return err
+	}
+	user, err := s.accounts.OwnAccount(c)
+	if err != nil {
+		return err
+	}
+	identities, err := s.state.IdentitiesOf(user.ID)
+	if err != nil {
+		return err
+	}
+	// The user must keep a way to sign in. The state machine cannot see that three things do not count: an identity of an
+	// unconfigured provider, an identity of a different issuer, and a one-time password.
+	hash, once := password.Of(user, c.Now)
+	subject, usable := "", hash != "" && !once
+	for _, i := range identities {
+		if i.Provider == name {
+			subject = i.Subject
+		} else if p := s.clients.Load().providers[i.Provider]; p != nil && p.vouchesFor(&i) {
+			usable = true
+		}
+	}
+	if subject == "" {
+		return &state.Refusal{Code: state.CodeNotFound}
+	}
+	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
+		return err
+	}
+	if !usable {
+		return &state.Refusal{Code: state.CodeLastSignIn}
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
+		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
+	})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}

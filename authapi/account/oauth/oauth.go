@@ -1,0 +1,117 @@
+// Package oauth signs users in through Google, GitHub or an OpenID Connect provider.
+//
+// Start with [Service.Configure], then follow a sign-in through begin.go, callback.go and signin.go. docs/oauth.md describes
+// what users and operators see.
+//
+// # Unfinished sign-ins
+//
+// An unfinished sign-in is kept in an encrypted cookie, so any node can finish it and beginning one writes nothing. With a
+// replicated record instead, any stranger could fill the state. In the state parameter, the PKCE verifier would reach browser
+// histories and the provider's logs.
+//
+// The callback records the state as used before it asks the provider. So if two nodes get the same callback, only one
+// continues. A 503 before that point leaves the cookie, and the callback can be retried. A code for /exchange is encrypted too
+// and stands for an identity, not a session, so an unused code leaves no session behind. Tokens return only to URIs that are
+// configured both when the sign-in begins and when it ends.
+//
+// # Identities
+//
+// An identity is a provider, an issuer and a subject. A new identity gets an account without a password if its e-mail address
+// is verified or trusted, and no account has that address.
+//
+// An identity is never linked to an account because their e-mail addresses match. Otherwise whoever registered an address first
+// would share the account with its real owner, and a provider could open other people's accounts. The owner can claim the
+// address, but only on request: most people in that situation own both accounts and want to link them. The other account is
+// kept, because its address may be a typing mistake.
+//
+// # Providers
+//
+// A provider's answer is trusted only if it is signed or comes from the provider's own endpoint. Redirects are not followed,
+// and the size and time of answers are bounded. A provider's error text is not passed on to clients.
+package oauth
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"sluice/authapi/account"
+	"sluice/authapi/apiconfig"
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/browser"
+)
+
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State       cluster.State
+	Cluster     *cluster.Client
+	Credentials *credential.Store
+	Browsers    *browser.Rules
+	Accounts    *account.Service
+	Clock       cluster.Clock
+	Logger      *slog.Logger
+
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
+}
+
+// Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for
+// concurrent use.
+type Service struct {
+	cfg         Config
+	state       cluster.State
+	cluster     *cluster.Client
+	credentials *credential.Store
+	browsers    *browser.Rules
+	accounts    *account.Service
+	clock       cluster.Clock
+	log         *slog.Logger
+
+	clients   atomic.Pointer[clients]
+	redirects atomic.Pointer[Redirects]
+}
+
+// New returns the Service for cfg. It starts no goroutines.
+func New(cfg Config) *Service {
+	return &Service{
+		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, credentials: cfg.Credentials,
+		browsers: cfg.Browsers, accounts: cfg.Accounts, clock: cfg.Clock, log: cfg.Logger,
+	}
+}
+
+// Routes returns the endpoints of this package.
+func (s *Service) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery, Claims: s.hasProvider},
+		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery},
+		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},
+		{Method: "GET", Pattern: authPath + "/identities", Handle: s.handleListIdentities, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
+		{Method: "POST", Pattern: authPath + "/identities/{provider}/link", Handle: s.handleBeginLink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "DELETE", Pattern: authPath + "/identities/{provider}", Handle: s.handleUnlink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+	}
+}
+
+func (s *Service) hasProvider(name string) bool {
+	_, ok := s.clients.Load().providers[name]
+	return ok
+}
+
+// Redirects holds the URIs that sign-ins may return to.
+type Redirects map[string]struct{}
+
+// SetRedirects replaces the URIs that sign-ins may return to, also for sign-ins that have begun.
+func (s *Service) SetRedirects(uris Redirects) { s.redirects.Store(&uris) }
+
+// ProvidersFor returns the sorted names of the providers, or none if sign-ins may return to none of these URIs.
+func (s *Service) ProvidersFor(uris ...string) []string {
+	if !slices.ContainsFunc(uris, s.mayReturnTo) {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(s.clients.Load().providers))
+}
+
+// Close stops the discovery of providers and closes idle connections to them. It may be called more than once.
+func (s *Service) Close() { s.clients.Load().close() }

@@ -1,0 +1,56 @@
+package browser
+
+import (
+	"net/http"
+	"strings"
+
+	"sluice/authapi/console"
+	"sluice/authapi/credential"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
+)
+
+// GuardRoute refuses a request to a configured route if another site may have made the browser send it with the session's cookie. host is
+// that of the client's request, also in a check.
+//
+// Unlike CheckCSRF it checks the Origin of safe methods too. A WebSocket handshake is a GET, and a proxy may hide from the check that it is
+// a handshake. And an upstream's CORS headers may let any page read the answer.
+func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []byte) error {
+	if sessionID == "" {
+		return credential.Invalid("the cookie does not hold a session; send other credentials in a header")
+	}
+	h := &r.HTTP.Request.Header
+	origin := h.PeekBytes(web.HeaderOrigin)
+	if len(origin) > 0 || len(h.Peek("Sec-Websocket-Key")) > 0 || web.EqualFold(h.Peek("Upgrade"), "websocket") {
+		own := need.Route
+		listed := own.CORS != nil && own.Settings.CORS.Credentials && own.CORS.Allows(origin)
+		if !listed && !r.Rules.ownOrigin(origin, host) {
+			return web.NewProblem(http.StatusForbidden, "csrf_failed", "with a session's cookie, Origin must be that of public_url or one of cors.origins")
+		}
+	}
+	if need.Safe {
+		return nil
+	}
+	return r.Rules.checkCSRFToken(h, sessionID)
+}
+
+// WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins, "" if it has no others.
+func (b *Rules) WithoutCookies(header string) string {
+	if !strings.Contains(header, cookieAccess) { // which is part of all their names
+		return header
+	}
+	var kept []string
+	for pair := range strings.SplitSeq(header, ";") {
+		name, _, _ := strings.Cut(pair, "=")
+		if pair = strings.TrimSpace(pair); pair != "" && !b.ownCookie(strings.TrimSpace(name)) {
+			kept = append(kept, pair)
+		}
+	}
+	return strings.Join(kept, "; ")
+}
+
+func (b *Rules) ownCookie(name string) bool {
+	n := b.cookies
+	return n != nil && (name == n.access || name == n.refresh || name == n.csrf) || strings.HasPrefix(name, b.OAuthCookiePrefix()) ||
+		console.IsCookie(name)
+}

@@ -1,0 +1,75 @@
+package quotas_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"sluice/limiter/quota"
+	"sluice/node/limits/quotas"
+	"sluice/raftfsm/fsmtest"
+	"sluice/raftfsm/state"
+)
+
+func TestPruner_EndsHoldsAndDeletesTheBalancesOfRevokedKeys(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: 5})
+	f.Register("a")
+	f.CreateKey("key_a", "a")
+	name := quota.BalanceName{Organization: "org_a", Policy: "trial", By: quota.ByKey, Subject: "key_a"}
+	f.ChangeBalance(quota.BalanceChange{Name: name, Create: true})
+	f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "trial", Amount: 100}})
+	f.OpenHold(name, 30)
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) }, Retention: 24 * time.Hour, MaxClockSkew: time.Second,
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) { return f.Must(c), nil },
+	}
+	pass := func(d time.Duration, wantPrefixes string, wantLeft int64) {
+		t.Helper()
+		f.Now += d.Milliseconds()
+		f.Must(state.Horizon{Until: f.Now + 5000})
+		fsmtest.Get[bool](t)(p.Sweep(t.Context(), nil))
+		fsmtest.Get[[]byte](t)(p.Page(t.Context(), quota.RecordPrefix, nil))
+		for _, prefix := range []byte{quota.ListPrefix, quota.EntryPrefix, quota.GrantPrefix} {
+			fsmtest.Get[[]byte](t)(p.BalancePage(t.Context(), prefix, nil))
+		}
+		var prefixes []byte
+		err := f.View.EachQuota(nil, nil, func(key, value []byte) (bool, error) {
+			prefixes = append(prefixes, key[0])
+			return true, quota.Check(key, value)
+		})
+		if left := f.Quota(name.ID()).Limit; err != nil || string(prefixes) != wantPrefixes || left != wantLeft {
+			t.Errorf("after %v: keys %s, %d left, %v; want %s and %d", d, prefixes, left, err, wantPrefixes, wantLeft)
+		}
+	}
+	pass(61*time.Second, "bhirtvwxy", 100)
+	pass(time.Second, "bhirtvwxy", 70)
+	pass(48*time.Hour, "brtvwxy", 70)
+	f.Must(state.RevokeKey{KeyID: "key_a", Actor: fsmtest.Owner("a"), At: f.Now})
+	pass(23*time.Hour, "brtvwxy", 70)
+	pass(2*time.Hour, "b", 0)
+}
+
+func TestPruner_EndsTheLeaseOfASilentNode(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: 5})
+	f.Must(state.SyncQuotas{Node: "node_a", Sync: quota.Encode(quota.Sync{Number: 1, File: 1, Lease: time.Second})})
+	f.Must(state.SyncQuotas{Node: "node_b", Sync: quota.Encode(quota.Sync{Number: 1, File: 2})})
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	p := quotas.Pruner{
+		View: f.View, Clock: time.Now, Active: func() bool { return true }, DeadAfter: time.Second, Log: fsmtest.Quiet(),
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
+			cancel()
+			return f.Must(c), nil
+		},
+	}
+	start := time.Now()
+	p.Run(ctx)
+	book := fsmtest.Get[*quota.Book](t)(quota.Read[quota.Book](f.View, quota.BookKey()))
+	if took := time.Since(start); !book.Holder("node_a").Lapsed || book.Holder("node_b").Lapsed || took < 1500*time.Millisecond {
+		t.Errorf("after %v: %+v", took, book.Holders)
+	}
+}
