@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/node/timeouts"
 	"sluice/raftfsm/state"
 )
 
@@ -49,7 +50,7 @@ func (g *batchGate) release(busy func() bool) {
 
 // commitsSlowly reports whether this node leads on a slow disk and has entries that are not committed yet.
 func (k *Raft) commitsSlowly() bool {
-	if k.appends.latest().slow < 2 || !k.Leads() {
+	if _, slowFor := k.appends.pace(time.Now()); slowFor < 2*timeouts.SlowWrite || !k.Leads() {
 		return false
 	}
 	writing, _ := k.appends.longest(time.Now())

@@ -240,7 +240,7 @@ func (s *Disks) retired() string {
 	if reason := s.unwritable(); reason != "" {
 		return reason
 	}
-	if stall := s.stall.Load(); stall != nil && !s.speed.Load().shared {
+	if stall := s.stall.Load(); stall != nil && !s.speed.Load().others.shared() {
 		return "not ready for writes: " + *stall
 	}
 	return ""

@@ -16,9 +16,8 @@ import (
 const (
 	pathWriteTime = "/v1/write-time"
 
-	// A disk is slow if at least slowWrites writes in a row were slow, and that has lasted for slowFor. Anything less is noise.
-	slowWrites = 3
-	slowFor    = 3 * time.Second
+	// slowAfter is how long all writes must have been slow before the disk counts as slow. Anything less is noise.
+	slowAfter = 3 * time.Second
 	// A node steps aside if a majority is muchFaster times as fast, and stays aside while that is stillFaster times as fast.
 	muchFaster  = 3
 	stillFaster = 2
@@ -45,32 +44,29 @@ var keyTrialWrite = []byte("TrialWrite")
 
 // recentWrites describes the latest finished writes.
 type recentWrites struct {
-	took      time.Duration // of the last one
-	ended     time.Time
-	slow      int // how many in a row were slow
-	slowSince time.Time
+	took  time.Duration // of the last one
+	ended time.Time
+	// slowFor is the sum of the writes since the last fast one. Each adds at most timeouts.Write, because a pause of the whole
+	// process makes one write look very long.
+	slowFor time.Duration
 }
 
 func (r *recentWrites) add(ended time.Time, took, slowWrite time.Duration) {
 	r.took, r.ended = took, ended
+	r.slowFor += min(took, timeouts.Write)
 	if took < slowWrite {
-		r.slow = 0
-		return
+		r.slowFor = 0
 	}
-	if r.slow == 0 {
-		r.slowSince = ended.Add(-took)
-	}
-	r.slow++
 }
 
-// pace returns how long writes take now, and whether they have been slow for too long to be noise.
-func (o *operations) pace(now time.Time) (took time.Duration, slow bool) {
-	running, _ := o.longest(now)
-	r := o.latest()
-	if running >= o.slowWrite {
-		r.add(now, max(running, r.took), o.slowWrite)
+// pace returns how long writes take now, and for how long they have been slow. It includes a running write.
+func (o *operations) pace(now time.Time) (took, slowFor time.Duration) {
+	r := o.latest() // first, or a write that ends in between would count twice
+	took = r.took
+	if running, _ := o.longest(now); running >= o.slowWrite {
+		r.add(now, running, o.slowWrite)
 	}
-	return r.took, r.slow >= slowWrites && r.ended.Sub(r.slowSince) >= slowFor
+	return max(took, r.took), r.slowFor
 }
 
 func (o *operations) latest() recentWrites {
@@ -94,7 +90,7 @@ func (c comparison) shared() bool { return c.similar > 0 && c.voters-1-c.similar
 // speed is what a node has concluded about its log's disk. The zero value describes a healthy disk.
 type speed struct {
 	took   time.Duration // of a write, when the disk was last slow
-	shared bool          // see comparison.shared
+	others comparison    // the latest
 
 	slowSince, asideSince time.Time // zero if the disk is not slow, or the node is in service
 	slowAt, outpacedAt    time.Time // when that was last seen
@@ -102,7 +98,7 @@ type speed struct {
 
 // next returns the conclusion after another look at the disks.
 func (s speed) next(now time.Time, took time.Duration, slow bool, c comparison) speed {
-	s.shared = c.shared()
+	s.others = c
 	if slow {
 		s.took, s.slowAt = took, now
 		if s.slowSince.IsZero() {
@@ -116,7 +112,7 @@ func (s speed) next(now time.Time, took time.Duration, slow bool, c comparison) 
 	case slow && c.outpaced() && !s.aside():
 		s.asideSince = now
 	case !slow && (!s.aside() || now.Sub(s.slowAt) >= returnAfter):
-		return speed{shared: s.shared}
+		return speed{others: c}
 	case now.Sub(s.outpacedAt) >= returnAfter:
 		s.asideSince = time.Time{}
 	}
@@ -144,10 +140,10 @@ func (s *Disks) RefusesRequests() bool {
 	return current.aside() && time.Since(current.asideSince) >= refuseAfter
 }
 
-// pace is operations.pace for the log. One stalled write makes the disk slow too.
+// pace returns how long writes to the log take, and whether its disk is slow or stalled.
 func (s *Disks) pace() (took time.Duration, slow bool) {
-	took, slow = s.appends.pace(time.Now())
-	return took, slow || took > s.config.AppendTimeout.D() && s.stall.Load() != nil
+	took, slowFor := s.appends.pace(time.Now())
+	return took, slowFor >= slowAfter || took > s.config.AppendTimeout.D() && s.stall.Load() != nil
 }
 
 // watchSpeed compares the log's disk with those of the voters whenever it seems slow, until ctx ends.
@@ -223,7 +219,7 @@ func (rp *Replica) serveWriteTime(ctx context.Context, _ string, _ struct{}) (ti
 	}
 	ended := s.appends.ended.Wait()
 	running, _ := s.appends.longest(time.Now())
-	if last := s.appends.latest(); last.slow > 0 && time.Since(last.ended) < timeouts.Write {
+	if last := s.appends.latest(); last.slowFor > 0 && time.Since(last.ended) < timeouts.Write {
 		return max(last.took, running), nil // a slow disk gets no extra work
 	}
 	if running == 0 {

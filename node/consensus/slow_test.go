@@ -88,6 +88,27 @@ func TestDisks_AStalledLeaderStaysIfNoMajorityIsBetter(t *testing.T) {
 	}
 }
 
+func TestDisks_AStallOutlastsItsWriteIfOthersCanLead(t *testing.T) {
+	t.Parallel()
+	for _, others := range []comparison{{voters: 3, faster: 2}, {voters: 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newTestDisks()
+			s.speed.Store(&speed{others: others})
+			for _, took := range []time.Duration{2400 * time.Millisecond, time.Millisecond} {
+				end := s.appends.begin()
+				time.Sleep(took)
+				s.noteStalls(time.Now())
+				s.noteStalls(time.Now())
+				end()
+				s.noteStalls(time.Now())
+				if reason := s.retired(); (reason != "") != (others.faster > 0 && took > time.Second) {
+					t.Errorf("%+v: after a write of %v, the reason to stand back is %q", others, took, reason)
+				}
+			}
+		})
+	}
+}
+
 // countingStore counts the calls of SetUint64, which return err.
 type countingStore struct {
 	raft.InmemStore

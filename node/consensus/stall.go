@@ -106,6 +106,8 @@ func (s *Disks) noteStalls(now time.Time) {
 		text = fmt.Sprintf("the raft log's %s for %s", StalledDiskText, appending.Round(100*time.Millisecond))
 	case applying > 0:
 		text = fmt.Sprintf("the state's %s for %s", StalledDiskText, applying.Round(100*time.Millisecond))
+	case s.appends.latest().took > bound && s.speed.Load().others.outpaced():
+		return // a stall lasts until a write is in time, or the node would lead again before the others could elect
 	default:
 		if before != nil {
 			s.stall.Store(nil)
