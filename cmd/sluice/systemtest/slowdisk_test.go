@@ -41,7 +41,6 @@ func TestSlowDisk_Long(t *testing.T) {
 	}
 	for _, fault := range faults {
 		t.Run(fmt.Sprint(fault.who, " ", fault.delay), func(t *testing.T) {
-			t.Parallel()
 			fault.try(t, lasts)
 		})
 	}
