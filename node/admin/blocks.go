@@ -58,7 +58,7 @@ func showBlock(b state.Block) adminapi.Block {
 func (s *Blocks) add(r *http.Request, in adminapi.BlockRequest) (adminapi.Block, error) {
 	b, err := s.newBlock(in)
 	if err == nil {
-		err = s.propose(r.Context(), state.SetBlock{Block: b, Audit: blockEvent("block.added", r, b)})
+		err = s.propose(r.Context(), state.SetBlock{Block: b, Audit: operatorEvent("block.added", r, b)})
 	}
 	return showBlock(b), err
 }
@@ -66,7 +66,7 @@ func (s *Blocks) add(r *http.Request, in adminapi.BlockRequest) (adminapi.Block,
 func (s *Blocks) remove(r *http.Request, in adminapi.UnblockRequest) (adminapi.Unblocked, error) {
 	b, err := s.newBlock(adminapi.BlockRequest{Network: in.Network, Note: in.Note})
 	if err == nil {
-		err = s.propose(r.Context(), state.SetBlock{Block: b, Remove: true, Audit: blockEvent("block.removed", r, b)})
+		err = s.propose(r.Context(), state.SetBlock{Block: b, Remove: true, Audit: operatorEvent("block.removed", r, b)})
 	}
 	return adminapi.Unblocked{Network: b.Network}, err
 }
@@ -88,7 +88,7 @@ func (s *Blocks) newBlock(in adminapi.BlockRequest) (b state.Block, err error) {
 	return b, nil
 }
 
-func blockEvent(name string, r *http.Request, b state.Block) []state.AuditEvent {
+func operatorEvent(name string, r *http.Request, b state.Block) []state.AuditEvent {
 	by := adminhttp.Operator(r)
 	e := state.AuditEvent{
 		ID: web.NewID(web.IDEvent, time.UnixMilli(b.CreatedAt)), Event: name, At: b.CreatedAt, Result: cluster.ResultSuccess,
