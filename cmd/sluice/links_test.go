@@ -89,10 +89,21 @@ func leadsSomewhere(files fs.FS, link string) bool {
 		return err == nil
 	}
 	text, err := fs.ReadFile(files, name)
-	headings := markdownHeading.FindAllStringSubmatch(markdownFence.ReplaceAllString(string(text), ""), -1)
-	return err == nil && slices.ContainsFunc(headings, func(m []string) bool {
-		return anchor == strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
-	})
+	return err == nil && slices.Contains(anchorsOf(string(text)), anchor)
+}
+
+// knownAnchors holds the results of anchorsOf, because hundreds of links lead to the same few pages.
+var knownAnchors sync.Map
+
+func anchorsOf(page string) (anchors []string) {
+	if known, ok := knownAnchors.Load(page); ok {
+		return known.([]string)
+	}
+	for _, m := range markdownHeading.FindAllStringSubmatch(markdownFence.ReplaceAllString(page, ""), -1) {
+		anchors = append(anchors, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	knownAnchors.Store(page, anchors)
+	return anchors
 }
 
 func TestDocs_LinksLeadSomewhere(t *testing.T) {
