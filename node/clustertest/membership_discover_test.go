@@ -143,22 +143,13 @@ func TestDiscovery_OneNameForAll(t *testing.T) {
 		t.Errorf("two clusters: %s and %s", a, b)
 	}
 
-	// Its volume is lost: under its address the old one is still a member, so an operator has to say that it is gone.
+	// Its volume is lost: it joins as a new node, although the old one is still a member at that address.
 	lost := c.Followers()[0]
 	m := c.Members[lost]
 	old := m.Node.ID()
 	c.Stop(lost)
 	m.Dir = t.TempDir()
 	m.Config.DataDir = m.Dir
-	err = nodetest.WaitEnded(t, c.Start(lost))
-	c.Stop(lost)
-	if err == nil {
-		t.Fatal("a second node at a member's address")
-	}
-	var removed node.RemovedNode
-	if err := nodetest.AdminPost(c.Members[c.Leader()], "/v1/cluster/remove", node.RemoveNode{Node: old}, &removed); err != nil {
-		t.Fatal(err)
-	}
 	c.Start(lost)
 	c.WaitReady()
 	if m.Node.ID() == old {

@@ -105,6 +105,14 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 			return nil
 		})
 	}
+	for _, r := range groupRates {
+		eventually(t, 3*readyWithin, "the short windows that the restart has cost are over", func() error {
+			if res, err := send(g.urls[0], request{path: "/" + r.name, key: key.secret}); err != nil || res.status != http.StatusOK {
+				return fmt.Errorf("got %v, %v", res, err)
+			}
+			return nil
+		})
+	}
 	return g
 }
 
