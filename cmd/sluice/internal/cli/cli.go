@@ -116,8 +116,19 @@ func NewParser(options ...kong.Option) (*kong.Kong, error) {
 		headings,
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.NamedMapper("seconds", kong.MapperFunc(decodeSeconds)),
-		benchcli.Variables(),
+		kong.PostBuild(setBenchVariables),
 	}, options...)...)
+}
+
+// setBenchVariables gives the variables only to the command that uses them. Kong expands every variable again for each flag
+// in its scope, so global ones would slow down the start of all commands.
+func setBenchVariables(parser *kong.Kong) error {
+	for _, command := range parser.Model.Children {
+		if command.Name == "bench" {
+			command.Tag.Vars = command.Tag.Vars.CloneWith(benchcli.Variables())
+		}
+	}
+	return nil
 }
 
 // Run runs a command line, which does not include the program's name, and returns the exit code.
