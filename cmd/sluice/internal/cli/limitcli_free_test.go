@@ -1,4 +1,4 @@
-package limitcli_test
+package cli_test
 
 import (
 	"encoding/json"

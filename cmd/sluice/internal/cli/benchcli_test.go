@@ -1,4 +1,4 @@
-package benchcli_test
+package cli_test
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package clustercli_test
+package cli_test
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package backupcli_test
+package cli_test
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package keycli_test
+package cli_test
 
 import (
 	"bytes"

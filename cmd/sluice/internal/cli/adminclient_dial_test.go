@@ -1,4 +1,4 @@
-package adminclient_test
+package cli_test
 
 import (
 	"encoding/pem"

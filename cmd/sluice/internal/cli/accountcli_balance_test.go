@@ -1,4 +1,4 @@
-package accountcli_test
+package cli_test
 
 import (
 	"testing"

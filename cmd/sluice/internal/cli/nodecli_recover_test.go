@@ -1,4 +1,4 @@
-package nodecli_test
+package cli_test
 
 import (
 	"encoding/json"
