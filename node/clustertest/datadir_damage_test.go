@@ -1,4 +1,4 @@
-package datadir_test
+package clustertest_test
 
 import (
 	"bytes"
@@ -16,8 +16,6 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
 )
-
-func TestMain(m *testing.M) { nodetest.Main(m) }
 
 const (
 	users    = 60 // enough for FrequentSnapshots to cut the log
