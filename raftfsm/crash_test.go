@@ -3,6 +3,7 @@ package raftfsm_test
 import (
 	"bufio"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -27,6 +28,10 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 		return
+	}
+	flag.Parse()
+	if flag.Lookup("test.run").Value.String() == "" { // `.ci/run long` runs those that take long
+		flag.Set("test.skip", "_Long$")
 	}
 	os.Exit(m.Run())
 }

@@ -89,7 +89,7 @@ func TestHashIndex_IsAMap(t *testing.T) {
 
 // Every id comes back as it was, whichever form it has.
 // After a start the index is filled in the order of the hashes.
-func TestHashIndex_FilledInOrder(t *testing.T) {
+func TestHashIndex_FilledInOrder_Long(t *testing.T) {
 	t.Parallel()
 	x := raftfsm.NewHashIndex()
 	const n = 20_000 // of one shard

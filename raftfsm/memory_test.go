@@ -14,7 +14,7 @@ import (
 )
 
 // The same log gives the same results and reads in Badger, with its indexes and a warm cache, and in memory without either.
-func TestView_AgreesWithPlainReadsInMemory(t *testing.T) {
+func TestView_AgreesWithPlainReadsInMemory_Long(t *testing.T) {
 	t.Parallel()
 	for level := uint64(1); level <= state.Level; level++ {
 		logs := randomLog(t, level, 1000)

@@ -164,7 +164,7 @@ func TestWriteReplaced_EndsSessions(t *testing.T) {
 	}
 }
 
-func TestWriteReplaced_RefusesDamage(t *testing.T) {
+func TestWriteReplaced_RefusesDamage_Long(t *testing.T) {
 	t.Parallel()
 	f := fsmtest.GoldenState(t)
 	backup := fsmtest.TakeSnapshot(t, f.FSM)

@@ -112,7 +112,7 @@ func TestSnapshot_PersistFailureCancels(t *testing.T) {
 }
 
 // Whatever is wrong with a snapshot, the restore ends the process, and the old state is there after the next start.
-func TestRestore_BadSnapshotLeavesTheOldState(t *testing.T) {
+func TestRestore_BadSnapshotLeavesTheOldState_Long(t *testing.T) {
 	t.Parallel()
 	good := fsmtest.TakeSnapshot(t, fsmtest.GoldenState(t).FSM)
 	other := fsmtest.Fresh(t)
