@@ -1,3 +1,5 @@
+//go:build full
+
 package table_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build full
+
 package routes_test
 
 import (
