@@ -11,23 +11,29 @@ import (
 // savedWindow is the shortest window whose shares survive kill -9.
 const savedWindow = time.Minute
 
-// excess returns by how many units the admissions of a period may exceed their limit. It is 0 if no fault touched the period.
+// drawWait is limits.draw_wait. A request under a quota that has waited longer for the log may pass without an allowance.
+const drawWait = 250 * time.Millisecond
+
+// excess returns by how many units the admissions of a period may exceed their limit. For a rate, it is 0 if no fault touched
+// the period.
 func (h *History) excess(l *Limit, admitted []*Request, period Span) int64 {
-	faults := h.faultsIn(period)
-	if !h.Serve || len(faults) == 0 {
+	if !h.Serve {
 		return 0
 	}
-	var inDoubt int64
+	faults := h.faultsIn(period)
+	var inDoubt, late int64
 	var certain []*Request
 	for _, r := range admitted {
 		if slices.ContainsFunc(faults, func(f Fault) bool { return r.overlaps(f.From, f.Recovered) }) {
 			inDoubt += r.Cost
+		} else if r.Return.Sub(r.Call) > drawWait {
+			late += r.Cost
 		} else {
 			certain = append(certain, r)
 		}
 	}
 	if l.Quota {
-		return min(inDoubt, h.quotaLeft(l, faults, certain))
+		return late + min(inDoubt, h.quotaLeft(l, faults, certain))
 	}
 	// Shares that are only out of reach cannot be spent again after the recovery.
 	lost, unreachable := h.sharesInDoubt(l, faults, period)

@@ -49,6 +49,14 @@ func TestCheck_Excess(t *testing.T) {
 	}
 }
 
+func TestCheck_LateDraw(t *testing.T) {
+	h := History{Serve: true, Limits: []Limit{{Name: "l", Algorithm: Fixed, Units: 60, Window: Month, Quota: true}}}
+	h.Requests = []Request{admit(1, 3, 4.5), admit(60, 5, 5)}
+	wantViolation(t, "the log was late", h, LimitExceeded, false)
+	h.Requests[0].Return = at(3.2)
+	wantViolation(t, "the log was in time", h, LimitExceeded, true)
+}
+
 func TestCheck_KeysInDoubt(t *testing.T) {
 	for _, c := range []struct {
 		name, node    string
