@@ -18,18 +18,19 @@ type batchGate struct {
 	open chan struct{} // closed to release the waiting proposals; nil if there are none
 }
 
-// wait returns once busy is false. All waiting callers return together, so that their entries share a write.
+// wait returns once busy is false. All waiting callers return together, so that their entries share a write. A new caller
+// never overtakes them, because its write would keep them waiting.
 func (g *batchGate) wait(ctx context.Context, busy func() bool) error {
-	if !busy() {
-		return nil
-	}
 	g.mu.Lock()
-	if g.open == nil {
+	if g.open == nil && busy() {
 		g.open = make(chan struct{})
 		go g.release(busy)
 	}
 	open := g.open
 	g.mu.Unlock()
+	if open == nil {
+		return nil
+	}
 	select {
 	case <-open:
 		return nil
