@@ -92,7 +92,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,
 			[]string{"b: gossip still hears it", "c: gossip still hears it"}},
 		{"only the peer port is cut", 3, func(v survey) { v.silence("c", context.DeadlineExceeded, true) }, 0, []string{"reach its peer address, c:7100"}},
-		{"another node answers", 3, func(v survey) { v.silence("c", peer.ErrOtherNode, true) }, 0, []string{"first run `sluice cluster remove c`, then start that node"}},
+		{"another node answers", 3, func(v survey) { v.silence("c", peer.ErrOtherNode, true) }, 0, []string{"start it at another address, or run `sluice cluster remove c`"}},
 		{"another cluster answers", 3, func(v survey) { v.silence("c", peer.ErrOtherCluster, false) }, 0, []string{"c: the connection to c:7100 is not trusted"}},
 		{"only the asked node misses it", 3, func(v survey) { v.silence("c", dead, true); reaches(v, "b", "c", true) }, 0, []string{"a and c: let them reach each other's peer"}},
 		{"followers are cut apart", 3, func(v survey) { reaches(v, "c", "b", false) }, 0, []string{"b and c: let them reach each other's peer addresses, b:7100 and c:7100"}},
