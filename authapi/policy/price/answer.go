@@ -58,7 +58,7 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 		if !stated {
 			return cost, Unserved
 		}
-	case !stated || !a.Complete || seen.failed():
+	case !stated || !a.Complete || a.Body.unfinished() || seen.failed():
 		return cost, Unpriced
 	case a.Body.stream && header == 0 && most <= 0: // in a stream, 0 is a placeholder
 		return cost, Unpriced

@@ -51,6 +51,11 @@ func TestJudge(t *testing.T) {
 		"error in the last element": {plainJSON, "", "[" + usage + "," + failure + "]", "", 150, Unpriced},
 		"error in an earlier line":  {lines, "", failure + "\n" + usage, "", 150, Stated},
 		"no error":                  {sse, "", stream(usage, `{"error":null,"errors":"a","x":{"error":"a","type":"error"}}`), "", 150, Stated},
+		"only the opening":          {sse, "", stream(start, text), "", 101, Unpriced},
+		"a relay adds the end":      {sse, "", stream(start, text, `{"type":"message_stop"}`, "[DONE]"), "", 101, Unpriced},
+		"only input has a price":    {sse, "", stream(start, text, `{"type":"message_delta"}`), "", 101, Stated},
+		"half an event":             {sse, "", stream(usage) + `data: {"text":"a`, "", 150, Unpriced},
+		"half a document":           {plainJSON, "", `{"n":150,"text":"a`, "", 150, Unpriced},
 		"dictated error":            {"text/plain", "", failure, "", 0, Unpriced},
 	} {
 		a := read(tt.kind, tt.body, nil, m)

@@ -65,6 +65,12 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 // client has dictated.
 func (b *Body) structured() bool { return b.json || b.scanner.events }
 
+// unfinished reports whether the content shows that the answer has broken off. HTTP cannot show that if the body ends
+// with its connection (RFC 9112, section 6.3), or if a relay ends it properly.
+func (b *Body) unfinished() bool {
+	return b.structured() && (b.scanner.progress.opened || b.scanner.value.depth > 0)
+}
+
 // Scan takes the next bytes of the body, as the upstream sent them.
 func (b *Body) Scan(p []byte) {
 	if len(p) > 0 {

@@ -162,6 +162,7 @@ func (v *valueState) nextElement() {
 func (s *scanner) endNumber() {
 	v := &s.value
 	if most, wanted := s.found[string(v.path)]; wanted && v.depth <= maxDepth && len(v.number) <= maxNumber {
+		s.progress.current.cost = true
 		if n, ok := parseValue(string(v.number)); ok && n > most {
 			s.found[string(v.path)] = n
 		}
