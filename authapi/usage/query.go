@@ -263,8 +263,11 @@ func (p *parser) mediaType() (chosen string) {
 func (q *query) fit(extent state.UsageExtent) (dropped []Gap) {
 	hourly, kept := int64(extent.HoursFrom)*daySeconds, int64(0)
 	round := func(at int64) int64 {
-		if at = q.zone.HourStart(at); at < hourly {
-			return q.zone.DayStart(at)
+		at = q.zone.HourStart(at)
+		if day := q.zone.DayStart(at); at < hourly && day < at {
+			// A period in another time zone begins within a day. The report cannot agree with it, and must say so.
+			dropped = append(dropped, Gap{formatTime(day), formatTime(at), gapDropped})
+			return day
 		}
 		return at
 	}
@@ -276,7 +279,7 @@ func (q *query) fit(extent state.UsageExtent) (dropped []Gap) {
 		kept = max(kept, q.zone.HourStart(hourly+hourSeconds-1))
 	}
 	if end := min(kept, q.until); q.since < end {
-		dropped = []Gap{{formatTime(q.since), formatTime(end), gapDropped}}
+		dropped = append(dropped, Gap{formatTime(q.since), formatTime(end), gapDropped})
 	}
 	q.since = max(q.since, kept)
 	q.until = max(q.until, q.since)

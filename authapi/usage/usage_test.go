@@ -195,6 +195,12 @@ func TestUsage_OldDays(t *testing.T) {
 		if r := u.Report(query + "day"); r.Since[:10] != want[0][:10] || !slices.Equal(r.Gaps, []usage.Gap{{From: "2026-01-01T00:00:00Z", Until: r.Since, Reason: "dropped"}}) {
 			t.Errorf("since is %s after the gaps %v, want the first day that is kept", r.Since, r.Gaps)
 		}
+		// A month in Los Angeles begins at 08:00 in UTC, and those hours are gone.
+		day := want[0][:10]
+		gap := usage.Gap{From: day + "T00:00:00Z", Until: day + "T08:00:00Z", Reason: "dropped"}
+		if r := u.Report("?until=2026-03-01&since=" + gap.Until); day < "2026-02-25" && !slices.Equal(r.Gaps, []usage.Gap{gap}) {
+			t.Errorf("the gaps are %v, want %v", r.Gaps, gap)
+		}
 	}
 }
 
