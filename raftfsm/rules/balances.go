@@ -6,6 +6,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
 
@@ -69,7 +70,7 @@ func resultOf(outcome quota.Outcome) state.Result {
 // changeHold applies the command of that name.
 func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 	change, err := quota.Decode[quota.HoldChange](c.Change)
-	if err != nil || !batch.ValidID(change.Organization) {
+	if err != nil || !batch.ValidID(change.Organization) || !state.ValidUsage(c.Usage) {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	org := liveOrg(b, change.Organization)
@@ -81,6 +82,9 @@ func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 		result = resultOf(outcome)
 		result.ExpiresAt = expiresAt
 	})
+	if len(c.Usage) > 0 && result.Refused == "" && result.Outcome == string(quota.Done) {
+		usage.AddRows(b, c.Usage, c.MaxRows)
+	}
 	return result
 }
 

@@ -15,7 +15,14 @@ func (ChangeBalance) CommandType() uint16 { return TypeChangeBalance }
 // expiry. The proposer checks the caller's rights, as for any other spending.
 type ChangeHold struct {
 	Change []byte `cbor:"1,keyasint"` // an encoded quota.HoldChange
+	// Usage is added if the outcome is quota.Done, so that a crash cannot separate a settlement from its usage. Usage and
+	// MaxRows are like the Rows and MaxRows of [AddUsage].
+	Usage   []byte `cbor:"70,keyasint,omitempty" level:"6"`
+	MaxRows uint64 `cbor:"71,keyasint,omitempty" level:"6"`
 }
+
+// HoldUsageLevel is the level from which ChangeHold can have Usage.
+const HoldUsageLevel = 6
 
 // CommandType implements Command.
 func (ChangeHold) CommandType() uint16 { return TypeChangeHold }

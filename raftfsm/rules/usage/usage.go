@@ -50,6 +50,23 @@ func Add(b *batch.Batch, c state.AddUsage) state.Result {
 	return state.Result{Count: in.taken}
 }
 
+// AddRows adds the few valid rows that another command carries. That command sees to it that they count only once.
+func AddRows(b *batch.Batch, rows []byte, maxRows uint64) {
+	extent := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent)
+	in := arriving(rows, state.UsageCells.AppendSum)
+	for in.more {
+		switch {
+		case in.Name.Day() < extent.DaysFrom:
+			in.take()
+		case maxRows > 0:
+			extent.Bytes += addBounded(b, in, maxRows)
+		default:
+			extent.Bytes += usageTable.add(b, in)
+		}
+	}
+	b.Store(record.AtUsageExtent, extent)
+}
+
 // AddKeyUses applies a state.AddKeyUses. It leaves the extent alone: no PruneUsage removes these pages.
 func AddKeyUses(b *batch.Batch, c state.AddKeyUses) state.Result {
 	if !batch.ValidID(c.Run) || !state.ValidKeyUses(c.Rows) {
