@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,8 @@ type QuotaLog struct {
 	wake    chan struct{} // wakes Sync
 	upgrade upgrade
 	lease   lease
+
+	holdWatchers sync.Map // *holdWatcher by quota.HoldID
 
 	bookings    *os.File // nil if the node keeps none on disk
 	previousInc uint64   // the incarnation of the last process that has opened Config.Dir
@@ -108,6 +111,7 @@ func (q *QuotaLog) keeps(c *Charge) bool {
 // Applied tells the limiter what log entries have changed among the keys of Config.ReadQuotas. Call it before the next entry
 // is applied. If any key may have changed, call it with nil. Call it with nil after Open too. An error means that the state is damaged.
 func (q *QuotaLog) Applied(changes []quota.Change) error {
+	defer q.noteHolds(changes)
 	if changes == nil {
 		return q.node.Reload(q.limiter.instant())
 	}
