@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -125,6 +126,7 @@ func (s *Server) buildHandlers() {
 	s.balances = &prepaid.Service{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Organizations: s.organizations,
 		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock,
+		MaxUsageRows: cmp.Or(cfg.Usage.MaxRows, usage.DefaultMaxRows),
 	}
 	s.balances.Nodes, _ = cfg.Nodes.(prepaid.Nodes)
 	s.accounts = account.New(account.Config{

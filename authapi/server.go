@@ -110,7 +110,7 @@ func (s *Server) Serve(ln net.Listener) error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
 	err := errors.Join(s.acceptor.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
-	s.gateway.SettleBills()
+	s.gateway.CutRequests()
 	s.stop()
 	s.workers.Wait()
 	s.providers.Close()

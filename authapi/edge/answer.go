@@ -64,8 +64,8 @@ func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 // fail answers with err's problem, whatever the handler wrote before.
 func (c *Call) fail(err error) {
 	c.proxied = false
-	c.decision.Failed()
 	if errors.Is(err, policy.ErrRefused) {
+		c.Admission().Finish(policy.Ending{Kind: policy.Failed})
 		c.edge.remember(c, limitUsedUp)
 		c.HTTP.Response.Reset()
 		c.HTTP.Response.Header.SetNoDefaultContentType(true)
@@ -76,12 +76,7 @@ func (c *Call) fail(err error) {
 	if !listed {
 		c.edge.log.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())
 	}
-	switch p.Status {
-	case http.StatusServiceUnavailable:
-		c.Refund()
-	case http.StatusUnauthorized, http.StatusTooManyRequests:
-		c.spareSignIns()
-	}
+	c.Admission().Finish(c.endingOf(p))
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
 	if c.unfunded = p.Status == http.StatusPaymentRequired; c.unfunded && c.route.verify != 0 { // nginx turns a 402 into a 500

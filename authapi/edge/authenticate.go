@@ -195,24 +195,23 @@ func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
-	d := c.decision
-	d.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
-	d.Claimed, d.NoDraw, d.Proxied, d.Denied = c.claimedAddr, c.noDraw, c.toUpstream, c.denial != nil
-	d.Now, d.Methods = c.Now.UnixMilli(), c.need.Methods
-	if d.Hold, d.Serves = c.hold, c.onBehalf || c.route != nil && c.route.Auth == AuthRule; !d.Serves {
-		d.Methods.Sent = c.HTTP.Method()
+	r := policy.Request{
+		Route: c.target, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
+		Claimed: c.claimedAddr, NoDraw: c.noDraw, Proxied: c.toUpstream, Denied: c.denial != nil,
+		Serves: c.onBehalf || c.route != nil && c.route.Auth == AuthRule,
+	}
+	if !r.Serves {
+		r.Methods.Sent = c.HTTP.Method()
 	}
 	if c.toUpstream {
-		d.BodyBytes = c.longestBody()
+		r.BodyBytes = c.longestBody()
 	}
 	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
-		d.Expires = p.ExpiresAt
+		r.Expires = p.ExpiresAt
 	}
-	return d
+	c.decision.Begin(c.edge.limits, c.Settings, &r)
+	return c.decision
 }
 
 // take spends what the decision has gathered.
 func (c *Call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }
-
-// Refund gives back what the request has spent from its limits.
-func (c *Call) Refund() { c.decision.Refund() }

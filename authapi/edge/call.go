@@ -12,7 +12,6 @@ import (
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 )
 
@@ -41,14 +40,12 @@ type Call struct {
 	page bool
 	// inKeyHeader: the credential came in X-API-Key or in a place that the route names, and is meant as a key.
 	inKeyHeader bool
-	claimedAddr bool // see policy.Decision.Claimed
-	noDraw      bool // see policy.Decision.NoDraw
+	claimedAddr bool // see policy.Request.Claimed
+	noDraw      bool // see policy.Request.NoDraw
 	onBehalf    bool // the request is one that a service describes; route is that of the service's call
 	// proxied: the answer is an upstream's.
 	proxied bool
-	tag     string         // of the request in usage
-	pending *meter.Pending // see DeferCount
-	charges []meter.Charge // reused with the call
+	tag     string // of the request in usage
 	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
 	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
@@ -78,6 +75,8 @@ type attempt struct {
 	denial error
 	// hold is nil unless a service asks for one.
 	hold *policy.Hold
+	// stated is the cost that a service states, or 0.
+	stated int64
 	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.
@@ -135,7 +134,7 @@ func (c *Call) again() {
 func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
-	*c = Call{scratch: scratch, decision: decision, charges: c.charges, stripe: c.stripe}
+	*c = Call{scratch: scratch, decision: decision, stripe: c.stripe}
 	callPool.Put(c)
 }
 

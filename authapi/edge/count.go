@@ -13,38 +13,60 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// count adds a call that is answered with this status to the usage of its key or user.
-func (c *Call) count(status int) {
-	p, now := c.Principal, c.Now
-	who := whoIs(p)
-	if k := c.failedKey; k != nil {
-		who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
+// Admission returns the owner of what the request has taken from its limits.
+func (c *Call) Admission() *policy.Admission { return c.decision.Admission() }
+
+// EndingOf returns the ending of a request that Sluice answers with err, if no upstream has handled it.
+func (c *Call) EndingOf(err error) policy.Ending {
+	p, _ := web.ProblemOf(err)
+	return c.endingOf(p)
+}
+
+func (c *Call) endingOf(p *web.Problem) policy.Ending {
+	signIn := c.route != nil && c.route.Layer == LayerSignIn
+	switch {
+	case p.Status == http.StatusServiceUnavailable:
+		return policy.Ending{Kind: policy.Undone}
+	case signIn && (p.Status == http.StatusUnauthorized || p.Status == http.StatusTooManyRequests):
+		return policy.Ending{Kind: policy.WrongPassword}
+	default:
+		return policy.Ending{Kind: policy.Failed}
 	}
-	if who.Organization == "" || c.fromConsole && c.byCookie { // an open console would be among the busiest
-		return
-	}
-	outcome := state.UsageAdmitted
+}
+
+// Refund gives back what the request has spent from its limits.
+func (c *Call) Refund() { c.Admission().Finish(policy.Ending{Kind: policy.Undone}) }
+
+// end ends the decision of a call that is answered with this status, and adds the call to the usage of its key or user.
+func (c *Call) end(status int) {
+	row, now := meter.Request{Outcome: state.UsageAdmitted}, c.Now
+	c.describeUsage(&row)
 	switch {
 	case c.proxied: // the status is the upstream's, which may have taken long
 		now = c.edge.clock()
 	case status == http.StatusTooManyRequests, status == http.StatusPaymentRequired, c.unfunded:
-		outcome = state.UsageRefused
+		row.Outcome = state.UsageRefused
 	case status >= http.StatusBadRequest:
-		outcome = state.UsageFailed
+		row.Outcome = state.UsageFailed
 	}
-	var use meter.Use
-	if c.usedKey && who.Subject == p.KeyID {
-		use = meter.Use{At: c.Now, From: c.Client.Addr}
-	}
-	r := meter.Request{Who: who, Outcome: outcome, Use: use, Tag: c.tag, Units: c.decision.Units(), Charges: c.charged()}
-	if c.target != nil {
-		r.Route = c.target.Name
-	}
-	if c.pending != nil {
-		c.pending.Begin(r)
+	c.decision.End(c.edge.cfg.Meter, &row, now)
+}
+
+// describeUsage puts the call's sender, route and tag into row. A call that counts for nobody has no organization.
+func (c *Call) describeUsage(row *meter.Request) {
+	if c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return
 	}
-	c.edge.cfg.Meter.Record(&r, now)
+	row.Who, row.Tag = whoIs(c.Principal), c.tag
+	if k := c.failedKey; k != nil {
+		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
+	}
+	if c.usedKey && row.Subject == c.Principal.KeyID {
+		row.Use = meter.Use{At: c.Now, From: c.Client.Addr}
+	}
+	if c.target != nil {
+		row.Route = c.target.Name
+	}
 }
 
 // whoIs returns whose usage the requests of p are. The user of another issuer counts under that issuer in place of an organization,
@@ -56,39 +78,18 @@ func whoIs(p *credential.Principal) meter.Who {
 	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 }
 
-// charged returns what the configured policies and the quotas have charged. The result is valid until the call ends.
-func (c *Call) charged() []meter.Charge {
-	c.charges = c.charges[:0]
-	for i := range c.decision.Len() {
-		name, units := c.decision.Spent(i)
-		if _, charge, _ := c.decision.At(i); units > 0 && (!charge.Quota.IsZero() || c.Settings.Configured(name) != nil) {
-			c.charges = append(c.charges, meter.Charge{Policy: name, Units: units})
-		}
-	}
-	return c.charges
-}
-
-// DeferCount keeps the call out of the usage until the result is done, so that its answer can still state a cost or a tag. The
-// result may outlive the call.
-func (c *Call) DeferCount() *meter.Pending {
-	if c.pending == nil {
-		c.pending = c.edge.cfg.Meter.Defer(c.edge.clock)
-	}
-	return c.pending
-}
-
-// countCheck is count for a check that has no answer of its own, and has ended with err.
-func (c *Call) countCheck(err error) {
+// endCheck is end for a check that has no answer of its own, and has ended with err.
+func (c *Call) endCheck(err error) {
 	switch {
 	case err == nil:
-		c.count(http.StatusOK)
+		c.end(http.StatusOK)
 	case errors.Is(err, policy.ErrMoved), errors.Is(err, policy.ErrWouldWait): // the check is repeated
 	case errors.Is(err, policy.ErrRefused):
-		c.count(http.StatusTooManyRequests)
+		c.end(http.StatusTooManyRequests)
 	default:
 		p, _ := web.ProblemOf(err)
 		c.noteFailedKey(p)
-		c.count(p.Status)
+		c.end(p.Status)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -46,8 +47,9 @@ type waitingCall Call
 
 // Close implements io.Closer. fasthttp calls it if the connection ends before handle has taken the call.
 func (c *waitingCall) Close() error {
-	c.decision.Failed()
-	c.decision.End()
+	call := (*Call)(c)
+	call.Admission().Finish(policy.Ending{Kind: policy.Failed})
+	call.end(http.StatusBadRequest)
 	return nil
 }
 

@@ -17,16 +17,16 @@ import (
 func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	var random [16]byte
 	rand.Read(random[:])
-	return &policy.Hold{Units: q.Hold, Open: func(h *quota.Hold, policies []string) (bool, error) {
-		held := meter.Held{Who: whoIs(c.Principal), Environment: c.Principal.Environment, Tag: c.tag, Policies: policies}
+	organization := service.Principal.OrganizationID
+	id := quota.NewHoldID(organization, random)
+	return &policy.Hold{ID: id, Units: q.Hold, Open: func(h *quota.Hold, policies []string, priced bool) (bool, error) {
+		held := meter.Held{Who: whoIs(c.Principal), Environment: c.Principal.Environment, Tag: c.tag, Policies: policies, Priced: priced}
 		if c.target != nil {
 			held.Route = c.target.Name
 		}
 		h.Note = held.Note()
 		ctx, cancel := c.Context()
 		defer cancel()
-		organization := service.Principal.OrganizationID
-		id := quota.NewHoldID(organization, random)
 		change := quota.HoldChange{ID: id, Organization: organization, Open: h, TTL: q.HoldFor.Milliseconds()}
 		result, err := c.edge.cluster.Propose(ctx, state.ChangeHold{Change: quota.Encode(change)})
 		if cluster.RefusedWith(err, string(quota.NoRoom)) { // a verdict, because an error would pass a service that fails open

@@ -70,14 +70,6 @@ func (a *authenticator) renewedSession(c *Call) string {
 	return token.SessionID()
 }
 
-// spareSignIns refunds the policy for sign-ins after a wrong password or code. The guard counts those failures instead.
-// Otherwise a script with an old password would lock out everyone at its address.
-func (c *Call) spareSignIns() {
-	if c.route != nil && c.route.Layer == LayerSignIn {
-		c.decision.RefundSignIn()
-	}
-}
-
 // RefreshRequest is the body of a renewal. The edge reads it too, because a renewal counts against its session.
 type RefreshRequest struct {
 	RefreshToken string `json:"refresh_token"`

@@ -22,13 +22,14 @@ type Check struct {
 	Client     netip.Addr        // zero if it is not known
 	Scopes     string            // separated by spaces; all are required
 	Need       route.Requirement // of the route and the method that the service names
-	Cost       int64
-	Tag        string // for usage reports
+	Cost       int64             // of the route
+	Stated     int64             // see policy.Request.Stated
+	Tag        string            // for usage reports
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
 	NoDraw     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
 
-	// Hold is how many units of each quota and balance are set aside in place of Cost, or 0. OnBehalf sets HoldID if it admits the request.
+	// Hold is how many units are set aside in place of Stated, or 0. OnBehalf sets HoldID if it admits the request.
 	Hold    int64
 	HoldFor time.Duration
 	HoldID  string
@@ -72,9 +73,8 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
 	err := q.run(other, c.Credential)
-	other.decision.End()
 	if !q.DryRun {
-		other.countCheck(err)
+		other.endCheck(err)
 	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {
 		other.noteRefusal(p)
@@ -113,7 +113,7 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if outside := cred.CheckUse(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
-	c.Credential, c.Principal, c.noDraw = cred, cred.Principal, q.NoDraw
+	c.Credential, c.Principal, c.noDraw, c.stated = cred, cred.Principal, q.NoDraw, q.Stated
 	if c.denial = q.permit(c); c.denial == nil && q.Hold > 0 {
 		c.hold = q.hold(c, service)
 	}

@@ -13,9 +13,10 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/issuer"
-	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Proxy passes the requests of one configured route on.
@@ -23,9 +24,6 @@ type Proxy interface {
 	// Serve answers a request that has paid its cost and meets the route's rule. Its error is answered like that of a handler.
 	Serve(c *Call) error
 }
-
-// Decision returns the decision that admitted c, for a Proxy that charges after the answer. It ends with the call.
-func (c *Call) Decision() *policy.Decision { return c.decision }
 
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
 func RouteBodyTooLarge() *web.Problem {
@@ -49,6 +47,9 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	} else if err := e.auth.authenticate(c, cost, permit); err != nil {
 		return err
 	}
+	row := meter.Request{Outcome: state.UsageAdmitted}
+	c.describeUsage(&row)
+	c.Admission().AwaitUpstream(e.cfg.Meter, &row, r.Tagger != nil, e.clock)
 	if c.asking {
 		return errAdmitted
 	}

@@ -53,7 +53,7 @@ func TestReset_OfARefusalIsWhenItPasses(t *testing.T) {
 			ask := func() (reset time.Time, err error) {
 				var d policy.Decision
 				var h fasthttp.ResponseHeader
-				d.Begin(cfg.Limits, set, nil, netip.IPv6Loopback())
+				d.Begin(cfg.Limits, set, &policy.Request{From: netip.IPv6Loopback()})
 				d.GatherAddress(true, 1)
 				err = d.Take(fixedSet{set}, nil)
 				d.WriteHeaders(&h, time.Now().Unix(), false)

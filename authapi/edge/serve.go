@@ -116,7 +116,7 @@ func (c *Call) finish() {
 		return // handle continues when the body arrives
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	c.decision.End()
+	c.end(c.HTTP.Response.StatusCode())
 	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
 	c.edge.writeForBrowsers(c)
 	n := c.HTTP.Request.Header.ContentLength()
@@ -135,7 +135,6 @@ func (c *Call) finish() {
 		conn.Linger(c.HTTP.Conn(), int64(n), accepted)
 	}
 	c.edge.count(c)
-	c.count(c.HTTP.Response.StatusCode())
 	c.endSpan()
 	c.release()
 }

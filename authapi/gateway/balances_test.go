@@ -92,9 +92,6 @@ func beginPost(e *apitest.API, key string, body io.Reader) *http.Response {
 
 func TestBalance_EachEndSettlesOnce(t *testing.T) {
 	t.Parallel()
-	status := func(code int) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
-	}
 	done := make(chan struct{})
 	close(done)
 	long := func(w http.ResponseWriter, r *http.Request) {
@@ -177,7 +174,7 @@ func TestBalance_ShutdownDuringAStream(t *testing.T) {
 	for name, tt := range map[string]struct {
 		inTime bool
 		cost   int64
-	}{"ends in time": {true, 30}, "is cut off": {false, 100}} {
+	}{"ends in time": {true, 30}, "is cut off": {false, 0}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			done := make(chan struct{})

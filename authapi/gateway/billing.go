@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"io"
 	"sync"
@@ -9,25 +10,53 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
-	"sluice/authapi/usage/meter"
+	"sluice/limiter"
 )
+
+// The gateway only tells a request's policy.Admission what has happened. policy/ending.go decides what that costs.
 
 // maxDrain bounds how long an answer is read for its cost after the client has gone.
 const maxDrain = 10 * time.Minute
 
-// billing charges what one answer says that it has cost, and reports its cost and tag as usage. A stream states its cost at its
-// end. So the exchange goes on when the client hangs up; otherwise a client that leaves before the last event would never pay.
+// billing follows an exchange whose Admission is kept, for as long as the upstream may work. It reads the answer for its
+// cost and its tag. A stream states its cost at its end. So the exchange goes on when the client hangs up; otherwise a
+// client that leaves before the last event would never pay.
 type billing struct {
-	x   *exchange
-	src *streamedBody // nil if the answer has no body
+	x         *exchange
+	admission *policy.Admission
+	src       *streamedBody // nil unless the answer's body is read through the billing
 
-	mu     sync.Mutex // held while bills are settled, so that SettleBills waits for that
-	open   []policy.Bill
-	answer price.Answer   // its Body is nil before the answer and after settle
-	usage  *meter.Pending // nil until takeOver
-	drain  *time.Timer    // runs once the client has gone
-	// returned are the bills whose holds SettleBills has returned before takeOver.
-	returned []policy.Bill
+	mu           sync.Mutex   // guards what follows
+	answer       price.Answer // its Body is nil unless it is being read
+	drain        *time.Timer  // runs once the client has gone
+	unwatchLease func() bool  // nil unless the request has slots
+}
+
+// follow gives the exchange its billing.
+func (x *exchange) follow(a *policy.Admission) {
+	b := &billing{x: x, admission: a}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	x.billing = b
+	x.gateway.billings.Store(b, nil)
+	if lease := a.Lease(); lease != nil {
+		b.unwatchLease = context.AfterFunc(lease, func() {
+			x.gateway.lostSlots.Add(1)
+			b.cut(limiter.ErrLeaseEnded) // other nodes may soon use the slots
+		})
+	}
+}
+
+// cut cancels the exchange for a cause that lies in this node. It may be called from any goroutine.
+func (b *billing) cut(cause error) {
+	b.x.cancel(cause)
+	b.finish(false)
+}
+
+// wasCut reports whether cut has ended the exchange.
+func (x *exchange) wasCut() bool {
+	cause := x.cancelled()
+	return errors.Is(cause, limiter.ErrLeaseEnded) || errors.Is(cause, errStopped)
 }
 
 // clientGone ends the exchange: at once if no cost is awaited, otherwise after maxDrain. It reports whether one is awaited.
@@ -35,7 +64,8 @@ func (x *exchange) clientGone() (awaited bool) {
 	if b := x.billing; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		if awaited = len(b.open) > 0; awaited && b.drain == nil {
+		awaited = b.admission.Finders() != nil
+		if awaited && b.drain == nil {
 			b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
 		}
 	}
@@ -45,99 +75,43 @@ func (x *exchange) clientGone() (awaited bool) {
 	return awaited
 }
 
-// takeOver makes b responsible for the request's usage. Until a bill is settled, its advance counts. The caller holds b.mu, and
-// tells the request's decision afterwards.
-func (b *billing) takeOver(c *edge.Call) {
-	b.usage = c.DeferCount()
-	for _, bill := range b.open {
-		b.report(&bill, bill.Advance())
+// unanswered ends a request whose client gets err in place of an upstream's answer.
+func (x *exchange) unanswered(c *edge.Call, err error) {
+	e := c.EndingOf(err)
+	switch {
+	case x.wasCut():
+		e.Kind = policy.Cut
+	case e.Kind == policy.Undone, !x.reached, x.body != nil && x.body.failure() != nil:
+	case c.HTTP.IsHead(), x.body != nil && !x.body.finished():
+		e.Kind = policy.Unserved
+	default:
+		e.Kind = policy.Unanswered
 	}
-	for _, bill := range b.returned {
-		b.report(&bill, bill.RouteCost)
-	}
+	x.gateway.noteUnpriced(c.Admission().Finish(e))
 }
 
-func (b *billing) report(bill *policy.Bill, cost int64) {
-	if !bill.Shadow {
-		b.usage.Charge(bill.Policy, cost)
-	}
-}
-
-// charge settles a bill, given the cost that was found and how far it can be relied on.
-func (b *billing) charge(bill *policy.Bill, cost int64, outcome price.Outcome) {
-	switch outcome {
-	case price.Stated:
-	case price.Unserved:
-		cost = max(cost, bill.RouteCost)
-	case price.Unpriced:
-		cost = max(cost, bill.RouteCost, bill.Advance(), bill.Finder.Default())
-		b.x.gateway.unpriced.Add(1)
-	}
-	bill.Settle(cost)
-	b.report(bill, cost)
-}
-
-// unanswered accounts for a request that gets no answer from an upstream. If an upstream may have got all of it, the work may have
-// been done, so it pays like an answer that breaks off. If no upstream got it, or this node has cancelled it, the edge gives its
-// quotas back.
-func (x *exchange) unanswered(c *edge.Call) {
-	reached := x.reached && !x.lostSlots() && (x.body == nil || x.body.failure() == nil)
-	if reached {
-		c.Decision().Reached()
-	}
-	b := x.billing
-	if b == nil {
+// answered charges what the answer's header decides. If a cost or the tag is still to come, it puts the billing between
+// the answer and its body.
+func (x *exchange) answered(c *edge.Call, out *outgoing) {
+	a, b, tagger := &out.answer, x.billing, x.route.Tagger
+	if !out.billed {
+		c.Admission().Charge(policy.Ending{Kind: policy.Answering, Status: a.status})
 		return
-	}
-	outcome := price.Unpriced
-	if c.HTTP.IsHead() || x.body != nil && !x.body.finished() {
-		outcome = price.Unserved
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if reached || b.returned != nil {
-		b.takeOver(c)
-		for _, bill := range b.open {
-			b.charge(&bill, 0, outcome)
-		}
-		b.usage.Done()
-		c.Decision().Billed()
-	}
-	b.open = nil
-}
-
-// answered settles the bills that the status or the header decides. If a cost or the tag is still to come, it puts b between the
-// answer and its body.
-func (b *billing) answered(c *edge.Call, a *answer) {
-	defer c.Decision().Billed()
-	tagger := b.x.route.Tagger
-	var open []policy.Bill
-	var finders []*price.Finder
-	b.mu.Lock()
-	b.takeOver(c)
-	b.src, _ = a.body.(*streamedBody)
 	b.answer = price.Answer{Status: a.status, Head: c.HTTP.IsHead(), Header: a.header.clone(), Chunked: a.chunked}
-	for _, bill := range b.open {
-		switch cost, early := bill.Finder.Early(&b.answer); {
-		case bill.Refunds(a.status):
-			b.charge(&bill, 0, price.Stated)
-		case early:
-			b.charge(&bill, cost, price.Stated)
-		default:
-			open, finders = append(open, bill), append(finders, bill.Finder)
-		}
+	b.admission.Charge(policy.Ending{Kind: policy.Answering, Status: a.status, Answer: &b.answer})
+	finders := b.admission.Finders()
+	b.answer.Body = price.NewBody(b.answer.Header, finders, tagger)
+	if src, streamed := a.body.(*streamedBody); streamed && (finders != nil || tagger.Awaits(&b.answer)) {
+		b.src, a.body = src, b
+		return
 	}
-	b.open, b.answer.Body = open, price.NewBody(b.answer.Header, finders, tagger)
-	awaited := b.src != nil && (len(open) > 0 || tagger.Awaits(&b.answer))
-	b.mu.Unlock()
-	if awaited {
-		a.body = b
-	} else {
-		b.settle(true)
-	}
+	x.gateway.noteUnpriced(b.admission.Charge(b.stopReading(true)))
 }
 
-// Read implements io.Reader. The bills are settled before the client sees the end, so its next request finds them.
+// Read implements io.Reader.
 func (b *billing) Read(p []byte) (int, error) {
 	n, err := b.src.Read(p)
 	b.mu.Lock()
@@ -146,7 +120,7 @@ func (b *billing) Read(p []byte) (int, error) {
 	}
 	b.mu.Unlock()
 	if err != nil {
-		b.settle(errors.Is(err, io.EOF))
+		b.finish(errors.Is(err, io.EOF))
 	}
 	return n, err
 }
@@ -154,44 +128,41 @@ func (b *billing) Read(p []byte) (int, error) {
 // Close implements io.Closer.
 func (b *billing) Close() error { return b.src.Close() }
 
-// settle charges the open bills. complete means that the answer was read to its end. Later calls do nothing. Before the answer,
-// settle charges nothing, and leaves the advances to the request's decision.
-func (b *billing) settle(complete bool) {
-	g := b.x.gateway
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	defer g.billings.Delete(b)
-	open, a := b.open, b.answer
-	b.open, b.answer.Body = nil, nil
+// stopReading returns the ending of the answer as far as it has been read. If no answer is being read, the charges that
+// are still open have had none. The caller holds b.mu.
+func (b *billing) stopReading(complete bool) policy.Ending {
 	if b.drain != nil {
 		b.drain.Reset(0)
 	}
-	if a.Body == nil {
-		return
+	if b.answer.Body == nil {
+		return policy.Ending{Kind: policy.Unanswered}
 	}
+	a := b.answer
+	b.answer.Body = nil
 	a.Body.Close()
-	if a.Complete = complete; complete && b.src != nil {
+	a.Complete = complete
+	if complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
-	for _, bill := range open {
-		cost, outcome := bill.Finder.Judge(&a)
-		b.charge(&bill, cost, outcome)
-	}
-	b.usage.Tag(b.x.route.Tagger.Tag(&a))
-	b.usage.Done()
+	return policy.Ending{Kind: policy.Answered, Status: a.Status, Answer: &a, Tag: b.x.route.Tagger.Tag(&a)}
 }
 
-// returnHolds lowers the advances to the route's cost if the request still awaits its answer. A later answer costs no more.
-func (b *billing) returnHolds() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.answer.Body != nil || len(b.open) == 0 {
+// finish ends the Admission. complete means that the answer was read to its end. b may be nil. Later calls do nothing.
+func (b *billing) finish(complete bool) {
+	if b == nil {
 		return
 	}
-	for _, bill := range b.open {
-		bill.ReturnHold()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.unwatchLease != nil {
+		b.unwatchLease()
 	}
-	b.open, b.returned = nil, b.open
+	e := b.stopReading(complete)
+	if !complete && b.x.wasCut() {
+		e.Kind = policy.Cut
+	}
+	b.x.gateway.noteUnpriced(b.admission.Finish(e))
+	b.x.gateway.billings.Delete(b)
 }
 
 // readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
@@ -202,17 +173,22 @@ func (d *downloadReader) readForCost() {
 	}
 }
 
-// SettleBills charges the requests that are still running as if they had broken off, and cancels those that have slots. Call it
-// before the node returns its allowances.
-func (g *Gateway) SettleBills() {
+// CutRequests cancels and charges the running requests that have money, slots or a tag at stake. Call it before the
+// node returns its allowances.
+func (g *Gateway) CutRequests() {
 	for b := range g.billings.Range {
-		b.(*billing).returnHolds()
-		b.(*billing).settle(false)
+		b.(*billing).cut(errStopped)
 	}
-	for x := range g.slots.Range {
-		x.(*exchange).loseSlots()
+}
+
+func (g *Gateway) noteUnpriced(policies uint64) {
+	if policies > 0 {
+		g.unpriced.Add(policies)
 	}
 }
 
 // UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
 func (g *Gateway) UnpricedAnswers() uint64 { return g.unpriced.Load() }
+
+// LostSlots returns how many requests were cancelled because this node could not keep their slots.
+func (g *Gateway) LostSlots() uint64 { return g.lostSlots.Load() }

@@ -274,7 +274,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	}
 	d.over = err != nil
 	if errors.Is(err, io.EOF) {
-		d.x.releaseSlots() // before the client sees the end and sends its next request
+		d.x.billing.finish(true) // before the client sees the end and sends its next request
 	}
 	if d.ctx != nil && (err == nil || errors.Is(err, io.EOF)) { // the end has to be written as well
 		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.gateway.cfg.HTTP.WriteTimeout)); err != nil {
@@ -294,7 +294,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 
 // broke counts and logs an answer that broke off. The client notices by the framing.
 func (x *exchange) broke(err error) {
-	if errors.Is(err, errClientGone) || errors.Is(err, errEnded) || x.lostSlots() || x.body != nil && x.body.failure() != nil {
+	if errors.Is(err, errClientGone) || errors.Is(err, errEnded) || x.wasCut() || x.body != nil && x.body.failure() != nil {
 		return
 	}
 	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())

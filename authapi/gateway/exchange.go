@@ -15,7 +15,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -23,6 +22,7 @@ import (
 var (
 	errClientGone = errors.New("the client closed its connection")
 	errStalled    = errors.New("the upstream stood still for longer than the route's idle_timeout")
+	errStopped    = errors.New("the node is stopping")
 	errEnded      = errors.New("the exchange is over")
 )
 
@@ -36,17 +36,16 @@ type exchange struct {
 	route   *proxy
 	conn    net.Conn
 	body    *uploadReader // nil if there is no body or a short one
-	billing *billing      // nil unless the answer states a cost or a tag
+	billing *billing      // nil unless the request's Admission is kept
 	scheme  string        // that upstreams are told the client uses
 	up      *upstream     // of the present attempt; nil between attempts
 	sent    bool          // the upstream of the present attempt may have received the request
-	reached bool          // the upstream of any attempt may have received it
+	reached bool          // the upstream of any attempt may have handled it
 	reused  bool          // the present attempt's last connection came from the pool
 
 	traced context.Context // as edge.Call.Traced
 
-	unwatchLease func() bool // nil unless the request has slots
-	once         sync.Once
+	once sync.Once
 
 	mu       sync.Mutex      // guards what follows
 	cause    error           // why the exchange was cancelled; nil until then
@@ -57,13 +56,11 @@ type exchange struct {
 }
 
 // newExchange begins an exchange. The caller must call end.
-func (g *Gateway) newExchange(c *edge.Call, r *proxy, bills []policy.Bill) *exchange {
+func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
-	if bills != nil || r.Tagger != nil {
-		x.billing = &billing{x: x, open: bills}
-		g.billings.Store(x.billing, nil)
+	if a := c.Admission(); a.Kept() {
+		x.follow(a)
 	}
-	x.keepSlots(c.Decision().Slots())
 	return x
 }
 
@@ -72,10 +69,7 @@ func (x *exchange) end() {
 	x.once.Do(func() {
 		x.unwatch()
 		x.cancel(errEnded)
-		if x.billing != nil {
-			x.billing.settle(false)
-		}
-		x.releaseSlots()
+		x.billing.finish(false)
 		if x.body != nil {
 			x.body.stop()
 		}
@@ -144,11 +138,9 @@ func (x *exchange) send(out *outgoing) error {
 			p.retried.Add(1)
 		}
 		x.up = u
-		err := x.try(out, u)
-		x.reached = x.reached || x.sent
+		stale, err := x.try(out, u)
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
-		stale := err != nil && x.reused && what == outcomeFailed
 		if p.note(u, what, stale, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
@@ -162,7 +154,7 @@ func (x *exchange) send(out *outgoing) error {
 		x.up = nil
 		p.leave(u)
 		last = err
-		if attempt >= p.retries || !x.repeatable(out, what) {
+		if attempt >= p.retries || !x.repeatable(out, what, stale) {
 			return err
 		}
 		if !stale {
@@ -171,14 +163,21 @@ func (x *exchange) send(out *outgoing) error {
 	}
 }
 
-// try is one attempt.
-func (x *exchange) try(out *outgoing, u *upstream) error {
-	x.sent = false
+// try is one attempt. stale means that it has failed on a reused connection, before the answer's first byte. A server
+// may close an idle connection at any time (RFC 9112, section 9.5). So that counts neither against the upstream's
+// health nor as a request that it has handled.
+func (x *exchange) try(out *outgoing, u *upstream) (stale bool, err error) {
 	endSpan := x.traceAttempt(out, u)
 	out.encode(u)
-	r := x.roundTrip(out, u)
-	for stale := 0; stale < maxStale && r.silent && x.reused && x.mayResend(out, r.err); stale++ {
+	var r result
+	for resent := 0; ; resent++ {
+		x.sent = false
 		r = x.roundTrip(out, u)
+		stale = r.silent && x.reused && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
+		x.reached = x.reached || x.sent && !stale
+		if !stale || resent == maxStale || x.sent && !x.idempotent(out) {
+			break
+		}
 	}
 	if r.err != nil {
 		if cause := x.cancelled(); cause != nil {
@@ -186,13 +185,12 @@ func (x *exchange) try(out *outgoing, u *upstream) error {
 		}
 	}
 	endSpan(out.answer.status, r.err)
-	return r.err
+	return stale, r.err
 }
 
-// mayResend reports whether a request may go to another connection within the same attempt, after a reused one ended with err.
-func (x *exchange) mayResend(out *outgoing, err error) bool {
-	return x.outcomeOf(err) == outcomeFailed &&
-		(!x.sent || out.length == 0 && out.methodIn(http.MethodGet, http.MethodHead, http.MethodOptions))
+// idempotent reports whether a request can be sent twice. A long body is streamed, so it is there only once.
+func (x *exchange) idempotent(out *outgoing) bool {
+	return x.body == nil && out.methodIn(http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete)
 }
 
 // roundTrip sends out.message and the body on one connection, and waits for the answer's header.
@@ -214,7 +212,7 @@ func (x *exchange) roundTrip(out *outgoing, u *upstream) result {
 	default:
 		// If the write fails, the read fails too, or it finds an answer that the upstream sent before it closed.
 		n, err := c.conn.Write(out.message)
-		x.sent = x.sent || n > 0 || err == nil
+		x.sent = n > 0 || err == nil
 		if err == nil {
 			c.completed()
 		}
@@ -259,7 +257,7 @@ func (x *exchange) outcomeOf(err error) outcome {
 	}
 	var netErr net.Error
 	switch {
-	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.lostSlots(), x.body != nil && x.body.failure() != nil:
+	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.wasCut(), x.body != nil && x.body.failure() != nil:
 		return outcomeAbandoned
 	case errors.Is(err, errStalled), errors.As(err, &netErr) && netErr.Timeout():
 		return outcomeTimeout
@@ -267,18 +265,19 @@ func (x *exchange) outcomeOf(err error) outcome {
 	return outcomeFailed
 }
 
-// repeatable reports whether the request may be retried: nothing was sent, or it has an idempotent method and no body. A sent
-// request that timed out is not retried, because that would double the load on a slow upstream.
-func (x *exchange) repeatable(out *outgoing, what outcome) bool {
+// repeatable reports whether the request may be retried: nothing was sent, or it is idempotent. A body is sent again
+// only after a stale connection. A sent request that timed out is not retried, because that would double the load on a
+// slow upstream.
+func (x *exchange) repeatable(out *outgoing, what outcome, stale bool) bool {
 	switch {
 	case what == outcomeAbandoned:
 		return false
 	case !x.sent:
 		return true
-	case what == outcomeTimeout || out.length != 0 || out.upgrade:
+	case what == outcomeTimeout || out.length != 0 && !stale || out.upgrade:
 		return false
 	}
-	return out.methodIn(http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete)
+	return x.idempotent(out)
 }
 
 // traceAttempt starts the span of an attempt and adds it to the request's headers. The returned function ends the span.

@@ -79,9 +79,7 @@ type Gateway struct {
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
-	billings sync.Map // the set of *billing that are not yet settled
-
-	slots     sync.Map // the policy.Slots that are in use, by *exchange
+	billings  sync.Map // the set of *billing that are not yet finished
 	lostSlots atomic.Uint64
 	unpriced  atomic.Uint64
 }

@@ -131,12 +131,9 @@ func TestHold_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
 			late(w, r)
 		})
 		close(ready)
-		e.Send("GET", "/llm", key, nil)
-		if len(stopped) == 0 {
-			t.Fatalf("%s: the upstream was not called", name)
-		}
-		if atStop := <-stopped; atStop != 5 || spent() != 5 {
-			t.Errorf("%s: %d spent at the stop and %d in the end, want the route's 5", name, atStop, spent())
+		e.Want(e.Send("GET", "/llm", key, nil), 503, "cluster_unavailable")
+		if atStop := <-stopped; atStop != 0 || spent() != 0 {
+			t.Errorf("%s: %d spent at the stop and %d in the end, want nothing", name, atStop, spent())
 		}
 	}
 }
@@ -170,7 +167,7 @@ func TestHold_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 		}}
 	})
 	e.Want(e.Send("GET", "/llm", e.PutKey(nil, "events:read"), nil), 200, "")
-	if n := limits.peeks.Load(); n != 2 {
-		t.Errorf("%d peeks, want one for the policy's counter and one for its bill", n)
+	if n := limits.peeks.Load(); n != 1 {
+		t.Errorf("%d peeks, want one for both the policy's counter and its charge", n)
 	}
 }

@@ -23,9 +23,10 @@ func errGatewayTimeout() *web.Problem {
 	return web.NewProblem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
 }
 
-// errLostSlots is not state.ErrUnavailable, after which a balancer may repeat the request: the upstream has got this one.
-func errLostSlots() *web.Problem {
-	p := web.NewProblem(http.StatusServiceUnavailable, "cluster_unavailable", "this node could not keep the request's slot, and has cancelled the request")
+// errCut is not state.ErrUnavailable, after which a balancer may repeat the request: the upstream has got this one.
+func errCut() *web.Problem {
+	p := web.NewProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+		"this node has cancelled the request, because it is stopping or could not keep the request's slot")
 	p.RetryAfter = web.RetryUnavailable
 	return p
 }
@@ -49,17 +50,17 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
-	bills := c.Decision().Bills()
-	out.billed = bills != nil || r.Tagger != nil
+	finders := c.Admission().Finders()
+	out.billed = finders != nil || r.Tagger != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
 	}
-	x := g.newExchange(c, r, bills)
+	x := g.newExchange(c, r)
 	x.scheme = out.scheme()
 	kept, answered := false, false
 	defer func() {
 		if !answered {
-			x.unanswered(c)
+			x.unanswered(c, err)
 		}
 		if !kept {
 			x.end()
@@ -80,24 +81,23 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 			}
 		}()
 	}
-	for _, bill := range bills {
-		bill.Finder.Prepare(out.changing)
+	for _, finder := range finders {
+		finder.Prepare(out.changing)
 	}
 	r.Tagger.Prepare(out.changing)
 	if err := x.send(out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
 	a := &out.answer
-	answered = true
-	c.Decision().Answered(a.status)
-	if x.billing != nil {
-		x.billing.answered(c, a)
-	}
 	if a.status == http.StatusSwitchingProtocols {
 		if err := g.switchProtocols(c, x, t, a); err != nil {
 			return err
 		}
 		kept = true
+	}
+	answered = true
+	x.answered(c, out)
+	if kept {
 		return nil
 	}
 	if t != nil {
@@ -113,9 +113,9 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
 		return err
 	}
-	if x.lostSlots() {
+	if x.wasCut() {
 		c.CloseAfter() // the body may be half read
-		return errLostSlots()
+		return errCut()
 	}
 	if errors.Is(err, errClientGone) {
 		c.CloseAfter()

@@ -240,7 +240,7 @@ func (ts *tunnels) check() {
 		ts.mu.Unlock()
 		now, epoch := ts.clock(), ts.state.Epoch()
 		for _, t := range list {
-			if t.silent() || t.x.lostSlots() || !t.entitled(now, epoch) {
+			if t.silent() || t.x.wasCut() || !t.entitled(now, epoch) {
 				go t.end() // closing a TLS connection may block on a slow client
 			}
 		}

@@ -7,17 +7,15 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/usage/meter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
 func TestKeyVerify_BalancesAndHolds(t *testing.T) {
 	t.Parallel()
-	var counts *meter.Meter
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		apitest.UseLog(t, c)
-		counts, c.Limit.Policies = c.Usage.Meter, []authapi.Policy{
+		c.Limit.Policies = []authapi.Policy{
 			apitest.Balance("credits", authapi.ByOwner), apitest.Slots("parallel", 1, authapi.ByOwner),
 			apitest.PolicyBy("month", apitest.Monthly(5000), authapi.ByOwner),
 		}
@@ -38,22 +36,18 @@ func TestKeyVerify_BalancesAndHolds(t *testing.T) {
 	e.Grant(name, 1000)
 	a := verify(object{"cost": 10}, "valid <nil> false 10 0")
 	apitest.WantFields(t, a["balances"].([]any)[0], object{"id": quota.FormatBalanceID(name.ID()), "policy": "credits", "remaining": 990.0})
-	verify(object{"hold": 5001}, "rate_limit_exceeded quota false 10 0")
+	verify(object{"hold": 5001}, "insufficient_balance balance false 10 0") // the quota counts requests
 	verify(object{"hold": 991, "scope": "events:write"}, "insufficient_scope <nil> false 10 0")
 	verify(object{"hold": 991}, "insufficient_balance balance false 10 0")
 	verify(object{"hold": 991, "dry_run": true}, "insufficient_balance balance false 10 0")
 	verify(object{"hold": 990, "dry_run": true}, "valid <nil> false 10 0")
-	id, _ := quota.ParseHoldID(verify(object{"hold": 980, "tag": "large"}, "valid <nil> true 10 980")["hold_id"].(string))
+	id := verify(object{"hold": 980, "tag": "large"}, "valid <nil> true 10 980")["hold_id"].(string)
 	verify(object{"hold": 1}, "too_many_in_flight slots false 10 980")
 	apitest.WantFields(t, verify(object{"cost": 11}, "balance_held balance false 10 980")["rate_limit"], object{"retry_after": 1.0})
 	verify(object{"cost": 10}, "valid <nil> false 20 980")
 
-	held, err := quota.Read[quota.Hold](e.Cluster, quota.HoldKey(id))
-	if err != nil {
-		t.Fatal(err)
-	}
-	counts.RecordSettled(held.Note, 70, e.Clock.Now())
-	for query, want := range map[string]object{"": {"admitted": 1.0, "units": 70.0}, "&policy=credits": {"units": 70.0}, "&policy=month": {"units": 70.0}} {
+	e.Want(e.Send("POST", "/api/v1/holds/"+id+"/settle", service, object{"cost": 70}), 200, "")
+	for query, want := range map[string]object{"": {"admitted": 1.0, "units": 1.0}, "&policy=credits": {"units": 70.0}, "&policy=month": {"units": 1.0}} {
 		report := e.Send("GET", apitest.OrganizationsPath+"org_1/usage?by=owner&tag=large"+query, service, nil)
 		apitest.WantFields(t, report.Object(t)["data"].([]any)[0], want)
 	}
@@ -87,4 +81,29 @@ func TestKeyVerify_HoldThatCannotBeKept(t *testing.T) {
 	e.Cluster.SetUnavailable(&state.Refusal{Code: string(quota.NoRoom)})
 	defer e.Cluster.SetUnavailable(nil)
 	apitest.WantFields(t, e.Send("POST", "/api/v1/keys/verify", service, check).Object(t), object{"code": "rate_limit_exceeded", "hold_id": nil})
+}
+
+func TestKeyVerify_QuotasTakeTheHoldIfNothingHasAPrice(t *testing.T) {
+	t.Parallel()
+	month, minute := apitest.Monthly(5000), apitest.Rule(100)
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{{Name: "r", PathPrefix: "/r", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}}}
+		c.Limit.Policies = []authapi.Policy{
+			{Name: "month", Rule: month, By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"r"}},
+			{Name: "minute", Rule: minute, By: []authapi.Dimension{authapi.ByOrganization}, Routes: []string{"r"}},
+		}
+	})
+	service := e.PutKey(nil, "*")
+	check := object{"credential": e.PutKey(nil, "events:read"), "route": "r", "method": "GET", "hold": 5001}
+	apitest.WantFields(t, e.VerifyKey(service, check), object{"exceeded": "quota"})
+	check["hold"] = 900
+	id := e.VerifyKey(service, check)["hold_id"].(string)
+	e.Want(e.Send("POST", "/api/v1/holds/"+id+"/settle", service, object{"cost": 70}), 200, "")
+	if got := [2]int64{e.Spent("month", month, "org_1"), e.Spent("minute", minute, "org_1")}; got != [2]int64{70, 1} {
+		t.Errorf("the quota and the rate have %v, want 70 and 1", got)
+	}
+	for query, want := range map[string]float64{"": 70, "&policy=month": 70, "&policy=minute": 1} {
+		report := e.Send("GET", apitest.OrganizationsPath+"org_1/usage?by=route&route=r"+query, service, nil)
+		apitest.WantFields(t, report.Object(t)["data"].([]any)[0], object{"units": want})
+	}
 }

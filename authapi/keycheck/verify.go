@@ -144,7 +144,7 @@ func (q *check) readHold(c *edge.Call) (field, detail string) {
 // findRule sets what the request needs and costs under q.Settings, or returns a mistake. As in the forward-auth check, the caller
 // can only raise a route's cost.
 func (q *check) findRule() (field, detail string) {
-	q.Need, q.Cost = route.Requirement{Methods: route.Methods{Sent: q.method}}, max(q.cost, 1)
+	q.Need, q.Cost, q.Stated = route.Requirement{Methods: route.Methods{Sent: q.method}}, 1, q.cost
 	if q.method != nil && !route.PlainMethod(q.method) {
 		return "method", "must be an HTTP method in capitals, such as GET"
 	}
@@ -156,7 +156,7 @@ func (q *check) findRule() (field, detail string) {
 		return "route", "must be the name of a configured route"
 	}
 	if q.Need = r.Requirement(q.method); q.Need.Rule != nil {
-		q.Cost = max(q.cost, q.Need.Rule.Cost, min(q.Hold, 1))
+		q.Cost = q.Need.Rule.Cost
 	} else if q.method == nil {
 		return "method", "is required, because the rules of the route differ by method"
 	}
@@ -265,7 +265,7 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 	cluster.BestFirst(waiting,
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
-			return a.hash == b.hash && a.Cost == b.Cost && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
+			return a.hash == b.hash && max(a.Cost, a.Stated) == max(b.Cost, b.Stated) && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
 				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag && a.Hold == b.Hold && a.HoldFor == b.HoldFor
 		},
 		func(i, j int) bool {

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"context"
 	"slices"
 
 	"sluice/limiter"
@@ -9,7 +8,7 @@ import (
 )
 
 // Balances and slots have no window. In a Decision they follow the other enforced policies, slots first. The limiter only holds their
-// units, so each must end exactly once: by a refund, by [Decision.End], by a [Bill] or by [Slots.Release].
+// units until the [Admission] ends them.
 
 // IsBalance reports whether p is a policy for balances. p may be nil.
 func (p *Limit) IsBalance() bool { return p != nil && p.Rule.Algorithm == limiter.Balance }
@@ -120,54 +119,4 @@ func (d *Decision) leastBalance() int64 {
 		}
 	}
 	return least
-}
-
-// Slots are the slots of one request. They may outlive its Decision.
-type Slots struct {
-	// Lease is cancelled when this node may no longer use the slots. The request must then be cancelled too.
-	Lease   context.Context
-	limits  Limits
-	charges []limiter.Charge
-}
-
-// Slots hands the slots of an admitted request to the caller. Their Lease is nil if there are none.
-func (d *Decision) Slots() Slots {
-	s := Slots{Lease: d.lease, limits: d.limits}
-	for i := d.windows; i < d.n && d.policies[i].isSlots(); i++ {
-		s.charges, d.spent[i] = append(s.charges, d.charges[i]), 0
-	}
-	return s
-}
-
-// Release frees the slots. Call it exactly once.
-func (s Slots) Release() { s.limits.Refund(s.charges) }
-
-// Hold makes a Decision set units aside through the cluster's log, so that any node can settle them.
-type Hold struct {
-	Units int64 // of each quota and balance
-	// Open is like [limiter.OpenHold]. policies are those that the settlement will charge.
-	Open func(h *quota.Hold, policies []string) (ok bool, err error)
-}
-
-// takeHold spends the request's rates, and opens a hold for its other limits.
-func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
-	l := LimiterOf(d.limits)
-	if l == nil {
-		return limiter.Undecided, nil
-	}
-	if d.NoDraw {
-		return 0, ErrWouldWait
-	}
-	var names []string
-	for i, p := range d.policies[:d.n] {
-		if d.isSold(i) {
-			names = append(names, p.Name)
-		}
-	}
-	return l.QuotaLog().TakeHold(d.charges[:d.n], d.verdicts[:d.n], func(h *quota.Hold) (bool, error) {
-		if settings.Live() != d.live { // as in Take, but before the step that no refund undoes
-			return false, ErrMoved
-		}
-		return d.Hold.Open(h, names)
-	})
 }

@@ -45,8 +45,8 @@ func newGathering(t *testing.T, cfg policy.LimitConfig) *gathering {
 
 // last returns the last charge of a payer's request. The payer is nil for an anonymous request.
 func (g *gathering) last(p *policy.Payer, claimed bool) limiter.Charge {
-	g.Begin(g.limits, g.set, g.set.Routes()[0], home)
-	if g.Claimed = claimed; p == nil {
+	g.Begin(g.limits, g.set, &policy.Request{Route: g.set.Routes()[0], From: home, Claimed: claimed})
+	if p == nil {
 		g.GatherAddress(true, 1)
 	} else {
 		g.GatherPayer(p, 1)

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"context"
 	"errors"
 	"math/bits"
 	"net/netip"
@@ -20,48 +19,55 @@ import (
 // the limit of guardUnpaid.
 const mostCharges = MaxCharges + state.MaxKeyChain + 1
 
-// Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
-// policies, then the shadow policies that were charged.
-type Decision struct {
+// Request is what a Decision has to know of a request, apart from who pays.
+type Request struct {
+	Route *route.CompiledRoute // nil if no configured route covers the request
+	From  netip.Addr
 	// Claimed means that the address is only the word of the payer's organization. A policy by address alone then has a separate
-	// bucket for it, or anybody could use up the limit of any address. Set it after Begin.
+	// bucket for it, or anybody could use up the limit of any address.
 	Claimed bool
-	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait. Set it after Begin.
+	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait.
 	NoDraw bool
-	// Proxied means that the gateway will see the answer. Only then does a policy take its hold. Set it after Begin.
+	// Proxied means that the gateway will see the answer. Only then does a policy take its advance.
 	Proxied bool
-	// Denied means that the request lacks a permission, so that it spends no quota. Set it after Begin.
+	// Denied means that the request lacks a permission, so that it spends no quota.
 	Denied bool
-	// Methods are those of the request, and Now is its time in Unix milliseconds. Set them after Begin.
-	Methods route.Methods
-	Now     int64
-	// Expires is when the request's key expires, in Unix milliseconds, or 0. Set it after Begin.
-	Expires int64
 	// Serves means that the request is for an application, and not for Sluice's own API. Only then does it take slots and spend
-	// balances. Set it after Begin.
-	Serves bool
-	// BodyBytes is the most that the body of a proxied request can have. Set it after Begin.
+	// balances.
+	Serves  bool
+	Methods route.Methods
+	// Now is the request's time, and Expires is when its key expires, or 0. Both are in Unix milliseconds.
+	Now, Expires int64
+	// BodyBytes is the most that the body of a proxied request can have.
 	BodyBytes int64
-	// Hold is nil unless a service will state the cost later. Set it after Begin, and not together with Denied.
+	// Stated is the cost that a service states, or 0. The policies with a price charge it. If there are none, all do.
+	Stated int64
+	// Hold is nil unless a service will state the cost later. A request that is Denied has none.
 	Hold *Hold
+}
+
+// Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
+// policies, then the shadow policies that were charged. What an admitted request has taken belongs to its [Admission].
+type Decision struct {
+	Request
 
 	limits Limits
 	live   *Set
-	route  *route.CompiledRoute // nil for none
-	from   netip.Addr
 	payer  *Payer // nil without a good credential
 
-	n        int // enforced
-	windows  int // how many of them are neither slots nor balances
-	shadows  int
-	policies [mostCharges]*Limit
-	charges  [mostCharges]limiter.Charge
-	verdicts [mostCharges]limiter.Verdict
-	spent    [mostCharges]int64 // what each charge has spent and can give back
-	progress
-	// The buffers of takeRates.
-	rates        []limiter.Charge
-	rateVerdicts []limiter.Verdict
+	n         int // enforced
+	windows   int // how many of them are neither slots nor balances
+	shadows   int
+	policies  [mostCharges]*Limit
+	charges   [mostCharges]limiter.Charge
+	verdicts  [mostCharges]limiter.Verdict
+	rates     subset     // the buffer of takeRates
+	admission *Admission // reused, unless it is kept
+
+	cost   int64 // of the route
+	sold   bool  // the request is for something that quotas pay for
+	priced bool  // a service states the cost, and a policy with a price selects the request
+	guard  int   // the position of the limit of guardUnpaid, or 0
 
 	set        *policySet  // nil: the layer's policy is alone
 	made       packedLimit // a limit that exists only for this request
@@ -73,32 +79,19 @@ type Decision struct {
 	text    []byte // room for the value of a header
 }
 
-// progress is how far a request has come.
-type progress struct {
-	cost    int64 // of the route
-	sold    bool  // the request is for something that quotas pay for
-	charged bool
-	reached bool // see Reached
-	unpaid  bool // its quotas were given back
-	guard   int  // the position of the limit of guardUnpaid, or 0
-
-	lease context.Context // nil unless it has taken slots
-}
-
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
-func (d *Decision) Reset() {
-	d.n, d.shadows, d.progress, d.set = 0, 0, progress{}, nil
-	d.Claimed, d.NoDraw, d.Proxied, d.Denied = false, false, false, false
-	d.Methods, d.Now, d.Expires = route.Methods{}, 0, 0
-	d.windows, d.Serves, d.BodyBytes, d.Hold = 0, false, 0, nil
-	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
-}
+func (d *Decision) Reset() { d.Begin(nil, nil, &Request{}) }
 
-// Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of
-// the Gather methods comes next.
-func (d *Decision) Begin(limits Limits, set *Set, route *route.CompiledRoute, from netip.Addr) {
-	d.Reset()
-	d.limits, d.live, d.route, d.from = limits, set, route, from
+// Begin starts the decision about a request. One of the Gather methods comes next.
+func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
+	d.Request, d.limits, d.live, d.payer, d.set = *r, limits, set, nil, nil
+	d.n, d.windows, d.shadows, d.guard = 0, 0, 0, 0
+	d.cost, d.sold, d.priced = 0, false, false
+	if d.admission != nil && !d.admission.kept {
+		d.admission.reset()
+	} else {
+		d.admission = nil
+	}
 }
 
 // Len returns the number of enforced policies that count the request.
@@ -109,29 +102,24 @@ func (d *Decision) At(i int) (name string, charge *limiter.Charge, outcome limit
 	return d.policies[i].Name, &d.charges[i], d.verdicts[i].Outcome
 }
 
-// Charged reports whether the request has spent its cost and has not been refunded.
-func (d *Decision) Charged() bool { return d.charged }
-
 // add appends an enforced policy. Compile ensures that there is room.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	if !windowless(p.Rule) {
 		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
 		d.windows++
 	}
-	if d.Hold != nil && !charge.Quota.IsZero() && !p.isSlots() {
-		charge.Cost = d.Hold.Units
-	}
+	charge.Cost = d.advance(p, &charge)
 	d.policies[d.n] = p
 	d.charges[d.n] = charge
-	d.verdicts[d.n], d.spent[d.n] = limiter.Verdict{}, 0
+	d.verdicts[d.n] = limiter.Verdict{}
 	d.n++
 }
 
 // counted returns what the request can be counted by.
 func (d *Decision) counted() subjectOf {
-	s := subjectOf{address: web.AddressKey(d.from, &d.address), claimed: d.Claimed, buf: d.subject}
-	if d.route != nil {
-		s.route = d.route.Name
+	s := subjectOf{address: web.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
+	if d.Route != nil {
+		s.route = d.Route.Name
 	}
 	if p := d.payer; p != nil {
 		s.key, s.self, s.user, s.organization, s.owner = p.key, p.self, p.user, p.organization, p.owner
@@ -169,7 +157,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 		if p = d.applied(p); p == nil {
 			continue
 		}
-		if c := p.charge(d.limits, &s, d.advance(p, max(cost, 1))); c.Quota.IsZero() || p.isSlots() || !d.free() {
+		if c := p.charge(d.limits, &s, max(cost, 1)); c.Quota.IsZero() || p.isSlots() || !d.free() {
 			d.add(p, c)
 		}
 	}
@@ -209,11 +197,20 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 
 // GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
+	set := p.group.routes[d.Route.Slot()]
+	if d.Stated > 0 || d.Hold != nil {
+		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.Methods.Among(l.methods) })
+		cost = max(cost, 1) // the service asks for a charge, even on a free route
+	}
+	if !d.priced {
+		cost = max(cost, d.Stated)
+	}
 	d.sold, d.cost = true, cost
-	if d.GatherOwn(p, cost); d.Denied || d.free() && d.Hold == nil {
+	d.GatherOwn(p, cost)
+	if d.Denied || d.free() {
 		d.guardUnpaid(p)
 	}
-	d.gatherSet(p.group.routes[d.route.Slot()], cost)
+	d.gatherSet(set, cost)
 }
 
 // GatherAddress names what a request without a good credential spends from. open means that the request may pass without one.
@@ -247,14 +244,14 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	if open {
 		group = d.live.policies.open
 	}
-	d.Proxied, d.sold, d.cost = d.Proxied && open, open && d.route != nil, cost
+	d.Proxied, d.sold, d.cost = d.Proxied && open, open && d.Route != nil, cost
 	d.addAddress(p, max(cost, 1))
-	d.gatherSet(group.routes[d.route.Slot()], cost)
+	d.gatherSet(group.routes[d.Route.Slot()], cost)
 }
 
 // addAddress appends p, which is a layer's policy, and counts by the client's address.
 func (d *Decision) addAddress(p *Limit, cost int64) {
-	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.from, &d.address), Tenant{}, cost))
+	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.From, &d.address), Tenant{}, cost))
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
@@ -265,12 +262,12 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		return err
 	}
 	if outcome == limiter.Admitted {
-		d.noteAdmission()
+		d.admit()
 	}
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
 	// window in which the old limits apply nowhere any more, the change is visible here.
 	if outcome == limiter.Admitted && d.Hold == nil && settings.Live() != d.live {
-		d.Refund()
+		d.admission.Finish(Ending{Kind: Undone})
 		return ErrMoved
 	}
 	d.count(outcome)
@@ -278,6 +275,9 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	case limiter.Admitted:
 		if d.set != nil && len(d.set.shadow) > 0 {
 			d.takeShadow(shadowed)
+		}
+		if d.Hold != nil {
+			d.awaitSettlement()
 		}
 		return nil
 	case limiter.Refused:

@@ -42,7 +42,7 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	if d.Claimed {
 		of = service.OrganizationTenant()
 	}
-	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.from, &d.address)...)
+	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.From, &d.address)...)
 	p := d.live.policies.failedAddress
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, 1))
 }

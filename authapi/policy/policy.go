@@ -5,7 +5,7 @@
 // can be checked without a running server.
 //
 // A request spends from all policies that count it, or from none. A Decision is reused from request to request and
-// allocates nothing.
+// allocates nothing. What a request has taken belongs to its [Admission], and ending.go says what it pays in the end.
 //
 // # Policies
 //

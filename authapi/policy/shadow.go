@@ -118,24 +118,25 @@ func (d *Decision) takeShadow(s *Shadows) {
 			continue
 		}
 		at := d.n + d.shadows
-		d.policies[at], d.charges[at] = m, m.charge(d.limits, &of, d.advance(m, max(d.cost, 1)))
+		charge := &d.charges[at]
+		d.policies[at], *charge = m, m.charge(d.limits, &of, max(d.cost, 1))
+		charge.Cost = d.advance(m, charge)
 		if d.spares(at) {
 			continue
 		}
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
-		if wait && d.bills(m) {
-			// A bill could not correct an advance that is taken later. So the bill charges the whole cost.
-			counters[m.index].note(d.limits.Peek(d.charges[at]).Outcome)
-			continue
-		}
-		if wait {
-			s.later(counters[m.index], d.charges[at])
+		switch {
+		case wait && (d.readsAnswer(m) || d.holds(m, charge)):
+			// An advance that is taken later could not be corrected. So the ending charges the whole cost.
+			outcome = d.limits.Peek(*charge).Outcome
+		case wait:
+			s.later(counters[m.index], *charge)
 			continue
 		}
 		counters[m.index].note(outcome)
-		if outcome == limiter.Admitted {
-			d.spent[at] = d.charges[at].Cost
-			d.shadows++ // a refund gives it back with the rest
+		if outcome == limiter.Admitted { // otherwise there would be no answer if the policy were enforced
+			d.addItem().deferred = wait
+			d.shadows++
 		}
 	}
 	d.subject = of.buf[:0]

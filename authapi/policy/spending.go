@@ -2,15 +2,13 @@ package policy
 
 import (
 	"cmp"
-	"context"
 	"slices"
-	"strconv"
 
 	"sluice/limiter"
 )
 
-// A rate protects the service, so every admitted request spends it. A quota pays for what the customer got. If it is known
-// before the admission that a request gets nothing, its quotas are never spent, so a crash cannot lose a refund.
+// If it is known before the admission that a request gets nothing, its quotas are never spent. So a crash cannot lose a
+// refund.
 
 // spares reports whether the i-th charge is of a quota that the request does not spend.
 func (d *Decision) spares(i int) bool { return (d.Denied || d.free()) && d.isSold(i) }
@@ -47,127 +45,41 @@ func (d *Decision) peekAt(i int) (refused bool) {
 
 // takeRates spends from all limits that the request does not spare, or from none.
 func (d *Decision) takeRates() limiter.Outcome {
-	d.rates = d.rates[:0]
+	d.rates.clear()
 	for i := range d.n {
 		if !d.spares(i) {
-			d.rates = append(d.rates, d.charges[i])
+			d.rates.add(d, i)
 		} else if d.peekAt(i) && d.Peek() {
 			return limiter.Refused
 		}
 	}
-	if len(d.rates) == 0 {
+	if len(d.rates.charges) == 0 {
 		return limiter.Admitted
 	}
-	d.rateVerdicts = slices.Grow(d.rateVerdicts[:0], len(d.rates))[:len(d.rates)]
-	outcome, next := d.limits.Take(d.rates, d.rateVerdicts), 0
-	for i := range d.n {
-		if !d.spares(i) {
-			d.charges[i], d.verdicts[i] = d.rates[next], d.rateVerdicts[next]
-			next++
-		}
-	}
+	outcome := d.limits.Take(d.rates.charges, d.rates.verdicts)
+	d.rates.copyTo(d)
 	return outcome
 }
 
-// noteAdmission records what the enforced policies have taken.
-func (d *Decision) noteAdmission() {
-	d.charged = true
-	for i := range d.n {
-		if inLog := d.Hold != nil && !d.charges[i].Quota.IsZero(); !inLog && !d.spares(i) {
-			d.spent[i] = d.charges[i].Cost
-		}
-	}
-	if d.windows < d.n && d.policies[d.windows].isSlots() {
-		d.lease = context.Background()
-		if l := LimiterOf(d.limits); l != nil {
-			d.lease = l.QuotaLog().Lease()
-		}
-	}
+// hasPrice reports whether p counts what a request's work costs, such as tokens or credits, and not requests.
+func (p *Limit) hasPrice() bool { return p.finder != nil || p.IsBalance() }
+
+// readsAnswer reports whether the request's answer will state its cost under p.
+func (d *Decision) readsAnswer(p *Limit) bool {
+	return p.finder != nil && d.Proxied && !d.Denied && !d.free()
 }
 
-// giveBack refunds the i-th charge, unless it has spent nothing.
-func (d *Decision) giveBack(i int) {
-	if d.spent[i] == 0 {
-		return
+// advance returns what p takes at admission. c has the route's cost.
+func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
+	switch {
+	case d.holds(p, c):
+		return d.Hold.Units
+	case d.readsAnswer(p):
+		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.holdPerKiB, 1)+1)
+		return min(cmp.Or(p.hold, c.Cost)+kib*p.holdPerKiB, MaxCost)
+	case d.priced && p.hasPrice() && !d.Denied:
+		return max(c.Cost, d.Stated)
+	default:
+		return c.Cost
 	}
-	d.limits.Refund(d.charges[i : i+1])
-	v := &d.verdicts[i]
-	v.Remaining, d.spent[i] = v.Remaining+d.spent[i], 0
-}
-
-// Refund gives back all that the request spent. It is for requests that this node answers with 503.
-func (d *Decision) Refund() {
-	for i := range d.n + d.shadows {
-		d.giveBack(i)
-	}
-	d.charged, d.shadows = false, 0
-}
-
-// RefundSignIn gives back what the request spent from the policy for sign-ins, and nothing else.
-func (d *Decision) RefundSignIn() {
-	if d.charged && d.policies[0] == d.live.policies.signIn {
-		d.giveBack(0)
-	}
-}
-
-// Reached notes that an upstream may have got the request. Its quotas then stay spent, even if it fails.
-func (d *Decision) Reached() { d.reached = true }
-
-// Failed gives the request's quotas back, unless it has reached an upstream. Call it if this node answers with an error.
-func (d *Decision) Failed() {
-	if d.reached {
-		return
-	}
-	for i := range d.n + d.shadows {
-		if d.isSold(i) {
-			d.giveBack(i)
-		}
-	}
-	d.unpaid = true
-}
-
-// Answered notes the status of the upstream's answer, and refunds the policies that list it. A policy with a [Bill] is left to that.
-func (d *Decision) Answered(status int) {
-	d.reached = true
-	refunded, kept := false, false
-	for i, p := range d.policies[:d.n+d.shadows] {
-		refunds := p.refund.has(status)
-		if refunds && !d.bills(p) {
-			d.giveBack(i)
-		}
-		if !p.Shadow {
-			refunded, kept = refunded || refunds, kept || !refunds && d.isSold(i)
-		}
-	}
-	d.unpaid = refunded && !kept
-}
-
-// Units returns the route's cost if the request has spent its quotas, or would have if it had any. Otherwise it returns 0.
-func (d *Decision) Units() int64 {
-	if !d.sold || !d.charged || d.Denied || d.unpaid || d.Hold != nil {
-		return 0
-	}
-	return d.cost
-}
-
-// Spent returns what the i-th enforced policy has charged so far. It is 0 once a [Bill] has taken over.
-func (d *Decision) Spent(i int) (policy string, units int64) { return d.policies[i].Name, d.spent[i] }
-
-// statuses lists HTTP statuses such as 429, and classes by their first digit.
-type statuses []int
-
-// parseStatuses reads texts such as "429" and "5xx". It leaves out those that name no error.
-func parseStatuses(texts []string) (list statuses) {
-	for _, text := range texts {
-		if text == "4xx" || text == "5xx" {
-			list = append(list, int(text[0]-'0'))
-		} else if n, err := strconv.Atoi(text); err == nil && len(text) == 3 && n >= 400 && n < 600 {
-			list = append(list, n)
-		}
-	}
-	return list
-}
-
-func (s statuses) has(status int) bool {
-	return slices.Contains(s, status) || slices.Contains(s, status/100)
 }

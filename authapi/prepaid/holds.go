@@ -134,15 +134,33 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	change.ID, change.Organization = id, h.Organization
-	result, err := s.proposeHold(ctx, change)
-	shown := openHold(id, result.ExpiresAt)
-	if err == nil && change.TTL == 0 {
-		shown.Status, shown.Cost = "settled", &change.Cost
-		if result.Outcome == string(quota.Done) {
-			s.Meter.RecordSettled(h.Note, change.Cost, s.Clock())
-		}
+	if change.TTL > 0 {
+		result, err := s.proposeHold(ctx, change)
+		return answer(c, openHold(id, result.ExpiresAt), false, err)
 	}
+	shown, err := s.settle(ctx, change, h.Note)
 	return answer(c, shown, false, err)
+}
+
+// settle charges the cost of a hold with this note, and counts the cost as usage.
+func (s *Service) settle(ctx context.Context, change quota.HoldChange, note []byte) (Hold, error) {
+	cmd := state.ChangeHold{Change: quota.Encode(change)}
+	if s.State.Level() >= state.HoldUsageLevel {
+		cmd.Usage, cmd.MaxRows = s.Meter.SettledRows(note, change.Cost, s.Clock()), uint64(s.MaxUsageRows)
+	}
+	result, err := s.Cluster.Propose(ctx, cmd)
+	if err != nil {
+		return Hold{}, problemOf(err)
+	}
+	if cmd.Usage == nil && result.Outcome == string(quota.Done) {
+		s.Meter.RecordSettled(note, change.Cost, s.Clock())
+	}
+	if l := policy.LimiterOf(s.Limits); l != nil {
+		l.QuotaLog().HoldEnded(change.ID, change.Cost)
+	}
+	shown := openHold(change.ID, result.ExpiresAt)
+	shown.Status, shown.Cost = "settled", &change.Cost
+	return shown, nil
 }
 
 func (s *Service) findHold(text string) (quota.HoldID, *quota.Hold, error) {

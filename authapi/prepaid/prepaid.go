@@ -32,6 +32,7 @@ type Service struct {
 	Organizations *organization.Service
 	Idempotency   *idempotency.Store
 	Meter         *meter.Meter
+	MaxUsageRows  int64 // see state.AddUsage.MaxRows
 	Clock         cluster.Clock
 	Nodes         Nodes // nil if this server is alone
 }

@@ -46,10 +46,15 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
+	final := s.cfg.Meter.FinalUntil() // of the requests that end while the counts are being sent
 	if err := s.uploader.send(ctx, func(entries int) bool { return q.All || s.uploader.forReport(entries) }); err != nil {
 		s.cfg.Logger.Debug("usage not recorded yet", "error", err)
 	}
-	return Answer{CompleteUntil: s.uploader.complete.Load()}
+	complete := s.uploader.complete.Load()
+	if !q.All { // a backup does not wait for running requests
+		complete = min(complete, final, s.cfg.Meter.FinalUntil())
+	}
+	return Answer{CompleteUntil: complete}
 }
 
 // ask returns the answers of all members, nil for each that gave none.

@@ -3,7 +3,11 @@ package meter
 import (
 	"encoding/json"
 	"hash/maphash"
+	"maps"
+	"slices"
 	"time"
+
+	"sluice/raftfsm/state"
 )
 
 // Held describes a request that has been counted, and whose units are known only when its hold is settled.
@@ -12,6 +16,8 @@ type Held struct {
 	Environment string   `json:",omitempty"` // of the key
 	Route, Tag  string   `json:",omitempty"`
 	Policies    []string `json:",omitempty"` // that the settlement charges
+	// Priced means that the request has counted its route's cost as its units. Otherwise they are the settled cost.
+	Priced bool `json:",omitempty"`
 }
 
 // Note returns h in the form in which a hold stores it.
@@ -26,15 +32,48 @@ func ReadHeld(note []byte) (h Held, ok bool) {
 	return h, ok
 }
 
-// RecordSettled counts the units of the request that a hold's note describes. It does nothing if the note describes none.
+// charged returns the policies under which the settled cost counts. "" stands for the request's own units.
+func (h Held) charged() []string {
+	if h.Priced {
+		return h.Policies
+	}
+	return append([]string{""}, h.Policies...)
+}
+
+// SettledRows returns the usage of a hold's settlement, for state.ChangeHold. It returns nil if there is none.
+func (m *Meter) SettledRows(note []byte, cost int64, now time.Time) []byte {
+	h, ok := ReadHeld(note)
+	if !ok || h.Organization == "" || cost == 0 || !m.labeled() {
+		return nil
+	}
+	hour := m.zone.HourStart(secondsOf(now))
+	l := labelsOf(h.Route, h.Tag, hour)
+	cells := map[string]state.UsageCells{}
+	cell := state.UsageCells{}.Append(uint8(hour/3600%24), state.UsageCounts{uint64(cost)})
+	for _, policy := range h.charged() {
+		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
+		name := string(appendName(nil, hour, &h.Who, &l))
+		if len(name) > state.MaxLabeledUsageName {
+			return nil // RecordSettled sums it up
+		}
+		cells[name] = state.UsageCells{}.AppendSum(cells[name], cell)
+	}
+	var rows state.UsageWriter
+	for _, name := range slices.Sorted(maps.Keys(cells)) {
+		rows.Add([]byte(name), cells[name])
+	}
+	return rows.Rows
+}
+
+// RecordSettled counts the usage of a settlement that had no SettledRows. It does nothing if the note describes no request.
 func (m *Meter) RecordSettled(note []byte, cost int64, now time.Time) {
 	h, ok := ReadHeld(note)
 	if !ok || h.Organization == "" {
 		return
 	}
-	r := Request{Who: h.Who, Route: h.Route, Tag: h.Tag, Units: cost, onlyUnits: true}
-	for _, policy := range h.Policies {
-		r.Charges = append(r.Charges, Charge{policy, cost})
+	r := Request{Who: h.Who, Route: h.Route, Tag: h.Tag, onlyUnits: true}
+	for _, policy := range h.charged() {
+		r.Charges = append(r.Charges, Charge{Policy: policy, Units: cost})
 	}
 	s, hash := m.shardOf(maphash.String(m.seed, r.Subject))
 	s.mu.Lock()

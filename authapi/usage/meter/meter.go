@@ -83,8 +83,9 @@ type shard struct {
 	tail                                 // of the shard's pages in the open batch
 	name [state.MaxLabeledUsageName]byte // a buffer
 	// parts has an element for each batch in the journal. The open batch is the last. It is nil once the meter is closed.
-	parts  []part
-	recent [recentSets]recentSet
+	parts   []part
+	recent  [recentSets]recentSet
+	running map[int64]int // the number of drafts, by their hour
 }
 
 // part finds a shard's entries in one batch. It leaves out entries that an older version wrote.

@@ -35,6 +35,8 @@ type Request struct {
 type Charge struct {
 	Policy string
 	Units  int64
+	// Advance was charged at admission, and any further units at At, in Unix milliseconds. Only a Draft reads them.
+	Advance, At int64
 }
 
 // Count is [Meter.Record] for a request without a route. It costs one unit if it was admitted.
@@ -97,6 +99,18 @@ type writer struct {
 
 type labels = state.UsageLabels[string]
 
+// labelsOf returns the labels of a request in the hour that begins at this Unix second.
+func labelsOf(route, tag string, hour int64) labels {
+	return labels{Route: label(route, maxRoute), Tag: label(tag, MaxTag), Quarter: uint8(hour % 3600 / 900)}
+}
+
+// appendName appends the name of a row.
+func appendName(b []byte, hour int64, who *Who, l *labels) []byte {
+	b = append(binary.BigEndian.AppendUint16(b, uint16(hour/86400)), who.Organization...)
+	b = append(append(b, 0), who.Owner...)
+	return l.Append(append(append(b, 0), who.Subject...))
+}
+
 // write counts a request in a batch, and reports whether all of it had room. The caller holds s.mu.
 func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now time.Time) bool {
 	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, seconds: secondsOf(now), labeled: m.labeled()}
@@ -104,7 +118,7 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 	var l labels
 	if w.labeled {
 		w.hour = m.zone.HourStart(w.seconds)
-		l = labels{Route: label(r.Route, maxRoute), Tag: label(r.Tag, MaxTag), Quarter: uint8(w.hour % 3600 / 900)}
+		l = labelsOf(r.Route, r.Tag, w.hour)
 		if r.onlyUnits || r.Units != r.usualUnits() {
 			l.Measure = state.MeasureRequests
 		}
@@ -155,9 +169,7 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 
 // entry returns an entry that has room for a count. It returns the zero value if the journal is full.
 func (w *writer) entry(who *Who, l *labels) guarded {
-	name := append(binary.BigEndian.AppendUint16(w.buffer, uint16(w.hour/86400)), who.Organization...)
-	name = append(append(name, 0), who.Owner...)
-	name = l.Append(append(append(name, 0), who.Subject...))
+	name := appendName(w.buffer, w.hour, who, l)
 	hash, hour, j := w.hash, uint8(w.hour/3600%24), w.meter.journal
 	if l.Tag != "" || l.Measure == state.MeasureUnits || who.Subject == state.UsageOther {
 		hash = uint32(maphash.Bytes(w.meter.seed, name)) // a subject may have too many of these to search them one by one

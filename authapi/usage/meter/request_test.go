@@ -50,7 +50,7 @@ func (c cluster) wantRows(m *Meter, want map[string]uint64) {
 }
 
 func sold() Request {
-	return Request{Who: sender(1), Use: Use{noon, client}, Route: "chat", Tag: "large", Units: 5, Charges: []Charge{{"tokens", 1e12}}}
+	return Request{Who: sender(1), Use: Use{noon, client}, Route: "chat", Tag: "large", Units: 5, Charges: []Charge{{Policy: "tokens", Units: 1e12}}}
 }
 
 func TestRecord_UnitsOutliveAKill(t *testing.T) {
@@ -67,7 +67,7 @@ func TestRecord_UnitsOutliveAKill(t *testing.T) {
 func TestRecord_LongestNames(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("ö", 256)
-	r := Request{Who: Who{long, long, long}, Route: long, Tag: "\x00" + long, Units: 1, Charges: []Charge{{long, 3}}}
+	r := Request{Who: Who{long, long, long}, Route: long, Tag: "\x00" + long, Units: 1, Charges: []Charge{{Policy: long, Units: 3}}}
 	m := atLevel(t, 5)
 	m.Record(&r, noon)
 	cut := long[:maxRoute] + ",\uFFFD" + long[:96]
@@ -86,23 +86,19 @@ func TestRecord_LongestNames(t *testing.T) {
 	}
 }
 
-func TestPending_CountsOnce(t *testing.T) {
+func TestDraft_CountsOnce(t *testing.T) {
 	t.Parallel()
 	m, r := atLevel(t, 5), Request{Who: sender(1), Units: 1}
-	p := m.Defer(func() time.Time { return noon })
-	p.Charge("tokens", 2000)
-	p.Begin(r)
+	d := m.NewDraft(noon)
+	d.Write(&r)
+	r.Charges = []Charge{{Policy: "tokens", Units: 2000}}
+	d.Write(&r)
 	newCluster(t).wantRows(crash(t, m, "boot"), map[string]uint64{",,0,": 1, ",,2,tokens": 2000})
 	newCluster(t).wantRows(crash(t, m, "another boot"), nil)
-	p.Charge("tokens", 150)
-	p.Tag("large")
-	p.Done()
-	p.Done()
-	early := m.Defer(p.clock)
-	early.Done()
-	early.Begin(r)
+	r.Tag, r.Charges[0].Units = "large", 150
+	d.Commit(&r, noon)
 	for _, m := range []*Meter{crash(t, m, "boot"), m} {
-		newCluster(t).wantRows(m, map[string]uint64{",,0,": 1, ",large,0,": 1, ",large,2,tokens": 150})
+		newCluster(t).wantRows(m, map[string]uint64{",large,0,": 1, ",large,2,tokens": 150})
 	}
 }
 

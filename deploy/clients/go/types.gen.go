@@ -392,7 +392,7 @@ type HoldSettlement struct {
 
 // KeyCheck defines model for KeyCheck.
 type KeyCheck struct {
-	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost.
+	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the answer, only those charge it.
 	Cost int64 `json:"cost,omitzero"`
 
 	// Credential An API key or an access token.
@@ -401,7 +401,7 @@ type KeyCheck struct {
 	// DryRun Spend nothing.
 	DryRun bool `json:"dry_run,omitzero"`
 
-	// Hold Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
+	// Hold Units to set aside in place of `cost`, of the customer's balances and of the policies that read a cost from the answer. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
 	Hold int64 `json:"hold,omitzero"`
 
 	// IP The client's address. Required for keys with `allowed_networks`.

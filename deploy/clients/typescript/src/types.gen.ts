@@ -375,7 +375,7 @@ export interface components {
             credential: string;
             /** @description Required scopes, separated by spaces. */
             scope?: string;
-            /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. */
+            /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the answer, only those charge it. */
             cost?: number;
             /** @description Spend nothing. */
             dry_run?: boolean;
@@ -389,7 +389,7 @@ export interface components {
             tag?: string;
             /**
              * Format: int64
-             * @description Units to set aside of each of the customer's quotas and balances, in place of `cost`. The request also takes its slots, and rates pay the route's cost. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
+             * @description Units to set aside in place of `cost`, of the customer's balances and of the policies that read a cost from the answer. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
              */
             hold?: number;
             /**

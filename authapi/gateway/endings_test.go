@@ -1,0 +1,193 @@
+package gateway_test
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/limiter"
+)
+
+// The amounts of a till. They all differ, so a wrong one shows where it came from.
+const (
+	routeCost   = 5
+	openingCost = 10 // that a stream's first event states
+	statedCost  = 30
+	advance     = 200
+	defaultCost = 400
+	highCost    = 700
+)
+
+// bill is what a request has spent. The priced policies read a cost from the answer.
+type bill struct{ rate, quota, balance, pricedRate, pricedQuota, pricedBalance, slots int64 }
+
+// served returns the bill of a request that an upstream has handled.
+func served(cost int64) bill { return bill{routeCost, routeCost, routeCost, cost, cost, cost, 0} }
+
+// stated returns the bill of a request whose cost a service has stated.
+func stated(cost int64) bill { return bill{routeCost, routeCost, cost, cost, cost, cost, 0} }
+
+var onlyRates = bill{rate: routeCost, pricedRate: routeCost}
+
+// ending is a row of endings.
+type ending struct {
+	name    string // as in the manual, if its table has the ending
+	run     func(*till)
+	outcome string // in the usage row
+	want    bill
+}
+
+const (
+	opening = "data: {\"type\":\"message_start\",\"n\":10}\n\n"
+	output  = "data: {\"text\":\"a\"}\n\n"
+	closing = "data: {\"type\":\"message_delta\",\"n\":30}\n\n"
+)
+
+// endings has each way in which a request can end, by its way in.
+var endings = map[string][]ending{
+	"gateway": append(refusals((*till).send),
+		ending{"The answer states a cost", answers(200, events(opening+output+closing)), "admitted", served(statedCost)},
+		ending{"a cost above the advance", answers(200, costing("700")), "admitted", served(highCost)},
+		ending{"a cost of 0", answers(200, costing("0")), "admitted", served(0)},
+		ending{"The upstream answers with a status in the policy's `refund` list", answers(500, status(500)), "admitted", bill{}},
+		ending{"The upstream answers with another error status, and states no cost", answers(400, status(400)), "admitted", served(routeCost)},
+		ending{"A successful answer states no cost", answers(200, status(200)), "admitted", served(defaultCost)},
+		ending{"The answer breaks off before its cost is final", answers(200, events(opening+output), hangUp), "admitted", served(defaultCost)},
+		ending{"it breaks off behind a relay", answers(200, events(opening+output)), "admitted", served(defaultCost)},
+		ending{"a stream fails before any output", answers(200, events("event: error\ndata: {}\n\n")), "admitted", served(routeCost)},
+		ending{"The upstream gets the request, but times out", timesOut("POST"), "failed", served(defaultCost)},
+		ending{"a HEAD times out", timesOut("HEAD"), "failed", served(routeCost)},
+		ending{"the upstream closes a new connection", answers(502, hangUp), "failed", served(defaultCost)},
+		ending{"The upstream closes a reused connection without answering", reloads("POST", 502), "failed", onlyRates},
+		ending{"a PUT is then sent again", reloads("PUT", 200), "admitted", served(statedCost)},
+		ending{"No upstream can be reached", func(s *till) { s.wantStatus(s.send("POST", "/down"), 502) }, "failed", onlyRates},
+		ending{"the client leaves before its body", (*till).leaveBeforeBody, "failed", onlyRates},
+		ending{"the client leaves during the answer", (*till).leaveDuringAnswer, "admitted", served(statedCost)},
+		ending{"the node stops before the answer", beforeAnswer((*till).stop), "failed", bill{}},
+		ending{"Sluice cuts the answer off, for example because you stop the node", duringAnswer((*till).stop), "admitted", served(openingCost)},
+		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
+		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
+		ending{"the node is killed before the answer", beforeAnswer((*till).kill), "admitted", bill{5, 5, 0, advance, advance, 0, 1}},
+		ending{"the node is killed during the answer", duringAnswer((*till).kill), "admitted", bill{5, 5, 5, advance, advance, 0, 1}},
+	),
+	"forward auth": checks(served(routeCost), func(s *till, method, path string) int {
+		return s.Described(method, path, "X-API-Key", s.key).Status
+	}),
+	"nginx": checks(served(routeCost), func(s *till, method, path string) int {
+		return s.Send("GET", "/api/v1/auth/verify/nginx", s.key, nil, "X-Original-Method", method, "X-Original-URL", "https://a"+path).Status
+	}),
+	"Envoy over HTTP": checks(served(routeCost), func(s *till, method, path string) int {
+		return s.Send(method, "/api/v1/auth/verify/envoy"+path, s.key, nil).Status
+	}),
+	"Envoy over gRPC": checks(served(routeCost), func(s *till, method, path string) int {
+		headers := []authapi.HeaderPair{{Name: "x-api-key", Value: s.key}}
+		return s.Server.CheckDescribed(&authapi.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
+	}),
+	"verify":             checks(served(routeCost), verifies("", 0)),
+	"verify with a cost": checks(stated(highCost), verifies("cost", highCost)),
+	"verify with a hold": append(refusals(verifies("hold", advance)),
+		ending{"settled below the hold", settles(statedCost), "admitted", stated(statedCost)},
+		ending{"settled above the hold", settles(highCost), "admitted", stated(highCost)},
+		ending{"released", settles(0), "admitted", stated(0)},
+		ending{"the settling node never hears of the commit", (*till).settleUnheard, "admitted", stated(statedCost)},
+		ending{"settled at level 5", (*till).settleAtLevel5, "admitted", stated(statedCost)},
+		ending{"expired", (*till).expire, "admitted", stated(0)},
+		ending{"the log does not take the hold", (*till).failToHold, "failed", bill{}},
+	),
+}
+
+// wayIn sends the customer's request. It returns 200 if the request passes.
+type wayIn func(s *till, method, path string) (status int)
+
+// refusals returns the endings that all ways in have.
+func refusals(ask wayIn) []ending {
+	refused := func(method string) func(*till) {
+		return func(s *till) {
+			if ask(s, method, "/llm") == 200 {
+				s.T.Error("the request has passed")
+			}
+		}
+	}
+	return []ending{
+		{"a scope is missing", refused("DELETE"), "failed", onlyRates},
+		{"a quota is too low", refused("PATCH"), "refused", bill{}},
+		{"a balance is too low", refused("REPORT"), "refused", bill{}},
+	}
+}
+
+// checks returns the endings of a way in at which Sluice sees no answer.
+func checks(want bill, ask wayIn) []ending {
+	return append(refusals(ask), ending{"passes", func(s *till) { s.wantStatus(ask(s, "POST", "/llm"), 200) }, "admitted", want})
+}
+
+func TestEndings(t *testing.T) {
+	t.Parallel()
+	for way, list := range endings {
+		for _, e := range list {
+			t.Run(way+"/"+e.name, func(t *testing.T) {
+				t.Parallel()
+				s := newTill(t, func(c *limiter.Config) {
+					if strings.Contains(e.name, "lease") {
+						c.SlotLease = 2 * time.Second
+					}
+				})
+				e.run(s)
+				apitest.WaitFor(t, func() error { return s.check(e.outcome, e.want) })
+			})
+		}
+	}
+}
+
+func TestEndings_AreThoseOfTheManual(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/charges.md")
+	_, table, found := strings.Cut(string(page), "| what happened | the request pays |\n| --- | --- |\n")
+	if !found {
+		t.Fatalf("the manual has no table of charges: %v", err)
+	}
+	table, _, _ = strings.Cut(table, "\n\n")
+	amounts := map[string]int64{
+		"that cost": statedCost, "nothing": 0, "the route's cost": routeCost, "the default cost": defaultCost,
+		"the cost stated so far": openingCost,
+	}
+	for line := range strings.Lines(table) {
+		what, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
+		pays, _, _ = strings.Cut(pays, ",")
+		amount, known := amounts[pays]
+		agrees := func(e ending) bool { return e.name == what && e.want.pricedQuota == amount }
+		if !known || !slices.ContainsFunc(endings["gateway"], agrees) {
+			t.Errorf("no ending agrees with %s", line)
+		}
+	}
+}
+
+func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {
+	t.Parallel()
+	for cost, want := range map[int][2]int64{statedCost: {statedCost, 0}, highCost: {advance, highCost - advance}} {
+		s := newTill(t)
+		april := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
+		s.Clock.Advance(april.Sub(s.Clock.Now()) - time.Second)
+		running := s.beginStream(fmt.Sprintf("data: {\"n\":%d}\n\n", cost))
+		s.Clock.Advance(time.Minute)
+		if until := *s.report("").CompleteUntil; !strings.HasPrefix(until, "2026-03-31") {
+			t.Errorf("the report is complete until %s, while a request of March is running", until)
+		}
+		s.resume()
+		io.Copy(io.Discard, running)
+		if until := *s.report("").CompleteUntil; !strings.HasPrefix(until, "2026-04-01") {
+			t.Errorf("the report is complete only until %s", until)
+		}
+		for name, want := range map[string][2]int64{"quota": {routeCost, 0}, "priced_quota": want} {
+			got := [2]int64{s.units(name + "&since=2026-03-01&until=2026-04-01"), s.units(name + "&since=2026-04-01")}
+			if inApril := s.Spent(name, tillQuota, "org_1"); got != want || inApril != want[1] {
+				t.Errorf("%s: the reports have %v and April's quota %d, want %v", name, got, inApril, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,404 @@
+package gateway_test
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/usage"
+	"sluice/authapi/usage/meter"
+	"sluice/limiter"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// till is a node with a policy for each field of a bill, and with one customer.
+type till struct {
+	*apitest.API
+	key, service string                  // service verifies, settles and reads usage
+	hold         string                  // the id of the last hold
+	journal      string                  // the meter's directory
+	script       chan []http.HandlerFunc // the upstream's steps for each request
+	resumed      chan struct{}
+	resume       func() // ends pause
+}
+
+var (
+	tillRate  = apitest.Window(1e6, 3600)
+	tillQuota = apitest.Monthly(1e5)
+	tillSlots = apitest.Slots("slots", 3, authapi.ByOrganization)
+)
+
+func balanceOf(policy string) quota.BalanceName {
+	return quota.BalanceName{Organization: "org_1", Policy: policy, By: quota.ByOrganization}
+}
+
+func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
+	s := &till{journal: t.TempDir(), script: make(chan []http.HandlerFunc, 3), resumed: make(chan struct{})}
+	s.resume = sync.OnceFunc(func() { close(s.resumed) })
+	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		select {
+		case steps := <-s.script:
+			for _, step := range steps {
+				step(w, r)
+			}
+		default:
+			t.Errorf("the upstream got an unexpected %s", r.Method)
+		}
+	}))
+	t.Cleanup(up.Close)
+	s.API = apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.UseLog(t, c, change...)
+		c.Usage.Meter, c.Limit.APIKey = openMeter(t, s.journal), apitest.Rule(1e9)
+		c.Routes, c.Limit.Policies = tillRoutes(t, up.URL), tillPolicies()
+	})
+	t.Cleanup(s.resume)
+	s.key, s.service = s.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read"), s.PutKey(nil, "*")
+	s.Grant(balanceOf("balance"), 1e4)
+	s.Grant(balanceOf("priced_balance"), 1e4)
+	return s
+}
+
+func tillRoutes(t *testing.T, upstream string) []authapi.Route {
+	rules := []authapi.RouteRule{
+		{Methods: []string{"POST", "PUT", "HEAD"}, Cost: routeCost},
+		{Methods: []string{"DELETE"}, Cost: routeCost, Scopes: []string{"events:write"}},
+		{Methods: []string{"PATCH"}, Cost: tillQuota.Limit + 1},
+		{Methods: []string{"REPORT"}, Cost: 2e4},
+		{Methods: []string{"GET"}, Free: true},
+	}
+	return []authapi.Route{
+		{Name: "llm", PathPrefix: "/llm", Rules: rules, Upstream: upstream, Timeout: apitest.ServerTimeout},
+		{Name: "slow", PathPrefix: "/slow", Rules: rules, Upstream: upstream, Timeout: 300 * time.Millisecond},
+		{Name: "down", PathPrefix: "/down", Rules: rules, Upstream: "http://" + deadAddress(t)},
+	}
+}
+
+func tillPolicies() []authapi.Policy {
+	list := []authapi.Policy{tillSlots}
+	for _, p := range []authapi.Policy{
+		apitest.PolicyBy("rate", tillRate, authapi.ByOrganization), apitest.PolicyBy("quota", tillQuota, authapi.ByOrganization),
+		apitest.Balance("balance", authapi.ByOrganization),
+	} {
+		p.Routes, p.Refund = []string{"llm", "slow", "down"}, []string{"5xx"}
+		p.Methods = []string{"POST", "PUT", "HEAD", "DELETE", "PATCH", "REPORT"}
+		priced := p
+		priced.Name, priced.Hold = "priced_"+p.Name, advance
+		priced.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, Default: defaultCost}
+		list = append(list, p, priced)
+	}
+	return list
+}
+
+func openMeter(t *testing.T, dir string) *meter.Meter {
+	m, err := meter.Open(dir, "boot", apitest.Epoch)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { m.Close() })
+	return m
+}
+
+// counted returns what the limiter has.
+func (s *till) counted() bill {
+	spent := func(name string, r limiter.Rule) int64 { return s.Spent(name, r, "org_1") }
+	return bill{
+		spent("rate", tillRate), spent("quota", tillQuota), s.Statement(balanceOf("balance")).Spent,
+		spent("priced_rate", tillRate), spent("priced_quota", tillQuota), s.Statement(balanceOf("priced_balance")).Spent,
+		spent("slots", tillSlots.Rule),
+	}
+}
+
+// report returns the customer's usage. It needs no listener, so it works after stop.
+func (s *till) report(query string) (r usage.Report) {
+	var ctx fasthttp.RequestCtx
+	ctx.Init(new(fasthttp.Request), nil, nil)
+	ctx.Request.SetRequestURI(apitest.OrganizationsPath + "org_1/usage?by=owner&owner=acme" + query)
+	ctx.Request.Header.SetHost("a")
+	ctx.Request.Header.Set("X-API-Key", s.service)
+	s.Server.Handler()(&ctx)
+	if err := json.Unmarshal(ctx.Response.Body(), &r); err != nil || ctx.Response.StatusCode() != 200 {
+		s.T.Fatalf("usage: %s", ctx.Response.Body())
+	}
+	return r
+}
+
+func (s *till) units(policy string) (units int64) {
+	for _, row := range s.report("&policy=" + policy).Data {
+		units += int64(row.Units)
+	}
+	return units
+}
+
+// check compares the limiter's counts and the usage of the customer's only request with want.
+func (s *till) check(outcome string, want bill) error {
+	if got := s.counted(); got != want {
+		return fmt.Errorf("the limiter has %+v, want %+v", got, want)
+	}
+	held := s.Statement(balanceOf("balance")).Held + s.Statement(balanceOf("priced_balance")).Held
+	if held != 0 && want.slots == 0 {
+		return fmt.Errorf("%d units are still held", held)
+	}
+	want.slots = 0 // they are not usage
+	got := bill{
+		s.units("rate"), s.units("quota"), s.units("balance"),
+		s.units("priced_rate"), s.units("priced_quota"), s.units("priced_balance"), s.units("slots"),
+	}
+	if got != want {
+		return fmt.Errorf("usage has %+v, want %+v", got, want)
+	}
+	rows := s.report("").Data
+	for _, r := range rows {
+		counts := map[string]uint64{"admitted": r.Admitted, "refused": r.Refused, "failed": r.Failed}
+		if counts[outcome] == 1 && r.Admitted+r.Refused+r.Failed == 1 && int64(r.Units) == want.quota {
+			return nil
+		}
+	}
+	return fmt.Errorf("usage has %+v, want one %s request with %d units", rows, outcome, want.quota)
+}
+
+func (s *till) wantStatus(got, want int) {
+	s.T.Helper()
+	if got != want {
+		s.T.Fatalf("got the status %d, want %d", got, want)
+	}
+}
+
+// begin sends a request to the gateway, and does not wait for the answer.
+func (s *till) begin(method, path, rest string) net.Conn {
+	conn, err := s.Open()
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	s.T.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(apitest.Timeout))
+	fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\n%s", method, path, s.key, rest)
+	return conn
+}
+
+const withBody = "Content-Length: 2\r\n\r\n{}"
+
+func (s *till) response(conn net.Conn, method string) *http.Response {
+	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	return resp
+}
+
+// send is the way in through the gateway.
+func (s *till) send(method, path string) int {
+	resp := s.response(s.begin(method, path, withBody), method)
+	io.Copy(io.Discard, resp.Body) // some answers break off
+	return resp.StatusCode
+}
+
+// beginStream returns a stream after its opening event. The rest follows after resume.
+func (s *till) beginStream(rest string) io.ReadCloser {
+	s.upstream(events(opening), s.pause, events(rest))
+	conn := s.begin("POST", "/llm", withBody)
+	body := s.response(conn, "POST").Body
+	if _, err := io.ReadFull(body, make([]byte, len(opening))); err != nil {
+		s.T.Fatal(err)
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{body, conn}
+}
+
+// upstream sets what the upstream does with a further request.
+func (s *till) upstream(steps ...http.HandlerFunc) { s.script <- steps }
+
+func (s *till) pause(http.ResponseWriter, *http.Request) { <-s.resumed }
+
+func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+
+func status(code int) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+}
+
+func events(text string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		answerAs("text/event-stream", text)(w, r)
+		w.(http.Flusher).Flush()
+	}
+}
+
+func answers(status int, steps ...http.HandlerFunc) func(*till) {
+	return func(s *till) {
+		s.upstream(steps...)
+		s.wantStatus(s.send("POST", "/llm"), status)
+	}
+}
+
+func timesOut(method string) func(*till) {
+	return func(s *till) {
+		s.upstream(s.pause)
+		s.wantStatus(s.send(method, "/slow"), 504)
+	}
+}
+
+// reloads makes the upstream close a connection just when the gateway uses it again.
+func reloads(method string, want int) func(*till) {
+	return func(s *till) {
+		s.upstream(status(204))
+		s.upstream(hangUp)
+		s.upstream(costing("30"))
+		s.Want(s.Send("GET", "/llm", s.service, nil), 204, "")
+		s.wantStatus(s.send(method, "/llm"), want)
+	}
+}
+
+func (s *till) leaveBeforeBody() {
+	conn := s.begin("POST", "/llm", "Content-Length: 2\r\nExpect: 100-continue\r\n\r\n")
+	s.wantStatus(s.response(conn, "POST").StatusCode, 100)
+	conn.Close()
+}
+
+func (s *till) leaveDuringAnswer() {
+	s.beginStream(strings.Repeat(output, 5000) + closing).Close()
+	s.resume()
+}
+
+func beforeAnswer(event func(*till)) func(*till) {
+	return func(s *till) {
+		s.upstream(s.pause)
+		s.begin("POST", "/llm", withBody)
+		apitest.Eventually(s.T, "the upstream gets the request", func() bool { return len(s.script) == 0 })
+		event(s)
+	}
+}
+
+func duringAnswer(event func(*till)) func(*till) {
+	return func(s *till) {
+		s.beginStream(closing)
+		event(s)
+	}
+}
+
+// stop stops the node without time to drain.
+func (s *till) stop() {
+	over, cancel := context.WithCancel(s.T.Context())
+	cancel()
+	s.Server.Shutdown(over)
+	if got := s.counted(); got.slots != 0 {
+		s.T.Errorf("the node has stopped with an open request: %+v", got)
+	}
+}
+
+func (s *till) isolate() {
+	s.Cluster.SetUnavailable(state.ErrUnavailable)
+	defer s.Cluster.SetUnavailable(nil)
+	apitest.Eventually(s.T, "the end of the lease", func() bool { return s.Server.LostSlots() == 1 })
+}
+
+// kill sends the usage that the next process would find if this one were killed now. The limiter's files would keep
+// what is spent now.
+func (s *till) kill() {
+	dir := s.T.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(s.journal)); err != nil {
+		s.T.Fatal(err)
+	}
+	if err := openMeter(s.T, dir).Send(state.Level, s.propose); err != nil {
+		s.T.Fatal(err)
+	}
+}
+
+func (s *till) propose(cmd state.Command) (state.Result, error) {
+	return s.Cluster.Propose(s.T.Context(), [16]byte([]byte(rand.Text())), cmd)
+}
+
+// verifies returns the way in through keys/verify. field is "cost", "hold" or "".
+func verifies(field string, units int64) wayIn {
+	return func(s *till, method, path string) int {
+		check := apitest.Object{"credential": s.key, "route": path[1:], "method": method}
+		if field != "" {
+			check[field] = units
+		}
+		if field == "hold" && method == "REPORT" {
+			check[field] = 2e4 // the route's cost does not raise a hold
+		}
+		a := s.Send("POST", "/api/v1/keys/verify", s.service, check).Object(s.T)
+		s.hold, _ = a["hold_id"].(string)
+		if a["valid"] != true {
+			return 403
+		}
+		return 200
+	}
+}
+
+func (s *till) openHold() {
+	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 200)
+	if got, want := s.counted(), (bill{routeCost, routeCost, 0, advance, advance, 0, 1}); got != want {
+		s.T.Errorf("an open hold has %+v, want %+v", got, want)
+	}
+}
+
+func (s *till) settle(cost int64) int {
+	return s.Send("POST", "/api/v1/holds/"+s.hold+"/settle", s.service, apitest.Object{"cost": cost}).Status
+}
+
+func settles(cost int64) func(*till) {
+	return func(s *till) {
+		s.openHold()
+		for range 2 { // a repetition changes nothing
+			s.wantStatus(s.settle(cost), 200)
+			if got := s.counted(); got != stated(cost) {
+				s.T.Errorf("the next request finds %+v", got)
+			}
+		}
+	}
+}
+
+func (s *till) settleAtLevel5() {
+	s.Cluster.SetLevel(5)
+	settles(statedCost)(s)
+}
+
+// failHolds makes the proposals about holds fail.
+func (s *till) failHolds(applied bool) {
+	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if cmd.CommandType() == state.TypeChangeHold {
+			return applied, state.ErrUnavailable
+		}
+		return false, nil
+	})
+}
+
+func (s *till) settleUnheard() {
+	s.openHold()
+	s.failHolds(true)
+	s.wantStatus(s.settle(statedCost), 503)
+}
+
+func (s *till) failToHold() {
+	s.failHolds(false)
+	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)
+}
+
+func (s *till) expire() {
+	s.openHold()
+	s.Clock.Advance(6 * time.Minute)
+	id, _ := quota.ParseHoldID(s.hold)
+	if _, err := s.propose(state.SweepBalances{Sweep: quota.Encode(quota.Sweep{Holds: []quota.HoldID{id}})}); err != nil {
+		s.T.Fatal(err)
+	}
+}

@@ -1,0 +1,168 @@
+package policy
+
+import (
+	"slices"
+	"strconv"
+
+	"sluice/authapi/policy/price"
+)
+
+// This file decides what a request pays. "What a request pays" in docs/charges.md says the same to users.
+//
+// A rate protects the service, so an admitted request spends it even if it fails. A quota or a balance pays for what
+// the customer got.
+
+// EndKind is a way in which an admitted request can end.
+type EndKind uint8
+
+const (
+	// Passed means that Sluice has done its own part: it has answered a check or a call, or has handed the request on.
+	Passed EndKind = iota
+	// Undone means that the request must count nowhere, for example because this node answers 503.
+	Undone
+	// Failed means that Sluice answers with another error, and that no upstream has handled the request.
+	Failed
+	// WrongPassword is Failed for a sign-in. The guard counts such failures.
+	WrongPassword
+	// Unserved means that an upstream has not answered a request that cannot have caused expensive work: a HEAD, or a
+	// request whose body the upstream did not take.
+	Unserved
+	// Unanswered means that an upstream got the whole request, and has not answered.
+	Unanswered
+	// Answering means that the header of an upstream's answer has come, and that the body is still being read.
+	Answering
+	// Answered means that an upstream's answer has ended, complete or broken off.
+	Answered
+	// Cut means that this node has cancelled the request, because it stops or has lost the request's slots.
+	Cut
+	// Killed means that the process has died. No code runs then, so it describes what the limiter's files keep.
+	Killed
+	// Settled means that the request's hold was settled, or has expired with a cost of 0.
+	Settled
+)
+
+// Ending says what has become of an admitted request.
+type Ending struct {
+	Kind   EndKind
+	Status int           // of the upstream's answer; 0 without one
+	Answer *price.Answer // required with a Status, if a policy reads its cost from the answer
+	Tag    string        // that the answer has stated
+	Cost   int64         // that the settlement has stated
+}
+
+// tariff is how one policy charges one request.
+type tariff struct {
+	advance int64         // what the policy takes at admission
+	route   int64         // what it charges without a stated cost: usually the route's cost
+	finder  *price.Finder // nil unless the answer states the cost
+	refund  statuses
+
+	held    bool // the settlement of a hold states the cost
+	sold    bool // a customer's quota or balance
+	balance bool
+	slots   bool
+	signIn  bool // the policy for sign-ins
+}
+
+// basis says what an amount rests on.
+type basis uint8
+
+const (
+	notYet    basis = iota // a later ending decides
+	known                  // the amount is final
+	byDefault              // it is final too, but the upstream should have stated it
+)
+
+// pays returns what the policy charges in all for a request with this ending. It changes nothing.
+func (t *tariff) pays(e *Ending) (int64, basis) {
+	switch {
+	case e.Kind == Passed && (t.finder != nil || t.held || t.slots):
+		return 0, notYet
+	case t.slots, e.Kind == Undone, e.Kind == Cut && e.Status == 0, t.refund.has(e.Status):
+		return 0, known
+	}
+	switch e.Kind {
+	case Failed, WrongPassword:
+		// If wrong passwords spent sign-ins, a script with an old password would lock out everyone at its address.
+		if t.sold || t.signIn && e.Kind == WrongPassword {
+			return 0, known
+		}
+	case Killed:
+		if t.balance { // its advance is only set aside, in memory
+			return 0, known
+		}
+		return t.advance, known
+	case Settled:
+		if t.held {
+			return e.Cost, known
+		}
+	case Unanswered, Answering, Answered, Cut:
+		if t.finder != nil {
+			return t.paysForAnswer(e)
+		}
+	}
+	return t.route, known
+}
+
+// paysForAnswer is pays for a policy that reads its cost from the answer.
+func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
+	defaultCost := max(t.finder.Default(), t.advance, t.route)
+	switch e.Kind {
+	case Unanswered:
+		return defaultCost, byDefault
+	case Answering:
+		if cost, ok := t.finder.Early(e.Answer); ok {
+			return cost, known
+		}
+		return 0, notYet
+	}
+	stated, outcome := t.finder.Judge(e.Answer)
+	switch {
+	case outcome == price.Stated, e.Kind == Cut: // a client cannot cause a cut, so it cannot save money by one
+		return stated, known
+	case outcome == price.Unserved:
+		return max(stated, t.route), known
+	default:
+		return max(stated, defaultCost), byDefault
+	}
+}
+
+// countsUnits reports whether a usage report without a policy shows the route's cost for a request with this ending.
+// It does if the request spends its quotas, or would if it had any.
+func countsUnits(items []item, e *Ending) bool {
+	if e.Status == 0 {
+		anyQuota := tariff{advance: 1, route: 1, sold: true}
+		units, _ := anyQuota.pays(e)
+		return units > 0
+	}
+	refunded := false
+	for i := range items {
+		switch it := &items[i]; {
+		case it.shadow:
+		case it.refund.has(e.Status):
+			refunded = true
+		case it.sold:
+			return true
+		}
+	}
+	return !refunded
+}
+
+// statuses lists HTTP statuses such as 429, and classes by their first digit.
+type statuses []int
+
+// parseStatuses reads texts such as "429" and "5xx". It leaves out those that name no error.
+func parseStatuses(texts []string) (list statuses) {
+	for _, text := range texts {
+		if text == "4xx" || text == "5xx" {
+			list = append(list, int(text[0]-'0'))
+		} else if n, err := strconv.Atoi(text); err == nil && len(text) == 3 && n >= 400 && n < 600 {
+			list = append(list, n)
+		}
+	}
+	return list
+}
+
+func (s statuses) has(status int) bool {
+	return slices.Contains(s, status) || slices.Contains(s, status/100)
+}
