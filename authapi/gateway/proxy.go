@@ -141,9 +141,9 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	return errBadGateway()
 }
 
-// holdBack is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
+// maxBuffered is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
 // if it is too long. With a higher limit, the answer is streamed and cut off.
-const holdBack = 64 << 10
+const maxBuffered = 64 << 10
 
 // copyResponse passes the upstream's answer to the client. kept reports whether the exchange stays open for the body. If not,
 // the end of the exchange closes a connection whose answer is unread.
@@ -159,11 +159,11 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 	if x.body != nil && !x.body.finished() {
 		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
 	}
-	var held []byte
-	hold := !head && length < 0 && most > 0 && most <= holdBack && !isEventStream(&a.header)
-	if hold {
+	var body []byte
+	buffered := !head && length < 0 && most > 0 && most <= maxBuffered && !isEventStream(&a.header)
+	if buffered {
 		d := x.newDownload(nil, a.body)
-		held, err = io.ReadAll(d)
+		body, err = io.ReadAll(d)
 		d.stall.Stop()
 		switch {
 		case errors.Is(err, errAnswerTooLarge):
@@ -176,8 +176,8 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 	out.SetStatusCode(a.status)
 	copyAnswerHeader(c, x, a)
 	switch {
-	case hold:
-		out.SetBodyRaw(held)
+	case buffered:
+		out.SetBodyRaw(body)
 	case head:
 		// A HEAD's answer says how long GET's body would be.
 		out.SkipBody = true

@@ -106,21 +106,21 @@ type Limit struct {
 	// Space is the namespace of the policy's buckets. For a layer's policy it is the name.
 	Space string
 	// Only configured policies have the fields below.
-	by           []Dimension // in the order of dimensions
-	layers       []string
-	routes       []string
-	plans        []string
-	environments []string
-	methods      []string
-	refund       statuses
-	byPlan       map[string]*Limit // see Policy.PlanLimits
-	quota        *limiter.QuotaPolicy
-	Shadow       bool
-	Charge       string
-	finder       *price.Finder // nil unless answers state the cost
-	hold         int64         // see Policy.Hold
-	holdPerKiB   int64
-	LowAt        int64 // see Policy.LowAt
+	by            []Dimension // in the order of dimensions
+	layers        []string
+	routes        []string
+	plans         []string
+	environments  []string
+	methods       []string
+	refund        statuses
+	byPlan        map[string]*Limit // see Policy.PlanLimits
+	quota         *limiter.QuotaPolicy
+	Shadow        bool
+	Charge        string
+	finder        *price.Finder // nil unless answers state the cost
+	advance       int64         // see Policy.Hold
+	advancePerKiB int64
+	LowAt         int64 // see Policy.LowAt
 }
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
@@ -199,7 +199,7 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	p.environments, p.Charge, p.hold, p.holdPerKiB, p.LowAt = from.Environments, from.Charge, from.Hold, from.HoldPerKiB, from.LowAt
+	p.environments, p.Charge, p.advance, p.advancePerKiB, p.LowAt = from.Environments, from.Charge, from.Hold, from.HoldPerKiB, from.LowAt
 	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: from.Name}
 	if !p.Shadow {
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))

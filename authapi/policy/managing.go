@@ -30,13 +30,13 @@ func (s *policySet) managing() *policySet {
 	return &policySet{slices.DeleteFunc(slices.Clone(s.enforced), other), slices.DeleteFunc(slices.Clone(s.shadow), other)}
 }
 
-// standIn returns the name and the rule of the limit that managing calls spend from in place of p and its ceiling, as far as
+// managingLimit returns the name and the rule of the limit that managing calls spend from in place of p and its ceiling, as far as
 // those are not rates. The name is "" if there is nothing to replace. ceiling may be nil. If other keys spend from the same
 // buckets, shared is true and rates are replaced too: a thief with one of those keys could keep them empty.
 //
 // The dot keeps the names apart from those of configured policies. They are also the namespaces of the buckets, so a node of
 // an earlier release sees only one more bucket, and never two rules for the same one.
-func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
+func managingLimit(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 	limit := int64(-1)
 	for _, l := range [...]*Limit{p, ceiling} {
 		if l == nil || !shared && isRate(l.Rule) {
@@ -72,7 +72,7 @@ func (d *Decision) GatherManaging(p *Payer) {
 	if !p.shared && ceiling != nil && isRate(ceiling.Rule) {
 		d.addID(ceiling, subject, p.tenant(), 1)
 	}
-	d.addStandIn(limit, ceiling, p.shared, subject, p.tenant().Customer)
+	d.addManagingLimit(limit, ceiling, p.shared, subject, p.tenant().Customer)
 	d.gatherSet(p.group.managing, 1)
 }
 
@@ -82,7 +82,7 @@ func (d *Decision) GatherRenewal(session string) {
 	if isRate(p.Rule) {
 		d.addID(p, session, Tenant{}, 1)
 	}
-	d.addStandIn(p, nil, false, session, 0)
+	d.addManagingLimit(p, nil, false, session, 0)
 	d.gatherSet(d.live.policies.open.managing, 1)
 }
 
@@ -94,16 +94,16 @@ func (d *Decision) GatherManagingAddress() {
 	d.gatherSet(d.live.policies.failed.managing, 1)
 }
 
-// addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
-func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) {
-	if name, rule := standIn(p, ceiling, shared); name != "" {
+// addManagingLimit adds the limit of managingLimit, if there is one. It is made for each request, so that no cached credential has to hold it.
+func (d *Decision) addManagingLimit(p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) {
+	if name, rule := managingLimit(p, ceiling, shared); name != "" {
 		d.addID(d.made.set(name, p.index, rule), subject, Tenant{Customer: customer}, 1)
 	}
 }
 
-// appendStandIn appends the bucket of standIn, if there is one.
-func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) []SubjectBucket {
-	name, rule := standIn(p, ceiling, shared)
+// appendManagingLimit appends the bucket of managingLimit, if there is one.
+func appendManagingLimit(list []SubjectBucket, limits Limits, p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) []SubjectBucket {
+	name, rule := managingLimit(p, ceiling, shared)
 	if name == "" {
 		return list
 	}

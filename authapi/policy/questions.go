@@ -12,7 +12,7 @@ import (
 // policyQuestions counts the tokens that an issuer was asked about and that were invalid. No configured policy can have this name.
 const policyQuestions = "issuer.invalid_tokens"
 
-// The least allowances for invalid tokens. A service passes on the tokens of many clients, so its allowance is larger.
+// The lowest limits for invalid tokens. A service passes on the tokens of many clients, so its limit is larger.
 var (
 	clientQuestions  = limiter.Rule{Limit: 30, Window: 60, Algorithm: limiter.SlidingWindow}
 	serviceQuestions = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow}
@@ -24,7 +24,7 @@ type Asker struct {
 	Service bool // Addr belongs to a service that does not say which of its clients sent the token
 }
 
-// questionCharge returns one unit of an asker's allowance. The allowance is at least as generous as the anonymous limit.
+// questionCharge returns one unit of an asker's limit. The limit is at least as generous as the anonymous limit.
 func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 	rule, space := clientQuestions, policyQuestions
 	if by.Service {
@@ -37,7 +37,7 @@ func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 	return NewCharge(limits, space, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
 
-// MayAskIssuer returns a 429 if the asker has used up its allowance for invalid tokens. It spends nothing, so any number of valid
+// MayAskIssuer returns a 429 if the asker has used up its limit for invalid tokens. It spends nothing, so any number of valid
 // tokens can arrive at once.
 func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 	if !by.Addr.IsValid() {
@@ -55,7 +55,7 @@ func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 	return p
 }
 
-// CountInvalidToken spends one unit of the asker's allowance, if one is left.
+// CountInvalidToken spends one unit of the asker's limit, if one is left.
 func (set *Set) CountInvalidToken(limits Limits, by Asker) {
 	if !by.Addr.IsValid() {
 		return

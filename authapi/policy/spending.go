@@ -30,7 +30,7 @@ func (d *Decision) guardUnpaid(p *Payer) {
 	}
 	limit, ceiling := d.key.of(p, d.Now)
 	d.guard = d.n
-	d.addStandIn(limit, ceiling, p.shared, cmp.Or(p.self, p.user), p.tenant().Customer)
+	d.addManagingLimit(limit, ceiling, p.shared, cmp.Or(p.self, p.user), p.tenant().Customer)
 }
 
 // peekAt fills in the i-th verdict without spending. A quota never refuses a free request. It refuses a denied one only if it is
@@ -75,8 +75,8 @@ func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 	case d.holds(p, c):
 		return d.Hold.Units
 	case d.readsAnswer(p):
-		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.holdPerKiB, 1)+1)
-		return min(cmp.Or(p.hold, c.Cost)+kib*p.holdPerKiB, MaxCost)
+		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.advancePerKiB, 1)+1)
+		return min(cmp.Or(p.advance, c.Cost)+kib*p.advancePerKiB, MaxCost)
 	case d.priced && p.hasPrice() && !d.Denied:
 		return max(c.Cost, d.Stated)
 	default:

@@ -104,7 +104,7 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a 
 				list = &out.Windowless
 			}
 			*list = append(*list, SubjectBucket{
-				Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.hold, Route: f.route,
+				Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.advance, Route: f.route,
 				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]), Terms: c.Terms, Source: t.source(f.p, now),
 			})
 		}
@@ -149,7 +149,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	}
 	of := subjectOf{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
 	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
+	out.Buckets = appendManagingLimit(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()
 }
 
@@ -191,7 +191,7 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 	tenant := TenantOf(limits, user.ID)
 	of := subjectOf{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
 	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID, 0)
+	out.Buckets = appendManagingLimit(out.Buckets, limits, p, nil, false, user.ID, 0)
 	return out.named()
 }
 

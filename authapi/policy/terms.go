@@ -136,8 +136,8 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 		return "must name a policy by owner or key, and " + policy + " is not one"
 	case !p.ofOrganization():
 		return "must name a policy by organization, owner or key, and " + policy + " is not one"
-	case limit > 0 && Never(withLimit(p.Rule, limit), p.hold):
-		return fmt.Sprintf("must have a limit of 0, or one that covers the hold of %s, which is %d", policy, p.hold)
+	case limit > 0 && Never(withLimit(p.Rule, limit), p.advance):
+		return fmt.Sprintf("must have a limit of 0, or one that covers the hold of %s, which is %d", policy, p.advance)
 	}
 	return ""
 }

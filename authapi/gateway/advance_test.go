@@ -17,9 +17,9 @@ import (
 	"sluice/limiter"
 )
 
-// newHeld is a gateway whose route costs 5, and whose policy holds 600 of a key's 1,000 tokens. spent returns what the key has been
+// newAdvanced is a gateway whose route costs 5, and whose policy takes an advance of 600 of a key's 1,000 tokens. spent returns what the key has been
 // charged under that policy. limits may be nil.
-func newHeld(t *testing.T, shadow bool, limits func(*authapi.Config), upstream http.HandlerFunc) (e *apitest.API, key string, spent func() int64) {
+func newAdvanced(t *testing.T, shadow bool, limits func(*authapi.Config), upstream http.HandlerFunc) (e *apitest.API, key string, spent func() int64) {
 	up := httptest.NewServer(upstream)
 	t.Cleanup(up.Close)
 	r := apitest.Window(1000, 86400)
@@ -43,7 +43,7 @@ func costing(cost string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", cost) }
 }
 
-func TestHold_IsReplacedByTheCost(t *testing.T) {
+func TestAdvance_IsReplacedByTheCost(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		method   string
@@ -60,7 +60,7 @@ func TestHold_IsReplacedByTheCost(t *testing.T) {
 		"missing scope": {"POST", costing("70"), 403, 0},
 	} {
 		for _, shadow := range []bool{false, true} {
-			e, key, spent := newHeld(t, shadow, nil, tt.upstream)
+			e, key, spent := newAdvanced(t, shadow, nil, tt.upstream)
 			if a := e.Send(tt.method, "/llm", key, nil); a.Status != tt.status || spent() != tt.want {
 				t.Errorf("%s, shadow %v: status %d and %d spent, want %d and %d", name, shadow, a.Status, spent(), tt.status, tt.want)
 			}
@@ -68,12 +68,12 @@ func TestHold_IsReplacedByTheCost(t *testing.T) {
 	}
 }
 
-func TestHold_IsOnlyThatPolicysAndOnlyInTheGateway(t *testing.T) {
+func TestAdvance_IsOnlyThatPolicysAndOnlyInTheGateway(t *testing.T) {
 	t.Parallel()
 	var e *apitest.API
 	var key string
 	ready, during := make(chan struct{}), make(chan [2]apitest.Answer, 1)
-	e, key, _ = newHeld(t, false, nil, func(w http.ResponseWriter, _ *http.Request) {
+	e, key, _ = newAdvanced(t, false, nil, func(w http.ResponseWriter, _ *http.Request) {
 		<-ready
 		during <- [2]apitest.Answer{e.Send("GET", "/llm", key, nil), e.Described("GET", "/llm", "X-API-Key", key)}
 		w.Header().Set("X-Cost", "70")
@@ -85,18 +85,18 @@ func TestHold_IsOnlyThatPolicysAndOnlyInTheGateway(t *testing.T) {
 	e.WantLeft(others[1], 200, "api_key=90 tokens=395")
 }
 
-func TestHold_ShadowQuotaThatWouldWaitPaysOnlyTheCost(t *testing.T) {
+func TestAdvance_ShadowQuotaThatWouldWaitPaysOnlyTheCost(t *testing.T) {
 	t.Parallel()
-	e, key, spent := newHeld(t, true, func(c *authapi.Config) { apitest.UseQuotas(t, c) }, costing("70"))
+	e, key, spent := newAdvanced(t, true, func(c *authapi.Config) { apitest.UseQuotas(t, c) }, costing("70"))
 	e.Want(e.Send("GET", "/llm", key, nil), 200, "")
 	if counts := e.Server.ShadowCounts(); spent() != 70 || counts[0].Admitted != 1 {
 		t.Errorf("%d spent, %+v; want 70 for one request", spent(), counts)
 	}
 }
 
-func TestHold_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
+func TestAdvance_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
 	t.Parallel()
-	e, _, spent := newHeld(t, false, nil, costing("70"))
+	e, _, spent := newAdvanced(t, false, nil, costing("70"))
 	conn, err := e.Open()
 	if err != nil {
 		t.Fatal(err)
@@ -104,13 +104,13 @@ func TestHold_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
 	defer conn.Close()
 	fmt.Fprintf(conn, "POST /llm HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n", e.PutKey(nil, "events:write"))
 	if line, err := bufio.NewReader(conn).ReadString('\n'); !strings.HasPrefix(line, "HTTP/1.1 100") || spent() != 600 {
-		t.Fatalf("got %q, %v and %d spent; want 100 Continue and the hold", line, err, spent())
+		t.Fatalf("got %q, %v and %d spent; want 100 Continue and the advance", line, err, spent())
 	}
 	conn.Close()
-	apitest.Eventually(t, "the return of the hold", func() bool { return spent() == 0 })
+	apitest.Eventually(t, "the return of the advance", func() bool { return spent() == 0 })
 }
 
-func TestHold_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
+func TestAdvance_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
 	t.Parallel()
 	for name, late := range map[string]http.HandlerFunc{
 		"answer":    costing("70"),
@@ -120,7 +120,7 @@ func TestHold_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
 		var key string
 		var spent func() int64
 		ready, stopped := make(chan struct{}), make(chan int64, 1)
-		e, key, spent = newHeld(t, false, nil, func(w http.ResponseWriter, r *http.Request) {
+		e, key, spent = newAdvanced(t, false, nil, func(w http.ResponseWriter, r *http.Request) {
 			<-ready
 			over, cancel := context.WithCancel(r.Context())
 			cancel()
@@ -152,7 +152,7 @@ func (w *wavering) Peek(c limiter.Charge) limiter.Verdict {
 	return v
 }
 
-func TestHold_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
+func TestAdvance_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 	t.Parallel()
 	limits := new(wavering)
 	up := httptest.NewServer(costing("70"))
