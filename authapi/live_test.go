@@ -33,7 +33,7 @@ func setLive(e *apitest.API, change func(*authapi.LiveConfig)) {
 // A credential that is remembered goes by the new limits at once, and what it has spent stays spent.
 func TestSetLive_Limits(t *testing.T) {
 	t.Parallel()
-	e := apitest.Start(t, nil)
+	e := apitest.Start(t, func(c *authapi.Config) { apitest.UseLog(t, c) })
 	key := e.PutKey(nil)
 	bearer := "Bearer " + apitest.SignedIn(t, e.Server, e.Cluster)
 	for range 3 {
