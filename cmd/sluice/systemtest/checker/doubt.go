@@ -14,11 +14,17 @@ const savedWindow = time.Minute
 // drawWait is limits.draw_wait. A request under a quota that has waited longer for the log may pass without an allowance.
 const drawWait = 250 * time.Millisecond
 
-// excess returns by how many units the admissions of a period may exceed their limit. For a rate, it is 0 if no fault touched
-// the period.
+// excess returns by how many units the admissions of a period may exceed their limit. For a rate in windows, it is 0 if no
+// fault touched the period.
 func (h *History) excess(l *Limit, admitted []*Request, period Span) int64 {
 	if !h.Serve {
 		return 0
+	}
+	if l.Algorithm == TokenBucket {
+		// A share that is lost, or that passes to another node, starts empty. Its burst counts as missing until it has filled.
+		filling := h.RefillDelay + l.Window*time.Duration(l.Burst)/time.Duration(l.Units)
+		lost, unreachable := h.sharesInDoubt(l, h.faultsIn(Span{period.Call.Add(-filling), period.Return}), period)
+		return lost + unreachable
 	}
 	faults := h.faultsIn(period)
 	var inDoubt, late int64
@@ -97,7 +103,7 @@ func (h *History) sharesInDoubt(l *Limit, faults []Fault, period Span) (lost, un
 		case f.Harm == Down:
 			units := once(share)
 			unreachable += units
-			if l.Window < savedWindow {
+			if l.Window < savedWindow && l.Algorithm != TokenBucket {
 				lost += units
 			}
 		default: // the node is one side, and the rest is the other
@@ -118,7 +124,7 @@ func (l *Limit) capacity(f *Fault, period Span) int64 {
 	if !f.Recovered.IsZero() && f.Recovered.Before(period.Return) {
 		period.Return = f.Recovered
 	}
-	return l.Burst + int64(period.Return.Sub(period.Call))*l.Units/int64(l.Window)
+	return l.Burst + int64(max(period.Return.Sub(period.Call), 0))*l.Units/int64(l.Window)
 }
 
 // knownSince returns the earliest moment whose state may decide a call about a key. A node that may have no leader accepts what it

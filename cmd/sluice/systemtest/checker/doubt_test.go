@@ -34,6 +34,8 @@ func TestCheck_Excess(t *testing.T) {
 		{"a bucket that is newer than the loss", minute, []Fault{fault(DataLost, "a", 0, 1)}, 60, 15, 0},
 		{"the shares may be unequal", minute, []Fault{fault(Joining, "b", 0, 1), down}, 60, 15, 60},
 		{"a token bucket", tokens, []Fault{down}, 60, 15, share},
+		{"a lost share of tokens is refilling", tokens, []Fault{fault(DataLost, "a", 0, 1)}, 60, 15, share},
+		{"it is full again", tokens, []Fault{fault(DataLost, "a", -4000, -3999)}, 60, 15, 0},
 		{"the rest of a quota", month, []Fault{cut}, 50, 15, 20},
 		{"a quota that was used up", month, []Fault{cut}, 60, 15, 0},
 		{"a quota after a loss", month, []Fault{loss}, 50, 25, 10},
