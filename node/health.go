@@ -44,7 +44,7 @@ func (n *Node) Health() []authapi.HealthCheck {
 		checkFresh(n.replica, &n.cfg.Auth),
 		checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict()),
 		checkRoster(shared.Rosters, n.data.NodeID),
-		checkLimiter(n.limits.Limiter(), n.cfg.Limits.MaxBuckets),
+		checkLimiter(n.limits.Limiter(), n.cfg.Limits.MaxBuckets, n.strict()),
 		checkClock(n.clocks, time.Duration(n.cfg.Limits.MaxClockSkew), n.strict()),
 		n.checkGossip(),
 		n.rates.Health(),
@@ -141,7 +141,7 @@ func checkRoster(rosters []state.Roster, self string) authapi.HealthCheck {
 	return c
 }
 
-func checkLimiter(lim *limiter.Limiter, maxBuckets int) authapi.HealthCheck {
+func checkLimiter(lim *limiter.Limiter, maxBuckets int, strict bool) authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "limiter"}
 	if lim == nil {
 		c.Err = errors.New(peer.ProblemNotOpen)
@@ -168,14 +168,15 @@ func checkLimiter(lim *limiter.Limiter, maxBuckets int) authapi.HealthCheck {
 		c.Err = fmt.Errorf("this node's clock was ahead, and limits were counted there: it decides again at %s", time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339))
 		return c
 	}
-	c.Degraded = limiterTrouble(&stats, maxBuckets)
+	c.Degraded = limiterTrouble(&stats, maxBuckets, strict)
 	return c
 }
 
 // limiterTrouble describes problems that need attention but do not stop decisions.
-func limiterTrouble(s *limiter.Stats, maxBuckets int) string {
+func limiterTrouble(s *limiter.Stats, maxBuckets int, strict bool) string {
 	var trouble []string
-	if s.Audit.Overadmitted > 0 {
+	// The count never falls. If the operator has allowed an excess, one partition would be a problem until all nodes restart.
+	if strict && s.Audit.Overadmitted > 0 {
 		trouble = append(trouble, fmt.Sprintf("%d units were admitted beyond limits", s.Audit.Overadmitted))
 	}
 	if s.OverflowCells > 0 {
