@@ -15,7 +15,7 @@ const savedWindow = time.Minute
 const drawWait = 250 * time.Millisecond
 
 // excess returns by how many units the admissions of a period may exceed their limit. For a rate in windows, it is 0 if no
-// fault touched the period.
+// fault touched the window of any admission.
 func (h *History) excess(l *Limit, admitted []*Request, period Span) int64 {
 	if !h.Serve {
 		return 0
@@ -43,7 +43,18 @@ func (h *History) excess(l *Limit, admitted []*Request, period Span) int64 {
 	}
 	// Shares that are only out of reach cannot be spent again after the recovery.
 	lost, unreachable := h.sharesInDoubt(l, faults, period)
-	return lost + min(inDoubt, unreachable)
+	return lost + min(inDoubt, unreachable) + h.lostBefore(l, faults, period)
+}
+
+// lostBefore returns the shares that were lost before the period, but within the sliding window of its first admission. Nodes can
+// spend such a share in doubt, and again from the ledger as the window moves on. A loss lasts until the next roster governs.
+func (h *History) lostBefore(l *Limit, counted []Fault, period Span) int64 {
+	if l.Algorithm != Sliding {
+		return 0
+	}
+	earlier := h.faultsIn(Span{period.Call.Add(-l.Window - h.RefillDelay), period.Call})
+	lost, _ := h.sharesInDoubt(l, slices.DeleteFunc(earlier, func(f Fault) bool { return slices.Contains(counted, f) }), period)
+	return lost
 }
 
 // quotaLeft adds up what was left of a quota at each fault. Nodes that cannot reach the log divide that among themselves.
