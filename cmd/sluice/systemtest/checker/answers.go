@@ -25,7 +25,7 @@ type Probe struct {
 	Span
 	Limit  string
 	Window time.Duration // of a rate; 0 for a quota
-	Server string        // the balancer's name for the machine that answered
+	Node   string        // to which the balancer sent it; "" for none
 	Status int
 	Detail string // the body of a refusal
 }
@@ -43,7 +43,7 @@ const (
 //
 //   - With "serve", a probe is admitted if any member runs and has a working disk.
 //   - With "refuse", a probe is decided if a majority of the members is healthy and connected. It is admitted, unless more than a
-//     third of the shares of its rate may be missing.
+//     third of the shares of its rate may be missing. A node without gossip cannot borrow, so it may answer 503 under a rate.
 //
 // Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace.
 func (h *History) owed(p *Probe) duty {
@@ -58,12 +58,13 @@ func (h *History) owed(p *Probe) duty {
 	}
 	faults = without(faults, SlowDisks)
 	if h.Serve {
-		if _, running := h.count(waited, without(faults, CutOff, Delayed)); running == 0 {
+		if _, running := h.count(waited, without(faults, CutOff, NoGossip, Delayed)); running == 0 {
 			return nothing
 		}
 		return admission
 	}
-	if !h.hasMajority(p.Call, faults) {
+	cannotBorrow := slices.ContainsFunc(faults, func(f Fault) bool { return f.Harm == NoGossip && f.hits(p.Node) })
+	if !h.hasMajority(p.Call, faults) || cannotBorrow && p.Window > 0 && p.Status == http.StatusServiceUnavailable {
 		return nothing
 	}
 	// The other nodes take over a share of a sliding window after two windows.
@@ -126,7 +127,7 @@ func (h *History) checkAnswers() (found []Violation) {
 			lines += fmt.Sprintf("\n\tsince %s: %s %s", clock(f.From), f.Harm, f.Node)
 		}
 		for _, p := range t.failed[:min(len(t.failed), 5)] {
-			lines += fmt.Sprintf("\n\t%s to %s, %q at %q: %d %s", clock(p.Call), clock(p.Return), p.Limit, p.Server, p.Status, p.Detail)
+			lines += fmt.Sprintf("\n\t%s to %s, %q at %q: %d %s", clock(p.Call), clock(p.Return), p.Limit, p.Node, p.Status, p.Detail)
 		}
 		found = append(found, violation(Unanswered, "%d of %d requests through the balancer failed after %s:%s", len(t.failed), t.owed, clock(since), lines))
 	}

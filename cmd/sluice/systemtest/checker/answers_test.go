@@ -14,7 +14,7 @@ func fault(harm Harm, node string, from, repaired float64) Fault {
 }
 
 func probes(n int, window time.Duration, status int, call float64) []Probe {
-	return slices.Repeat([]Probe{{Span: span(call, call+0.1), Window: window, Status: status}}, n)
+	return slices.Repeat([]Probe{{Span: span(call, call+0.1), Node: "a", Window: window, Status: status}}, n)
 }
 
 func TestCheck_Answers(t *testing.T) {
@@ -49,6 +49,8 @@ func TestCheck_Answers(t *testing.T) {
 		{"two thirds are enough", hit(Down, "a"), rate(429, 20), true, true},
 		{"no majority", hit(Down, "a", "b"), rate(503, 20), false, true},
 		{"all are cut off", hit(CutOff, "a", "b", "c"), quota(503, 20), false, true},
+		{"a node that cannot borrow", hit(NoGossip, "a"), rate(503, 20), false, true},
+		{"another node cannot borrow", hit(NoGossip, "b"), rate(503, 20), true, true},
 		{"no node runs", hit(Down, "a", "b", "c"), rate(503, 20), false, false},
 		{"the survivor's disk is full", append(hit(Down, "a", "b"), hit(FullDisk, "c")...), rate(503, 20), false, false},
 		{"the nodes are starting", hit(DataLost, "a", "b", "c"), rate(503, 44), false, false},

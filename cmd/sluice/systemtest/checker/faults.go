@@ -20,6 +20,7 @@ const (
 	DataLost  Harm = "data lost"  // a power cut, or a machine that never returns; the node is also Down
 	Paused    Harm = "paused"     // the process does not run
 	CutOff    Harm = "cut off"    // some or all packets between the node and its peers are lost
+	NoGossip  Harm = "no gossip"  // like CutOff, but the node keeps its leader
 	Delayed   Harm = "delayed"    // packets are late, and a few are lost
 	FullDisk  Harm = "full disk"  // this may end the process
 	SlowDisk  Harm = "slow disk"  // a sync takes up to three seconds

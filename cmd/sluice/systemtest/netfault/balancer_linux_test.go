@@ -127,13 +127,25 @@ func (l *load) probe(seen checker.Probe, r request) {
 	seen.Call = time.Now()
 	res, err := send(balancer.machine, r)
 	seen.Return = time.Now()
-	seen.Status, seen.Server = res.status, res.header.Get("X-Served-By")
+	seen.Status, seen.Node = res.status, l.nodeAt(res.header.Get("X-Served-By"))
 	if err != nil {
 		seen.Status, seen.Detail = checker.Unknown, err.Error()
 	} else if res.status != http.StatusOK {
 		seen.Detail = strings.Join(strings.Fields(string(res.body)), " ")
 	}
 	l.record(func(h *checker.History) { h.Probes = append(h.Probes, seen) })
+}
+
+// nodeAt returns the name of the node behind one of HAProxy's servers, or "".
+func (l *load) nodeAt(server string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range l.targets {
+		if server == fmt.Sprint("node", t.machine) {
+			return t.name
+		}
+	}
+	return ""
 }
 
 func probeSummary(h *checker.History) string {

@@ -76,18 +76,18 @@ func deck() []*faultKind {
 				c.t.Fatal(err)
 			}
 		}},
-		partition("partition", func(t *testing.T, victim, other, _ int) {
+		partition("partition", checker.CutOff, func(t *testing.T, victim, other, _ int) {
 			cut(t, victim, other)
 			cut(t, other, victim)
 		}),
-		partition("one-way partition", func(t *testing.T, victim, other, choice int) {
+		partition("one-way partition", checker.CutOff, func(t *testing.T, victim, other, choice int) {
 			if choice%2 == 0 {
 				victim, other = other, victim
 			}
 			cut(t, victim, other)
 		}),
-		partition("partition of gossip", cutBothWays("7101")),
-		partition("partition of Raft", cutBothWays("7100")),
+		partition("partition of gossip", checker.NoGossip, cutBothWays("7101")),
+		partition("partition of Raft", checker.CutOff, cutBothWays("7100")),
 		{name: "delay", inject: func(c *campaign, _ *member, f plannedFault) {
 			c.load.noteFault("", checker.Delayed)
 			most := time.Duration(20+f.choice%100) * time.Millisecond
@@ -145,9 +145,9 @@ func deck() []*faultKind {
 }
 
 // partition returns a fault that applies sever to the links between the victim's machine and each other machine.
-func partition(name string, sever func(t *testing.T, victim, other, choice int)) *faultKind {
+func partition(name string, harm checker.Harm, sever func(t *testing.T, victim, other, choice int)) *faultKind {
 	return &faultKind{name: name, inject: func(c *campaign, m *member, f plannedFault) {
-		c.load.noteFault(m.name, checker.CutOff)
+		c.load.noteFault(m.name, harm)
 		m.cutOff = true
 		for _, other := range c.members {
 			if other != m {
@@ -294,7 +294,7 @@ func (c *campaign) heal() {
 			c.load.noteFault(m.name, checker.Down)
 		}
 	}
-	c.load.noteRepair("", time.Now(), checker.Paused, checker.CutOff, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
+	c.load.noteRepair("", time.Now(), checker.Paused, checker.CutOff, checker.NoGossip, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
 	c.logf("healed")
 }
 
