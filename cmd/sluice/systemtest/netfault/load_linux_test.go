@@ -119,6 +119,7 @@ type loadBucket struct {
 func newLoad(t *testing.T) *load {
 	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, RefillDelay: refillDelay, Slots: slots}}
 	l.history.Serve, l.history.Grace = serves(), grace
+	l.history.Handover = 8 * time.Second // these nodes have a lease of 4 s, and the default of 10 s lasts longer than this
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for _, limit := range loadLimits {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous
