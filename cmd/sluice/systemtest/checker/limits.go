@@ -120,6 +120,9 @@ type period struct {
 	units, bound int64 // the bound includes the allowed excess
 }
 
+// over returns by how many units the period exceeds its bound. It is negative if units are left.
+func (p period) over() int64 { return p.units - p.bound }
+
 // fullest returns the period that is closest to its bound, or furthest beyond it.
 func (h *History) fullest(b *bucket) period {
 	if b.limit.Algorithm == TokenBucket {
@@ -132,11 +135,11 @@ func (h *History) fullest(b *bucket) period {
 
 // fuller returns the fuller of two periods, after it has added to the bound of next what the faults allow.
 func (h *History) fuller(best, next period, l *Limit, admitted []*Request) period {
-	if next.units-next.bound <= best.units-best.bound {
+	if next.over() <= best.over() {
 		return best
 	}
 	next.bound += h.excess(l, admitted, next.Span)
-	if next.units-next.bound <= best.units-best.bound {
+	if next.over() <= best.over() {
 		return best
 	}
 	return next
@@ -212,6 +215,7 @@ func (h *History) fullestOfTokens(b *bucket) period {
 			coming = coming[1:]
 		}
 		begin, _ := slices.BinarySearch(returns, from)
+		excess := int64(0) // is costly to compute, and only grows with the period
 		for i := begin; i < len(calls); i++ {
 			if calls[i] < from {
 				continue
@@ -221,7 +225,13 @@ func (h *History) fullestOfTokens(b *bucket) period {
 			}
 			units += b.admitted[i].Cost
 			p := period{Span{b.admitted[start].Call, b.admitted[i].Return}, units, capacity + (returns[i]-from)*l.Units/window}
-			fullest = h.fuller(fullest, p, l, b.admitted[begin:i+1])
+			if p.over()-excess > fullest.over() {
+				excess = h.excess(l, b.admitted[begin:i+1], p.Span)
+			}
+			p.bound += excess
+			if p.over() > fullest.over() {
+				fullest = p
+			}
 		}
 	}
 	return fullest
