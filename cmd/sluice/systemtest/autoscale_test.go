@@ -284,7 +284,7 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 	})
 	for id, c := range clients {
 		t.Logf("%d in %v: %d of %d requests failed", c.perWindow, c.window, c.refused, c.sent)
-		if int(rows[id].Admitted) != c.sent-c.refused {
+		if rows[id].Admitted != c.sent-c.refused {
 			t.Errorf("the usage report has %+v, and the client counted %d", rows[id], c.sent-c.refused)
 		}
 	}
