@@ -52,7 +52,7 @@ func (c *Call) end(status int) {
 	c.decision.End(c.edge.cfg.Meter, &row, now)
 }
 
-// describeUsage puts the call's sender, route and tag into row. A call that counts for nobody has no organization.
+// describeUsage puts the call's sender, route and tag into row. The organization is empty if no customer is billed.
 func (c *Call) describeUsage(row *meter.Request) {
 	if c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return

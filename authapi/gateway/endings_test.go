@@ -14,7 +14,7 @@ import (
 	"sluice/limiter"
 )
 
-// The amounts of a till. They all differ, so a wrong one shows where it came from.
+// These amounts all differ, so a wrong one shows where it came from.
 const (
 	routeCost   = 5
 	openingCost = 10 // that a stream's first event states

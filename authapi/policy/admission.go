@@ -63,7 +63,7 @@ func (a *Admission) reset() {
 func (a *Admission) keep() { a.kept, a.charges = true, slices.Clone(a.charges) }
 
 // AwaitUpstream prepares for a request that the gateway passes on. If the request has money, slots or a tag at stake,
-// the Admission is kept, and row counts even if the process is killed. row has no organization if it counts for nobody.
+// the Admission is kept, and row counts even if the process is killed. Its organization is empty if no customer is billed.
 func (a *Admission) AwaitUpstream(m *meter.Meter, row *meter.Request, tagged bool, clock func() time.Time) {
 	atStake := func(it item) bool { return it.open && (it.sold || it.slots || it.finder != nil) }
 	if !tagged && !slices.ContainsFunc(a.items, atStake) {

@@ -59,8 +59,8 @@ func unaware(s *sim.Sim) (count int) {
 	return count
 }
 
-// unawareOfTokens says whether what n believes that all hold of a token bucket is off by more than half a token: for reports are
-// heard some milliseconds after they were true.
+// unawareOfTokens reports whether n's view of a token bucket's total is off by more than half a token. The margin is needed
+// because reports arrive some milliseconds late.
 func unawareOfTokens(s *sim.Sim, n *sim.SimNode, b int) bool {
 	c := s.One(b).Charges[0]
 	held := int64(0)

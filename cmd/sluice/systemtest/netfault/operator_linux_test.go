@@ -250,7 +250,7 @@ func (c *campaign) joinIfEven() {
 // it announces without --yes.
 func (c *campaign) restoreLimits(s status, _ []string) {
 	if serves() {
-		c.t.Fatalf("with \"serve\", nobody must have to restore limits, but %s says:\n%s", s.at.name, s.text)
+		c.t.Fatalf("with \"serve\", limits must recover without a command, but %s says:\n%s", s.at.name, s.text)
 	}
 	var announced checker.Restore
 	for _, args := range [][]string{{}, {"--yes"}} {
