@@ -180,7 +180,7 @@ func TestDocs_CommandsExist(t *testing.T) {
 	t.Parallel()
 	root := commandTree(t)
 	for name, text := range allTexts(t) {
-		if path.Ext(name) != ".md" && name != "cluster.example.toml" {
+		if path.Ext(name) != ".md" && name != "cluster.example.toml" && name != "node/config/reference.toml" {
 			continue
 		}
 		for _, command := range unknownCommands(root, text) {

@@ -1,7 +1,7 @@
 // Package config reads, checks and shows a node's configuration.
 //
 // Start with [Config] and [Load]. Load begins with [Default], applies the file and then the environment, and validates the
-// result. [Config.API] translates it for package authapi. cluster.example.toml documents every setting.
+// result. [Config.API] translates it for package authapi. reference.toml documents every setting.
 //
 // Validation reports all problems at once, each with its line or its environment variable. No message quotes a secret. Validation
 // also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
@@ -48,7 +48,7 @@ import (
 )
 
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
-// cluster.example.toml.
+// reference.toml.
 type Config struct {
 	Name           string   `toml:"name"`
 	Cluster        string   `toml:"cluster"`

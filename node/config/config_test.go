@@ -22,7 +22,7 @@ import (
 	"sluice/node/trust"
 )
 
-const examplePath = "../../cluster.example.toml"
+const examplePath = "reference.toml"
 
 // exampleText returns the example's text, its commented settings uncommented where all is set.
 func exampleText(t *testing.T, all bool) string {
@@ -106,7 +106,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	}
 	walk(reflect.TypeFor[Config](), "")
 	if len(missing) > 0 {
-		t.Errorf("settings without a line in cluster.example.toml: %s", strings.Join(missing, ", "))
+		t.Errorf("settings without a line in reference.toml: %s", strings.Join(missing, ", "))
 	}
 	cfg.Secrets = trust.SecretsConfig{Cluster: secret.Secret(secret.New()), Key: secret.Secret(secret.New())}
 	cfg.InitialMembers, cfg.Peer.Advertise = []string{"10.0.0.1:7100"}, "10.0.0.1:7100"
