@@ -35,7 +35,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	if path == console.SessionPath {
 		csrf, page := c.Console().CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
-			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: !s.cfg.Auth.RegistrationClosed,
+			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			Providers: s.providers.ProvidersFor("https://"+page, "http://"+page),
 		})

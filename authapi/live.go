@@ -14,11 +14,16 @@ type LiveConfig struct {
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
 	Issuers        []Issuer
+	// RegistrationClosed is as in AuthConfig. If it is nil, registration stays as it is.
+	RegistrationClosed *bool
 }
 
 // Live returns the part of c that may change.
 func (c Config) Live() LiveConfig {
-	return LiveConfig{Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers}
+	return LiveConfig{
+		Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers,
+		RegistrationClosed: &c.Auth.RegistrationClosed,
+	}
 }
 
 // SetLive replaces the limits, plans, policies, routes, scope resources and redirect URIs with those of cfg. Only the layers'
@@ -32,6 +37,9 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 	next, redirects, err := buildLive(cfg, s.edge.Live())
 	if err != nil {
 		return fmt.Errorf("configure api: %w", err)
+	}
+	if cfg.RegistrationClosed != nil {
+		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}
 	s.providers.SetRedirects(redirects)
 	s.credentials.Issuers().Configure(cfg.Issuers)

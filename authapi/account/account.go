@@ -35,6 +35,7 @@ package account
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
@@ -72,15 +73,19 @@ type Service struct {
 	idempotency   *idempotency.Store
 	organizations *organization.Service
 	log           *slog.Logger
+
+	registrationClosed atomic.Bool
 }
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
-	return &Service{
+	s := &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		credentials: cfg.Credentials, passwords: cfg.Passwords, idempotency: cfg.Idempotency,
 		organizations: cfg.Organizations, log: cfg.Logger,
 	}
+	s.SetRegistrationClosed(cfg.Auth.RegistrationClosed)
+	return s
 }
 
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).

@@ -48,9 +48,12 @@ type registerResponse struct {
 	TokensBody
 }
 
+// SetRegistrationClosed closes or opens registration while the server runs.
+func (s *Service) SetRegistrationClosed(closed bool) { s.registrationClosed.Store(closed) }
+
 // MayRegister returns a 403 if people cannot create their own accounts.
 func (s *Service) MayRegister() error {
-	if s.cfg.Auth.RegistrationClosed {
+	if s.registrationClosed.Load() {
 		return web.NewProblem(http.StatusForbidden, "registration_closed", "registration is closed; ask the operators of this service for an account")
 	}
 	return nil

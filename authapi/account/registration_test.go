@@ -56,3 +56,19 @@ func TestCreateUser_Refusals(t *testing.T) {
 		}
 	}
 }
+
+func TestRegistration_ChangesLive(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	stranger := object{"username": "stranger", "email": "s@example.com", "password": apitest.GoodPassword}
+	for _, step := range []struct {
+		closed *bool
+		status int
+		code   string
+	}{{new(true), 403, "registration_closed"}, {nil, 403, "registration_closed"}, {new(false), 201, ""}} {
+		if err := e.Server.SetLive(authapi.LiveConfig{RegistrationClosed: step.closed}); err != nil {
+			t.Fatal(err)
+		}
+		e.Want(e.Send("POST", "/api/v1/auth/register", "", stranger), step.status, step.code)
+	}
+}
