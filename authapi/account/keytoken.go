@@ -65,7 +65,7 @@ func invalidScope(detail string) *web.Problem {
 
 // grantedScope returns the scopes that the client asks for, or all of its key's if it names none.
 func grantedScope(c *edge.Call, asked string) (string, error) {
-	if asked == "" {
+	if strings.TrimSpace(asked) == "" {
 		return c.Credential.Scopes, nil
 	}
 	scopes, wrong := c.Settings.CheckScopes(strings.Fields(asked))

@@ -135,7 +135,7 @@ func WriteExport(w io.Writer, from Export) error {
 	}
 	return from.Keys(func(k *state.APIKey) error {
 		e := exportedKey{
-			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: k.Scopes,
+			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: append([]string{}, k.Scopes...),
 			Environment: k.Environment, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt), RevokedAt: web.TimeOrNull(k.RevokedAt),
 			RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: organization.NewKeyFieldsBody(k),
 		}

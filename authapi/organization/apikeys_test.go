@@ -26,8 +26,6 @@ func TestCreateKey_Invalid(t *testing.T) {
 		{object{"name": strings.Repeat("x", 101)}, "name"},
 		{object{"name": "a\u0000b"}, "name"},
 		{object{"organization_id": nil}, "organization_id"},
-		{object{"scopes": nil}, "scopes"},
-		{object{"scopes": []string{}}, "scopes"},
 		{object{"scopes": []string{"events:read", ""}}, "scopes"},
 		{object{"scopes": []string{"nothing:read"}}, "scopes"},
 		{object{"scopes": []string{"events"}}, "scopes"},
@@ -90,6 +88,29 @@ func TestCreateKey_Full(t *testing.T) {
 	}
 	e.Clock.Advance(time.Hour)
 	e.Want(e.Send("GET", "/api/v1/auth/me", k["key"].(string), nil), 401, "invalid_credential")
+}
+
+func TestKeys_WithoutScopes(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	missing := e.Send("POST", "/api/v1/api-keys", p.Token, object{"name": "k", "organization_id": p.Org})
+	e.Want(missing, 201, "")
+	none := object{"scopes": []string{}}
+	maker, emptied := e.CreateKey(p.Token, p.Org, "*"), e.CreateKey(p.Token, p.Org, "*")
+	emptied["scopes"] = e.PatchKey(p.Token, emptied, none)["scopes"]
+	for _, key := range []object{missing.Object(t), e.KeyWith(apitest.SecretOf(maker), p.Org, none), emptied} {
+		if got := apitest.Encode(key["scopes"]); got != "[]" {
+			t.Errorf("got the scopes %s, want []", got)
+		}
+		for _, credential := range []string{apitest.SecretOf(key), e.KeyToken(key, "")} {
+			e.Want(e.Send("GET", "/api/v1/auth/verify?anonymous=deny", credential, nil), 200, "")
+			e.Want(e.Send("GET", "/api/v1/auth/verify?scope=events:read", credential, nil), 403, "insufficient_scope")
+			e.Want(e.Send("GET", "/api/v1/api-keys?organization_id="+p.Org, credential, nil), 403, "insufficient_scope")
+			e.Want(e.Send("DELETE", "/api/v1/api-keys/"+maker["id"].(string), credential, nil), 403, "insufficient_scope")
+			e.Want(e.PostKey(credential, p.Org, none), 403, "insufficient_scope")
+		}
+	}
 }
 
 // Every endpoint of keys and audit log, for every kind of caller.
@@ -237,7 +258,7 @@ func TestUpdateKey(t *testing.T) {
 		field string
 	}{
 		{object{"name": nil}, "name"}, {object{"name": ""}, "name"}, {object{"name": 5}, "name"}, {object{"scopes": nil}, "scopes"},
-		{object{"scopes": []string{}}, "scopes"}, {object{"scopes": "events:read"}, "scopes"}, {object{"scopes": []any{1}}, "scopes"},
+		{object{"scopes": "events:read"}, "scopes"}, {object{"scopes": []any{1}}, "scopes"},
 		{object{"expires_at": "2020-01-01T00:00:00Z"}, "expires_at"}, {object{"expires_at": 5}, "expires_at"},
 		{object{"rate_limit": object{"limit": 0, "window_seconds": 1}}, "rate_limit.limit"}, {object{"rate_limit": object{"limits": 1}}, "rate_limit"},
 		{object{"rate_limit": 5}, "rate_limit"},

@@ -17,10 +17,10 @@ const maxScopes = 100
 
 const maxScopeLen = 100
 
-// CheckScopes checks scopes against the catalogue and drops repetitions.
+// CheckScopes checks scopes against the catalogue and drops repetitions. The list may be empty.
 func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
-	if len(scopes) == 0 || len(scopes) > maxScopes {
-		return nil, "must have 1 to 100 scopes"
+	if len(scopes) > maxScopes {
+		return nil, "must have at most 100 scopes"
 	}
 	for _, scope := range scopes {
 		if !c.ValidScope(scope) {
@@ -32,7 +32,8 @@ func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
 				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
 					scope, resource, offered)
 			}
-			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action>, <resource>:* or *, with a resource of %s", scope, offered)
+			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action> or <resource>:*, with a resource of %s; "+
+				"a key needs no scope for rules that name none", scope, offered)
 		}
 		if !slices.Contains(clean, scope) {
 			clean = append(clean, scope)
@@ -154,7 +155,11 @@ func (c *Catalog) ScopesOfRole(role string) []string {
 }
 
 // SetIssuers says whether other issuers are configured. Call it only before the Catalog is in use.
-func (c *Catalog) SetIssuers(configured bool) { c.issuers = configured }
+func (c *Catalog) SetIssuers(configured bool) {
+	c.issuers = configured
+	c.all = Resources(c.listed, c.routes, configured)
+	c.offered = offeredResources(c.all, c.listed, c.routes)
+}
 
 // ForeignScope reports whether only another issuer can grant a scope that a route or a check asks for. It allocates nothing.
 // Sluice's own resources count only if they are listed: a rule may mean an issuer's "tokens:read", and anybody who registers would

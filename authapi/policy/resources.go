@@ -23,41 +23,62 @@ func DefaultResources() []string { return slices.Concat(demoResources, firstReso
 // FirstResources returns the resources of a configuration whose list is empty.
 func FirstResources() []string { return slices.Clone(firstResources) }
 
-// WithBuiltInResources returns the application's resources in listed, followed by Sluice's own.
-func WithBuiltInResources(listed []string) []string {
-	application := slices.DeleteFunc(slices.Clone(listed), func(r string) bool { return slices.Contains(builtInResources, r) })
+// Resources returns the resources that scopes may name: the application's, followed by Sluice's own. With the default list, the
+// application also has the resources that its rules name. That does not hold beside other issuers: a resource that is not listed
+// then belongs to them.
+func Resources(listed []string, routes []route.Route, issuers bool) []string {
+	if !issuers && slices.Equal(listed, DefaultResources()) {
+		listed = slices.Concat(listed, namedResources(routes))
+	}
+	var application []string
+	for _, resource := range listed {
+		if !slices.Contains(builtInResources, resource) && !slices.Contains(application, resource) {
+			application = append(application, resource)
+		}
+	}
 	return append(application, builtInResources...)
 }
 
-// OfferedResources returns the resources to suggest to people. The default list has the demo's resources, because
-// configurations rely on that. They are suggested only if a route names them.
-func OfferedResources(listed []string, routes []route.Route) []string {
-	all := WithBuiltInResources(listed)
-	if !slices.Equal(listed, DefaultResources()) {
-		return all
-	}
-	named := map[string]bool{}
+// namedResources returns the resources of the scopes that the rules require.
+func namedResources(routes []route.Route) (named []string) {
 	for _, r := range routes {
 		for _, rule := range r.Rules {
 			for _, scope := range rule.Scopes {
-				named[resourceOf(scope)] = true
+				if resource := resourceOf(scope); validResource(resource) && !slices.Contains(named, resource) {
+					named = append(named, resource)
+				}
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(r string) bool { return slices.Contains(demoResources, r) && !named[r] })
+	return named
+}
+
+// offeredResources returns the resources in all to suggest to people. The default list has the demo's resources, because
+// configurations rely on that. They are suggested only if a route names them.
+func offeredResources(all, listed []string, routes []route.Route) []string {
+	if !slices.Equal(listed, DefaultResources()) {
+		return all
+	}
+	named := namedResources(routes)
+	return slices.DeleteFunc(slices.Clone(all), func(r string) bool {
+		return slices.Contains(demoResources, r) && !slices.Contains(named, r)
+	})
 }
 
 // Catalog holds the resources that scopes may name. It is immutable once it is in use.
 type Catalog struct {
 	listed  []string // by the configuration
-	all     []string // listed, and Sluice's own
+	routes  []route.Route
+	all     []string // see Resources
 	offered []string
 	issuers bool // the tokens of other issuers are accepted
 }
 
 // NewCatalog returns the catalog of a configuration that lists these resources and has these routes.
 func NewCatalog(listed []string, routes []route.Route) *Catalog {
-	return &Catalog{listed: slices.Clone(listed), all: WithBuiltInResources(listed), offered: OfferedResources(listed, routes)}
+	c := &Catalog{listed: slices.Clone(listed), routes: routes}
+	c.SetIssuers(false)
+	return c
 }
 
 // ScopeResources returns the resources to suggest for a new key, the application's first.

@@ -55,3 +55,19 @@ func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestResources_ComeFromTheRules(t *testing.T) {
+	t.Parallel()
+	routes := []route.Route{{Rules: []route.RouteRule{{Scopes: []string{"orders:read", "balances:read", "*"}}}}}
+	c := policy.NewCatalog(policy.DefaultResources(), routes)
+	if got := c.ScopeResources(); !slices.Equal(got, slices.Concat([]string{"orders"}, builtInResources)) || !c.ValidScope("orders:write") {
+		t.Errorf("got %q, want orders and Sluice's own resources", got)
+	}
+	if c.Shadowed("balances:read") {
+		t.Error("a rule has taken Sluice's own scope for balances")
+	}
+	c.SetIssuers(true)
+	if c.ValidScope("orders:read") || !c.ForeignScope("orders:read") {
+		t.Error("beside an issuer, Sluice grants a scope that is not listed")
+	}
+}

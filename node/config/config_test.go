@@ -377,7 +377,8 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"no page of a route", route + "upstream = \"http://a\"\ncors = { credentials = true }\nrules = [{ methods = [\"*\"] }]\n", 4, "routes[0].cors.origins: is empty"},
 		{"overlap", route + "[[routes.rules]]\nmethods = [\"GET\"]\n[[routes.rules]]\nmethods = [\"POST\", \"GET\"]\n", 6, "routes[0].rules[1].methods[1]: GET is in routes[0].rules[0].methods"},
 		{"after all", route + "[[routes.rules]]\nmethods = [\"*\"]\n[[routes.rules]]\nmethods = [\"POST\"]\n", 6, "routes[0].rules[1].methods: is never reached"},
-		{"scope", route + "rules = [{ methods = [\"*\"], scopes = [\"trigger:read\"] }]\n", 3, "\"trigger\" is not in scopes.resources: did you mean triggers?"},
+		{"scope", route + "rules = [{ methods = [\"*\"], scopes = [\"trigger:read\"] }]\n[scopes]\nresources = ['triggers']\n", 3, "\"trigger\" is not in scopes.resources: did you mean triggers?"},
+		{"scope's resource", route + "rules = [{ methods = ['*'], scopes = ['Orders:read'] }]\n", 3, "want lower-case letters, digits and dashes before the colon"},
 		{"scope's form", route + "rules = [{ methods = [\"*\"], scopes = [\"triggers\"] }]\n", 3, "want a scope as in"},
 		{"cost", route + "rules = [{ methods = [\"*\"], cost = -1 }]\n", 3, "routes[0].rules[0].cost: want 0 to"},
 	} {

@@ -461,8 +461,8 @@ type KeyCreation struct {
 	// RateLimit The key's own limit; null if it has none.
 	RateLimit *RateLimit `json:"rate_limit,omitzero"`
 
-	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
-	Scopes []string `json:"scopes"`
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that name none, and manages nothing.
+	Scopes []string `json:"scopes,omitzero"`
 }
 
 // KeyFilter defines model for KeyFilter.

@@ -31,7 +31,7 @@ func main() {
 	organization := answer(user.CreateOrganizationWithResponse(ctx, nil, made.CreateOrganizationJSONRequestBody{Name: "Lamps"})).JSON201
 	expiry := time.Now().Add(time.Hour)
 	key := answer(user.CreateKeyWithResponse(ctx, nil, made.CreateKeyJSONRequestBody{
-		Name: "k", OrganizationId: &organization.Id, Scopes: []string{"limits:check"}, ExpiresAt: &expiry,
+		Name: "k", OrganizationId: &organization.Id, Scopes: &[]string{"limits:check"}, ExpiresAt: &expiry,
 	})).JSON201
 	expect(key.Environment == made.NewAPIKeyEnvironmentLive)
 	name := "renamed"

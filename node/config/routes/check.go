@@ -18,6 +18,9 @@ import (
 	"sluice/node/tomlfile"
 )
 
+// ResourceName matches the part of a scope before the colon.
+var ResourceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+
 // Checker checks routes against the rest of a configuration.
 type Checker struct {
 	Routes  []Entry
@@ -232,6 +235,8 @@ func (v *Checker) routeRule(key string, rule Rule, taken map[string]string) {
 		switch {
 		case !ok || action != "*" && !actionName.MatchString(action):
 			v.Fail(at, `want a scope as in "triggers:read", not %s`, logging.Quote(scope))
+		case !ResourceName.MatchString(resource):
+			v.Fail(at, "want lower-case letters, digits and dashes before the colon, not %s", logging.Quote(resource))
 		case !slices.Contains(v.Resources, resource):
 			v.Fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), tomlfile.Suggest(resource, v.Resources))
 		}

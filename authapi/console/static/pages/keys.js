@@ -101,7 +101,7 @@ export const key = component((/** @type {Place} */ { id }) => {
         Id: code(k.id),
         Organization: isOperator() && named(k.organization_id),
         Owner: k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true }),
-        Scopes: k.scopes.join(', '),
+        Scopes: k.scopes.join(', ') || 'none',
         Limit: limitOf(k),
         'Allowed networks': k.allowed_networks.join(', ') || 'all',
         Created: time(k.created_at),
@@ -159,7 +159,10 @@ function form(v, extra) {
   const input = (/** @type {Field} */ f) => field({ value: v[f.name], ...f });
   return [
     fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
-    input({ label: 'Scopes', name: 'scopes', required: true, hint: `Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.` }),
+    input({
+      label: 'Scopes', name: 'scopes', placeholder: 'none',
+      hint: `A key without scopes passes rules that name none, and manages nothing. Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.`,
+    }),
     limitFields(v),
     html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
       ${fields(input({ label: 'Expires', name: 'expires_at', type: 'datetime-local' }), extra)}

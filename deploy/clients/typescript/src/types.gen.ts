@@ -407,8 +407,8 @@ export interface components {
             name: string;
             /** @description The id of the organization. A user must send it. For a key, the default is the key's organization. */
             organization_id?: string;
-            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
-            scopes: string[];
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that name none, and manages nothing. */
+            scopes?: string[];
             /**
              * @description Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
              * @enum {string}
