@@ -112,7 +112,7 @@ func (v *validator) auth() {
 	}
 	v.count("auth.credential_cache_bytes", a.CredentialCacheBytes, 4<<20, 1<<40)
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
-	v.oneOf("auth.registration", a.Registration, "open", "closed")
+	v.registration()
 	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
 	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), password.MinMemoryKiB, 4<<20)
 	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), password.MinIterations, 100)

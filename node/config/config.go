@@ -288,6 +288,6 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
-		Issuers: issuers,
+		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"),
 	}, nil
 }

@@ -19,7 +19,16 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel())
+	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel(),
+		s.registrationLevel())
+}
+
+// registrationLevel returns the level from which every member accepts auth.registration in the document.
+func (s *LiveSettings) registrationLevel() uint64 {
+	if slices.Contains(s.Sections, "auth.registration") {
+		return 6
+	}
+	return 1
 }
 
 // durationsLevel returns the level from which every member can read the document's durations. Members store the text as it is.
@@ -30,14 +39,17 @@ func (s *LiveSettings) durationsLevel() uint64 {
 	return 1
 }
 
-// scopesLevel returns the level that these sections need because of Sluice's own resources. Older members know only the listed ones.
+// scopesLevel returns the level that these sections need because of resources that are not listed. Older members know only the listed ones.
 func (c *Config) scopesLevel(sections []string) uint64 {
-	const ownResourcesLevel = 5
+	const ownResourcesLevel, impliedResourcesLevel = 5, 6
 	if slices.Contains(sections, "scopes.resources") && len(c.Scopes.Resources) == 0 {
 		return ownResourcesLevel
 	}
 	if len(c.Auth.Issuers) > 0 || !slices.Contains(sections, "routes") && !slices.Contains(sections, "scopes.resources") {
 		return 1
+	}
+	if len(c.impliedResources()) > 0 {
+		return impliedResourcesLevel
 	}
 	for i := range c.Routes {
 		for _, rule := range c.Routes[i].Rules {

@@ -24,6 +24,7 @@ cost_header = "X-Cost"
 		"limits.user.window = '48h'": 1, "limits.user.window = '2d'": 5, "limits.user.window = 'hour'": 5,
 		priced: 4, priced + "hold = 5": 5, priced + "hold = 0": 5,
 		"scopes.resources = []": 5, "scopes.resources = ['orders']\n" + rule: 5, "scopes.resources = ['limits']\n" + rule: 1, rule: 1,
+		"routes = [{ path = '/a', rules = [{ methods = ['GET'], scopes = ['orders:read'] }] }]": 6, "auth.registration = 'open'": 6,
 	} {
 		if live, err := own.Config.WithSettings("settings", text); err != nil || live.Level() != want {
 			t.Errorf("%q: level %d, %v; want %d", text, live.Level(), err, want)

@@ -37,6 +37,7 @@ var liveSections = []liveSection{
 	{"routes", func(c, d *Config) { c.Routes = d.Routes }},
 	{"scopes.resources", func(c, d *Config) { c.Scopes.Resources = d.Scopes.Resources }},
 	{"oauth.redirect_uris", func(c, d *Config) { c.OAuth.RedirectURIs = d.OAuth.RedirectURIs }},
+	{"auth.registration", func(c, d *Config) { c.Auth.Registration = d.Auth.Registration }},
 	{"auth.issuers", func(c, d *Config) { c.Auth.Issuers = d.Auth.Issuers }},
 }
 
@@ -133,6 +134,7 @@ func (c Config) readSettings(source, text string, kept bool) (live LiveSettings,
 	}
 	v.trust().Redirects()
 	v.scopes()
+	v.registration()
 	v.issuers(c.Auth.Issuers)
 	v.routes(c.Routes)
 	if len(set.Problems()) == 0 {
@@ -252,6 +254,7 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 	list = append(list, routes.Values(c.Routes)...)
 	add("scopes.resources", tomlfile.Text(c.Scopes.Resources))
 	add("oauth.redirect_uris", tomlfile.Text(c.OAuth.RedirectURIs))
+	add("auth.registration", tomlfile.Text(c.Auth.Registration))
 	return append(list, c.issuerValues()...)
 }
 
@@ -315,8 +318,20 @@ func (c *Config) LiveNotes(sections []string) []string {
 	return notes
 }
 
-// ResourceNotes returns a note if next no longer lists some of Sluice's own resources, because the change looks as if it removed them.
+// ResourceNotes returns what the change from c to next means for resources that next does not list.
 func (c *Config) ResourceNotes(next *Config) []string {
+	notes := c.ownResourceNotes(next)
+	scopes := next.catalog()
+	foreign := slices.DeleteFunc(c.impliedResources(), func(resource string) bool { return !scopes.ForeignScope(resource + ":*") })
+	if len(foreign) > 0 {
+		notes = append(notes, fmt.Sprintf("Only another issuer can now grant the scopes of %s. To let Sluice's keys and users pass as before, "+
+			"list these resources in scopes.resources.", strings.Join(foreign, ", ")))
+	}
+	return notes
+}
+
+// ownResourceNotes returns a note if next no longer lists some of Sluice's own resources, because the change looks as if it removed them.
+func (c *Config) ownResourceNotes(next *Config) []string {
 	unlisted := slices.DeleteFunc(policy.FirstResources(), func(r string) bool {
 		return !slices.Contains(c.Scopes.Resources, r) || slices.Contains(next.Scopes.Resources, r)
 	})

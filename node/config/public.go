@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/policy"
 	"sluice/node/config/routes"
 	"sluice/node/logging"
 )
@@ -28,6 +27,10 @@ func (v *validator) organizations(key string, ids []string) {
 	}
 }
 
+func (v *validator) registration() {
+	v.oneOf("auth.registration", v.c.Auth.Registration, "open", "closed")
+}
+
 // doorNotes returns what strangers can do by registering, or with a token of a shared issuer.
 func (c *Config) doorNotes() (notes []string) {
 	for _, e := range c.Auth.Issuers {
@@ -39,14 +42,21 @@ func (c *Config) doorNotes() (notes []string) {
 	if c.Auth.Registration != "open" {
 		return notes
 	}
-	passes, writable := c.openToStrangers()
+	passes, readable, writable := c.openToStrangers()
 	if passes && len(c.Auth.Issuers) > 0 {
 		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
 			"close the registration, or name a scope outside scopes.resources in each rule (docs/public.md)")
 	}
+	var may []string
 	if len(writable) > 0 {
-		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may write to %s: `+
-			`name plans in the rules, or close the registration (docs/public.md)`, strings.Join(writable, ", ")))
+		may = append(may, "write to "+strings.Join(writable, ", "))
+	}
+	if len(readable) > 0 {
+		may = append(may, "read "+strings.Join(readable, ", "))
+	}
+	if len(may) > 0 {
+		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may %s: `+
+			`set auth.registration = "closed", or name plans in the rules (docs/public.md)`, strings.Join(may, ", and ")))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers make a key with any limit: "+
@@ -55,19 +65,21 @@ func (c *Config) doorNotes() (notes []string) {
 	return notes
 }
 
-// openToStrangers reports whether a new account is enough for some request, and names the routes at which it may write.
-func (c *Config) openToStrangers() (passes bool, writable []string) {
-	scopes := policy.NewCatalog(c.Scopes.Resources, nil)
-	scopes.SetIssuers(len(c.Auth.Issuers) > 0)
+// openToStrangers reports whether a new account is enough for some request. It names the routes at which the account may only read,
+// and those at which it may write.
+func (c *Config) openToStrangers() (passes bool, readable, writable []string) {
+	scopes := c.catalog()
 	admits := func(r routes.Rule) bool { return r.AdmitsStrangers(scopes.ForeignScope) }
-	passes = len(c.Routes) == 0 || c.RoutesDefault == "allow"
 	for i, entry := range c.Routes {
-		passes = passes || slices.ContainsFunc(entry.Rules, admits)
-		if slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return admits(r) && r.Writes() }) {
-			writable = append(writable, fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path))
+		name := fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path)
+		switch {
+		case slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return admits(r) && r.Writes() }):
+			writable = append(writable, name)
+		case slices.ContainsFunc(entry.Rules, admits):
+			readable = append(readable, name)
 		}
 	}
-	return passes, writable
+	return len(c.Routes) == 0 || c.RoutesDefault == "allow" || len(readable)+len(writable) > 0, readable, writable
 }
 
 // DoorNotes returns what strangers can do after the change from c to next, if that is new.
