@@ -115,7 +115,8 @@ func TestConsole_OwnHost(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", path, a.Status, a.Body, status)
 		}
 	}
-	if a := e.Do("GET", "/console/", ""); a.Body != "upstream:" {
+	e.Want(e.Do("GET", "/console/", ""), 404, "not_found")
+	if a := e.Do("GET", "/console/", "", "Host", "shop.example"); a.Body != "upstream:" {
 		t.Errorf("the upstream has lost its own /console/: %s", a.Body)
 	}
 	e.Want(e.Browse(j, "GET", "/api/v1/auth/me", "", "X-Session-Mode", "console"), 400, "invalid_request")

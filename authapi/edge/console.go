@@ -2,11 +2,11 @@ package edge
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/console"
-	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -14,26 +14,26 @@ import (
 // ConsoleConfig says where the public listener serves the console.
 //
 // A script that an upstream serves has the gateway's origin, and could use a session of that origin. So the console and its
-// sessions exist only on hosts without gateway routes.
+// sessions exist only on hosts where no upstream can serve a page.
 type ConsoleConfig struct {
 	Off bool
 	// Host is the console's host name in lower case. Configured routes do not apply to it. If it is empty, the console is served
-	// with the API while there is no gateway route.
+	// with the API, unless a route is its [ConsoleConfig.Rival].
 	Host string
 	// Echo is the URL of an upstream that never serves a page, so that its routes do not count. It is for `sluice dev`.
 	Echo string
 }
 
-// servesPages reports whether an upstream of set might serve a page.
-func (c *ConsoleConfig) servesPages(set *policy.Set) bool {
-	for _, r := range set.Routes() {
-		for _, u := range r.Upstreams {
-			if u.URL != c.Echo {
-				return true
-			}
+// Rival returns a route that turns the console off on a host, or nil. If the host is listed in api_hosts, that is a route whose
+// pages a browser can open there. Otherwise it is any gateway route.
+func (c *ConsoleConfig) Rival(routes []*route.CompiledRoute, host []byte, listed bool) *route.CompiledRoute {
+	application := func(u route.Upstream) bool { return u.URL != c.Echo }
+	for _, r := range routes {
+		if slices.ContainsFunc(r.Upstreams, application) && (!listed || r.ServesBrowsers(host)) {
+			return r
 		}
 	}
-	return false
+	return nil
 }
 
 // isHost reports whether a Host header names the console's own host.
@@ -41,7 +41,7 @@ func (c *ConsoleConfig) isHost(host []byte) bool {
 	return c.Host != "" && web.EqualFold(route.HostOnly(host), c.Host)
 }
 
-// MountConsole sets the handler of the console's pages. Unlike the API's paths, they give way to gateway routes.
+// MountConsole sets the handler of the console's pages. On hosts without the API, they give way to gateway routes.
 func (e *Edge) MountConsole(handle Handler) {
 	r := &Route{Method: "GET", Pattern: console.Path + "*", Handle: handle, Layer: LayerDocuments, Query: AnyQuery, Yields: true, AnyHost: true}
 	r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
@@ -64,8 +64,8 @@ func (c Console) Absent() string {
 		return ""
 	case cfg.Host != "":
 		return "the console is served only on the host " + cfg.Host + " (console.host)"
-	case c.routing.servesPages:
-		return "this listener has gateway routes, whose scripts could act as a signed-in user: give the console a host name of its own with console.host"
+	case cfg.Rival(c.Settings.Routes(), host, c.edge.listedHost(host)) != nil:
+		return "this host has gateway routes, whose scripts could act as a signed-in user: give the console a host name of its own with console.host"
 	case !c.edge.apiHost(host):
 		return "the console is served only on the hosts of the API (api_hosts)"
 	}

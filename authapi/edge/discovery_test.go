@@ -159,7 +159,7 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 		}
 		return a
 	}
-	e, _ := newResource(t, func(_ *authapi.Config, r *authapi.Route) { r.PathPrefix = "/" })
+	e, _ := newResource(t, func(c *authapi.Config, r *authapi.Route) { c.APIHosts, r.PathPrefix = nil, "/" })
 	for _, path := range []string{openIDDocument, resourceDocument, resourceDocument + "/mcp"} {
 		if a := get(e, path, "X-API-Key: "+e.PutKey(nil, "*")+"\r\n"); a.Body != "the application" {
 			t.Errorf("%s: %d %s", path, a.Status, a.Body)
@@ -169,9 +169,14 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 		t.Errorf("%d names a document that Sluice does not serve: %s", a.Status, a.Header.Get("WWW-Authenticate"))
 	}
 
+	e, _ = newResource(t, func(_ *authapi.Config, r *authapi.Route) { r.PathPrefix = "/" })
+	if metadataURL(get(e, "/mcp", "").Header.Get("WWW-Authenticate")) == "" || get(e, resourceDocument+"/mcp", "").Status != 200 {
+		t.Error("the route hides the document on a host of the API")
+	}
+
 	// A route without an upstream gives the path back.
 	e, _ = newResource(t, func(c *authapi.Config, r *authapi.Route) {
-		r.PathPrefix = "/"
+		c.APIHosts, r.PathPrefix = nil, "/"
 		c.Routes = append(c.Routes, authapi.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}})
 	})
 	url := metadataURL(get(e, "/mcp", "").Header.Get("WWW-Authenticate"))

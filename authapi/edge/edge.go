@@ -140,8 +140,6 @@ func (e *Edge) Mount(routes []Route) {
 type routing struct {
 	live     *policy.Set
 	gateways map[*route.CompiledRoute]gatewayRow
-	// servesPages: an upstream might serve a page on this listener.
-	servesPages bool
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
 }
@@ -155,7 +153,7 @@ type gatewayRow struct {
 // Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
 // and at each change; calls must not overlap. Requests that are admitted already finish with the previous set.
 func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
-	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(set)}
+	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}

@@ -82,7 +82,7 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 		path = nil // the document of the whole host
 	}
 	document := resourcePath + string(path)
-	if r := c.routeOfGet(host, document); r != nil && r.Upstreams != nil {
+	if r := c.routeOfGet(host, document); r != nil && r.Upstreams != nil && !e.listedHost([]byte(host)) {
 		return // the path is an application's, which may have no document there
 	}
 	p.Challenge = cmp.Or(p.Challenge, web.ChallengeNone) + `, resource_metadata="` + scheme + "://" + host + document + `"`

@@ -68,10 +68,11 @@ type Route struct {
 	// ConsoleRead counts a call of the console like a GET, so that it works when the user's limit is used up.
 	ConsoleRead bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
+	// That does not hold on Config.APIHosts, or below [route.OwnPrefixes]. List other paths in [route.YieldingPaths].
 	Yields bool
 	// Claims reports whether the first parameter of a GET route is a configured name. If it is not, a route with Yields may have the path.
 	Claims func(name string) bool
-	// EndsInText lets the last segment have escapes that other paths must not have, such as %2F. It needs Yields, and is set for all
+	// EndsInText lets the last segment have escapes that other paths must not have, such as %2F. It excludes Yields, and is set for all
 	// methods of a pattern. The handler decodes the segment.
 	EndsInText bool
 	// AnyHost serves the route also on hosts that are not among Config.APIHosts.

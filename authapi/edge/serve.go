@@ -209,6 +209,9 @@ func (e *Edge) dispatch(c *Call) error {
 	case e.preflight(c, end, configured):
 		return e.answerPreflight(c)
 	case configured != nil && configured.Upstreams != nil:
+		if len(c.HTTP.Request.Header.Peek(web.HeaderOwnCall)) > 0 {
+			return c.reject(hiddenCall())
+		}
 		return e.gateway(c, configured)
 	case c.route == nil:
 		return e.auth.authenticate(c, 1, func() error {

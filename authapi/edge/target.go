@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // healthPath is the path of the detailed health report.
@@ -27,7 +28,7 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 		if end = e.endpoint(&e.routes, uri.Host(), plain, params); end != nil {
 			return e.claimant(end, plain, params), n
 		}
-	} else if end = e.textEndpoint(set, ctx, told, plain, params); end != nil {
+	} else if end = e.textEndpoint(uri.Host(), plain, params); end != nil {
 		return end, n
 	}
 	if e.cfg.Console.isHost(uri.Host()) {
@@ -36,11 +37,19 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 		}
 		return e.yielding.Find(plain, params), n
 	}
+	if canonical {
+		if end = e.reservedEndpoint(uri.Host(), plain, params); end != nil {
+			return end, n
+		}
+	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames,
 		HasBody: length > 0 || length == -1,
 	})
+	if r := n.Route; r != nil && r.Upstreams != nil && e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == "" {
+		n = route.Requirement{}
+	}
 	switch {
 	case n.Bad != nil:
 		n.Bad = web.NewProblem(http.StatusBadRequest, n.Bad.Code, n.Bad.Detail)
@@ -57,19 +66,26 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 	return end, n
 }
 
-// textEndpoint finds an endpoint with EndsInText for a path whose last segment is not canonical. It returns nil if there is none, or if
-// a gateway route covers the rest of the path.
-func (e *Edge) textEndpoint(set *policy.Set, ctx *fasthttp.RequestCtx, told, path []byte, params *[maxParams][]byte) *endpoint {
-	host, folder := ctx.Request.URI().Host(), path[:bytes.LastIndexByte(path, '/')+1]
-	end := e.endpoint(&e.yielding, host, path, params)
-	if end == nil || !web.CanonicalPath(folder) {
+// belowOwnPrefix reports whether a path is Sluice's on this host, even if it has no endpoint.
+func (e *Edge) belowOwnPrefix(host, path []byte) bool {
+	return route.OwnPrefix(path) != "" && e.apiHost(host)
+}
+
+// reservedEndpoint finds an endpoint with Yields that goes before the routes on this host, nil for none.
+func (e *Edge) reservedEndpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
+	if end := e.yielding.Find(path, params); end != nil && (e.listedHost(host) || e.belowOwnPrefix(host, path)) {
+		return end
+	}
+	return nil
+}
+
+// textEndpoint finds an endpoint with EndsInText for a path whose last segment is not canonical, nil for none.
+func (e *Edge) textEndpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
+	end := e.endpoint(&e.routes, host, path, params)
+	if end == nil || !web.CanonicalPath(path[:bytes.LastIndexByte(path, '/')+1]) {
 		return nil
 	}
 	if r := end.Pick([]byte(http.MethodGet)); r == nil || !r.EndsInText {
-		return nil
-	}
-	n := set.Match(&route.Request{Method: ctx.Method(), Host: host, Path: folder, Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames})
-	if n.Bad != nil || n.Route != nil && n.Route.Upstreams != nil {
 		return nil
 	}
 	return end
@@ -86,8 +102,12 @@ func (e *Edge) endpoint(among *routeTree, host, path []byte, params *[maxParams]
 
 // apiHost reports whether the API is served on a host.
 func (e *Edge) apiHost(host []byte) bool {
-	return len(e.cfg.HTTP.APIHosts) == 0 || e.cfg.Console.isHost(host) ||
-		slices.ContainsFunc(e.cfg.HTTP.APIHosts, func(name string) bool { return web.EqualFold(route.HostOnly(host), name) })
+	return len(e.cfg.HTTP.APIHosts) == 0 || e.cfg.Console.isHost(host) || e.listedHost(host)
+}
+
+// listedHost reports whether a host is in api_hosts. No endpoint yields to a route there.
+func (e *Edge) listedHost(host []byte) bool {
+	return slices.ContainsFunc(e.cfg.HTTP.APIHosts, func(name string) bool { return web.EqualFold(route.HostOnly(host), name) })
 }
 
 // everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check
@@ -115,9 +135,10 @@ func (e *Edge) ping(path []byte) *Route {
 	return nil
 }
 
-// Owns reports whether the API has an endpoint at this host and path.
+// Owns reports whether the API has an endpoint at this host and path that no route can hide.
 func (e *Edge) Owns(host, path []byte) bool {
-	return e.endpoint(&e.routes, host, path, new([maxParams][]byte)) != nil
+	var params [maxParams][]byte
+	return e.endpoint(&e.routes, host, path, &params) != nil || e.reservedEndpoint(host, path, &params) != nil
 }
 
 // claimant returns end, unless it does not claim the name in the path and a yielding endpoint has that path.
@@ -132,4 +153,10 @@ func (e *Edge) claimant(end *endpoint, path []byte, params *[maxParams][]byte) *
 		return other
 	}
 	return end
+}
+
+// hiddenCall returns the answer to a call that is meant for Sluice, and that a gateway route covers.
+func hiddenCall() *web.Problem {
+	return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
+		"on this host, a gateway route gives this path to an application: call Sluice under a host name that is in the setting api_hosts")
 }

@@ -121,7 +121,7 @@ func TestOwner_ListAndAnyCharacters(t *testing.T) {
 	}
 }
 
-func TestOwner_GatewayRouteGoesFirst(t *testing.T) {
+func TestOwner_GoesBeforeAGatewayRoute(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
 		c.Routes = []authapi.Route{{PathPrefix: "/", Upstream: apitest.CookieEcho(t), Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
@@ -140,8 +140,8 @@ func TestOwner_GatewayRouteGoesFirst(t *testing.T) {
 		}
 		resp.Body.Close()
 	}
-	if events := e.OperatorEvents("owner.updated"); len(events) != 0 {
-		t.Errorf("Sluice has taken the application's path: %v", events)
+	if events := e.OperatorEvents("owner.updated"); len(events) != 2 {
+		t.Errorf("the application has taken Sluice's path: %v", events)
 	}
 }
 

@@ -15,11 +15,11 @@ func (s *Service) Routes() []edge.Route {
 	const all = "/api/v1/organizations/{id}/owners"
 	one := func(method string, handle edge.Handler) edge.Route {
 		return edge.Route{
-			Method: method, Pattern: all + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, Yields: true, EndsInText: true,
+			Method: method, Pattern: all + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, EndsInText: true,
 		}
 	}
 	return []edge.Route{
-		{Method: "GET", Pattern: all, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Yields: true, Query: ListQuery},
+		{Method: "GET", Pattern: all, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ListQuery},
 		one("GET", s.handleGet), one("PATCH", s.handleUpdate), one("DELETE", s.handleDelete),
 	}
 }

@@ -13,7 +13,7 @@ import (
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
-		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/periods", Handle: s.handlePeriods, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PeriodsQuery, Yields: true},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/periods", Handle: s.handlePeriods, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PeriodsQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: TopQuery},
 		{Method: "GET", Pattern: "/api/v1/auth/usage", Handle: s.handleOwnReport, Yields: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 	}

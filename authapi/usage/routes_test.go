@@ -8,14 +8,14 @@ import (
 	"sluice/authapi/apitest"
 )
 
-func TestRoutes_AGatewayRouteGoesBeforeThePeriods(t *testing.T) {
+func TestRoutes_GoBeforeAGatewayRoute(t *testing.T) {
 	t.Parallel()
 	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		up := apitest.RawUpstream(t, "HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		cfg.Routes = []authapi.Route{{Name: "app", PathPrefix: "/", Upstream: up}}
 	})
 	key, report := u.CreateKey(u.Ada.Token, u.Ada.Org, "*")["key"].(string), apitest.OrganizationsPath+u.Ada.Org+"/usage"
-	for path, status := range map[string]int{report: 200, report + "/periods": 202, "/api/v1/auth/usage": 200} {
+	for path, status := range map[string]int{report: 200, report + "/periods?unknown=1": 422, "/api/v1/auth/usage": 200} {
 		// Send would compare the upstream's answer with the OpenAPI document.
 		req, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+u.Addr+path, nil)
 		req.Header.Set("X-API-Key", key)

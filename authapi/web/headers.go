@@ -75,3 +75,6 @@ func Bearer(b []byte) (token []byte, ok bool) {
 	}
 	return token, true
 }
+
+// HeaderOwnCall marks a request that is meant for Sluice's own API. The gateway never passes it to an application.
+const HeaderOwnCall = "X-Sluice-Call"

@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/config/netname"
+	"sluice/node/config/routes"
 	"sluice/node/logging"
 )
 
@@ -33,4 +34,12 @@ func (v *validator) console() {
 			v.fail(fmt.Sprintf("routes[%d].host", i), "is also %s: the console needs a host name of its own", v.also("console.host"))
 		}
 	}
+}
+
+// consoleNotes says where the routes turn the console off.
+func (c *Config) consoleNotes() []string {
+	if c.Cluster == "dev" {
+		return nil // the upstream of `sluice dev` serves no pages, which its configuration does not say
+	}
+	return routes.ConsoleNotes(c.Routes, c.APIHosts, c.Console.api())
 }

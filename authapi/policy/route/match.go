@@ -29,6 +29,7 @@ type Matcher struct {
 // CompiledRoute is a Route, checked and prepared.
 type CompiledRoute struct {
 	Name   string
+	Index  int    // in the list that NewMatcher got
 	host   string // lower case; "" for any
 	prefix string // decoded, without a trailing slash; "" for "/"
 	folded string // prefix in one case
@@ -108,6 +109,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 			problems = append(problems, &RouteError{Index: i, Name: name, Err: err})
 			continue
 		}
+		c.Index = i
 		m.routes, m.named[c.Name] = append(m.routes, c), c
 	}
 	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {

@@ -167,12 +167,9 @@ func (v *Checker) route(i int) {
 	case problem != "":
 		v.Fail(key+".path", "%s, not %s", problem, logging.Quote(r.Path))
 	case r.gateway():
-		for _, own := range ownPaths {
-			if below(r.Path, own) && ownHost(v.APIHosts, r.Host, r.Path) {
-				v.Fail(key+".path", "%s belongs to the API itself (%s): the route would never be reached; with api_hosts the API is there on some hosts alone",
-					r.Path, own)
-				break
-			}
+		if own := route.OwnPrefix(r.Path); own != "" && ownHost(v.APIHosts, r.Host, r.Path) {
+			v.Fail(key+".path", "%s belongs to the API itself (%s): the route would never be reached; with api_hosts the API is there on some hosts alone",
+				r.Path, own)
 		}
 	}
 	if r.Host != "" && !netname.IsHost(r.Host) {

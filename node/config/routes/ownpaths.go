@@ -4,13 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-)
 
-// ownPaths belong to the API itself, which comes before the routes: a gateway route there would never be reached.
-var ownPaths = []string{
-	"/api/v1/auth", "/api/v1/organizations", "/api/v1/api-keys", "/api/v1/audit-logs", "/api/v1/limits", "/api/v1/health",
-	"/oauth2", "/.well-known/jwks.json", "/.well-known/oauth-authorization-server", "/livez", "/readyz", "/openapi.json", "/console", "/v1/GetRateLimits",
-}
+	"sluice/authapi"
+	"sluice/authapi/policy/route"
+)
 
 // below reports whether p is prefix or in it, by whole segments.
 func below(p, prefix string) bool {
@@ -52,7 +49,7 @@ func Notes(list []Entry, apiHosts []string) []string {
 			}
 		}
 	}
-	return notes
+	return append(notes, hiddenCallNotes(list, apiHosts)...)
 }
 
 // hiddenPaths are those of the API that a route covers and that its upstream never gets.
@@ -61,10 +58,51 @@ func (r *Entry) hiddenPaths(apiHosts []string) []string {
 		return nil
 	}
 	var hidden []string
-	for _, own := range ownPaths {
+	for _, own := range route.OwnPrefixes {
 		if below(own, r.Path) {
 			hidden = append(hidden, own)
 		}
 	}
 	return hidden
+}
+
+// hiddenCallNotes names Sluice's calls that go to an upstream instead.
+func hiddenCallNotes(list []Entry, apiHosts []string) (notes []string) {
+	m, err := route.NewMatcher(API(list))
+	if err != nil || len(apiHosts) > 0 {
+		return nil
+	}
+	for i, r := range list {
+		var hidden []string
+		for _, path := range route.YieldingPaths {
+			if found := m.Covering(r.Host, path); found != nil && found.Index == i && r.gateway() {
+				hidden = append(hidden, path)
+			}
+		}
+		if len(hidden) > 0 {
+			notes = append(notes, fmt.Sprintf("routes[%d] (%s%s) hides Sluice's calls at %s: the upstream gets them, "+
+				"unless you name the hosts of Sluice's API in api_hosts", i, r.Host, r.Path, strings.Join(hidden, ", ")))
+		}
+	}
+	return notes
+}
+
+// ConsoleNotes says where the routes turn the users' console off.
+func ConsoleNotes(list []Entry, apiHosts []string, console authapi.ConsoleConfig) []string {
+	m, err := route.NewMatcher(API(list))
+	if err != nil || console.Off || console.Host != "" {
+		return nil
+	}
+	const why = "because the application's scripts could act as a signed-in user: " +
+		"give the console its own host name in console.host, or set console.public = false"
+	if len(apiHosts) == 0 && console.Rival(m.Routes(), nil, false) != nil {
+		return []string{"gateway routes turn the users' console (/console) off, " + why}
+	}
+	for _, host := range apiHosts {
+		if r := console.Rival(m.Routes(), []byte(host), true); r != nil {
+			return []string{fmt.Sprintf("routes[%d] lets browsers open pages on %s, and turns the users' console (/console) off there, %s",
+				r.Index, host, why)}
+		}
+	}
+	return nil
 }

@@ -237,9 +237,10 @@ func TestRoutes_Notes(t *testing.T) {
 		want       []string // one of each note
 	}{
 		{"nothing to say", "[[routes]]\npath = \"/orders\"\n" + rules, nil},
-		{"hidden paths", "[[routes]]\npath = \"/\"\n" + rules, []string{"/api/v1/auth, /api/v1/organizations"}},
+		{"hidden paths", "[[routes]]\npath = \"/\"\n" + rules, []string{"/api/v1/auth, /api/v1/organizations", "hides Sluice's calls at /api/v1/balances, "}},
+		{"hidden calls", "[[routes]]\npath = \"/api/v1/holds\"\n" + rules, []string{"at /api/v1/holds/{id}/settle, /api/v1/holds/{id}/renew:"}},
 		{"some of them", "[[routes]]\npath = \"/oauth2\"\nrules = [{ methods = [\"*\"] }]\n[[routes]]\npath = \"/.well-known\"\n" + rules,
-			[]string{"below /.well-known/jwks.json, /.well-known/oauth-authorization-server:"}},
+			[]string{"below /.well-known/jwks.json, /.well-known/oauth-authorization-server:", "calls at /.well-known/openid-configuration"}},
 		{"other hosts", "api_hosts = [\"auth.example\"]\n[[routes]]\npath = \"/\"\n" + rules + "[[routes]]\npath = \"/api/v1/organizations\"\n" + rules, nil},
 		{"the same host", "api_hosts = [\"auth.example\"]\n[[routes]]\nhost = \"auth.example\"\npath = \"/api\"\n" + rules,
 			[]string{"routes[0].host: rules differ by host", "routes[0].path is /api"}},
@@ -260,6 +261,24 @@ func TestRoutes_Notes(t *testing.T) {
 			if !strings.Contains(notes[i], want) {
 				t.Errorf("%s: %q, want %q", test.name, notes[i], want)
 			}
+		}
+	}
+}
+
+func TestRoutes_ConsoleNotes(t *testing.T) {
+	t.Parallel()
+	const route = "[[routes]]\npath = \"/app\"\nupstream = \"http://127.0.0.1:1\"\nrules = [{ methods = [\"*\"]"
+	const keys, open, listed = route + " }]\n", route + ", anonymous = true }]\n", "api_hosts = [\"a.example\"]\n"
+	for text, want := range map[string]bool{
+		keys: true, listed + open: true, listed + keys: false, listed + open + "host = \"b.example\"\n": false,
+		open + "[console]\npublic = false\n": false, open + "[console]\nhost = \"c.example\"\n": false,
+	} {
+		cfg, err := load(write(t, strings.Replace(text, "[[", minimal+"[[", 1)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "console.host") != want {
+			t.Errorf("%s: got the notes %q, want one on the console: %v", text, notes, want)
 		}
 	}
 }

@@ -147,8 +147,9 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, fmt.Errorf("call %s: %w", c.Name, err)
 	}
 	req.Header.Set("Accept", "application/json, application/octet-stream, application/x-ndjson")
-	if c.Public { // its lists would otherwise come as NDJSON
-		req.Header.Set("Accept", "application/json")
+	if c.Public {
+		req.Header.Set("Accept", "application/json") // its lists would otherwise come as NDJSON
+		req.Header.Set(web.HeaderOwnCall, "1")
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
@@ -180,6 +181,11 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, c.adviseLogin(fmt.Errorf("call %s: %w", c.Name, err))
 	}
 	if resp.StatusCode/100 == 2 {
+		if c.Public && !fromSluice(resp.Header) {
+			_ = resp.Body.Close()
+			return nil, fmt.Errorf("call %s: another application has answered %s %s, so Sluice has done nothing: "+
+				"check the URL, and that its host is in the setting api_hosts", c.Name, req.Method, req.URL.Path)
+		}
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
@@ -214,6 +220,12 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, c.adviseLogin(problem)
 	}
 	return nil, problem
+}
+
+// fromSluice reports whether an answer has the marks of Sluice's public API. An application behind a proxy usually lacks one,
+// and so does one behind a node that is too old to know [web.HeaderOwnCall].
+func fromSluice(h http.Header) bool {
+	return h.Get("X-Content-Type-Options") != "" && (h.Get("X-Request-Id") != "" || h.Get("X-RateLimit-Limit") != "")
 }
 
 // CheckName refuses a value for a path's wildcard that is empty or consists of dots, because such a path would lead elsewhere.

@@ -28,7 +28,11 @@ func Run(t *testing.T, variables []string, args ...string) (stdout, stderr strin
 // Listener serves answer in place of a node until the test ends. It returns host:port.
 func Listener(t *testing.T, answer http.HandlerFunc) (address string) {
 	t.Helper()
-	server := httptest.NewServer(answer)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		w.Header().Set("X-Request-Id", "1")
+		answer(w, r)
+	}))
 	t.Cleanup(server.Close)
 	return strings.TrimPrefix(server.URL, "http://")
 }
