@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 
@@ -17,10 +18,14 @@ type KeyRequest struct {
 	Note string `json:"note,omitempty"` // for the audit log, at most 500 bytes
 }
 
+// DefaultOrgID is the organization of a key whose request names none.
+const DefaultOrgID = state.DefaultOrgID
+
 var asOperator = state.Actor{Operator: true}
 
-// CreateKey creates a key in any organization. The result has the secret.
+// CreateKey creates a key in any organization, or in the default one if req names none. The result has the secret.
 func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (Key, error) {
+	req.OrganizationID = cmp.Or(req.OrganizationID, state.DefaultOrgID)
 	now := s.clock()
 	key := state.APIKey{
 		ID: web.NewID(web.IDKey, now), OrganizationID: req.OrganizationID, CreatedBy: state.ByOperator, Environment: credential.EnvLive,
@@ -32,6 +37,14 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if !web.PlainID(key.OrganizationID) {
 		return Key{}, errNoSuchOrganization()
 	}
+	if err := checkNote(req.Note); err != nil {
+		return Key{}, err
+	}
+	if key.OrganizationID == state.DefaultOrgID {
+		if err := s.ensureDefaultOrg(ctx, by); err != nil {
+			return Key{}, operatorError(err)
+		}
+	}
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	err := s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
@@ -41,6 +54,24 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 		return Key{}, err
 	}
 	return s.changedKey(key.ID, secret)
+}
+
+// ensureDefaultOrg creates the default organization if it does not exist.
+func (s *Service) ensureDefaultOrg(ctx context.Context, by Operator) error {
+	const id = state.DefaultOrgID
+	if org, err := s.state.Organization(id); err != nil || org != nil {
+		return err
+	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	if err := s.cluster.NeedLevel(ctx, asOperator, s.state.Level(), state.LevelOf(state.TypeCreateDefaultOrg)); err != nil {
+		return err
+	}
+	now := s.clock()
+	_, err := s.cluster.Propose(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
+		by.event(now, "organization.created", id, cluster.KindOrganization, id, "name", state.DefaultOrgName),
+	}})
+	return err
 }
 
 // SetKeyEnabled switches a key and its descendants off or on. The organization cannot enable a key that an operator has disabled.

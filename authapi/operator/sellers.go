@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -31,6 +32,10 @@ func inOrganization[T any](ctx context.Context, s *Sellers, id, note string, run
 	}
 	s.owners.Cluster.CatchUpToRead()
 	org, err := cluster.Found(s.owners.Cluster, func() (*state.Organization, error) { return s.owners.State.Organization(id) })
+	if err == nil && org == nil && id == state.DefaultOrgID {
+		return result, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
+			"the default organization does not exist yet: create its first key with `sluice key create`, or name another organization")
+	}
 	if err != nil || org == nil || org.DeletedAt != 0 {
 		return result, operatorError(cmp.Or[error](err, errNoSuchOrganization()))
 	}

@@ -36,6 +36,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return endSessions(b, c)
 	case state.SetPassword:
 		return setPassword(b, c)
+	case state.CreateDefaultOrg:
+		return createDefaultOrg(b, c)
 	case state.CreateOrg:
 		return createOrg(b, c)
 	case state.CreateKey:

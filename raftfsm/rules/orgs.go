@@ -101,6 +101,14 @@ func dropMembership(b *batch.Batch, org, user string) {
 	b.Touch(state.OnAccount(user))
 }
 
+func createDefaultOrg(b *batch.Batch, c state.CreateDefaultOrg) state.Result {
+	if key := record.Org.Key(state.DefaultOrgID); !b.Has(key) {
+		b.Store(key, &state.Organization{ID: state.DefaultOrgID, Name: state.DefaultOrgName, CreatedAt: c.At, Seller: true})
+		batch.Audit(b, c.Audit)
+	}
+	return state.Result{}
+}
+
 func updateOrg(b *batch.Batch, c state.UpdateOrg) state.Result {
 	if c.Name == nil && c.Metadata == nil || c.Name != nil && !validName(*c.Name) || c.Metadata != nil && len(*c.Metadata) > maxMetadata {
 		return batch.Refuse(state.CodeInvalid)

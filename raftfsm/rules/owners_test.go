@@ -129,3 +129,17 @@ func TestOwners_ListAndDeletedOrganization(t *testing.T) {
 		t.Errorf("work is left: %+v", o)
 	}
 }
+
+// Two nodes may both find that the default organization is missing.
+func TestCreateDefaultOrg_RepetitionChangesNothing(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	f.Must(state.CreateDefaultOrg{At: 1})
+	f.Must(state.CreateKey{Key: fsmtest.NewKey("key_1", state.DefaultOrgID, 1, "*"), Actor: byOperator})
+	f.Must(state.CreateDefaultOrg{At: 2})
+	want := state.Organization{ID: state.DefaultOrgID, Name: "default", CreatedAt: 1, Keys: 1, Seller: true}
+	if got, err := f.View.Organization(state.DefaultOrgID); err != nil || got == nil || *got != want {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}

@@ -34,7 +34,7 @@ var samples = []state.Command{
 	&state.UpdateOrg{}, &state.DeleteOrg{}, &state.AddMember{}, &state.UpdateMember{}, &state.RemoveMember{},
 	&state.TransferOrg{}, &state.SetPlan{}, &state.DeleteUser{}, &state.SetUserDisabled{},
 	&state.UpdateOwner{}, &state.ImportOwners{}, &state.DeleteOwner{}, &state.SetOrgTerms{},
-	&state.Invite{}, &state.AcceptInvitation{}, &state.EndInvitation{},
+	&state.Invite{}, &state.AcceptInvitation{}, &state.EndInvitation{}, &state.CreateDefaultOrg{},
 
 	&state.RecordKeyUse{}, &state.RevokeKeyBySecret{},
 	&state.ImportAccounts{}, &state.ReplacePassword{},

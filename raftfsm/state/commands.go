@@ -80,6 +80,8 @@ const (
 
 	TypeDenyToken uint16 = 80
 
+	TypeCreateDefaultOrg uint16 = 176
+
 	TypeSetBlock      uint16 = 190
 	TypePutWebhook    uint16 = 191
 	TypeRemoveWebhook uint16 = 192
@@ -141,6 +143,7 @@ var commands = table(
 
 	// Organizations
 	define[CreateOrg](1, 0),
+	define[CreateDefaultOrg](6, 0),
 	define[UpdateOrg](1, 0),
 	define[TransferOrg](1, narrows|essential),
 	define[DeleteOrg](1, narrows|essential),
