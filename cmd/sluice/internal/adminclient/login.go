@@ -103,12 +103,20 @@ func (l *savedLogin) end(ctx context.Context, client *Client) error {
 }
 
 // Login signs in and saves the session. organization is an id, a name, or "" for the personal organization.
-func (c *Client) Login(ctx context.Context, env shell.Env, username, password, organization string) (err error) {
+// newPassword replaces a one-time password, and is "" for any other.
+func (c *Client) Login(ctx context.Context, env shell.Env, username, password, newPassword, organization string) (err error) {
 	body := map[string]string{"username": username, "password": password}
+	if newPassword != "" {
+		body["new_password"] = newPassword
+	}
 	if isName(organization) { // only a signed-in user can look it up
 		var brief savedLogin
 		if err := c.Do(ctx, publicLogin, nil, body, &brief.Tokens); err != nil {
 			return err
+		}
+		if newPassword != "" { // that sign-in has spent the one-time password
+			body = map[string]string{"username": username, "password": newPassword}
+			fmt.Fprintln(env.Stderr, "sluice: the new password is set")
 		}
 		user := *c
 		user.Token = brief.Tokens.Token
