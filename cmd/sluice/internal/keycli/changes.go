@@ -16,8 +16,8 @@ import (
 
 type keyCreateCommand struct {
 	Name         string            `arg:"" help:"Name of the key."`
-	Scope        []string          `required:"" placeholder:"SCOPE" help:"What the key may do; repeat for several."`
-	Organization string            `placeholder:"ID|NAME" help:"The key's organization (default: that of your credential; operators must name one)."`
+	Scope        []string          `placeholder:"SCOPE" help:"What the key may do; repeat for several. Without any, it passes rules that name no scope, and manages nothing."`
+	Organization string            `placeholder:"ID|NAME" help:"The key's organization (default: that of your credential; for operators the organization 'default')."`
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
@@ -31,7 +31,10 @@ type keyCreateCommand struct {
 // Run creates the key.
 func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	body := map[string]any{
-		"name": c.Name, "scopes": c.Scope, "environment": c.Environment, "owner": c.Owner, "metadata": c.Metadata, "allowed_networks": c.Network,
+		"name": c.Name, "environment": c.Environment, "owner": c.Owner, "metadata": c.Metadata, "allowed_networks": c.Network,
+	}
+	if len(c.Scope) > 0 {
+		body["scopes"] = c.Scope
 	}
 	if c.given() {
 		if body["rate_limit"], err = c.rateLimit(); err != nil {
@@ -45,7 +48,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	}
 	return c.with(ctx, env, adminclient.DefaultTimeout, func(ctx context.Context, client keyClient) (err error) {
 		if !client.Public && c.Organization == "" {
-			return shell.Usagef("operators need --organization; for your own keys, run `sluice login` first")
+			client.AwaitStart(ctx, env, c.Timeout/2) // this may be the first command after the node's start
 		}
 		if body["organization_id"], err = client.Organization(ctx, c.Organization); err != nil {
 			return err

@@ -20,12 +20,14 @@ type keyUpdateCommand struct {
 	Network  []string          `sep:"none" placeholder:"CIDR" help:"Replace the allowed addresses and networks; repeat for several."`
 	Expires  *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	keyLimitFlags
-	Clear []string `placeholder:"FIELD" help:"Remove owner, metadata, network, expires or limit."`
+	Clear []string `placeholder:"FIELD" help:"Remove scope, owner, metadata, network, expires or limit."`
 	namedKey
 }
 
 // clearable maps the values of --clear to the API's fields.
-var clearable = map[string]string{"owner": "owner", "metadata": "metadata", "network": "allowed_networks", "expires": "expires_at", "limit": "rate_limit"}
+var clearable = map[string]string{
+	"scope": "scopes", "owner": "owner", "metadata": "metadata", "network": "allowed_networks", "expires": "expires_at", "limit": "rate_limit",
+}
 
 // changes returns the fields that the flags set or remove.
 func (c *keyUpdateCommand) changes() (map[string]any, error) {
@@ -56,6 +58,8 @@ func (c *keyUpdateCommand) changes() (map[string]any, error) {
 			return nil, shell.Usagef("--clear: want one of %s, not %q", strings.Join(slices.Sorted(maps.Keys(clearable)), ", "), name)
 		case body[field] != nil || body[field+"_patch"] != nil:
 			return nil, shell.Usagef("--clear: another flag changes %s too", name)
+		case field == "scopes":
+			body[field] = []string{}
 		default:
 			body[field] = nil
 		}
