@@ -180,6 +180,11 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		}
 		return nil, c.adviseLogin(fmt.Errorf("call %s: %w", c.Name, err))
 	}
+	if !c.Public && resp.Header.Get("X-RateLimit-Window") != "" { // the admin listener has no limits
+		defer resp.Body.Close()
+		return nil, shell.Usagef("call %s: this is the public listener: give --admin the node's admin.listen (%s by default), or use --config",
+			c.Name, config.Default().Admin.Listen)
+	}
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
