@@ -1,6 +1,7 @@
 package accountcli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
 	"sluice/cmd/sluice/internal/adminclient"
@@ -25,21 +27,49 @@ type OwnerCommand struct {
 	Delete ownerDeleteCommand `cmd:"" help:"Revoke an owner's keys, and erase all but its billing day and its counts."`
 }
 
-// ownerArguments are the owner that a command is about.
-type ownerArguments struct {
-	orgArgument
-	Owner string `arg:"" help:"Id of the owner, as its keys have it."`
+// ownersOrganization is the organization whose owners a command is about.
+type ownersOrganization struct {
+	Organization *string `arg:"" optional:"" help:"Id or name of the organization. If it is left out, the one in which 'sluice key create' creates keys."`
 }
 
-func (o ownerArguments) check() error {
-	if wrong := organization.CheckOwner(o.Owner); wrong != "" {
+// amongOwners is callFlags.in for an organization that may be left out. It then chooses the caller and the organization as the
+// key commands do.
+func (f *callFlags) amongOwners(ctx context.Context, env shell.Env, given *string, fn func(context.Context, call) error) error {
+	if given != nil {
+		return f.in(ctx, env, adminclient.OperatorFirst, *given, fn)
+	}
+	return f.with(ctx, env, adminclient.UserFirst, func(ctx context.Context, at call) error {
+		own, err := at.Organization(ctx, "")
+		if err != nil {
+			return err
+		}
+		at.org = cmp.Or(own, operator.DefaultOrgID)
+		return fn(ctx, at)
+	})
+}
+
+// ownerArguments are the owner that a command is about.
+type ownerArguments struct {
+	ownersOrganization
+	Owner *string `arg:"" optional:"" help:"Id of the owner, as its keys have it (required)."`
+}
+
+// resolve takes a single argument for the owner, and checks the owner's id.
+func (o *ownerArguments) resolve() error {
+	if o.Owner == nil {
+		if o.Organization == nil || strings.HasPrefix(*o.Organization, "org_") {
+			return shell.Usagef("the owner is missing: give OWNER, or ORGANIZATION OWNER")
+		}
+		o.Organization, o.Owner = nil, o.Organization
+	}
+	if wrong := organization.CheckOwner(*o.Owner); wrong != "" {
 		return shell.Usagef("the owner %s", wrong)
 	}
 	return nil
 }
 
 type ownerListCommand struct {
-	orgArgument
+	ownersOrganization
 	Search   *string `placeholder:"TEXT" help:"Only owners with this text in their id or name."`
 	Plan     string  `placeholder:"NAME" help:"Only owners with this plan; none for those without one."`
 	Disabled bool    `help:"Only disabled owners."`
@@ -59,7 +89,7 @@ func (c *ownerListCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Disabled {
 		query.Set("enabled", "false")
 	}
-	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
 		return showList(ctx, at, at.Choose(publicListOwners.For(at.org), adminapi.ListOwners.For(at.org)), query, c.Limit, writeOwnerLine)
 	})
 }
@@ -111,11 +141,11 @@ type ownerShowCommand struct {
 
 // Run prints the owner.
 func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if err := c.resolve(); err != nil {
 		return err
 	}
-	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
-		to := at.Choose(publicGetOwner.For(at.org).For(c.Owner), adminapi.GetOwner.For(at.org).For(c.Owner))
+	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicGetOwner.For(at.org).For(*c.Owner), adminapi.GetOwner.For(at.org).For(*c.Owner))
 		return show(ctx, at, to, nil, writeOwner)
 	})
 }
@@ -174,7 +204,7 @@ func jsonIf(given bool, value any) json.RawMessage {
 
 // Run changes the owner and prints it.
 func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if err := c.resolve(); err != nil {
 		return err
 	}
 	fields, err := c.fields()
@@ -182,11 +212,11 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	in := adminapi.OwnerRequest{Fields: fields, NoteRequest: adminapi.NoteRequest{Note: c.Note}}
-	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
+	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
 		if err := at.CheckNote(c.Note); err != nil {
 			return err
 		}
-		to := at.Choose(publicUpdateOwner.For(at.org).For(c.Owner), adminapi.UpdateOwner.For(at.org).For(c.Owner))
+		to := at.Choose(publicUpdateOwner.For(at.org).For(*c.Owner), adminapi.UpdateOwner.For(at.org).For(*c.Owner))
 		return show(ctx, at, to, in, writeOwner)
 	})
 }
@@ -199,11 +229,11 @@ type ownerDeleteCommand struct {
 
 // Run deletes the owner.
 func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(); err != nil {
+	if err := c.resolve(); err != nil {
 		return err
 	}
-	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
-		to := at.Choose(publicDeleteOwner.For(at.org).For(c.Owner), adminapi.DeleteOwner.For(at.org).For(c.Owner))
-		return at.remove(ctx, to, c.Note, c.Owner, ": deleted; its keys are revoked")
+	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicDeleteOwner.For(at.org).For(*c.Owner), adminapi.DeleteOwner.For(at.org).For(*c.Owner))
+		return at.remove(ctx, to, c.Note, *c.Owner, ": deleted; its keys are revoked")
 	})
 }
