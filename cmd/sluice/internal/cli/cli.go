@@ -60,6 +60,7 @@ func Main(build shell.Build) int {
 
 type commandLine struct {
 	Dev     devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
+	Init    nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster."`
 	Login   keycli.LoginCommand       `cmd:"" group:"start" help:"Sign in as a user, and save the sign-in."`
 	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"End the saved sign-in."`
 	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the operators' console."`

@@ -154,31 +154,14 @@ func identityOf(file string, env shell.Env) (secret.PeerIdentity, error) {
 }
 
 // writePair makes both files, for their owner alone, or none.
-func writePair(certPath, keyPath string, pair peer.Pair) (err error) {
-	var made []string
-	defer func() {
-		if err != nil {
-			for _, path := range made {
-				err = errors.Join(err, os.Remove(path))
-			}
-		}
-	}()
-	for _, f := range []struct {
-		path string
-		text []byte
-	}{{keyPath, pair.Key}, {certPath, pair.Certificate}} {
-		file, err := os.OpenFile(f.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-		if errors.Is(err, fs.ErrExist) {
-			return shell.Usagef("%s is there already, and is not replaced: take another --out", f.path)
-		}
-		if err != nil {
-			return shell.Usagef("%v", err)
-		}
-		made = append(made, f.path)
-		_, err = file.Write(f.text)
-		if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-			return fmt.Errorf("write %s: %w", f.path, err)
-		}
+func writePair(certPath, keyPath string, pair peer.Pair) error {
+	var files newFiles
+	err := files.write(keyPath, pair.Key, 0o600)
+	if err == nil {
+		err = files.write(certPath, pair.Certificate, 0o600)
+	}
+	if err != nil {
+		return files.undo(err, "--out")
 	}
 	return nil
 }

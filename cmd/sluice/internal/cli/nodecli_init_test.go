@@ -1,0 +1,85 @@
+package cli_test
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"sluice/cmd/sluice/internal/cli"
+	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/config"
+)
+
+func TestInit_WritesValidNodes(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ flags, folder, want, step string }{
+		{"", "", ":8080 127.0.0.1:7100 127.0.0.1:7101 127.0.0.1:7102 data []", "sluice node --config '"},
+		{"--upstream http://localhost:9000 --listen 10.0.0.1:80", "",
+			"10.0.0.1:80 127.0.0.1:7100 127.0.0.1:7101 127.0.0.1:7102 data [localhost 127.0.0.1 10.0.0.1]", "$(sluice key create first)"},
+		{"--upstream http://app:8080 --nodes 10.0.0.1,b.example --public-url https://auth.example", "b.example",
+			":8080 b.example:7100 b.example:7101 127.0.0.1:7102 sluice [auth.example localhost 127.0.0.1 10.0.0.1 b.example]", "systemctl"},
+		{"--nodes fd00::1,fd00::2", "fd00__2", ":8080 [fd00::2]:7100 [fd00::2]:7101 127.0.0.1:7102 sluice []", "systemctl"},
+		{"--nodes 127.0.0.1,127.0.0.2", "127.0.0.2", "127.0.0.2:8080 127.0.0.2:7100 127.0.0.2:7101 127.0.0.2:7102 data []", "sluice node"},
+		{"--nodes localhost:7200,localhost:7300,localhost:7400", "localhost_7400",
+			"127.0.0.1:8082 127.0.0.1:7400 127.0.0.1:7401 127.0.0.1:7402 data []", "--admin 127.0.0.1:7202"},
+	} {
+		dir := filepath.Join(t.TempDir(), "a new", "folder")
+		stdout, stderr, code := clitest.Run(t, nil, append([]string{"init", "--dir", dir}, strings.Fields(tt.flags)...)...)
+		if code != cli.ExitDone || !strings.Contains(stdout, tt.step) {
+			t.Fatalf("%s: code %d\n%s%s", tt.flags, code, stdout, stderr)
+		}
+		c, err := config.Load(filepath.Join(dir, tt.folder, "node.toml"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprintln(c.HTTP.Listen, c.Peer.Advertise, c.Gossip.Advertise, c.Admin.Listen, filepath.Base(c.DataDir), c.APIHosts)
+		if got != tt.want+"\n" || c.Auth.Registration != "closed" {
+			t.Errorf("%s: registration is %s, and got %swant %s", tt.flags, c.Auth.Registration, got, tt.want)
+		}
+		for name, mode := range map[string]fs.FileMode{".": 0o755, "node.toml": 0o644, "cluster.secret": 0o600, "key.secret": 0o600} {
+			if info, err := os.Stat(filepath.Join(dir, tt.folder, name)); err != nil || info.Mode().Perm() != mode {
+				t.Errorf("%s: got %v, %v; want the mode %v", name, info, err, mode)
+			}
+		}
+	}
+}
+
+func TestInit_RefusalChangesNothing(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old := filepath.Join(dir, "b", "key.secret")
+	if err := os.Mkdir(filepath.Dir(old), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(old, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for flag, want := range map[string]string{
+		"--nodes=a,b,c":                    "key.secret is there already",
+		"--nodes=a,a":                      "shares a port",
+		"--nodes=a:7100,a:7101":            "shares a port",
+		"--nodes=a:65535":                  "choose a lower port",
+		"--nodes=a,localhost":              "other machines cannot reach",
+		"--nodes=../a":                     "--nodes: want",
+		"--nodes=":                         "--nodes",
+		"--listen=8080":                    "--listen: want host:port",
+		"--listen=:7102":                   "--listen: the port",
+		"--upstream=localhost:9000":        "--upstream: ",
+		"--upstream=http://a\"\nb":         "--upstream: ",
+		"--upstream=http://localhost:8080": "choose another port with --listen",
+		"--public-url=auth.example":        "--public-url: want",
+		"--trusted-proxies=0.0.0.0/0":      "--trusted-proxies: ",
+	} {
+		if _, stderr, code := clitest.Run(t, nil, "init", "--dir", dir, flag); code != cli.ExitUsage || !strings.Contains(stderr, want) {
+			t.Errorf("%s: code %d, %q; want %q", flag, code, stderr, want)
+		}
+		top, _ := os.ReadDir(dir)
+		beside, _ := os.ReadDir(filepath.Dir(old))
+		if text, _ := os.ReadFile(old); len(top) != 1 || len(beside) != 1 || string(text) != "old" {
+			t.Fatalf("%s: left %v and %v, or changed the secret", flag, top, beside)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package nodecli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"sluice/cmd/sluice/internal/shell"
+)
+
+// newFiles creates files and directories, and remembers them so that a command that fails can remove them. It never replaces
+// a file. Modes do not depend on the umask, because a service reads what root has written.
+type newFiles struct{ paths []string }
+
+// mkdir creates a directory and its missing parents.
+func (n *newFiles) mkdir(path string) error {
+	path = filepath.Clean(path)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+		return err
+	}
+	if err := n.mkdir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(path, 0o755); err != nil {
+		return err
+	}
+	n.paths = append(n.paths, path)
+	return os.Chmod(path, 0o755)
+}
+
+// write creates a file. If the file exists, the error is fs.ErrExist.
+func (n *newFiles) write(path string, text []byte, mode fs.FileMode) error {
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+	if err != nil {
+		return err
+	}
+	n.paths = append(n.paths, path)
+	_, err = file.Write(text)
+	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	return nil
+}
+
+// undo removes all that was created, and returns the error to report for cause. flag is the one that chooses the directory.
+func (n *newFiles) undo(cause error, flag string) error {
+	switch failed, ok := errors.AsType[*fs.PathError](cause); {
+	case ok && errors.Is(cause, fs.ErrExist):
+		cause = shell.Usagef("%s is there already, and is not replaced: take another %s", failed.Path, flag)
+	case errors.Is(cause, fs.ErrPermission):
+		cause = shell.Usagef("%v: run the command as root, or take another %s", cause, flag)
+	case ok && failed.Op == "open":
+		cause = shell.Usagef("%v", cause)
+	}
+	for _, path := range slices.Backward(n.paths) {
+		cause = errors.Join(cause, os.Remove(path))
+	}
+	return cause
+}
