@@ -282,7 +282,11 @@ func (c *cluster) startProgram(t *testing.T, program string, node int) *exec.Cmd
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command(program, "node", "--config", filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node)))
+	file := filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node))
+	if target, err := os.Readlink(file); err == nil { // see startFolder
+		file = target
+	}
+	cmd := exec.Command(program, "node", "--config", file)
 	cmd.Env = append(cleanEnvironment(), c.cmd.Env[len(cleanEnvironment()):]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	if disk := c.disks[node]; disk != nil {

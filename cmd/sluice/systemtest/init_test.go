@@ -1,0 +1,131 @@
+package systemtest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestInit_OneNode_Long follows the three commands, and then grows the node into a cluster.
+func TestInit_OneNode_Long(t *testing.T) {
+	t.Parallel()
+	c := newInitCluster(t)
+	folder := t.TempDir()
+	runInit(t, "--dir", folder, "--listen", loopbackAt(c.port), "--upstream", startApplication(t))
+	unstarted := t.TempDir()
+	if err := os.CopyFS(unstarted, os.DirFS(folder)); err != nil {
+		t.Fatal(err)
+	}
+	written, err := os.ReadFile(filepath.Join(folder, "node.toml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// moveTo writes the file with free ports in place of the usual ones. edits are further pairs of old and new text.
+	moveTo := func(folder string, port int, edits ...string) {
+		edits = append(edits, "127.0.0.1:7100", loopbackAt(port), "127.0.0.1:7101", loopbackAt(port+1))
+		text := strings.NewReplacer(edits...).Replace(string(written))
+		writeExample(t, filepath.Join(folder, "node.toml"), text+fmt.Sprintf("[admin]\nlisten = %q\n", loopbackAt(port+2)))
+	}
+	moveTo(folder, c.initPeerPort(4))
+	c.startFolder(t, folder)
+	// As after systemctl, the node does not listen yet.
+	key := strings.TrimSpace(c.operate(t, 1, "key", "create", "first", "--timeout", "1m"))
+
+	order := request{method: "DELETE", path: "/orders/1", key: key}
+	for range 100 {
+		if res := must(t, c.urls[0], order, http.StatusOK); string(res.body) != applicationAnswer+"DELETE /orders/1" {
+			t.Fatal(res)
+		}
+	}
+	if res := must(t, c.urls[0], order, http.StatusTooManyRequests); res.header.Get("X-RateLimit-Window") != "60" {
+		t.Errorf("want a limit for a minute, got %v", res.header)
+	}
+	order.key = wantKeyManagesNothing(t, c)
+	wantStrangerRefused(t, c.urls[0])
+
+	c.end(t, 1)
+	moveTo(folder, c.initPeerPort(1))
+	c.startNode(t, 1)
+	c.waitReadyz(t, 1, 3*readyWithin)
+	for node := 2; node <= 3; node++ {
+		folder := filepath.Join(c.dir, fmt.Sprint("machine", node))
+		if err := os.CopyFS(folder, os.DirFS(unstarted)); err != nil {
+			t.Fatal(err)
+		}
+		moveTo(folder, c.initPeerPort(node), loopbackAt(c.port), loopbackAt(c.port+node-1),
+			`initial_members = ["127.0.0.1:7100"]`, fmt.Sprintf("name = 'node%d'\njoin = [%q]", node, loopbackAt(c.initPeerPort(1))))
+		c.startFolder(t, folder)
+	}
+	eventually(t, 6*readyWithin, "three nodes vote, and the last accepts an old key", func() error {
+		if out, _, _ := c.command(t, 1, "cluster", "status"); !strings.Contains(out, "3 of 3 voters answer") {
+			return fmt.Errorf("the status is %s", out)
+		}
+		if res, err := send(c.urls[2], order); err != nil || res.status != http.StatusOK {
+			return fmt.Errorf("%v, %w", res, err)
+		}
+		return nil
+	})
+}
+
+// wantKeyManagesNothing makes a key without flags, tries Sluice's own calls with it, and returns it.
+func wantKeyManagesNothing(t *testing.T, c *cluster) string {
+	t.Helper()
+	made := response{body: []byte(c.operate(t, 1, "key", "create", "second", "--output", "json"))}
+	key, org := made.field(t, "key"), made.field(t, "organization_id")
+	for _, r := range []request{
+		{path: "/api/v1/api-keys?organization_id=" + org},
+		{method: "POST", path: "/api/v1/api-keys", body: object{"name": "more", "organization_id": org}},
+		{method: "DELETE", path: "/api/v1/api-keys/" + made.field(t, "id")},
+		{method: "PATCH", path: "/api/v1/organizations/" + org, body: object{"name": "mine"}},
+		{path: "/api/v1/organizations/" + org + "/members"},
+		{method: "DELETE", path: "/api/v1/organizations/" + org + "/owners/cus_1"},
+		{path: "/api/v1/audit-logs?organization_id=" + org},
+		{method: "POST", path: "/api/v1/balances", body: object{"policy": "credits", "owner": "cus_1"}},
+		{method: "POST", path: "/api/v1/keys/verify", body: object{"credential": key}},
+		{method: "POST", path: "/api/v1/limits/check", body: object{"key": "a", "limit": 1, "window_seconds": 60}},
+	} {
+		r.key = key
+		must(t, c.urls[0], r, http.StatusForbidden)
+	}
+	return key
+}
+
+func wantStrangerRefused(t *testing.T, url string) {
+	t.Helper()
+	must(t, url, request{path: "/orders"}, http.StatusUnauthorized)
+	eve := object{"username": "eve", "email": "eve@example.com", "password": "seven lamps by the tide"}
+	res := must(t, url, request{method: "POST", path: "/api/v1/auth/register", body: eve}, http.StatusForbidden)
+	if res.field(t, "code") != "registration_closed" {
+		t.Error(res)
+	}
+}
+
+// TestInit_ThreeNodes_Long uses a cluster whose files are as `sluice init` wrote them.
+func TestInit_ThreeNodes_Long(t *testing.T) {
+	t.Parallel()
+	for _, program := range []string{"bash", "curl", "jq"} {
+		needProgram(t, program)
+	}
+	c := startInitCluster(t, 3)
+	asOperator := []shownCommand{{command: "export SLUICE_ADMIN=localhost:8110\n"}}
+
+	t.Run("the README's three uses", func(t *testing.T) {
+		readme, commands := readPage(t, "README.md"), slices.Clone(asOperator)
+		for _, s := range readme.commands(t) {
+			if !strings.Contains(s.command, "seven lamps") { // an operator neither registers nor signs in
+				s.command = strings.ReplaceAll(s.command, "triggers", "orders")
+				commands = append(commands, s)
+			}
+		}
+		runCommands(t, c, readme.blocks("toml"), commands)
+	})
+	t.Run("a stranger", func(t *testing.T) { wantStrangerRefused(t, c.urls[2]) })
+	t.Run("users, consoles, owners and balances", func(t *testing.T) {
+		page := readPage(t, "cmd/sluice/systemtest/testdata/init.md")
+		runCommands(t, c, page.blocks("toml"), slices.Concat(asOperator, page.commands(t)))
+	})
+}
