@@ -224,7 +224,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
-		MaxPool:               3,
+		MaxPool:               maxPool,
 		Timeout:               raftTimeout,
 	})
 	defer func() {
