@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"sluice/limiter/internal/room"
 	"sluice/limiter/internal/rule"
@@ -54,7 +55,7 @@ type Counts struct {
 	shards [rule.ShardCount]shard
 	room   room.Account
 	files  files
-	swept  int // the shard that Sweep has examined last
+	sweeps atomic.Uint32 // chooses the next shard for Sweep
 }
 
 type shard struct {
@@ -183,10 +184,10 @@ func (c *Counts) refundedElsewhere(id rule.BucketID, units int64) {
 	}
 }
 
-// Sweep frees the counts of one shard that ended before the time ms. Only one goroutine may call it.
+// Sweep frees the counts of one shard that ended before the time ms.
 func (c *Counts) Sweep(ms int64) {
-	c.swept = (c.swept + 1) % len(c.shards)
-	c.drop(&c.shards[c.swept], func(r *record) bool { return r.get(wordEnd) < ms })
+	next := c.sweeps.Add(1) % uint32(len(c.shards))
+	c.drop(&c.shards[next], func(r *record) bool { return r.get(wordEnd) < ms })
 }
 
 // Free drops a tenant's counts.
