@@ -45,7 +45,7 @@ const (
 //   - With "refuse", a probe is decided if a majority of the members is healthy and connected. It is admitted, unless more than a
 //     third of the shares of its rate may be missing. A node without gossip cannot borrow, so it may answer 503 under a rate.
 //
-// Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace, and see History.Handover.
+// Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace.
 func (h *History) owed(p *Probe) duty {
 	// A later fault does not excuse a probe that was already late.
 	waited := Span{p.Call, p.Call.Add(min(p.Return.Sub(p.Call), answerWithin))}
@@ -53,8 +53,7 @@ func (h *History) owed(p *Probe) duty {
 	slowLog := slices.ContainsFunc(faults, func(f Fault) bool {
 		return f.Harm == SlowDisks || f.Harm == SlowDisk && p.Call.Sub(f.From) < slowDiskGrace
 	})
-	handsOver := slices.ContainsFunc(faults, func(f Fault) bool { return f.Harm == SlowDisk && p.Call.Sub(f.From) < h.Handover })
-	if !h.steady(waited) || p.Window == 0 && slowLog || handsOver && !h.Serve {
+	if !h.steady(waited) || p.Window == 0 && slowLog {
 		return nothing
 	}
 	faults = without(faults, SlowDisks)

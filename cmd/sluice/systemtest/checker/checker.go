@@ -20,9 +20,6 @@ type History struct {
 	Serve bool
 	// Grace is how long requests may fail after a fault begins or is repaired.
 	Grace time.Duration
-	// Handover is how long a slow disk excuses requests under rates with "refuse". Set it only if limits.lease is too short to
-	// outlast a slow leader's hand-over. The default lease does outlast it.
-	Handover time.Duration
 	// Staleness is how long a node may answer from an old state.
 	Staleness time.Duration
 	// RefillDelay is how long after a restore a node may fill its token buckets.

@@ -24,7 +24,7 @@ const (
 	Delayed   Harm = "delayed"    // packets are late, and a few are lost
 	FullDisk  Harm = "full disk"  // this may end the process
 	SlowDisk  Harm = "slow disk"  // a sync takes up to three seconds
-	SlowDisks Harm = "slow disks" // on every node, a sync takes a twentieth of limits.lease
+	SlowDisks Harm = "slow disks" // on every node, a sync takes half a second
 	Joining   Harm = "joining"
 	Leaving   Harm = "leaving"
 )

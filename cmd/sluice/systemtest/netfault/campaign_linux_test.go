@@ -220,6 +220,7 @@ func (c *campaign) addNode(joinSettings string) {
 	replace(nodeAddress(machine)+":7102", "127.0.0.1:7102") // commands run on the node's machine
 	replace("[limits]\n", "[limits]\nallowance = 0.1\n")    // nodes also draw ahead of small quotas
 	replace("[auth]\n", "[auth]\ntoken_ttl = \"24h\"\n")
+	replace(fmt.Sprintf("lease = %q\n", lease), "") // the promises about slow disks are for the default
 	replace("on_isolation = \"strict\"\n", "")
 	replace("[http]\n", fmt.Sprintf("on_failure = %q\nleave_on_stop = %v\n[http]\n", *onFailure, m.leavesOnStop))
 	if joinSettings != "" {

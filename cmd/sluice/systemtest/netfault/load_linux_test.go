@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/systemtest/checker"
+	"sluice/node/timeouts"
 )
 
 // door is how a client meets its limit.
@@ -39,7 +40,7 @@ const day = 24 * time.Hour
 
 // refillDelay is how long nodes may put off filling their token buckets after a restore, because a removed node may still be spending.
 // That node's last roster ends within limits.lease. The change of rosters then takes twice limits.max_clock_skew, plus 2.25 seconds.
-const refillDelay = 4*time.Second + 2*time.Second + 2250*time.Millisecond
+const refillDelay = timeouts.Lease + 2*time.Second + 2250*time.Millisecond
 
 // loadLimits are multiples of 60 where a restore announces per cents, so that three to six nodes have equal shares.
 var loadLimits = []loadLimit{
@@ -119,7 +120,6 @@ type loadBucket struct {
 func newLoad(t *testing.T) *load {
 	l := &load{t: t, upstream: startUpstream(t), history: checker.History{Staleness: holdsAnywhere, RefillDelay: refillDelay, Slots: slots}}
 	l.history.Serve, l.history.Grace = serves(), grace
-	l.history.Handover = 8 * time.Second // these nodes have a lease of 4 s, and the default of 10 s lasts longer than this
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	for _, limit := range loadLimits {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous

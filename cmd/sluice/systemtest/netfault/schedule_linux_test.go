@@ -109,7 +109,7 @@ func deck() []*faultKind {
 		{name: "slow disks of all", whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
 			c.load.noteFault("", checker.SlowDisks)
 			for _, m := range c.members {
-				c.slowDown(m, lease/20) // half a second is promised with the default lease of ten
+				c.slowDown(m, 500*time.Millisecond)
 			}
 		}},
 		{name: "lost machine", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
