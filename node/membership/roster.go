@@ -49,6 +49,7 @@ type leaderLoop struct {
 	probation *probation
 	members   func(ctx context.Context, entrants chan<- []string) // Membership.keepMembers
 	entrants  []string                                            // the members that may enter the roster in this round
+	growth    growth
 	log       *slog.Logger
 
 	abdicate  func(ctx context.Context) error // makes another node the leader
@@ -250,6 +251,9 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 	if err != nil {
 		return fmt.Errorf("set roster: %w", err)
 	}
+	if len(next) > len(previous.Nodes) && previous.Index != 0 {
+		ll.growth.last = time.Now()
+	}
 	ll.log.Info("roster changed", "nodes", next, "before", previous.Nodes)
 	return nil
 }
@@ -267,6 +271,7 @@ func (ll *leaderLoop) silenceTimeout() time.Duration {
 // have lost it for too long. Another member enters when both hear it and its limiter runs.
 func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []string {
 	var next []string
+	room := ll.growth.room(time.Now(), len(previous.Nodes))
 	for _, m := range servers {
 		switch {
 		case previous.Index == 0, m.ID == ll.self:
@@ -275,9 +280,10 @@ func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []
 				continue
 			}
 		default:
-			if !slices.Contains(ll.entrants, m.ID) {
+			if room <= 0 || !slices.Contains(ll.entrants, m.ID) {
 				continue
 			}
+			room--
 		}
 		next = append(next, m.ID)
 	}

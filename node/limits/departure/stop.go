@@ -21,9 +21,6 @@ const (
 	handoffTime = 10 * time.Second
 	// turnTimeout is how long a node waits for the handoffs of others.
 	turnTimeout = 3 * time.Second
-	// rosterGap is the time from the previous roster to the one that drops this node. For about that long after each change, a node has
-	// only the smaller of its two shares of a token bucket. If those periods overlapped, most of the refill would belong to no node.
-	rosterGap = 5 * time.Second
 	// lingerTries is how many checks in a row must fail before the node gives up leaving.
 	lingerTries = 3
 )
@@ -80,13 +77,13 @@ func (d *Departure) phaseOut(ctx context.Context, lim *limiter.Limiter, latest t
 	if err := d.linger(ctx, min(needed, left)); err != nil {
 		return err
 	}
-	if needed > left { // otherwise rosterGap has kept the nodes apart
+	if needed > left { // otherwise RosterGap has kept the nodes apart
 		d.awaitTurn(ctx)
 	}
 	return nil
 }
 
-// leaveRoster takes this node out of the roster, and returns from when it has no share of new windows. It keeps rosterGap unless that
+// leaveRoster takes this node out of the roster, and returns from when it has no share of new windows. It keeps RosterGap unless that
 // time would then be after latest. The leader does not put a draining node back.
 func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Time, error) {
 	for ctx.Err() == nil {
@@ -98,7 +95,7 @@ func (d *Departure) leaveRoster(ctx context.Context, latest time.Time) (time.Tim
 			if !slices.Contains(roster.Nodes, d.self) {
 				return from, nil
 			}
-			early := min(rosterGap-next.Sub(from), time.Until(latest)-next.Sub(d.clock()))
+			early := min(membership.RosterGap-next.Sub(from), time.Until(latest)-next.Sub(d.clock()))
 			others := slices.DeleteFunc(roster.Nodes, func(id string) bool { return id == d.self })
 			if early <= 0 && d.commit(ctx, state.SetRoster{Nodes: others, PreviousIndex: roster.Index}) == nil {
 				continue
