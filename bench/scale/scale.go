@@ -1,6 +1,7 @@
 // Package scale measures Sluice on clusters that it starts on this machine. It needs Linux.
 //
 //   - [Keys] measures what a check costs as the number of keys in use grows, alone and beside revocations.
+//   - [Limits] measures what a check costs if many owners have a rate, a quota or a balance.
 //   - [Gateway] measures the gateway beside nginx.
 //   - [Quotas] measures what a quota adds to a rate, for a busy key and at the first use of many keys.
 //   - [Start] measures the start of a cluster that holds many keys.
@@ -99,14 +100,18 @@ type cluster struct {
 
 // startCluster starts a cluster for so many keys in use, with further settings.
 func (s *Setup) startCluster(ctx context.Context, nodes, keys int, settings ...string) (*cluster, error) {
+	return s.start(ctx, local.ClusterConfig{Nodes: nodes, Keys: keys, Variables: settings})
+}
+
+// start completes cfg from the setup, and starts that cluster.
+func (s *Setup) start(ctx context.Context, cfg local.ClusterConfig) (*cluster, error) {
 	home, err := os.MkdirTemp("", "sluice-bench-")
 	if err != nil {
 		return nil, fmt.Errorf("make a directory: %w", err)
 	}
-	started, err := local.StartCluster(ctx, local.ClusterConfig{
-		Program: s.Program, Dir: filepath.Join(home, "dev"), Nodes: nodes, Keys: keys, Organizations: s.Organizations,
-		Variables: slices.Concat(settings, s.Variables),
-	})
+	cfg.Program, cfg.Dir, cfg.Organizations = s.Program, filepath.Join(home, "dev"), s.Organizations
+	cfg.Variables = slices.Concat(cfg.Variables, s.Variables)
+	started, err := local.StartCluster(ctx, cfg)
 	if err != nil {
 		os.RemoveAll(home)
 		return nil, err
@@ -141,11 +146,12 @@ func (m Memory) max(other Memory) Memory {
 
 // Sample is one load of one server.
 type Sample struct {
-	Requests int64   `json:"requests"` // that were admitted
+	Requests int64   `json:"requests"`          // that were admitted or refused
+	Refused  int64   `json:"refused,omitempty"` // only for [Limits]; otherwise a refusal counts as failed
 	Failed   int64   `json:"failed"`
 	Rate     float64 `json:"throughput"`
 	P99      float64 `json:"p99_us"`
-	CPU      float64 `json:"cpu_us"` // of all the server's processes, for each admitted request
+	CPU      float64 `json:"cpu_us"` // of all the server's processes, for each of Requests
 }
 
 func cpuOf(s Sample) float64  { return s.CPU }
@@ -179,7 +185,7 @@ type Header struct {
 	Provenance report.Provenance `json:"provenance"`
 	Measured   string            `json:"measured"` // the version of the program that was measured
 	Notes      []string          `json:"notes,omitempty"`
-	// Requests were admitted, and Failed were not. Failure describes one of those.
+	// Requests got an expected answer, and Failed did not. Failure describes one of those.
 	Requests int64  `json:"requests"`
 	Failed   int64  `json:"failed"`
 	Failure  string `json:"failure,omitempty"`
@@ -198,7 +204,7 @@ func (h *Header) sample(r local.Result, cpu time.Duration) Sample {
 	if r.Failed > 0 {
 		h.Failure = r.Failure
 	}
-	return Sample{Requests: r.Good, Failed: r.Failed, Rate: r.Rate(), P99: float64(r.P99.Microseconds()), CPU: r.MicrosEach(cpu)}
+	return Sample{Requests: r.Good, Refused: r.Refused, Failed: r.Failed, Rate: r.Rate(), P99: float64(r.P99.Microseconds()), CPU: r.MicrosEach(cpu)}
 }
 
 // measure runs a load, and charges it with the processor time that these processes use meanwhile.

@@ -4,6 +4,7 @@ package scale
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ func TestRun_NamesEveryMistake(t *testing.T) {
 	t.Parallel()
 	_, keysErr := (&Keys{Setup: Setup{Organizations: 2}, Credential: tokens, Sizes: []int{0}, Nodes: []int{10}, Revoke: []string{"users"}}).Run(t.Context())
 	_, gatewayErr := new(Gateway).Run(t.Context())
+	_, limitsErr := (&Limits{Cases: []string{"100"}}).Run(t.Context())
 	_, startErr := new(Start).Run(t.Context())
 	for _, test := range []struct {
 		err  error
@@ -26,6 +28,7 @@ func TestRun_NamesEveryMistake(t *testing.T) {
 	}{
 		{keysErr, []string{"rounds", "keys", "nodes", "distribution", "revoke", "revocations", "concurrency", "duration", "organizations"}},
 		{gatewayErr, []string{"organizations", "keys", "concurrency", "duration"}},
+		{limitsErr, []string{"limit", "keys", "nodes", "distribution", "duration"}},
 		{startErr, []string{"keys", "nodes"}},
 	} {
 		if _, ok := errors.AsType[*option.Error](test.err); !ok {
@@ -94,5 +97,33 @@ func TestKeysReport_ShowsEveryRow(t *testing.T) {
 	}
 	if got := strings.Count(page.String(), "<polyline"); got != 8 {
 		t.Errorf("the page has %d lines, want 2 in each of 4 plots", got)
+	}
+}
+
+func TestDip_FindsTheSlowestTenSeconds(t *testing.T) {
+	t.Parallel()
+	timeline := slices.Repeat([]float64{100}, 60)
+	copy(timeline[25:], slices.Repeat([]float64{50}, 10))
+	if got, short := dip(timeline), dip(timeline[:9]); got != 0.5 || short != 0 {
+		t.Errorf("got %v, and %v for nine seconds; want 0.5 and 0", got, short)
+	}
+}
+
+func TestLimitsReport_ComparesWithTheFirstLimit(t *testing.T) {
+	t.Parallel()
+	var r LimitsReport
+	r.add([]LimitsRow{
+		{Limit: "none", Rounds: []LimitsRun{{First: Sample{CPU: 50}, Steady: Sample{CPU: 40}}}},
+		{Limit: "100/day", Rounds: []LimitsRun{{First: Sample{CPU: 360}, Steady: Sample{CPU: 120}, Refused: 4321}}},
+		{Limit: "5/balance"}, // the run was interrupted before its turn
+	})
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil || len(r.Rows) != 2 {
+		t.Fatalf("got %d rows and %v, want 2 rows", len(r.Rows), err)
+	}
+	for _, want := range []string{"9.00 (9.00–9.00)", "3.00 (3.00–3.00)", "4,321"} {
+		if !strings.Contains(text.String(), want) {
+			t.Errorf("the text lacks %q:\n%s", want, text.String())
+		}
 	}
 }

@@ -24,10 +24,12 @@ type ClusterConfig struct {
 	Nodes   int
 	// Variables are the nodes' environment, as NAME=VALUE. They override [Settings].
 	Variables []string
-	// Keys is the greatest number of imported keys that will be in use.
+	// Keys is the greatest number of imported keys that will be in use. A key counts once more for each limit of its owner.
 	Keys int
 	// Organizations is how many organizations the imported keys are divided among. Each has one user. 0 means 1.
 	Organizations int
+	// Owners gives each imported key its own owner. Without it, the keys are personal keys of the users.
+	Owners bool
 }
 
 const (
@@ -131,18 +133,27 @@ func (c *Cluster) ImportKeys(ctx context.Context, total int) error {
 			defer close(written)
 			writer.CloseWithError(c.writeKeys(writer, c.Imported, end))
 		}()
-		run := exec.CommandContext(ctx, c.cfg.Program, "import", "--timeout", "1h", "--config", c.NodePath(0)+".toml", "-")
-		run.Env, run.Stdin = c.cfg.Variables, reader
-		out, err := run.CombinedOutput()
+		err := c.command(ctx, reader, "import", "--timeout", "1h")
 		reader.Close()
 		<-written
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
 		if err != nil {
-			return fmt.Errorf("import keys: %w: %s", err, out[max(len(out)-1000, 0):])
+			return fmt.Errorf("import keys: %w", err)
 		}
 		c.Imported = end
+	}
+	return nil
+}
+
+// command runs an operator's command that reads a file.
+func (c *Cluster) command(ctx context.Context, file io.Reader, args ...string) error {
+	run := exec.CommandContext(ctx, c.cfg.Program, append(args, "--config", c.NodePath(0)+".toml", "-")...)
+	run.Env, run.Stdin = c.cfg.Variables, file
+	out, err := run.CombinedOutput()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, out[max(len(out)-1000, 0):])
 	}
 	return nil
 }
@@ -151,15 +162,29 @@ func (c *Cluster) ImportKeys(ctx context.Context, total int) error {
 func (c *Cluster) writeKeys(w io.Writer, first, end int) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for i := first; i < min(end, c.cfg.Organizations); i++ {
-		fmt.Fprintf(out, `{"type":"user","username":"bench-%d","email":"bench-%[1]d@bench.example"}`+"\n", i)
+		fmt.Fprintf(out, `{"type":"user","username":"bench-%d","email":"bench-%[1]d@bench.example"`, i)
+		if c.cfg.Owners {
+			fmt.Fprintf(out, `,"personal_organization_id":%q`, organizationID(i))
+		}
+		fmt.Fprintln(out, "}")
 	}
 	for i := first; i < end; i++ {
-		if _, err := fmt.Fprintf(out, `{"type":"api_key","name":"key %d","owner":"bench-%d","sha256":"%x","scopes":["events:read","limits:check"]}`+"\n",
-			i, i%c.cfg.Organizations, sha256.Sum256(AppendKey(nil, i))); err != nil {
+		if _, err := fmt.Fprintf(out, `{"type":"api_key","name":"key %d",%s,"sha256":"%x","scopes":["events:read","limits:check"]}`+"\n",
+			i, c.holder(i), sha256.Sum256(AppendKey(nil, i))); err != nil {
 			return err
 		}
 	}
 	return out.Flush()
+}
+
+func organizationID(i int) string { return fmt.Sprintf("org_%026d", i) }
+
+// holder returns the JSON fields that say who holds key i.
+func (c *Cluster) holder(i int) string {
+	if c.cfg.Owners {
+		return fmt.Sprintf(`"organization_id":%q,"owner":"cus_%d"`, organizationID(i%c.cfg.Organizations), i)
+	}
+	return fmt.Sprintf(`"owner":"bench-%d"`, i%c.cfg.Organizations)
 }
 
 // AwaitIdle waits until the nodes have finished their background work, such as the compactions after an import. A node counts

@@ -102,3 +102,17 @@ func TestFind_SaysWhatToInstall(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestParseLimits(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string][]Limit{"none": nil, "100/minute+7/month+5/balance": {{100, "minute"}, {7, "month"}, {5, Balance}}} {
+		if got, err := ParseLimits(text); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%s: got %v and %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "100", "0/day", "1e3/day", "1000000001/day", "1/fortnight", "1/day+", "1/day+2/day", "none+1/day"} {
+		if got, err := ParseLimits(text); err == nil {
+			t.Errorf("%q: got %v, want an error", text, got)
+		}
+	}
+}

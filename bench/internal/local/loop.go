@@ -26,8 +26,12 @@ type Loop struct {
 	Connections int
 	// Request appends request i.
 	Request func(dst []byte, i int) []byte
-	// Want is a text that the body of a good answer contains. Its status is 200.
+	// Want is a text that the body of a good answer contains. Its status is 2xx.
 	Want string
+	// Refusals makes the refusal by a limit or a balance a good answer too.
+	Refusals bool
+	// Answers counts the good answers while the loop runs. It may be nil.
+	Answers *atomic.Int64
 }
 
 // Get returns a [Loop.Request] for a GET of path. The request has one header, whose value is appended by credential.
@@ -39,6 +43,7 @@ func Get(path, header string, credential func(dst []byte, i int) []byte) func([]
 // Result is what a [Loop] has measured.
 type Result struct {
 	Good, Failed int64
+	Refused      int64  // a part of Good; see [Loop.Refusals]
 	Failure      string // describes one failure
 	Elapsed      time.Duration
 	P50, P99     time.Duration // of all requests
@@ -129,6 +134,7 @@ func (l *Loop) run(ctx context.Context, sequence func(target int) func() (int, b
 			mu.Lock()
 			defer mu.Unlock()
 			sum.Good, sum.Failed, sum.Failure = sum.Good+r.Good, sum.Failed+r.Failed, cmp.Or(sum.Failure, r.Failure)
+			sum.Refused += r.Refused
 			latencies.Merge(own)
 		})
 	}
@@ -155,8 +161,14 @@ func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bo
 			if err := conn.Open(time.Now()); err != nil {
 				return r, fmt.Errorf("reach %s: %w", to.Base, err)
 			}
-		case answer.Status == http.StatusOK && bytes.Contains(answer.Body, want):
+		case l.Refusals && isRefusal(answer.Status, answer.Body):
+			r.Refused++
+			fallthrough
+		case answer.Status/100 == 2 && bytes.Contains(answer.Body, want):
 			r.Good++
+			if l.Answers != nil {
+				l.Answers.Add(1)
+			}
 		default:
 			if r.Failed++; r.Failure == "" {
 				r.Failure = fmt.Sprintf("status %d: %.200s", answer.Status, bytes.TrimSpace(answer.Body))
@@ -164,4 +176,9 @@ func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bo
 		}
 	}
 	return r, nil
+}
+
+// isRefusal reports whether a limit or a balance has refused a forward-auth check.
+func isRefusal(status int, body []byte) bool {
+	return status == http.StatusTooManyRequests || status == http.StatusForbidden && bytes.Contains(body, []byte("insufficient_balance"))
 }

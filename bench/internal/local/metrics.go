@@ -2,6 +2,7 @@ package local
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,25 +13,52 @@ import (
 // adminOffset is how far the port for operators lies above that for clients in `sluice dev`.
 const adminOffset = 30
 
+// operatorHeader must be in each request to an admin listener that has no token.
+const operatorHeader = "Sluice-Operator"
+
+// Admin returns the address of the admin listener of node i, counted from 0.
+func (c *Cluster) Admin(i int) string { return Address(c.port + adminOffset + i) }
+
 // Counter returns the sum of a metric without labels over all nodes.
 func (c *Cluster) Counter(ctx context.Context, name string) (sum float64, err error) {
-	line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + ` (\S+)$`)
 	for i := range c.cfg.Nodes {
-		text, err := readMetrics(ctx, Address(c.port+adminOffset+i))
+		value, err := c.metric(ctx, i, name)
 		if err != nil {
-			return 0, fmt.Errorf("read the metrics of node %d: %w", i+1, err)
-		}
-		match := line.FindSubmatch(text)
-		if match == nil {
-			return 0, fmt.Errorf("node %d has no metric %s", i+1, name)
-		}
-		value, err := strconv.ParseFloat(string(match[1]), 64)
-		if err != nil {
-			return 0, fmt.Errorf("read %s: %w", name, err)
+			return 0, err
 		}
 		sum += value
 	}
 	return sum, nil
+}
+
+// Leader returns the node that leads, counted from 0.
+func (c *Cluster) Leader(ctx context.Context) (leader int, err error) {
+	err = c.Await(ctx, func() error {
+		for leader = range c.cfg.Nodes {
+			if leads, err := c.metric(ctx, leader, "sluice_raft_is_leader"); err != nil || leads == 1 {
+				return err
+			}
+		}
+		return errors.New("the cluster has no leader")
+	})
+	return leader, err
+}
+
+// metric returns a metric without labels of node i.
+func (c *Cluster) metric(ctx context.Context, i int, name string) (float64, error) {
+	text, err := readMetrics(ctx, c.Admin(i))
+	if err != nil {
+		return 0, fmt.Errorf("read the metrics of node %d: %w", i+1, err)
+	}
+	match := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + ` (\S+)$`).FindSubmatch(text)
+	if match == nil {
+		return 0, fmt.Errorf("node %d has no metric %s", i+1, name)
+	}
+	value, err := strconv.ParseFloat(string(match[1]), 64)
+	if err != nil {
+		return 0, fmt.Errorf("read %s: %w", name, err)
+	}
+	return value, nil
 }
 
 func readMetrics(ctx context.Context, address string) ([]byte, error) {
@@ -38,7 +66,7 @@ func readMetrics(ctx context.Context, address string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	request.Header.Set("Sluice-Operator", "1")
+	request.Header.Set(operatorHeader, "1")
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: requestTimeout}
 	answer, err := client.Do(request)
 	if err != nil {

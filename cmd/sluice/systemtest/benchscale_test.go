@@ -54,6 +54,19 @@ func TestBenchKeys_Long(t *testing.T) {
 	}
 }
 
+func TestBenchLimits_Long(t *testing.T) {
+	t.Parallel()
+	var report scale.LimitsReport
+	benchScale(t, &report, "keys --limit 100/minute+50/month+2/balance --nodes 1 --keys 3 --duration 2500ms --concurrency 1")
+	if len(report.Rows) != 1 || len(report.Rows[0].Rounds) != 1 {
+		t.Fatalf("want one run: %+v", report)
+	}
+	run := report.Rows[0].Rounds[0]
+	if admitted := run.First.Requests - run.First.Refused; admitted < 1 || admitted > 6 || run.Refused == 0 || run.AtLeader <= 0 {
+		t.Errorf("want three owners who use up balances of 2 units: %+v", run)
+	}
+}
+
 func TestBenchGateway_Long(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "nginx")

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"sluice/bench"
 	"sluice/bench/scale"
 	"sluice/cmd/sluice/internal/shell"
@@ -56,6 +58,7 @@ type benchKeysCommand struct {
 	Keys         []int         `default:"100,10000,100000,300000,1000000" placeholder:"N" help:"Numbers of keys or tokens in use (default: ${default})."`
 	Nodes        []int         `default:"1,3" placeholder:"N" help:"Sizes of the clusters (1 to 9; default: ${default})."`
 	Distribution []string      `default:"uniform,zipf" placeholder:"NAME" help:"Distributions of keys over requests (default: ${default})."`
+	Limit        []string      `placeholder:"LIMITS" help:"Give each key an owner, and measure each of these limits by owner on a new cluster: for example none,100/minute+100000/month,5000/balance. The defaults are then 50000 keys, 3 nodes, uniform, and 1 round of 6m."`
 	Revoke       []string      `default:"none,keys" placeholder:"WHAT" help:"What other organizations revoke meanwhile: none, keys or sessions. Each gives a row (default: ${default})."`
 	Revocations  int           `default:"20" help:"Revocations a second (1 to 1000)."`
 	Credential   string        `enum:"keys,tokens" default:"keys" help:"What the requests carry: keys, or tokens for access tokens."`
@@ -66,7 +69,10 @@ type benchKeysCommand struct {
 }
 
 // Run measures and prints the report. After an interruption it prints the rows that are complete.
-func (c *benchKeysCommand) Run(ctx context.Context, env shell.Env) error {
+func (c *benchKeysCommand) Run(ctx context.Context, env shell.Env, line *kong.Context) error {
+	if c.Limit != nil {
+		return c.runLimits(ctx, env, line)
+	}
 	return c.run(ctx, env, c.Rounds, func(ctx context.Context, setup scale.Setup) (benchReport, error) {
 		report, err := (&scale.Keys{
 			Setup: setup, Credential: c.Credential, Sizes: c.Keys, Nodes: c.Nodes, Distributions: c.Distribution, Revoke: c.Revoke,

@@ -32,6 +32,8 @@ func TestBench_ExitCodes(t *testing.T) {
 		{[]string{"bench", "run", "--scenario", "mixed", "--mix", "login"}, cli.ExitUsage, "", "--mix: want SCENARIO=WEIGHT, not \"login\""},
 		{[]string{"bench", "run", "--rate", "0"}, cli.ExitUsage, "", "rates: want 0.1 to 1000000, not 0"},
 		{[]string{"bench", "run", "--target", "http://127.0.0.1:1", "--admin-key", "x"}, cli.ExitUsage, "", "need --admin"},
+		{[]string{"bench", "keys", "--limit", "100"}, cli.ExitUsage, "", "such as 100/minute"},
+		{[]string{"bench", "keys", "--limit", "none", "--revoke", "keys"}, cli.ExitUsage, "", "--revoke: has no effect with --limit"},
 		{[]string{"bench", "run", "--keys", "0"}, cli.ExitUsage, "", "--keys: want at least 1, not 0"},
 		{[]string{"bench", "run", "--target", "http://127.0.0.1:1"}, cli.ExitFailed, "", "target http://127.0.0.1:1 cannot be reached"},
 		{[]string{"bench", "compare", bad}, cli.ExitUsage, "", "want two reports, or one with --baseline, not 1"},
