@@ -74,6 +74,9 @@ type plan struct {
 	// Of single rows of the table: the keys of the rows "many keys", and the path of Gubernator's program.
 	manyKeys          int
 	gubernatorProgram string
+	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
+	owners      int
+	ownerLimits string
 }
 
 func parse(args []string, stderr io.Writer) (*plan, error) {
@@ -100,6 +103,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.only, "only", "", "rows of -table whose names contain this")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
+	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows \"limits by owner\" of -table; each has one key")
+	flags.StringVar(&p.ownerLimits, "owner-limits", "1000/minute+100000/month", "limits of each of these owners, which the load must not reach")
 	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
@@ -118,11 +123,17 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: its rows say what -%s would", name)
 		}
 	}
-	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["gubernator-program"]) {
-		return wrong("-only, -addresses, -many-keys and -gubernator-program are for -table")
+	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["gubernator-program"]) {
+		return wrong("-only, -addresses, -many-keys, -owners, -owner-limits and -gubernator-program are for -table")
 	}
 	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
 		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)
+	}
+	if p.owners < 1 || p.owners > bench.MaxKeys {
+		return wrong("-owners: want 1 to %d, not %d", bench.MaxKeys, p.owners)
+	}
+	if _, err := local.ParseLimits(p.ownerLimits); err != nil {
+		return wrong("-owner-limits: %v", err)
 	}
 	if p.addresses < 1 || p.addresses > bench.MaxAddresses {
 		return wrong("-addresses: want 1 to %d, not %d", bench.MaxAddresses, p.addresses)

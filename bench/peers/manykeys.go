@@ -39,7 +39,7 @@ func storeKeys(ctx context.Context, client *redis.Client, n, limit, window int) 
 	pipe := client.Pipeline()
 	for i := range n {
 		pipe.HSet(ctx, redisNames(local.AppendKey(nil, i))[0], "id", fmt.Sprintf("key_%026d", i), "organization", fmt.Sprintf("org_%026d", 0),
-			"scopes", "events:read limits:check", "limit", limit, "window", window)
+			"scopes", "events:read limits:check", "limit", limit, "window", window, "owner", "cus_"+strconv.Itoa(i))
 		if pipe.Len() == 1000 || i == n-1 {
 			if _, err := pipe.Exec(ctx); err != nil {
 				return fmt.Errorf("store keys: %w", err)
@@ -50,8 +50,8 @@ func storeKeys(ctx context.Context, client *redis.Client, n, limit, window int) 
 }
 
 // checkStoredKey answers a forward-auth check from Redis: 401 for an unknown key, 429 above its limit, otherwise 200.
-func checkStoredKey(ctx context.Context, client *redis.Client, c *fasthttp.RequestCtx) {
-	found, err := checkScript.Run(ctx, client, redisNames(c.Request.Header.Peek("X-API-Key"))).Slice()
+func checkStoredKey(ctx context.Context, client *redis.Client, script *redis.Script, c *fasthttp.RequestCtx) {
+	found, err := script.Run(ctx, client, redisNames(c.Request.Header.Peek("X-API-Key"))).Slice()
 	if errors.Is(err, redis.Nil) {
 		c.SetStatusCode(fasthttp.StatusUnauthorized)
 		return
@@ -84,16 +84,21 @@ func redisWithKeys(ctx context.Context, p *plan, dir string) (*server, error) {
 // clusterWithKeys starts Sluice with the plan's number of keys.
 func clusterWithKeys(nodes int) func(context.Context, *plan, string) (*server, error) {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
-		s, err := startCluster(ctx, p, dir, nodes)
-		if err != nil {
-			return nil, err
-		}
-		if err := errors.Join(s.cluster.ImportKeys(ctx, p.keys), s.cluster.AwaitIdle(ctx)); err != nil {
-			s.stop()
-			return nil, err
-		}
-		return s.withLoop(ctx, p, verifyLoop(s), p.keys)
+		return startWithKeys(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys}, nil)
 	}
+}
+
+// startWithKeys starts a cluster, imports the plan's number of keys, and gives their owners these limits.
+func startWithKeys(ctx context.Context, p *plan, dir string, cfg local.ClusterConfig, limits []local.Limit) (*server, error) {
+	s, err := startConfigured(ctx, p, dir, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(s.cluster.ImportKeys(ctx, p.keys), s.cluster.LimitOwners(ctx, limits), s.cluster.AwaitIdle(ctx)); err != nil {
+		s.stop()
+		return nil, err
+	}
+	return s.withLoop(ctx, p, verifyLoop(s), p.keys)
 }
 
 func verifyLoop(s *server) local.Loop {

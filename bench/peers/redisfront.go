@@ -15,6 +15,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/bench/floor"
+	"sluice/bench/internal/local"
 )
 
 // redisFrontCommand runs what stands between a client and Redis, as a process of its own.
@@ -27,6 +28,7 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 	limit := flags.Int("limit", 1, "")
 	window := flags.Int("window", 1, "seconds")
 	keys := flags.Int("keys", 0, "store so many keys, and admit only those")
+	ownerLimits := flags.String("owner-limits", "", "count by the owners of the stored keys, under these limits")
 	if err := flags.Parse(args); err != nil {
 		return &usageError{err.Error()}
 	}
@@ -58,7 +60,15 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 		if err := storeKeys(ctx, client, *keys, *limit, *window); err != nil {
 			return err
 		}
-		server.Handler = func(c *fasthttp.RequestCtx) { checkStoredKey(ctx, client, c) }
+		script := checkScript
+		if *ownerLimits != "" {
+			limits, err := local.ParseLimits(*ownerLimits)
+			if err != nil {
+				return err
+			}
+			script = ownerScript(limits)
+		}
+		server.Handler = func(c *fasthttp.RequestCtx) { checkStoredKey(ctx, client, script, c) }
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

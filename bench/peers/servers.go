@@ -197,13 +197,17 @@ func startSluice(ctx context.Context, p *plan, dir string) (*server, error) {
 
 // startCluster is startSluice for a number of nodes, with further settings as NAME=VALUE.
 func startCluster(ctx context.Context, p *plan, dir string, nodes int, variables ...string) (*server, error) {
+	return startConfigured(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys, Variables: variables})
+}
+
+// startConfigured completes cfg from the plan, and starts that cluster.
+func startConfigured(ctx context.Context, p *plan, dir string, cfg local.ClusterConfig) (*server, error) {
 	program, err := sluiceProgram(ctx, p, dir)
 	if err != nil {
 		return nil, err
 	}
-	c, err := local.StartCluster(ctx, local.ClusterConfig{
-		Program: program, Dir: filepath.Join(dir, "dev"), Nodes: nodes, Keys: p.keys, Variables: append(os.Environ(), variables...),
-	})
+	cfg.Program, cfg.Dir, cfg.Variables = program, filepath.Join(dir, "dev"), append(os.Environ(), cfg.Variables...)
+	c, err := local.StartCluster(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}

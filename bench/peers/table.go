@@ -69,6 +69,8 @@ func (p *plan) rows() []row {
 		{Name: "nginx auth_request", Least: 0.85, scenario: "verify-key", reference: behindNginx(startFloor), subject: behindNginx(one)},
 		{Name: "many keys, 1 node to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(1)},
 		{Name: "many keys, 3 nodes to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(3)},
+		{Name: "limits by owner, 1 node to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(1)},
+		{Name: "limits by owner, 3 nodes to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(3)},
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
