@@ -130,12 +130,12 @@ func (n *Node) pruneQuotas(ctx context.Context) {
 }
 
 // sendLastCounts sends the usage of a node that has stopped serving, and returns its allowances.
-func (n *Node) sendLastCounts(ctx context.Context, timeout time.Duration, flush func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+func (n *Node) sendLastCounts(parent context.Context, timeout time.Duration, flush func(context.Context) error) {
 	var drained sync.WaitGroup
 	defer drained.Wait()
-	drained.Go(func() { quotas.Drain(ctx, n.limits.Limiter(), n.log) })
+	drained.Go(func() { quotas.Drain(parent, timeout, n.limits.Limiter(), n.log) })
+	ctx, cancel := context.WithTimeout(parent, timeout)
+	defer cancel()
 	err := flush(ctx)
 	for errors.Is(err, state.ErrUnavailable) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)

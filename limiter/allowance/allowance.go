@@ -5,6 +5,7 @@
 package allowance
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ const (
 	DefaultLease         = 10 * time.Second
 	DefaultAllowance     = 0.01
 	DefaultMaxAllowances = 2_000_000
+	DefaultMany          = 32
 	DefaultMaxQuotas     = 5_000_000
 )
 
@@ -49,6 +51,9 @@ type Config struct {
 	Allowance float64
 	// MaxAllowances bounds the quotas in this node's memory, and MaxQuotas the records of one tenant.
 	MaxAllowances, MaxQuotas int
+	// Many is the number of quotas from which the node gathers its refills, and the number of first draws in a second from which it
+	// accepts offers. 0 means DefaultMany. Only tests set it.
+	Many int
 	// Available lets requests pass while the log does not answer. The node then divides the last known free units by the number
 	// of holders, and spends at most that much. It also keeps its slots beyond the lease. Balances are never overspent.
 	Available bool
@@ -73,12 +78,13 @@ type Node struct {
 	leaseEnd atomic.Int64 // monotonic
 
 	draining, recount atomic.Bool
+	accepting         atomic.Bool // the last Sync accepts offers
 
 	syncMu sync.Mutex // guards the fields of syncer
 	syncer
 
 	waits, syncs, items atomic.Uint64
-	inDoubt             atomic.Uint64
+	inDoubt, evictions  atomic.Uint64
 	refusals            [rule.ReasonDraw + 1]atomic.Uint64
 }
 
@@ -88,6 +94,7 @@ type shard struct {
 	byID     map[quota.ID]*entry
 	all      []*entry
 	cursor   int                     // the index in all at which scan continues
+	hand     int                     // the index in all at which makeRoom continues
 	changed  []*entry                // the entries that need a routine item, the oldest first
 	bookings map[quota.ID][]*booking // those that the log does not have yet; they need no entry
 	closed   bool
@@ -95,6 +102,7 @@ type shard struct {
 
 // NewNode returns a node with the counts in its file. Call [Node.Reload] next, and [Node.Applied] after each change of the state.
 func NewNode(t rule.Instant, c Config) *Node {
+	c.Many = cmp.Or(c.Many, DefaultMany)
 	n := &Node{Config: c}
 	n.book.Store(new(quota.Book))
 	n.epoch.Store(1)
@@ -148,15 +156,6 @@ func (sh *shard) add(e *entry) {
 	sh.byID[e.id], e.index, sh.all = e, len(sh.all), append(sh.all, e)
 }
 
-func (n *Node) remove(sh *shard, e *entry) {
-	last := sh.all[len(sh.all)-1]
-	sh.all[e.index], last.index = last, e.index
-	sh.all[len(sh.all)-1] = nil
-	sh.all = sh.all[:len(sh.all)-1]
-	delete(sh.byID, e.id)
-	n.tenants.leave(e)
-}
-
 // lookUp reads a value of the replicated state.
 func lookUp[T any](n *Node, key []byte) (*T, error) {
 	value, err := n.Read(key)
@@ -200,6 +199,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		if owner.Records >= int64(n.MaxQuotas) && !admitted {
 			return nil, rule.Refused, rule.ReasonRoom
 		}
+		n.makeRoom(t, sh)
 		e = &entry{id: c.Quota, record: noRecord}
 		if outcome, reason := n.admit(t, e, r.Since == 0, admitted); reason != 0 {
 			return nil, outcome, reason
@@ -207,7 +207,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		sh.add(e)
 		n.follow(t, e, r, epoch)
 	}
-	e.bucket, e.limit, e.usedAt = c.Bucket, c.Rule.Limit, t.Mono
+	e.bucket, e.limit, e.usedAt, e.evicted = c.Bucket, c.Rule.Limit, t.Mono, false
 	sh.noteTerms(t, e, c)
 	return e, 0, 0
 }
@@ -236,6 +236,7 @@ type Stats struct {
 	Quotas       int  // in memory; nearly all of them have an allowance
 	Waits        uint64
 	Syncs, Items uint64
+	Evictions    uint64
 	Commit       time.Duration // the usual time that a Sync takes
 	// Refusals counts the charges that were Refused or Undecided, by the name of the reason.
 	Refusals map[string]uint64
@@ -245,7 +246,7 @@ type Stats struct {
 func (n *Node) Stats() Stats {
 	s := Stats{
 		Ready: n.holder.Load() != 0, Quotas: n.Len(), Waits: n.waits.Load(), Syncs: n.syncs.Load(),
-		Items: n.items.Load(), Commit: n.CommitTime(), Refusals: map[string]uint64{},
+		Items: n.items.Load(), Evictions: n.evictions.Load(), Commit: n.CommitTime(), Refusals: map[string]uint64{},
 	}
 	for _, reason := range []rule.Reason{
 		rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost, rule.ReasonSilent, rule.ReasonQueue, rule.ReasonRoom, rule.ReasonDraw,

@@ -38,7 +38,7 @@ type entry struct {
 
 	// The last item.
 	sent     bool                            // the item is under way
-	closing  bool                            // the item under way has Close set
+	closing  bool                            // the item under way may delete or replace the allowance
 	reported struct{ spent, refunded int64 } // its totals
 	sentAt   int64
 	target   int64 // the size of the allowance that it aimed at
@@ -54,6 +54,8 @@ type entry struct {
 	emptyUntil   int64 // until then it does not ask again whether a balance has grown
 
 	queued   [priorities]bool
+	evicted  bool  // the node needs the entry's room, and no request has come since
+	removed  bool  // only a queue for routine items still has the entry; set under tenants.mu too
 	queuedAt int64 // for a routine item
 }
 
@@ -111,7 +113,8 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 	if !e.sent || n.Off.Lacks(quota.RaiseAfterSync) {
 		e.ceiling = mine.Spent + mine.Out
 	}
-	if r.Short > old.Short && mine.ID != 0 && !n.Off.Lacks(quota.ReturnWhenShort) {
+	// A new entry has seen no Short yet. One from before its allowance does not concern it.
+	if r.Short > old.Short && mine.ID != 0 && (old != noRecord || r.Short > mine.ID) && !n.Off.Lacks(quota.ReturnWhenShort) {
 		e.tightUntil = t.Mono + tightFor
 	}
 	n.moveRefunds(e)
@@ -124,6 +127,11 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	e.addLate(e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
 	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
 	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
+	if e.sent {
+		e.closing = true // if a is an offer, the item does not name it
+	} else if a.Spent == 0 {
+		e.target, e.recent = a.Out, max(e.recent, a.Out) // no request has told the node yet what size it needs
+	}
 	if a.ID != 0 && (e.fileRecord.words[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
 		e.spent, e.refunded = max(e.spent, e.fileRecord.get(wordSpent)), max(e.refunded, e.fileRecord.get(wordRefunded))
 	}

@@ -17,25 +17,6 @@ const (
 	shortestSample = int64(100 * time.Millisecond)
 )
 
-// The node gives up an unused quota after idleFor. It does so after crowdedFor if the entry has no allowance, or if the tenant has
-// more entries than the node still has room for.
-const (
-	idleFor    = int64(time.Hour)
-	crowdedFor = int64(time.Minute)
-)
-
-// idle reports whether the node should give up a quota.
-func (n *Node) idle(t rule.Instant, e *entry) bool {
-	after := idleFor
-	switch {
-	case n.draining.Load():
-		after = 0
-	case e.epoch != 0 && e.mine.ID == 0 || e.tenant.entries.Load() > int64(n.MaxAllowances-n.Len()):
-		after = crowdedFor
-	}
-	return t.Mono-e.usedAt >= after && e.held == 0 && len(e.waiters) == 0
-}
-
 // size returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
 func (n *Node) size(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
 	if t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
@@ -91,7 +72,11 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		wanted = 0 // otherwise an item that returns units would take them again, and two nodes could block each other
 	}
 	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.Lacks(quota.RefillNeedsFree))
-	if it.Need = max(wanted-kept, 0); (wanted > 0 || refill) && !quota.IsSlots(e.id) {
+	refill = refill || size > 0 && free > 0 && n.renews(e)
+	// With many quotas, a report also replaces what was spent. That saves most refills.
+	many := n.Len() >= n.Many
+	topUp := many && usable && e.spent > e.mine.Spent && len(e.waiters) == 0 && !quota.Windowless(e.id)
+	if it.Need = max(wanted-kept, 0); (wanted > 0 || refill || topUp) && !quota.IsSlots(e.id) {
 		it.Spare = size - max(kept-wanted, 0)
 	}
 	if t.Mono < e.tightUntil && n.Off.Lacks(quota.NoSpareWhenShort) {
@@ -101,16 +86,25 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	refunds := e.refunded - e.mine.Refunded
 	surplus := e.room() > kept
 	switch {
-	case ask, refill,
+	case ask, refill && (!many || e.inBurst(t)),
 		t.Mono < e.tightUntil && (surplus || e.dirty()),  // another node waits
 		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of spending beyond the allowance
 		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
 		len(e.refunds)+len(e.late) > 0:                   // these may need several items
 		return it, urgent, size, ask
+	case e.evicted && it.Close && e.mine.ID != 0:
+		return it, eviction, size, ask
+	case refill:
+		return it, soon, size, ask
 	case surplus, e.dirty(), it.Close && e.mine.ID != 0, n.canAdopt(e):
 		return it, routine, size, ask
 	}
 	return it, never, size, ask
+}
+
+// inBurst reports whether several requests have come in the second since the last item. A refill must not wait for others then.
+func (e *entry) inBurst(t rule.Instant) bool {
+	return e.spent+e.held-e.mine.Spent >= 4*max(e.cost, 1) && t.Mono-e.sentAt < int64(time.Second)
 }
 
 // review queues the entry for an item if it needs one.
@@ -123,13 +117,22 @@ func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
 		_, due, _, _ = n.plan(t, e)
 	}
 	switch due {
-	case urgent:
-		e.queued[urgent] = true
-		n.tenants.push(t, urgent, e)
-		n.Wake()
+	case eviction, urgent, soon:
+		n.enqueue(t, due, e)
 	case routine:
 		sh.note(t, e)
 	case never:
+	}
+}
+
+// enqueue queues the entry for an item that is not routine.
+func (n *Node) enqueue(t rule.Instant, p priority, e *entry) {
+	if e.queued[p] {
+		return
+	}
+	e.queued[p] = true
+	if n.tenants.push(t, p, e); p != soon {
+		n.Wake()
 	}
 }
 
@@ -145,7 +148,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	sh := n.shardOf(e.id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if e.queued[p] = false; sh.closed || e.sent || !n.refresh(t, e) {
+	if e.queued[p] = false; sh.closed || e.removed || e.sent || !n.refresh(t, e) {
 		return
 	}
 	n.serve(t, e, false)
@@ -158,8 +161,13 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	e.recent = max(recent-recent/8, rule.MulFloor(e.spent-e.mine.Spent, aheadFor, max(t.Mono-e.sentAt, shortestSample)))
 	it, due, size, asks := n.plan(t, e)
 	if due == never {
-		e.recent, e.low = recent, false
+		if e.recent, e.low = recent, false; e.evicted {
+			n.removeIfDone(t, sh, e)
+		}
 		return
+	}
+	if it.Need > 0 && it.Spare > 0 && !quota.Windowless(e.id) && !n.current(e, t.Millis) {
+		n.countFirstDraw(t)
 	}
 	e.describe(&it, s.At)
 	it.Running, it.Label, e.label = e.unsettled(), e.label, nil

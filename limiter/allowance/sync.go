@@ -30,6 +30,10 @@ type syncer struct {
 	firstBooking quota.BookingID
 	repeatAt     int64
 
+	offers
+
+	refilling bool // the items that are due soon go out now, until none is left
+
 	tidiedAt int64
 	budget   int64 // how many routine items may be sent now
 	// flushing means that routine items go out without delay, until none is left. A recount, Drain and the end of a
@@ -56,10 +60,13 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 		n.fill(t, s)
 		s.Recount = n.recount.Swap(false)
 	}
-	if due := n.announceLease(t, s); !due && n.number > 0 && len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
+	leaseDue, offersDue := n.announceLease(t, s), n.announceOffers(t, s)
+	if !leaseDue && !offersDue && n.number > 0 && len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
 		return nil
 	}
 	n.number, n.pending, n.builtAt, n.lease = s.Number, true, t.Mono, s.Lease
+	n.announced = n.taken
+	n.accepting.Store(s.Accepts > 0)
 	n.sentAt.Store(t.Mono)
 	n.syncs.Add(1)
 	n.items.Add(uint64(len(s.Items)))
@@ -69,13 +76,13 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 // Pending reports whether the last Sync has not been applied yet.
 func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
 
-// fill adds bookings and the urgent items to s, and then routine ones.
+// fill adds bookings to s, and then items in the order of their priorities.
 func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	n.bytes = 0
 	n.fillBookings(t, s)
 	for p := range priorities {
 		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
-		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && (p == urgent || n.flushing || n.budget > 0); tries-- {
+		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && n.takes(s, p); tries-- {
 			e, before := n.tenants.pop(p), len(s.Items)
 			if e == nil {
 				break
@@ -85,12 +92,27 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 			}
 		}
 	}
+	n.refilling = n.refilling && n.tenants.waiting(soon)
 	switch {
-	case n.tenants.waiting(urgent), n.flushing && n.tenants.waiting(routine):
+	case n.tenants.waiting(eviction), n.tenants.waiting(urgent), n.refilling, n.flushing && n.tenants.waiting(routine):
 		n.Wake()
 	case n.flushing && n.Journal.Len() == 0:
 		n.flushing, s.Counted = false, n.counting
 	}
+}
+
+// takes reports whether s should get another item of a priority.
+func (n *Node) takes(s *quota.Sync, p priority) bool {
+	switch p {
+	case eviction:
+		return len(s.Items) < quota.MaxItems/2
+	case soon:
+		return n.refilling || len(s.Items) > 0
+	case routine:
+		return n.flushing || n.budget > 0
+	case urgent, never:
+	}
+	return true
 }
 
 // tidy queues the routine items that are due, and drops the entries that hold nothing.
@@ -98,6 +120,7 @@ func (n *Node) tidy(t rule.Instant) {
 	book, elapsed := n.book.Load(), min(t.Mono-n.tidiedAt, scanEvery)
 	self := book.Holder(n.Node)
 	flush := self != nil && book.Recount > max(self.Counted, n.counting) || n.draining.Load() && !n.drained || book.Reported > n.reported
+	n.refilling = n.refilling || elapsed >= int64(TidyEvery)/2
 	if !flush && (n.flushing || elapsed < int64(TidyEvery)/2) {
 		return
 	}
@@ -119,13 +142,13 @@ func (n *Node) tidy(t rule.Instant) {
 	}
 }
 
-// scan looks at the next count entries of a shard. It goes backwards, because remove fills a gap from the end.
+// scan looks at the next count entries of a shard. It goes backwards, because a removal fills a gap from the end.
 func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 	if count >= len(sh.all) {
 		sh.cursor = 0
 	}
 	for ; count > 0 && !sh.closed; count-- {
-		if sh.cursor--; sh.cursor < 0 {
+		if sh.cursor--; sh.cursor < 0 || sh.cursor >= len(sh.all) {
 			sh.cursor = len(sh.all) - 1
 		}
 		e := sh.all[sh.cursor]
@@ -135,8 +158,8 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 		case !n.idle(t, e):
 		case e.mine.ID != 0:
 			sh.note(t, e)
-		case !e.queued[urgent] && !e.queued[routine]:
-			n.remove(sh, e)
+		default:
+			n.removeIfDone(t, sh, e)
 		}
 	}
 }
@@ -154,6 +177,9 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 			n.book.Store(book)
 		}
 	}
+	if err := n.takeOffers(t); err != nil { // first, so that the new entries get their records below
+		return err
+	}
 	for _, c := range changes {
 		if c.Key[0] == quota.RecordPrefix {
 			if err := n.changed(t, quota.ID(c.Key[1:]), c.Value); err != nil {
@@ -162,7 +188,7 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 		}
 	}
 	n.confirm(t)
-	return nil
+	return n.takeOffers(t) // those of the previous process, after the first Sync
 }
 
 // changed passes a new version of a record to its entry, if the node has one.
@@ -199,7 +225,7 @@ func (n *Node) Reload(t rule.Instant) error {
 	}
 	n.epoch.Add(1)
 	n.confirm(t)
-	return nil
+	return n.takeOffers(t)
 }
 
 // confirm ends the Sync under way if the Book shows that it was applied. Only then do the ceilings of its entries rise.
@@ -233,7 +259,9 @@ func (n *Node) confirm(t rule.Instant) {
 			e.ceiling = e.mine.Spent + e.mine.Out
 			n.moveRefunds(e)
 			n.serve(t, e, true)
-			n.review(t, sh, e)
+			if n.review(t, sh, e); e.evicted {
+				n.removeIfDone(t, sh, e)
+			}
 		}
 		sh.mu.Unlock()
 	}
@@ -258,5 +286,5 @@ func (n *Node) Drain() {
 func (n *Node) Drained() bool {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	return n.Idle() || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent)
+	return n.Idle() || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent) && !n.expectsOffers()
 }

@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,7 +14,7 @@ import (
 const (
 	// A tenant may cause itemsPerSecond new entries and urgent items on average. A burst may use savedSeconds of that rate.
 	itemsPerSecond = 4000
-	savedSeconds   = 120
+	savedSeconds   = 600
 	// If maxQueued urgent items of a tenant wait for a Sync, the tenant can start no new quota.
 	maxQueued = 16 * quota.MaxItems
 	// A tenant may have fairShare times as many entries as there is still room for. So room remains for others.
@@ -24,8 +25,10 @@ const (
 type priority int
 
 const (
-	urgent  priority = iota // with the next Sync
-	routine                 // after a second, within a budget
+	eviction priority = iota // with the next Sync, in at most half of it
+	urgent                   // with the next Sync
+	soon                     // with a Sync that has other items, or after TidyEvery
+	routine                  // after a second, within a budget
 	priorities
 	never = priorities
 )
@@ -35,10 +38,11 @@ type tenants struct {
 	entries    atomic.Int64
 	windowless atomic.Int64 // the entries for balances and slots
 
-	mu    sync.Mutex
-	byID  map[uint64]*tenant
-	free  []*fileRecord
-	turns [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
+	mu      sync.Mutex
+	byID    map[uint64]*tenant
+	free    []*fileRecord
+	turns   [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
+	removed int                   // the entries that were removed while they were queued, since the last dropRemoved
 }
 
 // tenant is one tenant on this node. It changes only under tenants.mu.
@@ -65,7 +69,7 @@ func (ts *tenants) join(t rule.Instant, id quota.ID) *tenant {
 }
 
 // admit gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
-// means that the entry is for a request that has passed already, so no bound applies.
+// means that the entry is for a request that has passed already or for an offer, so no bound applies.
 //
 // A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
 func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outcome, rule.Reason) {
@@ -123,6 +127,21 @@ func (ts *tenants) leave(e *entry) {
 	if e.tenant.entries.Add(-1) == 0 {
 		delete(ts.byID, e.id.Tenant())
 	}
+	if e.removed = true; e.queued[routine] {
+		ts.removed++
+	}
+	if ts.removed > int(ts.entries.Load()/16) {
+		ts.dropRemoved()
+	}
+}
+
+// dropRemoved frees the removed entries that wait for a routine item. Their turn may be minutes away.
+func (ts *tenants) dropRemoved() {
+	ts.removed = 0
+	ts.turns[routine] = slices.DeleteFunc(ts.turns[routine], func(owner *tenant) bool {
+		owner.queues[routine] = slices.DeleteFunc(owner.queues[routine], func(e *entry) bool { return e.removed })
+		return len(owner.queues[routine]) == 0
+	})
 }
 
 // push queues an entry behind the others of its tenant.

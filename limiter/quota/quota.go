@@ -32,6 +32,7 @@ const (
 	DuePrefix     = 'i' // i<time><hold> -> true
 	PagePrefix    = 'l' // l<source><page> -> a page of a node's report of its ledger
 	IndexPrefix   = 'n' // n<organization>0<owner>0<policy>0<quota> -> Label
+	OffersPrefix  = 'o' // o<holder> -> the IDs of quotas
 	RecordPrefix  = 'r' // r<quota> -> Record
 	PeriodPrefix  = 's' // s<quota><part> -> Period
 	TenantPrefix  = 't' // t<tenant> -> Tenant
@@ -120,6 +121,10 @@ func Check(key, value []byte) (err error) {
 		_, err = Decode[Tenant](value)
 	case is(UpgradeKey()):
 		_, err = Decode[Upgrade](value)
+	case is(OffersKey(0)):
+		if len(value)%len(ID{}) != 0 {
+			err = errors.New("not a list of offers")
+		}
 	case is(pageKey(0, 0)):
 		if len(value) < 8 || !walk(value[8:], nil, nil) {
 			err = errors.New("not a page of a report")

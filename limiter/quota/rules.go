@@ -33,6 +33,9 @@ type Sync struct {
 	Lease time.Duration `cbor:"75,keyasint,omitempty"`
 	// Books is true if the node serves while the log does not answer, and sends a Booking afterwards.
 	Books bool `cbor:"80,keyasint,omitempty"`
+	// The node has its first Taken offers in its file, and accepts Accepts further ones.
+	Accepts uint64 `cbor:"81,keyasint,omitempty"`
+	Taken   uint64 `cbor:"82,keyasint,omitempty"`
 }
 
 // Item reports on the node's allowance of one quota, and resizes it.
@@ -121,7 +124,8 @@ type Rules struct {
 	upgrading *Upgrade // read when it is first needed
 	notices   []Notice
 	lows      []Low
-	written   int // bytes of balances, slots, entries and holds; see maxWritten
+	offers    [][]byte // the IDs for listOffers, in the order of Book.Holders
+	written   int      // bytes of balances, slots, entries and holds; see maxWritten
 }
 
 // Open begins a command. Only tests switch safeguards off.
@@ -174,13 +178,14 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	}
 	if h == nil || h.File != c.File && !s.off.Lacks(NewFileLoses) {
 		old := *cmp.Or(h, new(Holder))
-		b.lose(node, CauseFile)
+		s.lose(node, CauseFile)
 		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File, Booked: old.Booked, BooksFrom: old.BooksFrom})
 		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
 	}
 	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
 	h.Lease, h.Lapsed = c.Lease, false
 	h.noteBooks(c, b.Time)
+	s.acceptOffers(h, c)
 	s.tidyUpgrade()
 	inOrder := true
 	for i := range c.Items {
@@ -193,6 +198,7 @@ func (s *Rules) Sync(node string, c *Sync) error {
 			s.item(h.ID, c.At, it)
 		}
 	}
+	s.listOffers()
 	if c.Recount {
 		b.Recount, b.RecountAt = b.next(), b.Time
 	}
@@ -224,6 +230,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	id := it.Quota
 	r, t := s.begin(at, it)
 	s.adopt(r, &t, it)
+	mayOffer := s.mayOffer(r, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
 		r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
@@ -254,8 +261,10 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	t.Allow(a.Part, a.Out)
 	t.pay(it.Limit)
+	var left int64 // the free units after the draw
 	if free := max(it.Limit-t.Load(), 0); a.Part == t.Part && at <= s.book.Time {
 		a.Out += min(it.Need+it.Spare, free)
+		left = free - it.Need - it.Spare
 		if it.Need > free {
 			r.Short = s.book.next()
 		}
@@ -263,6 +272,9 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.book.countAllowance(holder, before, a.Out)
 	if it.Close && it.Keep == 0 && a.Out == 0 {
 		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	}
+	if mayOffer {
+		s.offer(r, it, left)
 	}
 	s.end(r, &t, it)
 }
@@ -411,6 +423,6 @@ func (s *Rules) Remove(node string) {
 	if h := s.book.Holder(node); h != nil && h.leased() && !s.off.Lacks(RemovalKeepsSlots) {
 		s.book.Removed = append(s.book.Removed, *h)
 	}
-	s.book.lose(node, CauseRemoved)
+	s.lose(node, CauseRemoved)
 	s.giveUpReport(node)
 }

@@ -83,7 +83,8 @@ const (
 	RefundNotAcrossReset
 	// ChargeNotAcrossReset: a carry from before a reset does not count after it. Nor does the rest of an earlier request's cost.
 	ChargeNotAcrossReset
-	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted.
+	// CarryWhileClosing: a charge waits for the next allowance if the present one is being deleted, or is an offer that the
+	// item under way will replace.
 	CarryWhileClosing
 
 	// BookingInItsPart: a booking counts in the part that has served it, and not in the present one.

@@ -213,14 +213,25 @@ func (w *world) payDebts(q *subject) {
 	}
 }
 
-// idle checks that nodes without requests return their allowances, and free their memory. The leader then deletes what it can.
+// endOfParts returns when the present parts of all quotas have ended.
+func (w *world) endOfParts() (end int64) {
+	for _, q := range w.subjects {
+		end = max(end, q.grid.End(q.grid.At(w.now)))
+	}
+	return end
+}
+
+// idle checks that nodes without requests return their allowances of ended parts, and free their memory.
+// The leader then deletes what it can.
 func (w *world) idle(q *subject) {
 	w.overspend(q)
+	w.now = w.endOfParts()
 	w.rest(time.Hour)
 	w.rest(time.Minute)
 	book := w.log.book(w.log.last())
 	for _, n := range w.up() {
 		w.check(n.Len() == 0, "stranded: %s keeps %d idle quotas", n.name, n.Len())
+		w.check(w.log.Get(quota.OffersKey(book.Holder(n.name).ID)) == nil, "stranded: %s keeps a list of offers", n.name)
 		for _, q := range w.subjects {
 			kept := allowanceOf(w.log.record(w.log.last(), q), book.Holder(n.name).ID).ID != 0
 			w.check(!kept, "stranded: %s keeps an idle allowance of %s", n.name, q.name)

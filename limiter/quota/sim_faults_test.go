@@ -46,6 +46,7 @@ type world struct {
 	fooled            bool // and the check of the leader's clock fails too
 	overages          bool
 	twoLimits         bool
+	cramped           bool   // the nodes have room only for the customers
 	level             uint64 // of the cluster
 	horizonStuckUntil int    // the tick until which the leader does not raise the horizon
 
@@ -95,6 +96,10 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 		DrawWait: allowance.DefaultDrawWait, Allowance: oneOf(w, 0.01, 0.1, 0.25, 0.25), MaxAllowances: 16, MaxQuotas: 4, Available: w.one(6), Off: off,
 		Lease: simLease,
 	}
+	w.config.Many = w.loss % 2 // half of the schedules have offers and gathered refills
+	if !w.config.Available {
+		w.level = quota.OffersLevel
+	}
 	for range pick(w.one(4), 2, 1) {
 		w.addSubject("customer")
 	}
@@ -132,7 +137,7 @@ func (w *world) customers() []*subject {
 }
 
 func (w *world) runWithFaults() {
-	harmEvery, requestEvery, inventor, quiet := 2+w.IntN(8), 1+w.IntN(4), w.one(16) && !w.upgrading, false
+	harmEvery, requestEvery, inventor, quiet := 2+w.IntN(8), 1+w.IntN(4), w.one(16) && !w.upgrading && !w.cramped, false
 	for ; w.ticks < faultyTicks; w.tick() {
 		w.now += w.Int64N(2 * tickMillis)
 		if w.one(6) {

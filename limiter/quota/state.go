@@ -60,6 +60,10 @@ type Holder struct {
 	// the time since then. The node's next holder inherits both.
 	Booked    BookingID `cbor:"80,keyasint,omitzero"`
 	BooksFrom int64     `cbor:"81,keyasint,omitempty"`
+	// Offered counts the holder's offers. Before the time AcceptsUntil, it may rise to AcceptsUpTo.
+	Offered      uint64 `cbor:"82,keyasint,omitempty"`
+	AcceptsUpTo  uint64 `cbor:"83,keyasint,omitempty"`
+	AcceptsUntil int64  `cbor:"84,keyasint,omitempty"`
 }
 
 // LostHolder is a holder that can no longer report what it has spent.

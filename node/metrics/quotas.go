@@ -17,6 +17,8 @@ var quotaMetrics = []metric{
 		}
 		return 0
 	})},
+	{"sluice_quota_evictions_total", kindCounter, "Quotas that this node has evicted from its memory to make room for others. Their next requests wait for the log.",
+		one(func(s *scrape) float64 { return float64(s.quotas.Evictions) })},
 	{"sluice_quota_waits_total", kindCounter, "Charges that waited for the log, because this node's allowance was too small.",
 		one(func(s *scrape) float64 { return float64(s.quotas.Waits) })},
 	{"sluice_quota_syncs_total", kindCounter, "Log entries with which this node has drawn, reported or returned units of quotas.",

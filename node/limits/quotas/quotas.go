@@ -48,11 +48,19 @@ func Report(ctx context.Context, self string, lim *limiter.Limiter, replica *con
 	})
 }
 
-// Drain returns the allowances of a node that has stopped serving. It gives up when ctx ends.
-func Drain(ctx context.Context, lim *limiter.Limiter, log *slog.Logger) {
-	if lim == nil {
+// A node with many quotas gets drainPerQuota for each of them to return its allowances, up to longestDrain.
+const (
+	drainPerQuota = 250 * time.Microsecond
+	longestDrain  = 5 * time.Second
+)
+
+// Drain returns the allowances of a node that has stopped serving. It gives up after timeout, or later if the node has many quotas.
+func Drain(ctx context.Context, timeout time.Duration, lim *limiter.Limiter, log *slog.Logger) {
+	if lim == nil || lim.Quotas() == nil {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, max(timeout, min(time.Duration(lim.Quotas().Len())*drainPerQuota, longestDrain)))
+	defer cancel()
 	if err := lim.QuotaLog().Drain(ctx); err != nil {
 		log.Info("some allowances of quotas stay with this node", "error", err)
 	}

@@ -1,0 +1,83 @@
+package allowance
+
+import (
+	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// This file decides when a node gives up a quota.
+
+const (
+	// An unused entry stays for idleFor, or for emptyFor if it has no allowance.
+	idleFor  = int64(time.Hour)
+	emptyFor = int64(time.Minute)
+	// A node with fewer than keepBelow entries keeps a quota's allowance until its part ends. The bound is low, because a node
+	// that stops has only seconds to return them all.
+	keepBelow = 20_000
+	// An eviction takes the least recently used of evictionSample entries, but none that was used during the last evictAfter.
+	evictionSample = 8
+	evictAfter     = int64(time.Second)
+)
+
+// spareRoom returns how many more entries the node may have that no request needs now. It can be negative.
+func (n *Node) spareRoom() int { return n.MaxAllowances/2 - n.Len() }
+
+// crowded reports whether a tenant with so many entries is near the bounds in admit.
+func (n *Node) crowded(entries int64) bool {
+	room := int64(n.MaxAllowances - n.Len())
+	return entries > (fairShare-1)*room || room < int64(n.MaxAllowances/8)
+}
+
+// idle reports whether the node should give up a quota.
+func (n *Node) idle(t rule.Instant, e *entry) bool {
+	switch unused := t.Mono - e.usedAt; {
+	case e.held > 0 || len(e.waiters) > 0:
+		return false
+	case n.draining.Load() || e.evicted:
+		return true
+	case e.epoch != 0 && e.mine.ID == 0:
+		return unused >= emptyFor
+	case unused < idleFor:
+		return false
+	}
+	// What a balance loses with a node is lost for good, so only quotas stay longer.
+	return quota.Windowless(e.id) || e.room() == 0 || !n.current(e, t.Millis) || n.Len() >= keepBelow || n.spareRoom() < 0
+}
+
+// makeRoom evicts up to two entries of crowded tenants. It is called for each new entry, so evictions keep ahead of any load.
+func (n *Node) makeRoom(t rule.Instant, sh *shard) {
+	for i := 0; i < 2 && n.crowded(int64(n.Len())); i++ {
+		var oldest *entry
+		for range min(evictionSample, len(sh.all)) {
+			sh.hand = (sh.hand + 1) % len(sh.all)
+			e := sh.all[sh.hand]
+			inUse := t.Mono-e.usedAt < evictAfter || e.held > 0 || len(e.waiters)+len(e.running) > 0
+			if !inUse && !e.evicted && n.crowded(e.tenant.entries.Load()) && (oldest == nil || e.usedAt < oldest.usedAt) {
+				oldest = e
+			}
+		}
+		if oldest != nil {
+			oldest.evicted = true
+			n.evictions.Add(1)
+			n.enqueue(t, eviction, oldest)
+		}
+	}
+}
+
+// removeIfDone removes an idle entry that has no allowance and nothing to report. The caller holds syncMu.
+//
+// The last entry stays while offers may come. So an Idle node has no allowance, even if it is a new process that has read no state yet.
+func (n *Node) removeIfDone(t rule.Instant, sh *shard, e *entry) {
+	needed := e.mine.ID != 0 || e.dirty() || n.canAdopt(e) || e.queued[eviction] || e.queued[urgent] || e.queued[soon]
+	if needed || !n.idle(t, e) || n.Len() == 1 && n.expectsOffers() {
+		return
+	}
+	last := sh.all[len(sh.all)-1]
+	sh.all[e.index], last.index = last, e.index
+	sh.all[len(sh.all)-1] = nil
+	sh.all = sh.all[:len(sh.all)-1]
+	delete(sh.byID, e.id)
+	n.tenants.leave(e)
+}
