@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/account/hashworker"
+	"sluice/authapi/account/password"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/usage/meter"
 	"sluice/node/admin"
@@ -175,6 +176,10 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	}
 	if n.files, n.cfg.HTTP.MaxConns, err = checkFiles(&n.cfg, raiseFiles, n.log); err != nil {
 		return nil, err
+	}
+	if memory := password.AvailableMemory(); n.cfg.FitMemory(memory) {
+		n.log.Info("bounds are lowered to fit the memory", "memory_bytes", memory, "max_allowances", n.cfg.Limits.MaxAllowances,
+			"max_buckets", n.cfg.Limits.MaxBuckets, "credential_cache_bytes", n.cfg.Auth.CredentialCacheBytes)
 	}
 	if err := n.openStores(); err != nil {
 		return nil, err

@@ -66,11 +66,11 @@ func defaultLimits() LimitsConfig {
 		MaxClockSkew: tomlfile.Duration(limiter.DefaultMaxClockSkew),
 		Lease:        tomlfile.Duration(timeouts.Lease),
 		DeadAfter:    tomlfile.Duration(15 * time.Second),
-		MaxBuckets:   1 << 22,
+		MaxBuckets:   defaultMaxBuckets,
 
 		DrawWait:      tomlfile.Duration(250 * time.Millisecond),
 		Allowance:     0.01,
-		MaxAllowances: 2_000_000,
+		MaxAllowances: defaultMaxAllowances,
 		MaxQuotas:     5_000_000,
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// availableMemory returns how many bytes this process may use: the least of GOMEMLIMIT, the control groups' limits and the
+// AvailableMemory returns how many bytes this process may use: the least of GOMEMLIMIT, the control groups' limits and the
 // machine's memory, as far as each is known.
-func availableMemory() int64 {
+func AvailableMemory() int64 {
 	least := min(debug.SetMemoryLimit(-1), groupMemory(os.DirFS("/")))
 	if text, err := os.ReadFile("/proc/meminfo"); err == nil {
 		if fields := bytes.Fields(text); len(fields) > 1 && string(fields[0]) == "MemTotal:" {

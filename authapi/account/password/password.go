@@ -117,7 +117,7 @@ func HashesAtOnce(cfg Argon2Config) int {
 		return cfg.Workers
 	}
 	each := int64(max(cfg.MemoryKiB, hashFloor.memoryKiB)) << 10
-	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), availableMemory()/8/each), 1))
+	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), AvailableMemory()/8/each), 1))
 }
 
 // New returns a Hasher. It starts no goroutines; the caller runs [Hasher.Survey].

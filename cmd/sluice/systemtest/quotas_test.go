@@ -355,13 +355,18 @@ func quotasInventedSubjects(t *testing.T) {
 				}
 			}
 			t.Logf("node%d has allowed %d of %d invented subjects", node, allowed, 100*calls)
-			if allowed < room/2 || allowed >= room {
-				t.Errorf("want at least half of the room of %d, and not all", room)
+			if allowed < room/2 {
+				t.Errorf("want at least half of the room of %d", room)
 			}
 		})
 	}
 	s.count("another organization, while subjects are invented", meanwhile, 0, all...)
 	inventing.Wait()
+	for _, node := range all {
+		if entries := s.quotaMetric(node, "entries"); entries >= room {
+			t.Errorf("node%d has %.0f quotas, and no room is left", node, entries)
+		}
+	}
 	s.count("another organization, afterwards", s.newCustomer(1), 0, all...)
 	for _, node := range all {
 		s.wantAllowed("another organization's new subjects", 50, node, checker, newChecks(50)...)

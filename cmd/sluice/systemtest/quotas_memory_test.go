@@ -1,0 +1,77 @@
+package systemtest
+
+import (
+	"flag"
+	"regexp"
+	"runtime"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+var (
+	manyQuotas   = flag.Int("quotas", 45_000, "how many quotas TestQuotaMemory_Long uses")
+	quotasMemory = flag.Int64("quotas-memory", 256, "the memory limit of each node in TestQuotaMemory_Long, in MiB")
+	quotasNodes  = flag.Int("quotas-nodes", 1, "how many nodes TestQuotaMemory_Long has")
+)
+
+// quotaMetric returns a node's value of the metric sluice_quota_NAME.
+func (s *seller) quotaMetric(node int, name string) float64 {
+	s.t.Helper()
+	match := regexp.MustCompile(`(?m)^sluice_quota_` + name + ` (.*)$`).FindSubmatch(scrape(s.t, s.cluster, node))
+	if match == nil {
+		s.t.Fatalf("node%d has no metric sluice_quota_%s", node, name)
+	}
+	value, err := strconv.ParseFloat(string(match[1]), 64)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return value
+}
+
+// Nodes serve more quotas than their memory holds, and an evicted quota keeps its count. For the full size, add
+//
+//	-quotas 1000000 -quotas-memory 512 -quotas-nodes 3 -timeout 30m
+func TestQuotaMemory_Long(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("reads /proc")
+	}
+	limit := *quotasMemory << 20
+	s := startSeller(t, *quotasNodes, "GOMEMLIMIT="+strconv.FormatInt(limit/10*9, 10)) // as under a control group
+	key := s.newKey(1, "", ampleQuota)
+	hundred := func(call, cost int) (checks []object) {
+		for i := range 100 {
+			checks = append(checks, monthlyCheck(strconv.Itoa(100*call+i), 1000))
+			checks[i]["cost"] = cost
+		}
+		return checks
+	}
+	var peak int64
+	var calls atomic.Int64
+	for began := time.Now(); 100*int(calls.Load()) < *manyQuotas && !t.Failed(); {
+		var clients sync.WaitGroup
+		for i := range 2 * *quotasNodes {
+			clients.Go(func() {
+				for range 5 {
+					s.wantAllowed("new quotas", 100, 1+i/2, key, hundred(int(calls.Add(1)), 1)...)
+				}
+			})
+		}
+		clients.Wait()
+		for node := 1; node <= *quotasNodes; node++ {
+			peak = max(peak, memoryOf(t, s.pid(t, node)).own)
+		}
+		if calls.Load()%1500 == 0 {
+			t.Logf("%d quotas after %s: at most %s", 100*calls.Load(), time.Since(began).Round(time.Second), mebibytes(peak))
+		}
+	}
+	evictions := s.quotaMetric(1, "evictions_total")
+	t.Logf("at most %s of anonymous memory; node1 has %.0f quotas after %.0f evictions", mebibytes(peak), s.quotaMetric(1, "entries"), evictions)
+	if peak > limit || evictions == 0 {
+		t.Errorf("want evictions, and at most %s", mebibytes(limit))
+	}
+	s.wantAllowed("the rest of the first quotas", 100, 1, key, hundred(1, 999)...)
+	s.wantAllowed("one unit more", 0, 1, key, hundred(1, 1)...)
+}
