@@ -29,6 +29,7 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
+	limit = *organization.RateLimitOf(limit.Limit, limit.RateWindow()) // the event has "1m" as seconds
 	detail := noted(note, "changed", "rate_limit", "limit", strconv.FormatInt(limit.Limit, 10), "window_seconds", strconv.FormatInt(limit.WindowSeconds, 10))
 	if limit.Window != "" {
 		detail = append(detail, "window", calendar.Window(limit.RateWindow()).String())

@@ -45,6 +45,8 @@ func TestCreateKey_Invalid(t *testing.T) {
 		{object{"expires_at": "9999-01-01T00:00:00Z"}, "expires_at"},
 		{object{"rate_limit": object{"limit": 0, "window_seconds": 60}}, "rate_limit.limit"},
 		{object{"rate_limit": object{"limit": -1, "window_seconds": 60}}, "rate_limit.limit"},
+		{object{"rate_limit": object{"limit": 10, "window": "32d"}}, "rate_limit.window"},
+		{object{"rate_limit": object{"limit": 10, "window": "1m", "time_zone": "UTC"}}, "rate_limit.window"},
 		{object{"rate_limit": object{"limit": 10}}, "rate_limit.window_seconds"},
 		{object{"rate_limit": object{"limit": 10, "window_seconds": 2678401}}, "rate_limit.window_seconds"},
 		{object{"rate_limit": object{"limit": 1000000000001, "window_seconds": 60}}, "rate_limit.limit"},
@@ -88,6 +90,16 @@ func TestCreateKey_Full(t *testing.T) {
 	}
 	e.Clock.Advance(time.Hour)
 	e.Want(e.Send("GET", "/api/v1/auth/me", k["key"].(string), nil), 401, "invalid_credential")
+}
+
+func TestKeys_WindowAsInFiles(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	key := e.KeyWith(p.Token, p.Org, object{"rate_limit": object{"limit": 5, "window": "2m"}})
+	if got, want := apitest.Encode(key["rate_limit"]), `{"limit":5,"window_seconds":120}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
 
 func TestKeys_WithoutScopes(t *testing.T) {

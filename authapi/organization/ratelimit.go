@@ -8,11 +8,11 @@ import (
 	"sluice/limiter/calendar"
 )
 
-// RateLimitBody is a key's own limit in JSON. It has either WindowSeconds or a calendar window.
+// RateLimitBody is a key's own limit in JSON. It has either WindowSeconds or Window. Answers use Window only for calendar windows.
 type RateLimitBody struct {
 	Limit         int64  `json:"limit"`
 	WindowSeconds int64  `json:"window_seconds,omitempty"`
-	Window        string `json:"window,omitempty"` // "day", "week", "month" or "year"
+	Window        string `json:"window,omitempty"` // a length such as "1m", or "day", "week", "month" or "year"
 	TimeZone      string `json:"time_zone,omitempty"`
 	AnchorDay     int64  `json:"anchor_day,omitempty"`
 }
@@ -30,6 +30,9 @@ func (r RateLimitBody) RateWindow() int64 {
 	if c, err := calendar.New(r.Window, r.TimeZone, r.AnchorDay); err == nil {
 		return int64(c)
 	}
+	if seconds, ok := policy.WindowSeconds([]byte(r.Window)); ok {
+		return seconds
+	}
 	return r.WindowSeconds
 }
 
@@ -38,7 +41,7 @@ func (r RateLimitBody) String() string {
 	if c := calendar.Window(r.RateWindow()); c.Valid() {
 		return fmt.Sprintf("%d a %v", r.Limit, c)
 	}
-	return fmt.Sprintf("%d in %ds", r.Limit, r.WindowSeconds)
+	return fmt.Sprintf("%d in %ds", r.Limit, r.RateWindow())
 }
 
 // CheckRateLimit returns what is wrong with a key's own limit in a cluster of this level.
@@ -56,6 +59,12 @@ func CheckRateLimit(r RateLimitBody, level uint64) (wrong []web.FieldError) {
 		}
 	case r.WindowSeconds != 0:
 		add("window_seconds", "must not be given with window, time_zone or anchor_day")
+	case !calendar.IsPeriod(r.Window) && (r.TimeZone != "" || r.AnchorDay != 0):
+		add("window", policy.NoCalendarWindow)
+	case !calendar.IsPeriod(r.Window):
+		if _, ok := policy.WindowSeconds([]byte(r.Window)); !ok {
+			add("window", policy.WrongWindow)
+		}
 	case err != nil:
 		add(err.Field, err.Problem)
 	case level < policy.CalendarLevel:

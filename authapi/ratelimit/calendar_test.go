@@ -40,3 +40,22 @@ func TestCalendar_Check(t *testing.T) {
 	e.Cluster.SetLevel(3)
 	e.Want(e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "day"}), 422, "invalid_input")
 }
+
+func TestCheck_WindowAsInFiles(t *testing.T) {
+	t.Parallel()
+	e, key := newChecks(t, nil)
+	for window, seconds := range map[string]int{"10s": 10, "1m": 60, "minute": 60, "1m30s": 90, "0.5h": 1800, "0000060s": 60} {
+		first := verdictOf(t, check(e, key, object{"key": window, "limit": 1, "window": window}))
+		second := verdictOf(t, check(e, key, object{"key": window, "limit": 1, "window_seconds": seconds}))
+		if !first.allowed || second.allowed {
+			t.Errorf("%s: got %+v and %+v, want the counter of %d seconds", window, first, second, seconds)
+		}
+	}
+	e.Want(e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "1m", "algorithm": "token_bucket"}), 200, "")
+	for _, window := range []string{"", "60", "m", "0s", "-1m", "1500ms", "32d", "999999999999d", "fortnight"} {
+		if a := e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": window}); !e.Fields(a)["window"] {
+			t.Errorf("%q: got %s, want window named", window, a.Body)
+		}
+	}
+	e.Want(e.Send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "1m", "time_zone": "UTC"}), 422, "invalid_input")
+}

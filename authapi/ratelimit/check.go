@@ -150,7 +150,7 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 			at = -1
 		}
 		fields = resolveCheck(set, &list[i], &slots[i], at, fields)
-		if list[i].given&fieldPeriod != 0 && s.state.Level() < policy.CalendarLevel {
+		if list[i].byCalendar() && s.state.Level() < policy.CalendarLevel {
 			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
 		}
 		if slots[i].after && buf.reader.atomic {
@@ -294,10 +294,17 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		wrong(fieldLimit, "must be 0 to 1000000000000")
 	}
 	switch {
-	case ch.given&(fieldPeriod|fieldTimeZone|fieldAnchorDay) != 0:
+	case ch.given&fieldWindow != 0 && ch.given&(fieldPeriod|fieldTimeZone|fieldAnchorDay) != 0:
+		wrong(fieldWindow, "must not be given with window, time_zone or anchor_day")
+	case ch.byCalendar() || ch.given&(fieldTimeZone|fieldAnchorDay) != 0:
 		r.Window, r.Algorithm = ch.calendarWindow(wrong), limiter.FixedWindow
+	case ch.given&fieldPeriod != 0:
+		var ok bool
+		if r.Window, ok = policy.WindowSeconds(ch.period); !ok {
+			wrong(fieldPeriod, policy.WrongWindow)
+		}
 	case ch.given&fieldWindow == 0:
-		wrong(fieldWindow, "is required unless a policy or a calendar window is given")
+		wrong(fieldWindow, "is required unless policy or window is given")
 	case r.Window < 1 || r.Window > policy.MaxWindow:
 		wrong(fieldWindow, "must be 1 to 2678400")
 	}
@@ -305,7 +312,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		algorithm, known := checkAlgorithms[string(ch.algorithm)]
 		if r.Algorithm = algorithm; !known {
 			wrong(fieldAlgorithm, "must be sliding_window, fixed_window or token_bucket")
-		} else if ch.given&fieldPeriod != 0 && algorithm != limiter.FixedWindow {
+		} else if ch.byCalendar() && algorithm != limiter.FixedWindow {
 			wrong(fieldAlgorithm, "must be fixed_window for a calendar window")
 		}
 	}
@@ -322,12 +329,17 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 	return r
 }
 
+// byCalendar reports whether the check's window is a period of the calendar.
+func (ch *check) byCalendar() bool {
+	return ch.given&fieldPeriod != 0 && calendar.IsPeriod(string(ch.period))
+}
+
 // calendarWindow returns the calendar window that a check brings along; what is wrong with it goes to wrong.
 func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
 	w, err := calendar.New(string(ch.period), string(ch.timeZone), ch.anchorDay)
 	switch {
-	case ch.given&fieldWindow != 0:
-		wrong(fieldWindow, "must not be given with window, time_zone or anchor_day")
+	case !ch.byCalendar():
+		wrong(fieldPeriod, policy.NoCalendarWindow)
 	case err != nil:
 		wrong(checkNamed([]byte(err.Field), false), err.Problem)
 	}

@@ -69,7 +69,7 @@ var layers = []area{
 			"edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route",
-			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue textfile tick web",
+			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration textfile tick web",
 		},
 	},
 	{

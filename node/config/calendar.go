@@ -43,3 +43,11 @@ func (v *validator) calendar(key string, r RuleConfig) {
 		v.fail(key+".algorithm", `want "fixed_window" for a calendar window, not %s`, logging.Quote(r.Algorithm))
 	}
 }
+
+// Advice implements tomlfile.Adviser.
+func (RuleConfig) Advice(key string) string {
+	if key == "window_seconds" {
+		return `write the window with its unit, as in window = "60s"`
+	}
+	return ""
+}

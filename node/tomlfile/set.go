@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -54,7 +55,7 @@ func (s *Setter) setTable(v reflect.Value, key string, table map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		field, ok := FieldNamed(v, name)
 		if !ok {
-			s.Fail(Join(key, name), "unknown key%s", cmp.Or(belongs(s.root.Type(), key, name), Suggest(name, FieldNames(v.Type()))))
+			s.Fail(Join(key, name), "unknown key%s", cmp.Or(advice(v, name), belongs(s.root.Type(), key, name), Suggest(name, FieldNames(v.Type()))))
 			continue
 		}
 		s.origins.given[Join(key, name)] = true
@@ -208,7 +209,9 @@ func (s *Setter) setDuration(v reflect.Value, key, text string) {
 		s.Fail(key, "%v, not %s%s", err, logging.Quote(text), hint)
 		return
 	}
-	s.extended = s.extended || withDays.MatchString(text) || unitWindows[text] != 0
+	if _, err := time.ParseDuration(text); err != nil && !d.IsPeriod() {
+		s.extended = true
+	}
 	v.SetInt(int64(d))
 }
 
@@ -348,6 +351,19 @@ func setIndex(v reflect.Value, name string, element reflect.Value) {
 		v.Set(reflect.MakeMap(v.Type()))
 	}
 	v.SetMapIndex(reflect.ValueOf(name), element)
+}
+
+// Adviser is a table that knows keys that people expect in it, and where those settings are.
+type Adviser interface {
+	// Advice returns what to write in place of an unknown key, or "".
+	Advice(key string) string
+}
+
+func advice(table reflect.Value, key string) string {
+	if a, ok := table.Addr().Interface().(Adviser); ok && a.Advice(key) != "" {
+		return ": " + a.Advice(key)
+	}
+	return ""
 }
 
 // belongs returns a hint if key is a setting of an enclosing table, otherwise "". The problem is common, because TOML assigns

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"sluice/authapi/duration"
 	"sluice/authapi/textfile"
 )
 
@@ -71,20 +71,12 @@ func (d *Duration) UnmarshalText(text []byte) error {
 
 const fullDay = 24 * time.Hour
 
-var (
-	errDuration = errors.New(`want a duration with its unit, as in "500ms", "1s", "15m", "12h" or "90d"`)
-	withDays    = regexp.MustCompile(`^(-?)([0-9.]{1,20})d([0-9].*)?$`)
-	unitWindows = map[string]time.Duration{"second": time.Second, "minute": time.Minute, "hour": time.Hour}
-)
+var errDuration = errors.New(`want a duration with its unit, as in "500ms", "1s", "15m", "12h" or "90d"`)
 
-// ParseDuration reads every duration in files, variables and flags. It is time.ParseDuration with the unit d for 24 hours, as in
-// "90d" or "1d12h".
+// ParseDuration reads every duration in files, variables and flags; see [duration.Parse].
 func ParseDuration(text string) (time.Duration, error) {
-	if m := withDays.FindStringSubmatch(text); m != nil {
-		text = m[1] + strings.Repeat(m[2]+"h", 24) + m[3] // the library adds the parts exactly, and finds an overflow
-	}
-	d, err := time.ParseDuration(text)
-	if err != nil || Duration(d).IsPeriod() {
+	d, ok := duration.Parse(text)
+	if !ok || Duration(d).IsPeriod() {
 		return 0, errDuration
 	}
 	return d, nil
@@ -95,11 +87,11 @@ func ParseWindow(text string) (Duration, error) {
 	if i := slices.Index(periods, text); i >= 0 {
 		return Day + Duration(i), nil
 	}
-	if d, ok := unitWindows[text]; ok {
-		return Duration(d), nil
+	d, ok := duration.Window([]byte(text))
+	if !ok || Duration(d).IsPeriod() {
+		return 0, errDuration
 	}
-	d, err := ParseDuration(text)
-	return Duration(d), err
+	return Duration(d), nil
 }
 
 // TextProblem returns why text is invalid for any setting, or "". A text must be UTF-8 without control characters or surrounding
