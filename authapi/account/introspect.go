@@ -94,7 +94,10 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	org, owner := s.introspectedBy(c.Principal), c.Principal.Owner
 	in, err := s.introspect(c, token, org)
 	if errors.Is(err, credential.ErrUnknown) {
-		// Another node may have made it an instant ago.
+		// Another node may have made it an instant ago. The caller's limit bounds how often made-up tokens cause this wait.
+		if err := c.SpendWaived(); err != nil {
+			return err
+		}
 		if err := s.cluster.CatchUp(); err != nil {
 			return err
 		}
@@ -106,6 +109,9 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 		return bad
 	case errors.Is(err, credential.ErrUnknown), bad != nil, err == nil && (in == nil || owner != "" && in.Owner != owner),
 		err == nil && c.Principal.IsTest() && in.Environment == credential.EnvLive:
+		if err := c.SpendWaived(); err != nil {
+			return err
+		}
 		c.WriteBody(http.StatusOK, inactive)
 		return nil
 	case err != nil:

@@ -1,6 +1,10 @@
 package edge
 
-import "sluice/authapi/credential"
+import (
+	"slices"
+
+	"sluice/authapi/credential"
+)
 
 // gatherCaller names what a request with a valid credential spends from.
 func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
@@ -12,10 +16,20 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 	case LayerManaging, LayerRegistration, LayerSignIn, LayerRenewal:
 		d.GatherManaging(&cred.Payer)
 	case LayerService:
-		d.GatherOwn(&cred.Payer, cost)
+		d.GatherService(&cred.Payer, cost, slices.Contains(c.edge.cfg.Auth.Introspectors, cred.Principal.OrganizationID))
 	default:
 		d.GatherPayer(&cred.Payer, cost)
 	}
+}
+
+// SpendWaived makes a call of LayerService pay its basic limit after all, if that was waived.
+func (c *Call) SpendWaived() error {
+	if !c.decision.Waived() {
+		return nil
+	}
+	c.Refund()
+	c.decide().GatherOwn(&c.Credential.Payer, 1)
+	return c.take()
 }
 
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an

@@ -29,6 +29,7 @@ const (
 	// LayerRegistration is LayerManaging for a call that creates something without a credential. Every policy may count that.
 	LayerRegistration Layer = 9
 	// LayerService is the caller's own limit alone. It is for calls about somebody else's credential, which pays the policies.
+	// Sellers and introspectors spend none of their basic limit; see [policy.Decision.GatherService].
 	LayerService Layer = 7
 	// LayerDocuments is the limit for public documents. It counts by address and ignores credentials.
 	LayerDocuments Layer = 1

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -111,4 +112,72 @@ func TestKeyVerify_FailuresOfAServiceAreBounded(t *testing.T) {
 		t.Errorf("%d catch-ups, want none", got)
 	}
 	apitest.WantFields(t, e.VerifyKey(service, object{"credential": good}), object{"valid": true})
+}
+
+func TestKeyVerify_SellersAndIntrospectorsSpendNoBasicLimit(t *testing.T) {
+	t.Parallel()
+	const basic, tries = 3, 8
+	own := func(limit, window int64, capped bool) func(*state.APIKey) {
+		return func(k *state.APIKey) { k.RateLimit, k.RateWindow, k.RateCapped = limit, window, capped }
+	}
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Limit.APIKey = limiter.Rule{Limit: basic, Window: 60, Algorithm: limiter.SlidingWindow}
+		c.Auth.Introspectors = []string{"org_introspector"}
+	})
+	e.PutOrganization("org_introspector", "")
+	e.PutOrganization("org_other", "")
+	e.Cluster.PutOrganization(state.Organization{ID: "org_seller", Seller: true})
+	keyOf := func(org, owner string, limit func(*state.APIKey), scopes ...string) string {
+		return e.PutKey(func(k *state.APIKey) {
+			k.OrganizationID, k.Owner = org, owner
+			limit(k)
+		}, scopes...)
+	}
+	none := own(0, 0, true)
+	for name, test := range map[string]struct {
+		org, owner string
+		limit      func(*state.APIKey)
+		want       int
+	}{
+		"seller":                  {"org_seller", "", none, tries},
+		"introspector":            {"org_introspector", "", none, tries},
+		"anybody":                 {"org_other", "", none, basic},
+		"seller's customer":       {"org_seller", "acme", none, basic},
+		"lower own limit":         {"org_seller", "", own(2, 60, true), 2},
+		"higher own limit":        {"org_seller", "", own(5, 60, true), 5},
+		"own limit, other window": {"org_seller", "", own(6, 120, true), 6},
+	} {
+		customer := keyOf(test.org, "acme", own(1000, 60, false))
+		check := object{"credential": customer}
+		for call, send := range map[string]func(by string) apitest.Answer{
+			"verify": func(by string) apitest.Answer { return e.Send("POST", apitest.KeyVerifyPath, by, check) },
+			"verify-many": func(by string) apitest.Answer {
+				return e.Send("POST", apitest.KeyVerifyPath+"-many", by, object{"checks": []object{check}})
+			},
+			"introspect": func(by string) apitest.Answer { return e.Introspect(by, customer) },
+		} {
+			service, passed := keyOf(test.org, test.owner, test.limit, "tokens:introspect"), 0
+			for range tries {
+				if send(service).Status == 200 {
+					passed++
+				}
+			}
+			if passed != test.want {
+				t.Errorf("%s, %s: %d calls passed, want %d", name, call, passed, test.want)
+			}
+		}
+	}
+
+	// Made-up tokens and denied calls still pay. Customers pass while the basic limit is used up.
+	service, customer := keyOf("org_seller", "", none, "tokens:introspect"), keyOf("org_seller", "acme", none)
+	unscoped, check := keyOf("org_seller", "", none), object{"credential": customer}
+	for range basic {
+		e.Want(e.Introspect(service, "junk"), 200, "")
+		e.Want(e.Send("POST", apitest.KeyVerifyPath, unscoped, check), 403, "insufficient_scope")
+	}
+	e.Want(e.Introspect(service, "junk"), 429, "")
+	e.Want(e.Send("POST", apitest.KeyVerifyPath, unscoped, check), 429, "")
+	for i := range basic + 1 {
+		apitest.WantFields(t, e.VerifyKey(service, check), object{"valid": i < basic})
+	}
 }

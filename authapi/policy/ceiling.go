@@ -25,7 +25,7 @@ const nameCeiling = policyAPIKey + ".ceiling"
 // customer could get a fresh limit by changing the window.
 func (set *Set) KeyPayer(k *Key) Payer {
 	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
-	p.organizationTenant = k.Tenant
+	p.organizationTenant, p.seller = k.Tenant, k.Seller
 	p.terms = set.newTerms(k.Plan, k.OrgOverrides, &k.Terms)
 	p.policy, p.group = set.keyPlan(p.terms.plan)
 	if k.Environment == state.EnvTest {

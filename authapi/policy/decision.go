@@ -68,6 +68,8 @@ type Decision struct {
 	sold   bool  // the request is for something that quotas pay for
 	priced bool  // a service states the cost, and a policy with a price selects the request
 	guard  int   // the position of the limit of guardUnpaid, or 0
+	// waived is the one of policies that the request does not spend, or nil; see GatherService.
+	waived *Limit
 
 	set        *policySet  // nil: the layer's policy is alone
 	made       packedLimit // a limit that exists only for this request
@@ -86,7 +88,7 @@ func (d *Decision) Reset() { d.Begin(nil, nil, &Request{}) }
 func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
 	d.Request, d.limits, d.live, d.payer, d.set = *r, limits, set, nil, nil
 	d.n, d.windows, d.shadows, d.guard = 0, 0, 0, 0
-	d.cost, d.sold, d.priced = 0, false, false
+	d.cost, d.sold, d.priced, d.waived = 0, false, false, nil
 	if d.admission != nil && !d.admission.kept {
 		d.admission.reset()
 	} else {
@@ -295,7 +297,7 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 	if d.Hold != nil {
 		return d.takeHold(settings)
 	}
-	if d.Denied || d.free() {
+	if d.Denied || d.free() || d.Waived() {
 		return d.takeRates(), nil
 	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]

@@ -18,6 +18,7 @@ type Payer struct {
 	own limiter.Rule
 	// capped means that policy counts the key besides own.
 	capped bool
+	seller bool // the key's organization is one
 	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
 	shared   bool
 	self     string

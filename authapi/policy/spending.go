@@ -10,8 +10,10 @@ import (
 // If it is known before the admission that a request gets nothing, its quotas are never spent. So a crash cannot lose a
 // refund.
 
-// spares reports whether the i-th charge is of a quota that the request does not spend.
-func (d *Decision) spares(i int) bool { return (d.Denied || d.free()) && d.isSold(i) }
+// spares reports whether the i-th charge is of a quota or a waived limit that the request does not spend.
+func (d *Decision) spares(i int) bool {
+	return d.policies[i] == d.waived || (d.Denied || d.free()) && d.isSold(i)
+}
 
 // free reports whether the request's rule has a cost of 0.
 func (d *Decision) free() bool { return d.sold && d.cost == 0 }
@@ -37,7 +39,7 @@ func (d *Decision) guardUnpaid(p *Payer) {
 // used up, because limits are checked before permissions.
 func (d *Decision) peekAt(i int) (refused bool) {
 	v := &d.verdicts[i]
-	if *v = d.limits.Peek(d.charges[i]); d.spares(i) && (d.free() || v.Outcome != limiter.Refused || Postponed(v) != "") {
+	if *v = d.limits.Peek(d.charges[i]); d.spares(i) && (d.free() || d.Waived() || v.Outcome != limiter.Refused || Postponed(v) != "") {
 		v.Outcome, v.RetryAfter, v.Reason = limiter.Admitted, 0, 0
 	}
 	return v.Outcome == limiter.Refused
