@@ -35,6 +35,9 @@ func errNoSuchKey() *web.Problem {
 }
 
 func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
+	if err := organization.NewKeyStates(s.state, s.clock()).Apply(k); err != nil {
+		return Key{}, err
+	}
 	shown, err := s.operatorKeys([]*state.APIKey{k})
 	if err != nil {
 		return Key{}, err
@@ -72,7 +75,7 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 	return shown, nil
 }
 
-// ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, the
+// ListKeys lists the keys that are not revoked, by organization and age. query has search, limit and cursor, the
 // filters of organization.ReadKeyFilter, and organization_id for those of one organization.
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
@@ -95,13 +98,13 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	}
 	now := s.clock()
 	texts := func(k *state.APIKey) []string {
-		if !filter.Selects(k, now) {
+		if k.RevokedAt != 0 || !filter.Selects(k, now) {
 			return nil
 		}
 		return organization.SearchedTexts(k)
 	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
-	found, err := listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
+	candidates := func(after string, limit int) ([]state.APIKey, error) {
 		organization, id, _ := strings.Cut(after, "\x00")
 		if above != "" {
 			return s.keysAbovePlan(of, organization, id, limit)
@@ -110,6 +113,14 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return filter.Candidates(s.state, of, id, limit)
 		}
 		return s.state.AllKeys(organization, id, limit)
+	}
+	states := organization.NewKeyStates(s.state, now)
+	found, err := listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
+		keys, err := candidates(after, limit)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			err = states.Apply(&keys[i])
+		}
+		return keys, err
 	}, key, texts, func(k *state.APIKey) (*state.APIKey, error) { return k, nil })
 	if err != nil {
 		return Page[Key]{}, err

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -142,5 +143,41 @@ func TestOperator_SearchesKeys(t *testing.T) {
 	query := map[string]string{"search": key["prefix"].(string)}
 	if page, err := e.Server.ListKeys(func(name string) string { return query[name] }); err != nil || len(page.Data) != 1 || page.Data[0].ID != key["id"] {
 		t.Errorf("found %+v, %v", page, err)
+	}
+}
+
+func TestOperator_KeysShowTheStateThatARequestMeets(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	stays, disabled, deleted := e.Register(), e.Register(), e.Register()
+	idOf := func(p apitest.Person, fields object) string { return e.KeyWith(p.Token, p.Org, fields)["id"].(string) }
+	suspended, gone := idOf(stays, object{"owner": "acme"}), idOf(deleted, nil)
+	want := map[string]string{idOf(stays, nil): "null", suspended: `"owner"`, idOf(disabled, nil): `"user"`}
+	e.Want(e.Send("PATCH", "/api/v1/organizations/"+stays.Org+"/owners/acme", stays.Token, object{"enabled": false}), 200, "")
+	e.Want(e.Send("DELETE", "/api/v1/auth/me", deleted.Token, object{"password": apitest.GoodPassword}), 204, "")
+	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, disabled.ID, true, ""); err != nil {
+		t.Fatal(err)
+	}
+
+	got := map[string]string{}
+	for _, key := range collect(t, e.Server.ListKeys, nil) {
+		got[key.ID] = apitest.Encode(key.DisabledBy)
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the keys are disabled by %v, want %v", got, want)
+	}
+	if enabled := collect(t, e.Server.ListKeys, map[string]string{"enabled": "true"}); len(enabled) != 1 {
+		t.Errorf("%d keys are listed as enabled, want 1", len(enabled))
+	}
+	if key, err := e.Server.FindKey(gone); err != nil || key.RevokedAt == nil {
+		t.Errorf("the key of a deleted organization is not shown as revoked: %+v, %v", key, err)
+	}
+	users, organizations := collect(t, e.Server.ListUsers, nil), collect(t, e.Server.ListOrganizations, nil)
+	if len(users) != 2 || len(organizations) != 2 {
+		t.Errorf("%d users and %d organizations are listed, want 2 of each", len(users), len(organizations))
+	}
+	apitest.WantFields(t, e.Send("GET", "/api/v1/api-keys/"+suspended, stays.Token, nil).Object(t), object{"enabled": false})
+	if list := e.Send("GET", "/api/v1/api-keys?disabled_by=owner", stays.Token, nil); len(list.Object(t)["data"].([]any)) != 1 {
+		t.Errorf("got %s, want the key of acme", list.Body)
 	}
 }

@@ -74,16 +74,24 @@ func listForOperator[E, T any](s *Service, list, of string, query func(name stri
 	return page, nil
 }
 
-// ListUsers lists users, deleted ones too, the oldest first. query has search, limit and cursor.
+// ListUsers lists the users that are not deleted, the oldest first. query has search, limit and cursor.
 func (s *Service) ListUsers(query func(name string) string) (Page[User], error) {
 	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID },
-		func(u *state.User) []string { return []string{u.ID, u.Username, u.Email} }, s.operatorUser)
+		func(u *state.User) []string { return unlessDeleted(u.DeletedAt, u.ID, u.Username, u.Email) }, s.operatorUser)
 }
 
-// ListOrganizations lists organizations, deleted ones too, the oldest first. query has search, limit and cursor.
+// ListOrganizations lists the organizations that are not deleted, the oldest first. query has search, limit and cursor.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
-		func(o *state.Organization) []string { return []string{o.ID, o.Name} }, showOrganization)
+		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, showOrganization)
+}
+
+// unlessDeleted returns the texts in which a search looks. A deleted record has none, so that no list shows it.
+func unlessDeleted(deletedAt int64, texts ...string) []string {
+	if deletedAt != 0 {
+		return nil
+	}
+	return texts
 }
 
 func showOrganization(o *state.Organization) (Organization, error) {

@@ -146,6 +146,9 @@ func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := NewKeyStates(s.state, c.Now).Apply(&key); err != nil {
+		return nil, err
+	}
 	return NewKeyBody(c.Settings, &key, a, &state.KeyUsage{}), nil
 }
 

@@ -43,6 +43,9 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 		return err
 	}
 	c.HTTP.Response.Header.Set("ETag", key.ETag())
+	if err := NewKeyStates(s.state, c.Now).Apply(key); err != nil {
+		return err
+	}
 	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, a, &usage[0]))
 }
 
@@ -133,6 +136,7 @@ func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
 
 // selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysScanned.
 func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter KeyFilter) (keys []state.APIKey, next string, err error) {
+	states := NewKeyStates(s.state, c.Now)
 	for looked := 0; ; {
 		page := KeyPage
 		if filter == (KeyFilter{}) && looked == 0 {
@@ -143,6 +147,9 @@ func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter 
 			return nil, "", err
 		}
 		for i := range batch {
+			if err := states.Apply(&batch[i]); err != nil {
+				return nil, "", err
+			}
 			if batch[i].RevokedAt == 0 && filter.Selects(&batch[i], c.Now) {
 				if len(keys) == limit {
 					return keys, keys[limit-1].ID, nil

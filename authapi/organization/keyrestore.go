@@ -50,9 +50,12 @@ func (s *Service) handleRestoreKeys(c *edge.Call) error {
 	if err := s.proposeUpdates(c, cmds); err != nil {
 		return err
 	}
-	restored := keys[:0]
+	restored, states := keys[:0], NewKeyStates(s.state, c.Now)
 	for i := range cmds {
 		key, err := s.state.Key(cmds[i].KeyID)
+		if err == nil && key != nil {
+			err = states.Apply(key)
+		}
 		if err != nil {
 			return err
 		}

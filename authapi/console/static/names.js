@@ -96,7 +96,7 @@ export const useOrganizations = () => useData(() => admin('GET /v1/organizations
 export const organizationField = component((/** @type {{name: string, value: string, required?: boolean}} */ props) => {
   const { data, error } = useOrganizations();
   if (error || data?.next_cursor) return field({ ...props, key: 'id', label: 'Organization', placeholder: 'its id: org_…' });
-  const all = (data?.data ?? []).filter((o) => !o.deleted_at || o.id === props.value).sort((a, b) => a.name.localeCompare(b.name));
+  const all = [...(data?.data ?? [])].sort((a, b) => a.name.localeCompare(b.name));
   const names = all.map((o) => [o.id, all.some((other) => other !== o && other.name === o.name) ? `${o.name} (${o.id})` : o.name]);
   const options = { '': props.required ? 'choose one' : 'all', ...(props.value && { [props.value]: props.value }), ...Object.fromEntries(names) };
   return field({ ...props, label: 'Organization', options });

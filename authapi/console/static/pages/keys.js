@@ -92,7 +92,7 @@ export const key = component((/** @type {Place} */ { id }) => {
       k && !k.revoked_at && mayManage(k.organization_id) && [
         isOperator() ? button('Set limit', () => setLimit(k)) : button('Edit', () => edit(k)),
         button('Rotate', () => rotate(k)),
-        (isOperator() || k.disabled_by !== 'operator') && button(k.enabled ? 'Disable' : 'Enable', () => toggle(k)),
+        (isOperator() || k.disabled_by !== 'operator') && button(switchedOn(k) ? 'Disable' : 'Enable', () => toggle(k)),
         button('Revoke', () => revoke(k), { look: 'bad' }),
       ]),
     loaded(state, (k) => [
@@ -239,9 +239,12 @@ const rotate = (k) => change({
   done: secretOnce,
 });
 
+/** A disabled owner or user stops a key, but leaves its own switch on. @param {Key} k */
+const switchedOn = (k) => k.enabled || k.disabled_by === 'owner' || k.disabled_by === 'user';
+
 /** @param {Key} k */
 function toggle(k) {
-  const { id, enabled } = k;
+  const [id, enabled] = [k.id, switchedOn(k)];
   const [action, label] = enabled ? ['disable', 'Disable'] : ['enable', 'Enable'];
   change({
     title: `${label} ${quoted(k)}`, action: label,

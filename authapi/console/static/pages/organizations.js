@@ -24,7 +24,7 @@ export const organizations = component((/** @type {Place} */ { query: { search }
     card('', pages('Organizations', list, search
       ? empty('No organization matches', 'Try a shorter part of the name.')
       : empty('No organizations yet', 'Every user has one. Create a user on the page “Users”.'), [
-      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.deleted_at ? tag('deleted', 'bad') : o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good')]],
+      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good')]],
       ['Id', 5, (o) => code(o.id), 'wide'],
       !isOperator() && ['Your role', 2, (o) => o.role],
       ['Plan', 2, (o) => o.plan ?? 'none'],

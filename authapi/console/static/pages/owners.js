@@ -17,8 +17,7 @@ import { explain, missingNodes, refusalTable } from './why.js';
 export const owners = (/** @type {Place} */ { query }) => [heading('Owners'), organizationID() ? list({ org: organizationID(), query }) : ofFirstSeller({ query })];
 
 /** An operator who has chosen no organization sees the one that is most likely to have customers. */
-const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => loaded(useOrganizations(), ({ data }) => {
-  const all = data.filter((o) => !o.deleted_at);
+const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => loaded(useOrganizations(), ({ data: all }) => {
   const first = all.find((o) => o.seller) ?? all.find((o) => !o.personal) ?? all[0];
   return first ? list({ org: first.id, query }) : card('', noOwners());
 }));
