@@ -23,7 +23,9 @@ const (
 
 func (a *Server) settingsNow(r *http.Request) (adminapi.Settings, error) {
 	a.editor.CatchUp(r.Context())
-	return a.settings.Status(a.settings.Newest()), nil
+	out := a.settings.Status(a.settings.Newest())
+	out.InForce = a.settings.Document()
+	return out, nil
 }
 
 func (a *Server) settingsVersions(r *http.Request) (adminapi.SettingsVersions, error) {

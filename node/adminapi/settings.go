@@ -27,6 +27,8 @@ type SettingsVersion struct {
 type Settings struct {
 	SettingsVersion
 	Text string `json:"text"` // TOML, as it was applied
+	// InForce has all live settings in force on the answering node as TOML, also those from its file. Only [GetSettings] sets it.
+	InForce string `json:"in_force,omitempty"`
 	// Running is the version in force on the answering node. If it is not the newest, Problem says why.
 	Running uint64 `json:"running"`
 	Problem string `json:"problem,omitempty"`
@@ -60,7 +62,7 @@ type SettingsRollback struct {
 // SettingsPlan says what applying a document would do.
 type SettingsPlan struct {
 	Version uint64          `json:"version"` // the newest now
-	Same    bool            `json:"same"`    // the document is the newest version's, byte for byte
+	Same    bool            `json:"same"`    // the document is the newest version's, or Settings.InForce
 	Changes []SettingChange `json:"changes"` // on the answering node; others may have other configurations
 	Notes   []string        `json:"notes"`
 }

@@ -9,6 +9,7 @@ import (
 
 	"sluice/node"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
 )
 
 // Checking and applying settings refuse the same documents, and warn of the same consequences.
@@ -31,7 +32,7 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 		{text: "[plans.pro]\nlimit = 0\n", note: "plans.pro has a limit of 0"},
 		{text: "[plans.pro]\nlimit = 0 # still\n", note: "plans.pro has a limit of 0"},
 		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan"},
-		{text: "[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n", note: "rules differ by host"},
+		{text: "auth.registration = 'closed'\n[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n", note: "rules differ by host"},
 	} {
 		var checked, applied node.SettingsApplied
 		for _, p := range []node.AdminProblem{
@@ -54,5 +55,29 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 	}
 	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", node.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
 		t.Errorf("rollback to version 0: %s", p.Error())
+	}
+}
+
+func TestSettings_CountOwnersWhoLoseAPlan(t *testing.T) {
+	t.Parallel()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin)).Members[0]
+	put(t, m, 0, "[plans.pro]\nlimit = 600\n[plans.free]\nlimit = 1\n")
+	user := nodetest.Register("anna")
+	org := user.Organization.ID
+	for _, cmd := range []state.Command{user, state.SetOrgTerms{OrganizationID: org, Seller: new(true)}} {
+		if _, err := m.Node.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), cmd); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for owner, plan := range map[string]string{"a": "pro", "b": "pro", "c": "free"} {
+		p := settingsCall(t, m, http.MethodPost, "/v1/organizations/"+org+"/owners/"+owner, map[string]string{"plan": plan}, new(any))
+		if p.Code != "" {
+			t.Fatal(p.Detail)
+		}
+	}
+	var plan node.SettingsApplied
+	settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: new("[plans.free]\nlimit = 1\n")}, &plan)
+	if want := "plans.pro is removed: 2 owners lose their plan"; len(plan.Notes) != 1 || !strings.Contains(plan.Notes[0], want) {
+		t.Errorf("got the notes %q, want one with %q", plan.Notes, want)
 	}
 }

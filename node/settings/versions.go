@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -57,6 +56,11 @@ func (lv *Live) Status(s state.Settings) adminapi.Settings {
 	return out
 }
 
+// Document returns all live settings in force on this node, including those from its own configuration.
+func (lv *Live) Document() string { return lv.now.Load().document() }
+
+func (r *runningSettings) document() string { return r.live.Document(r.text) }
+
 // Kept returns a stored version. Version 0 always exists and has no settings.
 func (lv *Live) Kept(version uint64) (state.Settings, error) {
 	kept := lv.fsm.Settings()
@@ -77,12 +81,16 @@ func (lv *Live) Kept(version uint64) (state.Settings, error) {
 
 // Plan checks a document and says what applying it would change.
 func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
+	running, newest := lv.now.Load(), lv.Newest()
+	if running.version == newest.Version && text != newest.Text && strings.TrimSpace(text) == strings.TrimSpace(running.document()) {
+		// A new version would change something: it would override the files of all nodes with this one's.
+		return adminapi.SettingsPlan{Version: newest.Version, Same: true, Changes: []adminapi.SettingChange{}, Notes: []string{}}, nil
+	}
 	base := lv.settingsBase()
 	next, err := base.WithSettings(source, text)
 	if err != nil {
 		return adminapi.SettingsPlan{}, settingsProblem(err)
 	}
-	running, newest := lv.now.Load(), lv.Newest()
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
 	plan := adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,
@@ -108,51 +116,6 @@ func (lv *Live) RefuseEmpty(source, text string) error {
 			source+" has no settings; to remove all live settings and use each node's own configuration, run `sluice settings rollback 0`")
 	}
 	return nil
-}
-
-const (
-	// countTimeout bounds the count of organizations, so that settings can be applied in a cluster of any size.
-	countTimeout = time.Second
-	countPage    = 1000
-)
-
-// lostPlanNotes says how many organizations have a plan that is in before and not in after.
-func (lv *Live) lostPlanNotes(before, after map[string]config.RuleConfig) (notes []string, err error) {
-	counts := map[string]int{}
-	for name := range before {
-		if _, stays := after[name]; !stays {
-			counts[name] = 0
-		}
-	}
-	partial := ""
-	for last, began := "", time.Now(); len(counts) > 0; {
-		page, err := lv.fsm.View().Organizations(last, countPage)
-		if err != nil {
-			return nil, fmt.Errorf("count organizations: %w", err)
-		}
-		for _, org := range page {
-			if _, removed := counts[org.Plan]; removed && org.DeletedAt == 0 {
-				counts[org.Plan]++
-			}
-			last = org.ID
-		}
-		if len(page) < countPage {
-			break
-		}
-		if time.Since(began) > countTimeout {
-			partial = "at least "
-			break
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		switch n := counts[name]; {
-		case n == 1:
-			notes = append(notes, fmt.Sprintf("plans.%s is removed: %s1 organization loses its plan and gets the default limits", name, partial))
-		case n > 1 || partial != "":
-			notes = append(notes, fmt.Sprintf("plans.%s is removed: %s%d organizations lose their plan and get the default limits", name, partial, n))
-		}
-	}
-	return notes, nil
 }
 
 // settingsProblem tells every problem with its place.

@@ -47,9 +47,7 @@ func (l *Listing) Always(names ...string) {
 			l.values = append(l.values, Value{key, valueText(field)})
 			continue
 		}
-		entries := field.MapKeys()
-		slices.SortFunc(entries, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
-		for _, entry := range entries {
+		for _, entry := range sortedKeys(field) {
 			l.values = append(l.values, Value{key + "." + entry.String(), valueText(field.MapIndex(entry))})
 		}
 	}
@@ -98,8 +96,20 @@ func valueText(v reflect.Value) string {
 			texts[i] = valueText(v.Index(i))
 		}
 		return "[" + strings.Join(texts, ", ") + "]"
+	case v.Kind() == reflect.Map:
+		var pairs []string
+		for _, name := range sortedKeys(v) {
+			pairs = append(pairs, valueText(name)+" = "+valueText(v.MapIndex(name)))
+		}
+		return inlineTable(pairs)
 	case v.Kind() == reflect.String || v.Type() == reflect.TypeFor[Duration]():
 		return fmt.Sprintf("%q", v.Interface())
 	}
 	return fmt.Sprint(v.Interface())
+}
+
+func sortedKeys(table reflect.Value) []reflect.Value {
+	keys := table.MapKeys()
+	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
+	return keys
 }

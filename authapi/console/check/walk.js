@@ -298,6 +298,11 @@ const steps = {
     const inForce = (limit) => until(`a limit of ${limit}`, async () =>
       (await fetch(`${cluster.users[2]}/api/v1/auth/verify`, { method: 'HEAD' })).headers.get('X-RateLimit-Limit') === limit);
     await operator.visit('Settings');
+    const shown = await operator.page.getByLabel('Limits, plans, policies and routes, as TOML').inputValue();
+    assert.match(shown, /\[limits\.anonymous\]\nlimit = 1000\n.*\[\[routes\]\]/s);
+    await operator.send('Check');
+    await operator.see('No value changes');
+    await operator.inspect('settings in force');
     await edit(-20);
     await operator.send('Check');
     await operator.see('Line 2');

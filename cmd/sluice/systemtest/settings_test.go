@@ -116,8 +116,16 @@ redirect_uris = ["https://app.example.com/in"]
 		t.Errorf("without a terminal: code %d: %s", code, text)
 	}
 	holds(time.Now(), described("/invoices", request{}), http.StatusOK, "7")
-	if got := c.operate(t, 3, "policy", "show"); got != first {
+	if got := c.operate(t, 3, "policy", "show", "--version", "1"); got != first {
 		t.Errorf("node 3 shows\n%s", got)
+	}
+
+	shown := c.operate(t, 3, "settings", "show")
+	if !strings.HasPrefix(shown, strings.TrimSpace(first)) || !strings.Contains(shown, "[limits.documents]") {
+		t.Errorf("node 3 shows as in force\n%s", shown)
+	}
+	if out := c.operate(t, 3, "settings", "apply", "--yes", file("shown.toml", shown)); out != "version 1 is the same\n" {
+		t.Errorf("applying the settings in force: %s", out)
 	}
 
 	second := file("second.toml", strings.Replace(first, "limit = 7", "limit = 8", 1))

@@ -12,8 +12,6 @@ import { mayOperate } from '../viewer.js';
 const draft = shared(/** @type {{text: string, from: number} | null} */ (null));
 addEventListener('beforeunload', (event) => draft.get() && event.preventDefault());
 
-const example = '# Nothing is applied, so each node uses its own file.\n# Write what shall hold for all nodes, for example:\n\n[limits.anonymous]\nlimit = 20\n\n[plans.gold]\nlimit = 5000';
-
 /** @param {SettingsPlan} plan */
 const difference = ({ changes, notes }) => [
   changes.length ? table('Changes', changes, [
@@ -47,7 +45,8 @@ export const settings = component(() => {
   const [checked, setChecked] = useState(/** @type {{text: string, plan: SettingsPlan} | null} */ (null));
   const { error, run } = useAction();
   return [heading('Settings'), loaded(state, ([now, { data: versions }]) => {
-    const { text, from } = edited ?? { text: now.text, from: now.version };
+    const current = now.in_force ?? now.text; // a balancer may reach a node of an earlier release
+    const { text, from } = edited ?? { text: current, from: now.version };
     /** @param {number} version */
     const overtaken = (version) => version !== from && note(`Version ${version} was applied while you edited version ${from}. Your text would replace it.`, 'bad');
     async function apply() {
@@ -66,9 +65,9 @@ export const settings = component(() => {
     return html`<div class="columns">
       <div class="stack">${card(`Version ${from}${edited ? ', edited' : ''}`, [
         field({
-          label: 'Limits, plans, policies and routes, as TOML', name: 'text', rows: 22, value: text, placeholder: example,
-          hint: 'A section replaces the whole section of each node’s own file.',
-          onInput: (/** @type {{target: HTMLTextAreaElement}} */ { target }) => draft.set(target.value === now.text ? null : { text: target.value, from }),
+          label: 'Limits, plans, policies and routes, as TOML', name: 'text', rows: 22, value: text,
+          hint: 'These settings are in force. Once you apply a change, each section here replaces that section of each node’s own file.',
+          onInput: (/** @type {{target: HTMLTextAreaElement}} */ { target }) => draft.set(target.value === current ? null : { text: target.value, from }),
         }),
         row(
           button('Check', () => run(async () => setChecked({ text, plan: await check({ text }) }))),

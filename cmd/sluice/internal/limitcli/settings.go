@@ -2,6 +2,7 @@ package limitcli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 
 // SettingsCommand is `sluice settings`.
 type SettingsCommand struct {
-	Show     settingsShowCommand     `cmd:"" help:"Print the settings that were applied to the running cluster."`
+	Show     settingsShowCommand     `cmd:"" help:"Print the live settings in force, ready to edit and apply."`
 	Diff     settingsDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
 	Apply    settingsApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
 	History  settingsHistoryCommand  `cmd:"" help:"List the versions that are kept."`
@@ -26,7 +27,7 @@ type SettingsCommand struct {
 }
 
 type settingsShowCommand struct {
-	Version *uint64 `placeholder:"NUMBER" help:"Show this version instead of the newest."`
+	Version *uint64 `placeholder:"NUMBER" help:"Show only the text that was applied as this version."`
 	adminclient.Flags
 }
 
@@ -42,7 +43,7 @@ func (c *settingsShowCommand) Run(ctx context.Context, env shell.Env) error {
 		if s.Problem != "" {
 			fmt.Fprintf(env.Stderr, "! the node uses version %d: %s\n", s.Running, s.Problem)
 		}
-		_, err := io.WriteString(w, s.Text)
+		_, err := io.WriteString(w, cmp.Or(s.InForce, s.Text))
 		return err
 	})
 }

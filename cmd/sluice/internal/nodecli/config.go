@@ -10,7 +10,7 @@ import (
 // ConfigCommand is `sluice config`.
 type ConfigCommand struct {
 	Check configCheckCommand `cmd:"" help:"Report every mistake with its line."`
-	Show  configShowCommand  `cmd:"" help:"Print the effective values, secrets masked."`
+	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with all defaults, secrets masked. Live settings may override it."`
 }
 
 type configCheckCommand struct {
@@ -51,6 +51,7 @@ func (c *configShowCommand) Run(env shell.Env) error {
 	if err != nil {
 		return err
 	}
+	fmt.Fprintln(env.Stdout, "# Live settings may override these values. `sluice settings show` prints those in force.")
 	return cfg.Show(env.Stdout)
 }
 
