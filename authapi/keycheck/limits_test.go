@@ -154,7 +154,7 @@ func TestKeyVerify_SellersAndIntrospectorsSpendNoBasicLimit(t *testing.T) {
 			"verify-many": func(by string) apitest.Answer {
 				return e.Send("POST", apitest.KeyVerifyPath+"-many", by, object{"checks": []object{check}})
 			},
-			"introspect": func(by string) apitest.Answer { return e.Introspect(by, customer) },
+			"introspect": func(by string) apitest.Answer { return e.Form("/oauth2/introspect", by, "token="+customer) },
 		} {
 			service, passed := keyOf(test.org, test.owner, test.limit, "tokens:introspect"), 0
 			for range tries {
@@ -175,7 +175,7 @@ func TestKeyVerify_SellersAndIntrospectorsSpendNoBasicLimit(t *testing.T) {
 		e.Want(e.Introspect(service, "junk"), 200, "")
 		e.Want(e.Send("POST", apitest.KeyVerifyPath, unscoped, check), 403, "insufficient_scope")
 	}
-	e.Want(e.Introspect(service, "junk"), 429, "")
+	e.Want(e.Form("/oauth2/introspect", service, "token=junk"), 429, "")
 	e.Want(e.Send("POST", apitest.KeyVerifyPath, unscoped, check), 429, "")
 	for i := range basic + 1 {
 		apitest.WantFields(t, e.VerifyKey(service, check), object{"valid": i < basic})
