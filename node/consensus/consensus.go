@@ -8,8 +8,8 @@
 // before it touched the log, or unknown. Temporary refusals and unknown outcomes are retried until the deadline. The state
 // machine remembers the request id, so the command takes effect once.
 //
-// After a success the node waits until it has applied the entry itself, so that its next read sees the write. On an idle
-// follower that adds 10 to 20 ms. A node's own proposals and forwarded ones are bounded separately, so that neither kind can
+// After a success the node waits until it has applied the entry itself, so that its next read sees the write. The leader
+// sends it the commit index at once. A node's own proposals and forwarded ones are bounded separately, so that neither kind can
 // crowd out the other.
 //
 // # Freshness
@@ -221,12 +221,16 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 	return check()
 }
 
-func (rp *Replica) serveForward(ctx context.Context, _ string, envelope []byte) (state.Result, error) {
+func (rp *Replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
 	k := rp.Running()
 	if k == nil || !k.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	return rp.proposer.serve(ctx, envelope)
+	result, err := rp.proposer.serve(ctx, envelope)
+	if err == nil {
+		k.announceCommit(caller)
+	}
+	return result, err
 }
 
 // serveBarrier returns an index that proves freshness. It commits a barrier unless heartbeats give the proof within maxDelay.

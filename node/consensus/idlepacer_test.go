@@ -57,7 +57,8 @@ func TestRaftPipeline_RestsOnlyWhileAllIsSaid(t *testing.T) {
 			}
 			began := time.Now()
 			args := &raft.AppendEntriesRequest{PrevLogEntry: tt.previous, LeaderCommitIndex: tt.commit, Entries: tt.entries}
-			_, err = raftPipeline{inner, time.Second, p}.AppendEntries(args, new(raft.AppendEntriesResponse))
+			pipeline := &raftPipeline{AppendPipeline: inner, timeout: time.Second, pacer: p}
+			_, err = pipeline.AppendEntries(args, new(raft.AppendEntriesResponse))
 			if rested := time.Since(began); err != nil || rested != tt.want {
 				t.Errorf("%s: rested for %v, want %v; error %v", name, rested, tt.want, err)
 			}

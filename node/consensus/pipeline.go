@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"io"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +24,7 @@ type raftTransport struct {
 	pacer      *idlePacer
 	answered   func(raft.ServerID) // is told of each heartbeat that got an answer
 	heartbeats *heartbeats
+	pipelines  *sync.Map // see Raft.pipelines
 	// awaitAnswer blocks while a follower answers no heartbeat of the given term.
 	awaitAnswer func(id string, term uint64)
 	// room returns an error if a node has no room for a snapshot of so many bytes.
@@ -92,24 +94,54 @@ func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serve
 	if err != nil {
 		return nil, err
 	}
-	return raftPipeline{p, t.timeout, t.pacer}, nil
+	pipeline := &raftPipeline{AppendPipeline: p, timeout: t.timeout, pacer: t.pacer}
+	pipeline.unregister = func() { t.pipelines.CompareAndDelete(id, pipeline) }
+	t.pipelines.Store(id, pipeline)
+	return pipeline, nil
 }
 
 type raftPipeline struct {
 	raft.AppendPipeline
-	timeout time.Duration
-	pacer   *idlePacer
+	timeout    time.Duration
+	pacer      *idlePacer
+	unregister func()
+
+	mu   sync.Mutex                // held while a call is sent
+	next raft.AppendEntriesRequest // continues after the last call, and has no entries
+}
+
+// Close implements raft.AppendPipeline.
+func (p *raftPipeline) Close() error {
+	p.unregister()
+	return p.AppendPipeline.Close()
+}
+
+// closeIfStuck closes the connection unless the returned timer is stopped in time.
+func (p *raftPipeline) closeIfStuck() *time.Timer {
+	return time.AfterFunc(p.timeout, func() {
+		// This only closes a connection, so the error does not matter.
+		_ = p.AppendPipeline.Close()
+	})
+}
+
+// send sends one call. The caller holds mu.
+func (p *raftPipeline) send(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.next = *args
+	p.next.Entries = nil
+	if n := len(args.Entries); n > 0 {
+		p.next.PrevLogEntry, p.next.PrevLogTerm = args.Entries[n-1].Index, args.Entries[n-1].Term
+	}
+	return p.AppendPipeline.AppendEntries(args, resp)
 }
 
 // AppendEntries implements raft.AppendPipeline. If sending takes too long, it closes the pipeline, and Raft opens a new one. If
 // the follower confirms that it knows everything, the call returns only when the sender's rest ends.
-func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(args)
-	timer := time.AfterFunc(p.timeout, func() {
-		// This only closes a connection, so the error does not matter.
-		_ = p.Close()
-	})
-	future, err := p.AppendPipeline.AppendEntries(args, resp)
+	p.mu.Lock()
+	timer := p.closeIfStuck()
+	future, err := p.send(args, resp)
+	p.mu.Unlock()
 	settled := err == nil && p.pacer.settles(args) && future.Error() == nil && resp.Success
 	if open := timer.Stop(); open && settled {
 		p.pacer.rest(args)

@@ -26,7 +26,7 @@ func (p stuckPipeline) Close() error {
 // A sender whose pipeline has lost its reader gets away.
 func TestRaftPipeline_LosesItsReader(t *testing.T) {
 	t.Parallel()
-	p := raftPipeline{stuckPipeline{closed: make(chan struct{})}, 10 * time.Millisecond, new(idlePacer)}
+	p := &raftPipeline{AppendPipeline: stuckPipeline{closed: make(chan struct{})}, timeout: 10 * time.Millisecond, pacer: new(idlePacer)}
 	done := make(chan error, 1)
 	go func() {
 		_, err := p.AppendEntries(new(raft.AppendEntriesRequest), new(raft.AppendEntriesResponse))

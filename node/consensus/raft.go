@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// commitTimeout is how long an idle follower waits to learn of a commit. Raft randomizes it up to twice this value, and has
-	// no call to tell followers at once. A write through a follower waits this long. See idlePacer for what an idle leader does.
+	// commitTimeout is how long an idle follower waits to learn of a commit. Raft randomizes it up to twice this value.
+	// A follower that has forwarded the entry does not wait: see announceCommit. See idlePacer for what an idle leader does.
 	commitTimeout = 10 * time.Millisecond
 	// raftTimeout bounds one exchange between Raft peers.
 	raftTimeout = 5 * time.Second
@@ -79,6 +79,7 @@ type Raft struct {
 	may func(ctx context.Context, k *Raft, envelope []byte) error
 
 	heartbeats heartbeats
+	pipelines  sync.Map // the open *raftPipeline of each raft.ServerID
 	gate       batchGate
 	appends    *operations
 	stable     raft.StableStore
@@ -218,7 +219,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	c.NotifyCh = k.notify
 	trans := raftTransport{
 		timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer,
-		heartbeats: &k.heartbeats,
+		heartbeats: &k.heartbeats, pipelines: &k.pipelines,
 	}
 	trans.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},

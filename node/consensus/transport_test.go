@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,7 +33,7 @@ func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 			}
 		}
 	}()
-	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer)}
+	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), pipelines: new(sync.Map)}
 	pipeline, err := leader.AppendEntriesPipeline("f", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
