@@ -35,11 +35,13 @@ type handle struct {
 	readers readers
 	keys    *hashIndex  // follows the commits
 	plans   *planIndex  // likewise
+	quotas  *quotaCache // likewise
 	touched atomic.Bool // there are, or were, records of record.KeyUse, which only logs older than KeyUsage make
 }
 
 func newHandle(db *badger.DB, dir string) *handle {
 	h := &handle{db: db, dir: dir, idle: make(chan struct{}), keys: new(hashIndex), plans: newPlanIndex()}
+	h.quotas = newQuotaCache(quotaCacheBytes)
 	h.refs.Store(1)
 	return h
 }
