@@ -12,9 +12,6 @@ package quota
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"sluice/limiter/internal/rule"
 )
@@ -64,38 +61,6 @@ func TenantKey(tenant uint64) []byte {
 
 // ErrInvalid means that a command has impossible values. Only a bug in the proposer causes it.
 var ErrInvalid = errors.New("invalid command for quotas")
-
-var encoder, decoder = codec()
-
-func codec() (cbor.EncMode, cbor.DecMode) {
-	enc, err := cbor.CoreDetEncOptions().EncMode()
-	dec, err2 := cbor.DecOptions{ExtraReturnErrors: cbor.ExtraDecErrorUnknownField}.DecMode()
-	if err := errors.Join(err, err2); err != nil {
-		panic(err) // the options are constant
-	}
-	return enc, dec
-}
-
-// Encode returns the bytes of one of this package's values or commands. Equal values give equal bytes.
-func Encode(v any) []byte {
-	b, err := encoder.Marshal(v)
-	if err != nil {
-		panic(err) // these types hold only numbers, texts and lists
-	}
-	return b
-}
-
-// Decode reads what Encode wrote. If value is nil, it returns the zero T.
-func Decode[T any](value []byte) (*T, error) {
-	v := new(T)
-	if value == nil {
-		return v, nil
-	}
-	if err := decoder.Unmarshal(value, v); err != nil {
-		return v, fmt.Errorf("decode %T: %w", v, err)
-	}
-	return v, nil
-}
 
 // Check returns an error if this version cannot read a stored value.
 func Check(key, value []byte) (err error) {

@@ -1,0 +1,270 @@
+package quota
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// The cbor tags and the library define the bytes of all values. The types that each item touches also have a list in fields.go, from
+// which a coder makes the same bytes without reflection.
+
+var encoder, decoder = codec()
+
+func codec() (cbor.EncMode, cbor.DecMode) {
+	enc, err := cbor.CoreDetEncOptions().EncMode()
+	dec, err2 := cbor.DecOptions{ExtraReturnErrors: cbor.ExtraDecErrorUnknownField}.DecMode()
+	if err := errors.Join(err, err2); err != nil {
+		panic(err) // the options are constant
+	}
+	return enc, dec
+}
+
+var writers = sync.Pool{New: func() any { return &coder{writing: true} }}
+
+// Encode returns the bytes of one of this package's values or commands. Equal values give equal bytes. A pointer is encoded faster
+// than a value, and must not be nil.
+func Encode(v any) []byte {
+	c := writers.Get().(*coder)
+	defer writers.Put(c)
+	c.data = c.data[:0]
+	if c.value(v) {
+		return bytes.Clone(c.data)
+	}
+	b, err := encoder.Marshal(v)
+	if err != nil {
+		panic(err) // these types hold only numbers, texts and lists
+	}
+	return b
+}
+
+// Decode reads what Encode wrote. If value is nil, it returns the zero T. The result shares no memory with value.
+func Decode[T any](value []byte) (*T, error) {
+	v := new(T)
+	if value == nil || decodeListed(value, v) {
+		return v, nil
+	}
+	*v = *new(T)
+	if err := decoder.Unmarshal(value, v); err != nil {
+		return v, fmt.Errorf("decode %T: %w", v, err)
+	}
+	return v, nil
+}
+
+// decodeListed decodes into the zero value that v points to. If it returns false, the library must decide what the bytes mean.
+func decodeListed(value []byte, v any) bool {
+	c := coder{data: value}
+	return c.value(v) && !c.failed && len(c.data) == 0
+}
+
+// The first bytes of CBOR's items (RFC 8949, section 3). The low five bits hold a small number, or the size of a larger one.
+const (
+	cborUint     = 0 << 5
+	cborNegative = 1 << 5
+	cborBytes    = 2 << 5
+	cborText     = 3 << 5
+	cborArray    = 4 << 5
+	cborMap      = 5 << 5
+	cborTrue     = 7<<5 | 21
+	cborLowBits  = 31
+)
+
+// presence says whether a field with the zero value is written.
+type presence bool
+
+const always, omitZero presence = true, false
+
+// coder either writes or reads the fields that it is shown. If it writes, it does not change them.
+type coder struct {
+	writing bool
+	data    []byte // written so far, or still to be read
+	fields  uint64 // of the current struct: written so far, or still to be read
+	failed  bool
+}
+
+func (c *coder) fail() { c.failed, c.data = true, nil }
+
+func appendHead(b []byte, major byte, n uint64) []byte {
+	switch {
+	case n < 24:
+		return append(b, major|byte(n))
+	case n <= math.MaxUint8:
+		return append(b, major|24, byte(n))
+	case n <= math.MaxUint16:
+		return binary.BigEndian.AppendUint16(append(b, major|25), uint16(n))
+	case n <= math.MaxUint32:
+		return binary.BigEndian.AppendUint32(append(b, major|26), uint32(n))
+	}
+	return binary.BigEndian.AppendUint64(append(b, major|27), n)
+}
+
+// readHead reads the number or the length with which an item begins.
+func (c *coder) readHead(major byte) (n uint64) {
+	if len(c.data) == 0 || c.data[0]-major > 27 {
+		c.fail()
+		return 0
+	}
+	low := c.data[0] - major
+	c.data = c.data[1:]
+	if low < 24 {
+		return uint64(low)
+	}
+	for _, b := range c.take(1 << (low - 24)) {
+		n = n<<8 | uint64(b)
+	}
+	return n
+}
+
+func (c *coder) take(n uint64) []byte {
+	if n > uint64(len(c.data)) {
+		c.fail()
+		return nil
+	}
+	taken := c.data[:n]
+	c.data = c.data[n:]
+	return taken
+}
+
+// begin starts a struct. Pass its results to end.
+func (c *coder) begin() (head int, outer uint64) {
+	head, outer = len(c.data), c.fields
+	if c.writing {
+		c.data, c.fields = append(c.data, cborMap), 0
+	} else {
+		c.fields = c.readHead(cborMap)
+	}
+	return head, outer
+}
+
+func (c *coder) end(head int, outer uint64) {
+	if c.writing {
+		c.data = slices.Replace(c.data, head, head+1, appendHead(make([]byte, 0, 9), cborMap, c.fields)...)
+	} else if c.fields != 0 {
+		c.fail()
+	}
+	c.fields = outer
+}
+
+// field writes or reads a field's number, and reports whether the value must follow. A reader ignores written.
+func (c *coder) field(number byte, written presence) bool {
+	switch {
+	case c.writing:
+		if written {
+			c.data = appendHead(c.data, cborUint, uint64(number))
+			c.fields++
+		}
+		return bool(written)
+	case c.fields == 0 || len(c.data) < 2:
+		return false
+	case number < 24 && c.data[0] == number:
+		c.data = c.data[1:]
+	case c.data[0] == 24 && c.data[1] == number:
+		c.data = c.data[2:]
+	default:
+		return false
+	}
+	c.fields--
+	return true
+}
+
+func (c *coder) uint(number byte, v *uint64, p presence) {
+	switch {
+	case !c.field(number, p || *v != 0):
+	case c.writing:
+		c.data = appendHead(c.data, cborUint, *v)
+	default:
+		*v = c.readHead(cborUint)
+	}
+}
+
+func (c *coder) int(number byte, v *int64, p presence) {
+	if c.field(number, p || *v != 0) {
+		c.signed(v)
+	}
+}
+
+func (c *coder) signed(v *int64) {
+	switch {
+	case c.writing && *v < 0:
+		c.data = appendHead(c.data, cborNegative, uint64(^*v))
+	case c.writing:
+		c.data = appendHead(c.data, cborUint, uint64(*v))
+	case len(c.data) > 0 && c.data[0]&^cborLowBits == cborNegative:
+		if *v = ^int64(c.readHead(cborNegative)); *v >= 0 {
+			c.fail()
+		}
+	default:
+		if *v = int64(c.readHead(cborUint)); *v < 0 {
+			c.fail()
+		}
+	}
+}
+
+// flag is a bool that is written only if it is true.
+func (c *coder) flag(number byte, v *bool) {
+	switch {
+	case !c.field(number, presence(*v)):
+	case c.writing:
+		c.data = append(c.data, cborTrue)
+	case bytes.Equal(c.take(1), []byte{cborTrue}):
+		*v = true
+	default:
+		c.fail()
+	}
+}
+
+func (c *coder) text(number byte, v *string, p presence) {
+	switch {
+	case !c.field(number, p || *v != ""):
+	case c.writing:
+		c.data = append(appendHead(c.data, cborText, uint64(len(*v))), *v...)
+	default:
+		if *v = string(c.take(c.readHead(cborText))); !utf8.ValidString(*v) {
+			c.fail()
+		}
+	}
+}
+
+// id is an array of bytes that is always written.
+func (c *coder) id(number byte, v []byte) {
+	switch size := uint64(len(v)); {
+	case !c.field(number, always):
+	case c.writing:
+		c.data = append(appendHead(c.data, cborBytes, size), v...)
+	case c.readHead(cborBytes) == size:
+		copy(v, c.take(size))
+	default:
+		c.fail()
+	}
+}
+
+// elements begins a list that is written unless it is empty. It returns how many elements must follow.
+func elements[T any](c *coder, number byte, v *[]T) int {
+	switch {
+	case !c.field(number, len(*v) > 0):
+	case c.writing:
+		c.data = appendHead(c.data, cborArray, uint64(len(*v)))
+	default:
+		if n := c.readHead(cborArray); n <= uint64(min(len(c.data), MaxItems)) {
+			*v = make([]T, n)
+		} else {
+			c.fail()
+		}
+	}
+	return len(*v)
+}
+
+// pointer begins a field that is written unless it is nil. It reports whether the value must follow.
+func pointer[T any](c *coder, number byte, v **T) bool {
+	if c.field(number, *v != nil) && !c.writing {
+		*v = new(T)
+	}
+	return *v != nil
+}
