@@ -91,6 +91,8 @@ func (c *coder) sync(v *Sync) {
 	c.uint(7, &v.Counted, omitZero)
 	c.int(75, (*int64)(&v.Lease), omitZero)
 	c.flag(80, &v.Books)
+	c.uint(81, &v.Accepts, omitZero)
+	c.uint(82, &v.Taken, omitZero)
 }
 
 func (c *coder) item(v *Item) {
