@@ -74,7 +74,7 @@ func (s *Rules) setLabel(id ID, r *Record, l *Label) {
 	}
 	if r.Label = l; old == nil && HasPeriods(id) && l.Subject.Organization != "" {
 		key := append(IndexOf(l.Subject.Organization, l.Subject.Owner, l.Policy.Name), id[:]...)
-		s.store.Put(key, Encode(Label{Policy: rule.QuotaPolicy{Name: l.Policy.Name}, Subject: l.Subject}))
+		s.store.Put(key, Encode(&Label{Policy: rule.QuotaPolicy{Name: l.Policy.Name}, Subject: l.Subject}))
 	}
 }
 

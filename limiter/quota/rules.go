@@ -387,7 +387,7 @@ func (s *Rules) countRecords(id ID, change int64) { s.count(TenantKey(id.Tenant(
 // count changes the number in a Tenant.
 func (s *Rules) count(key []byte, change int64) {
 	if records := read[Tenant](s, key).Records + change; records > 0 {
-		s.store.Put(key, Encode(Tenant{records}))
+		s.store.Put(key, Encode(&Tenant{records}))
 	} else {
 		s.store.Delete(key)
 	}
