@@ -227,6 +227,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
 		Doubt: n.doubt, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
+		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""),
 	}
 }
 

@@ -331,17 +331,17 @@ func (n *Node) listen() error {
 	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics tell of it
 		return err
 	}
-	if err := n.openAdmin(); err != nil {
-		return err
-	}
-	n.history.Start(n.metricSources().Figures)
-	n.wg.Go(func() { n.history.Run(n.ctx) })
 	if n.opts.http == nil {
 		if n.opts.http, err = net.Listen("tcp", n.cfg.HTTP.Listen); err != nil {
 			return fmt.Errorf("listen for clients: %w", err)
 		}
 	}
 	n.httpAddress = n.opts.http.Addr()
+	if err := n.openAdmin(); err != nil {
+		return err
+	}
+	n.history.Start(n.metricSources().Figures)
+	n.wg.Go(func() { n.history.Run(n.ctx) })
 	n.wg.Go(func() {
 		if err := n.api.Serve(n.opts.http); err != nil {
 			n.fail(err)

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"runtime"
 	runtimemetrics "runtime/metrics"
 	"strings"
 	"syscall"
@@ -55,6 +56,8 @@ func (src *Sources) Figures() history.Reading {
 		}
 	}
 	readProcess(&r)
+	// Passwords are hashed in another process, which keeps a core busy for as long as a hash takes.
+	r.Facts.CPUSeconds = r.Counters["cpu_cores"] + src.API.Passwords().Hashes.Sum.Seconds()
 	return r
 }
 
@@ -113,6 +116,7 @@ var spaceNames = map[peer.SpaceLevel]string{peer.SpaceEnough: "enough", peer.Spa
 
 func (src *Sources) facts(disks consensus.DiskStats) history.Facts {
 	f := history.Facts{ConsoleURL: src.ConsoleURL, Disks: []history.Disk{}, Certificates: []history.Certificate{}}
+	f.URL, f.APIHosts, f.Cores = src.URL, src.Config.APIHosts, runtime.GOMAXPROCS(0)
 	for _, v := range disks.Volumes {
 		f.Disks = append(f.Disks, history.Disk{Volume: v.Name, FreeBytes: v.Space.Free, SizeBytes: v.Space.Size, Level: spaceNames[v.Level]})
 	}

@@ -79,6 +79,7 @@ type Sources struct {
 	LastReload        func() (taken time.Time, problem error)
 	FilesLimit        uint64 // file descriptors that the process may have; 0 if unknown
 	FilesNeeded       uint64
+	URL               string // of this node's public listener
 	ConsoleURL        string // of this node, for operators; "" if it is not known
 	Admin             *admin.Server
 }

@@ -34,7 +34,7 @@ type Quantile struct {
 	Of histogram.Reading
 }
 
-// Facts is what the console shows of a node without a history. Its names are also on the wire between versions.
+// Facts is what a node reports besides its history. Its names are also on the wire between versions.
 type Facts struct {
 	ConsoleURL        string        `json:"console_url"` // "" if it is not known
 	StartedAt         string        `json:"started_at,omitempty"`
@@ -42,6 +42,12 @@ type Facts struct {
 	Disks             []Disk        `json:"disks"`
 	Certificates      []Certificate `json:"certificates"`
 	Backup            *Backup       `json:"backup"` // nil without a schedule
+
+	// The rest is for `sluice bench`. Older releases leave it out.
+	URL        string   `json:"url,omitempty"` // of the node's own public listener
+	APIHosts   []string `json:"api_hosts,omitempty"`
+	CPUSeconds float64  `json:"cpu_seconds,omitempty"` // since the start, including password hashes
+	Cores      int      `json:"cores,omitempty"`       // that the node may use
 }
 
 // Disk is one volume of the data directory.
