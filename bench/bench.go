@@ -1,5 +1,5 @@
-// Package bench measures a running cluster from outside. It sends load through the public HTTP API. It calls admin listeners
-// only to read the cluster's size and the nodes' processor time. Start with the Run method of [Accuracy] or [Load].
+// Package bench measures a running cluster from outside. It sends load through the public HTTP API. It calls an admin listener
+// to create its keys, and to read the nodes' processor time. Start with the Run method of [Accuracy] or [Load].
 //
 // The names here are aliases. The packages below bench/internal document their fields and methods.
 //

@@ -43,7 +43,10 @@ type Trials struct {
 	// Upstream is the address on which the routes' upstream listens.
 	Upstream string
 	// Operators are the admin listeners of all nodes. The trials "busy" and "flood" read their metrics.
+	// Without Token, the first creates a seller for the run.
 	Operators []load.Operator
+	// APIHost is the Host of calls to Sluice's API. Set it if the cluster's api_hosts lacks the targets' hosts.
+	APIHost string
 	// Fault returns when the action is done. If it is nil, the trials run without faults.
 	Fault func(ctx context.Context, action Action, target string) error
 	// Duration is that of the flood, and of each of the two loads of "busy". Connections is their number of requests in flight.
@@ -114,8 +117,8 @@ func (o *Trials) validate() error {
 			wrong("trials: %s needs %s", name, o.lacks(trials[i]))
 		}
 	}
-	if o.Token == "" {
-		wrong("token: the trials need the access token of a seller's owner")
+	if o.Token == "" && len(o.Operators) == 0 {
+		wrong("token: the trials need an admin listener, or the access token of a seller's owner")
 	}
 	if o.Fault != nil && len(o.Targets) < 3 {
 		wrong("targets: faults need at least 3 nodes, not %d", len(o.Targets))
@@ -144,7 +147,11 @@ func (o *Trials) Run(ctx context.Context) (*Report, error) {
 }
 
 func (s *session) runAll(ctx context.Context) (r *Report, err error) {
-	defer func() { err = errors.Join(err, s.revokeKeys(context.WithoutCancel(ctx))) }()
+	defer func() {
+		for _, note := range s.fixture.Close(ctx) {
+			err = errors.Join(err, errors.New(note))
+		}
+	}()
 	if err := s.prepare(ctx); err != nil {
 		return nil, err
 	}

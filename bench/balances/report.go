@@ -89,9 +89,36 @@ func (r *Result) table() report.Table {
 	return t
 }
 
+// answer returns the result in one sentence.
+func (r *Report) answer() string {
+	if failures := r.Failures(); failures != nil {
+		return fmt.Sprintf("%s failed (%s).", report.Plural(len(failures), "check"), strings.Join(failures, "; "))
+	}
+	if !r.Passed {
+		return "The run is incomplete, and no check failed until then."
+	}
+	return fmt.Sprintf("The cluster passed every check of %s.", report.Plural(len(r.Results), "trial"))
+}
+
+// bars shows how near each trial came to its bounds.
+func (r *Report) bars() *report.Bars {
+	bars := &report.Bars{Title: "Each figure against its upper bound", Caption: "No bar may cross the dashed line. Figures that must be zero are in the tables."}
+	for _, result := range r.Results {
+		for _, c := range result.Checks {
+			if c.Most > 0 {
+				bars.Rows = append(bars.Rows, report.Bar{
+					Name: result.Trial + ": " + c.Name, Label: number(c.Value) + " of " + number(c.Most), Percent: 100 * c.Value / c.Most, Failed: !c.Passed,
+				})
+			}
+		}
+	}
+	return bars
+}
+
 // WriteText writes a table for each trial.
 func (r *Report) WriteText(w io.Writer) error {
 	out := bufio.NewWriter(w)
+	fmt.Fprintf(out, "%s\n\n", r.answer())
 	report.WriteProvenance(out, &r.Provenance, len(r.Targets))
 	for _, result := range r.Results {
 		t, columns := result.table(), tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -115,7 +142,7 @@ func (r *Report) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
 
 // WriteHTML writes the report as one page.
 func (r *Report) WriteHTML(w io.Writer) error {
-	page := report.Page{Title: "Sluice: balances, holds and slots", Remarks: r.Notes}
+	page := report.Page{Title: "Sluice: balances, holds and slots", Answer: r.answer(), Remarks: r.Notes, Bars: r.bars()}
 	page.AddProvenance(&r.Provenance, len(r.Targets))
 	for _, result := range r.Results {
 		page.Tables = append(page.Tables, result.table())

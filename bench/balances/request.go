@@ -63,6 +63,7 @@ func (s *session) open(ctx context.Context, method, url, key string, body []byte
 	if err != nil {
 		return nil, answer{outcome: unexpected, err: err}
 	}
+	request.Host = s.APIHost
 	request.Header.Set("X-API-Key", key)
 	request.Header.Set("Content-Type", "application/json")
 	if request.URL.Path == apiclient.VerifyPath {

@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/fixture"
 	"sluice/bench/internal/report"
 )
 
 // These must agree with the settings in docs/bench.md.
 const (
+	plan          = "bench"
 	ratePath      = "/bench/rate"
 	creditsPath   = "/bench/credits"
 	slotsPath     = "/bench/slots"
@@ -35,8 +37,8 @@ type session struct {
 	transport *http.Transport   // for the measured requests
 	api       *apiclient.Client // for other calls, at the first target
 	upstream  *upstream
-	manager   string   // the key that manages balances
-	keys      []string // the IDs of all keys
+	manager   string // the key that manages balances
+	fixture   *fixture.Fixture
 
 	// These belong to the present trial.
 	customer string // its key
@@ -47,6 +49,8 @@ type session struct {
 func newSession(o *Trials) (*session, error) {
 	s := &session{Trials: *o, amount: 1_000_000, clients: 200, patience: 2 * time.Minute}
 	s.api = apiclient.New(o.Targets[0], o.Trust, o.Timeout, o.Progress)
+	s.api.Host = o.APIHost
+	s.fixture = fixture.New(s.api, o.Operators)
 	s.transport = newTransport(o, max(s.clients, o.Connections))
 	s.upstream = &upstream{begun: time.Now()}
 	if slices.ContainsFunc(trials, func(t trial) bool { return t.needsUpstream && o.includes(t) }) {
@@ -62,47 +66,38 @@ func (s *session) close() {
 }
 
 func (s *session) prepare(ctx context.Context) (err error) {
-	if s.Organization == "" {
-		if s.Organization, err = s.api.OrganizationOf(ctx, s.Token); err != nil {
-			return err
+	if err := s.fixture.Open(ctx, s.Token, s.Organization); err != nil {
+		return err
+	}
+	s.Organization = s.fixture.Organization
+	if s.fixture.AsOperator() {
+		path := "/v1/organizations/" + s.Organization
+		if err := s.fixture.Operate(ctx, path+"/seller", object{"seller": true}, nil); err != nil {
+			return fmt.Errorf("make the bench's organization a seller: %w", err)
+		}
+		if err := s.fixture.Operate(ctx, path+"/plan", object{"plan": plan}, nil); err != nil {
+			return fmt.Errorf("set the plan, which needs the settings in docs/bench.md: %w", err)
 		}
 	}
 	if _, s.manager, err = s.newKey(ctx, "balances:manage", "balances:read", "balances:spend", "tokens:introspect"); err != nil {
 		return err
 	}
-	s.Provenance.Cluster = apiclient.DescribeCluster(ctx, s.Targets, s.Trust, s.Timeout, report.Cluster{},
-		func(r *http.Request) { r.Header.Set("X-API-Key", s.manager) })
+	s.Provenance.Cluster = apiclient.DescribeCluster(ctx, s.Targets, s.Trust, s.Timeout, report.Cluster{}, func(r *http.Request) {
+		r.Host = s.APIHost
+		r.Header.Set("X-API-Key", s.manager)
+	})
 	return nil
 }
 
 // newKey makes a live key, because a test key cannot manage balances. The seller's plan must put its rate out of reach.
 func (s *session) newKey(ctx context.Context, scopes ...string) (id, secret string, err error) {
-	var made struct{ ID, Key string }
-	if err := s.api.Do(ctx, http.MethodPost, "/api/v1/api-keys", s.Token, object{
-		"name": "bench accuracy", "organization_id": s.Organization, "scopes": scopes,
-		"expires_at": time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339),
-	}, &made); err != nil {
-		return "", "", fmt.Errorf("make a key: %w", err)
-	}
-	s.keys = append(s.keys, made.ID)
-	return made.ID, made.Key, nil
-}
-
-// revokeKeys revokes the run's keys. The cluster deletes their balances later.
-func (s *session) revokeKeys(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for i, id := range s.keys {
-		if err := s.api.Do(ctx, http.MethodDelete, "/api/v1/api-keys/"+id, s.Token, nil, nil); err != nil {
-			return fmt.Errorf("revoke the keys %v, which expire within a day: %w", s.keys[i:], err)
-		}
-	}
-	return nil
+	key, err := s.fixture.NewKey(ctx, fixture.KeySpec{Name: "bench accuracy", Scopes: scopes, Live: true})
+	return key.ID, key.Secret, err
 }
 
 // newCustomer makes a key with an empty balance.
 func (s *session) newCustomer(ctx context.Context) error {
-	id, secret, err := s.newKey(ctx, "events:read")
+	id, secret, err := s.newKey(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,6 +114,7 @@ func (s *session) newCustomer(ctx context.Context) error {
 func (s *session) manage(ctx context.Context, target, path string, body, out any) error {
 	api := apiclient.New(target, s.Trust, s.Timeout, s.Progress)
 	defer api.Close()
+	api.Host = s.APIHost
 	return api.Do(ctx, http.MethodPost, path, s.manager, body, out)
 }
 

@@ -177,7 +177,7 @@ func (r *GatewayReport) table() report.Table {
 }
 
 // WriteText writes the report as a table.
-func (r *GatewayReport) WriteText(w io.Writer) error { return r.writeText(w, r.table()) }
+func (r *GatewayReport) WriteText(w io.Writer) error { return r.writeText(w, r.answer(), r.table()) }
 
 // WriteJSON writes the report with all rounds.
 func (r *GatewayReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
@@ -192,5 +192,5 @@ func (r *GatewayReport) WriteHTML(w io.Writer) error {
 			addPoint(&p99, path.Name, false, float64(i+1), s.P99/1e3)
 		}
 	}
-	return r.writeHTML(w, "Sluice: the gateway beside nginx", []report.Table{r.table()}, rate, p99)
+	return r.writeHTML(w, "Sluice: the gateway beside nginx", r.answer(), []report.Table{r.table()}, rate, p99)
 }

@@ -115,7 +115,7 @@ func (r *KeysReport) tables() []report.Table {
 }
 
 // WriteText writes the report as tables.
-func (r *KeysReport) WriteText(w io.Writer) error { return r.writeText(w, r.tables()...) }
+func (r *KeysReport) WriteText(w io.Writer) error { return r.writeText(w, r.answer(), r.tables()...) }
 
 // WriteJSON writes the report with all rounds.
 func (r *KeysReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
@@ -139,5 +139,5 @@ func (r *KeysReport) WriteHTML(w io.Writer) error {
 		}
 		charts = append(charts, chart)
 	}
-	return r.writeHTML(w, "Sluice: checks against the number of "+r.Credential+" in use", r.tables(), charts...)
+	return r.writeHTML(w, "Sluice: checks against the number of "+r.Credential+" in use", r.answer(), r.tables(), charts...)
 }

@@ -20,9 +20,18 @@ func (h *Header) remarks() []string {
 	return h.Notes
 }
 
-// writeText writes the tables as text.
-func (h *Header) writeText(w io.Writer, tables ...report.Table) error {
+// qualified adds to an answer that requests have failed.
+func (h *Header) qualified(answer string) string {
+	if h.Failed == 0 {
+		return answer
+	}
+	return fmt.Sprintf("%s, but %s of the requests failed.", strings.TrimSuffix(answer, "."), report.Count(h.Failed))
+}
+
+// writeText writes the answer and the tables as text.
+func (h *Header) writeText(w io.Writer, answer string, tables ...report.Table) error {
 	out := bufio.NewWriter(w)
+	fmt.Fprintf(out, "%s\n\n", h.qualified(answer))
 	report.WriteProvenance(out, &h.Provenance, 0)
 	fmt.Fprintf(out, "measured: %s\n", cmp.Or(h.Measured, "unknown version"))
 	for _, table := range tables {
@@ -44,8 +53,8 @@ func (h *Header) writeText(w io.Writer, tables ...report.Table) error {
 }
 
 // writeHTML writes the tables and charts as a page.
-func (h *Header) writeHTML(w io.Writer, title string, tables []report.Table, charts ...report.Chart) error {
-	page := report.Page{Title: title, Remarks: h.remarks(), Tables: tables}
+func (h *Header) writeHTML(w io.Writer, title, answer string, tables []report.Table, charts ...report.Chart) error {
+	page := report.Page{Title: title, Answer: h.qualified(answer), Remarks: h.remarks(), Tables: tables}
 	page.AddMachine(&h.Provenance)
 	page.AddFact("measured", "%s", cmp.Or(h.Measured, "unknown version"))
 	for _, chart := range charts {

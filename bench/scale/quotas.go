@@ -143,7 +143,7 @@ func (r *QuotasReport) table() report.Table {
 }
 
 // WriteText writes the report as a table.
-func (r *QuotasReport) WriteText(w io.Writer) error { return r.writeText(w, r.table()) }
+func (r *QuotasReport) WriteText(w io.Writer) error { return r.writeText(w, r.answer(), r.table()) }
 
 // WriteJSON writes the report with all rounds.
 func (r *QuotasReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
@@ -155,5 +155,5 @@ func (r *QuotasReport) WriteHTML(w io.Writer) error {
 		addPoint(&cpu, "rate and quota", false, float64(i+1), r.Busy[i].CPU)
 		addPoint(&cpu, "rate", true, float64(i+1), r.Reference[i].CPU)
 	}
-	return r.writeHTML(w, "Sluice: a quota beside a rate", []report.Table{r.table()}, cpu)
+	return r.writeHTML(w, "Sluice: a quota beside a rate", r.answer(), []report.Table{r.table()}, cpu)
 }

@@ -134,7 +134,7 @@ func (r *StartReport) table() report.Table {
 }
 
 // WriteText writes the report as a table.
-func (r *StartReport) WriteText(w io.Writer) error { return r.writeText(w, r.table()) }
+func (r *StartReport) WriteText(w io.Writer) error { return r.writeText(w, r.answer(), r.table()) }
 
 // WriteJSON writes the report with all rounds.
 func (r *StartReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
@@ -150,5 +150,5 @@ func (r *StartReport) WriteHTML(w io.Writer) error {
 		addPoint(&space, "resident memory", false, x, float64(row.Memory.Resident>>20))
 		addPoint(&space, "disk", true, x, float64(row.Disk>>20))
 	}
-	return r.writeHTML(w, "Sluice: starts with many keys", []report.Table{r.table()}, start, space)
+	return r.writeHTML(w, "Sluice: starts with many keys", r.answer(), []report.Table{r.table()}, start, space)
 }

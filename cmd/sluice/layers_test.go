@@ -106,7 +106,7 @@ var layers = []area{
 			"internal/compare",
 			"internal/capacity",
 			"internal/accuracy internal/load internal/local",
-			"internal/wire",
+			"internal/fixture internal/wire",
 			"internal/apiclient",
 			"internal/option internal/report internal/stats",
 		},

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/fixture"
 	"sluice/bench/internal/option"
 	"sluice/bench/internal/report"
 )
@@ -59,6 +60,10 @@ type Accuracy struct {
 	// Command without secrets, and Commit, for the report.
 	Command []string
 	Commit  string
+	// Operators are admin listeners. The first creates the account and the keys, and reports the algorithm unless Fixed or Tokens is set.
+	Operators []apiclient.Operator
+	// APIHost is the Host of calls to Sluice's API. Set it if the cluster's api_hosts lacks the targets' hosts.
+	APIHost string
 	// Progress receives each result and each activity as it happens. It may be nil.
 	Progress func(Progress)
 }
@@ -182,28 +187,30 @@ func (a Accuracy) Run(ctx context.Context) (out *Report, err error) {
 	out = newReport(a)
 	api := apiclient.New(a.Targets[0], a.Trust, a.Timeout, func(doing string) { a.Progress(Progress{Doing: doing}) })
 	defer api.Close()
-	out.Provenance.Cluster = apiclient.DescribeCluster(ctx, a.Targets, a.Trust, a.Timeout, report.Cluster{}, func(*http.Request) {})
+	api.Host = a.APIHost
 	crew, err := newCrew(a)
 	if err != nil {
 		return out, err
 	}
 	defer crew.close()
 
-	subject, err := a.subject(ctx, api, crew)
+	f := fixture.New(api, a.Operators)
+	defer func() { out.Notes = append(out.Notes, f.Close(ctx)...) }()
+	subject, err := a.subject(ctx, f, crew)
 	if err != nil {
 		return out, err
 	}
-	defer func() {
-		// Even when ctx has ended: what was made is taken away again.
-		clean, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
-		defer cancel()
-		if cleanErr := subject.close(clean); cleanErr != nil {
-			out.Notes = append(out.Notes, "left behind: "+cleanErr.Error())
-		}
-	}()
-	if a.Key != "" {
-		out.Algorithm = a.algorithm()
+	key, err := a.probe(ctx, f)
+	if err != nil {
+		return out, err
 	}
+	out.Algorithm = a.algorithm()
+	out.Provenance.Cluster = apiclient.DescribeCluster(ctx, a.Targets, a.Trust, a.Timeout, report.Cluster{}, func(r *http.Request) {
+		r.Host = a.APIHost
+		if key != "" {
+			r.Header.Set("X-API-Key", key)
+		}
+	})
 	patterns := slices.DeleteFunc(Patterns(), func(p Pattern) bool { return len(a.Patterns) > 0 && !slices.Contains(a.Patterns, p.Name) })
 	limits := subject.limits(a.Limits)
 	out.Planned = len(patterns) * len(limits)
@@ -371,7 +378,7 @@ func (c *crew) applies(rule Rule) error {
 		switch {
 		case got.limit != rule.Limit || got.window != rule.Window:
 			return fmt.Errorf("the cluster applies %d in %d s, not %d in %d s: a policy or a plan has a tighter limit than the key; "+
-				"an operator can exempt the key from its plan in limits.key_ceiling", got.limit, got.window, rule.Limit, rule.Window)
+				"lower --limit, or pass --admin if it is a plan", got.limit, got.window, rule.Limit, rule.Window)
 		case rule.Burst > 0 && got.burst == 0:
 			return errors.New("the cluster names no burst, as one with token buckets does: limits.api_key.algorithm is fixed_window or sliding_window")
 		case rule.Burst == 0 && got.burst > 0:

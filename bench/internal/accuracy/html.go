@@ -1,49 +1,61 @@
 package accuracy
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 	"strings"
 
 	"sluice/bench/internal/report"
 )
 
-// WriteHTML writes the report as one page: the tables of WriteText, and for each pattern what was admitted in each window.
+// WriteHTML writes the report as one page.
 func (r *Report) WriteHTML(w io.Writer) error {
-	p := &report.Page{Title: "Sluice bench accuracy", Remarks: r.remarks()}
+	p := &report.Page{Title: "Sluice bench accuracy", Answer: r.answer(), Remarks: r.remarks(), Bars: &report.Bars{
+		Title:   "The most that a client got with each pattern",
+		Caption: "In per cent of what its limit allows. No bar may cross the dashed line.",
+	}}
 	p.AddProvenance(&r.Provenance, len(r.Targets))
 	p.AddFact("targets", "%s", strings.Join(r.Targets, " "))
 	p.AddFact("load", "%s, %d requests in flight, seed %d", r.Algorithm, r.Concurrency, r.Seed)
-	p.AddFact("result", "%s", cmp.Or(r.verdict(), "nothing was measured"))
+	results := report.Table{
+		Title: "Measurements",
+		Caption: `"Over" is the worst excess over the limit. "Wasted" is the part of the limit that a client did not get although it kept asking. ` +
+			`"Waited" and "refused w/o message" tell whether a node had to ask another; they need limits.debug_header.`,
+		Head: []string{
+			"pattern", "limit", "window", "asked", "admitted", "over %", "wasted %", "waited %", "refused w/o message %",
+			"admitted p50", "p99", "refused p50", "p99", "503", "failed",
+		},
+	}
+	patterns := report.Table{Title: "Patterns"}
 	for i := 0; i < len(r.Results); {
-		pattern := r.Results[i].Pattern
-		t := report.Table{Title: pattern, Caption: describe(pattern), Head: []string{
-			"limit", "window", "asked", "admitted", "over %", "wasted %", "waited %", "refused w/o message %", "admitted p50", "p99", "refused p50", "p99", "503", "failed",
-		}}
-		bars := report.Chart{Title: "Admitted in each window: " + pattern, XLabel: "windows in which somebody asked", YLabel: "% of the limit"}
-		longest := 1
-		for ; i < len(r.Results) && r.Results[i].Pattern == pattern; i++ {
+		bar := report.Bar{Name: r.Results[i].Pattern}
+		for ; i < len(r.Results) && r.Results[i].Pattern == bar.Name; i++ {
 			s := &r.Results[i]
 			var row strings.Builder
 			s.writeRow(&row)
-			t.Rows = append(t.Rows, strings.Split(strings.TrimRight(row.String(), "\t\n"), "\t"))
-			if s.Burst > 0 {
-				continue // a token bucket has no windows
-			}
-			l := report.Line{Name: fmt.Sprintf("limit %d", s.Limit)}
-			for j, window := range s.Windows {
-				l.Points = append(l.Points, [2]float64{float64(j + 1), 100 * float64(window.Admitted) / float64(s.Limit)})
-			}
-			longest = max(longest, len(l.Points))
-			bars.Lines = append(bars.Lines, l)
+			results.Rows = append(results.Rows, strings.Split(bar.Name+"\t"+strings.TrimRight(row.String(), "\t\n"), "\t"))
+			bar.Percent, bar.Failed = max(bar.Percent, s.usedPercent()), bar.Failed || s.Over()
 		}
-		p.Tables = append(p.Tables, t)
-		if len(bars.Lines) == 0 {
-			continue
-		}
-		bars.Lines = append(bars.Lines, report.Line{Name: "all of a limit", Dashed: true, Points: [][2]float64{{0, 100}, {float64(longest), 100}}})
-		p.AddChart(bars)
+		bar.Label = report.Digits(bar.Percent) + " %"
+		p.Bars.Rows = append(p.Bars.Rows, bar)
+		patterns.Rows = append(patterns.Rows, []string{bar.Name, describe(bar.Name)})
 	}
+	p.Tables = []report.Table{results, patterns}
 	return p.Write(w)
+}
+
+// usedPercent returns the admissions of the fullest window in per cent of the limit. For a token bucket, it compares all
+// admissions with the burst and the refill.
+func (r *Result) usedPercent() float64 {
+	switch {
+	case r.OverUnits > 0:
+		return 100 + r.OverPercent
+	case r.Burst > 0:
+		return 100 * float64(r.Admitted) / (float64(r.Burst) + r.Seconds*float64(r.Limit)/float64(r.Window))
+	}
+	fullest := 0
+	for _, w := range r.Windows {
+		fullest = max(fullest, w.Admitted)
+	}
+	// An admission at a window's edge may be listed in its neighbor. Only OverUnits proves an excess.
+	return min(100*float64(fullest)/float64(r.Limit), 100)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -151,6 +152,7 @@ func (r *Report) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
 // WriteText writes the report for people: a table for each pattern.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
+	fmt.Fprintf(&b, "%s\n\n", r.answer())
 	fmt.Fprintf(&b, "%s, %s, %s, %d requests in flight, seed %d\n%s %s %s, %d × %s\n", r.Started.Format(time.RFC3339), report.Plural(len(r.Targets), "target"),
 		r.Algorithm, r.Concurrency, r.Seed, cmp.Or(r.Version, "unknown version"), r.Go, r.Platform, r.CPUs, cmp.Or(r.CPU, "CPU"))
 	for i := 0; i < len(r.Results); {
@@ -167,9 +169,6 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 	b.WriteByte('\n')
 	for _, line := range r.remarks() {
-		fmt.Fprintln(&b, line)
-	}
-	if line := r.verdict(); !r.OverAdmitted && line != "" {
 		fmt.Fprintln(&b, line)
 	}
 	if _, err := io.WriteString(w, b.String()); err != nil {
@@ -205,21 +204,45 @@ func (r *Report) remarks() (lines []string) {
 	return append(lines, r.Notes...)
 }
 
-// verdict sums up what was measured; "" for nothing.
-func (r *Report) verdict() string {
-	result := "no limit was exceeded"
-	if r.OverAdmitted {
-		result = "OVER-ADMITTED"
+// maxUndecidedShare is the part of a pattern's requests that may go without a decision. Beyond it, the limit was not put to the test.
+const maxUndecidedShare = 0.1
+
+// Err returns an error if a limit was exceeded, or if too many requests got no decision.
+func (r *Report) Err() error {
+	if i := slices.IndexFunc(r.Results, func(s Result) bool { return s.Over() }); i >= 0 {
+		return fmt.Errorf("a limit was exceeded, first by the pattern %s with a limit of %d", r.Results[i].Pattern, r.Results[i].Limit)
 	}
-	switch {
+	for i := range r.Results {
+		s := &r.Results[i]
+		if n := s.Failed + s.Undecided; float64(n) > maxUndecidedShare*float64(s.Asked) {
+			return fmt.Errorf("the run is not valid: %d of %d requests of the pattern %s got no decision (%s)",
+				n, s.Asked, s.Pattern, cmp.Or(s.Problem, "status 503"))
+		}
+	}
+	return nil
+}
+
+// answer returns the result in one sentence.
+func (r *Report) answer() string {
+	switch err := r.Err(); {
+	case err != nil:
+		return report.Sentence(err.Error())
 	case len(r.Results) == 0:
-		return r.Incomplete
-	case r.Incomplete == "":
-		return result
-	case len(r.Results) == 1:
-		return r.Incomplete + ": " + result + " in it"
+		return report.NothingMeasured
+	case r.Incomplete != "":
+		return "The run is incomplete (" + r.Incomplete + "), and no limit was exceeded until then."
 	}
-	return r.Incomplete + ": " + result + " in them"
+	text := "In " + report.Plural(len(r.Results), "measurement") + ", no limit was exceeded"
+	var wasted []float64
+	for i := range r.Results {
+		if w := r.Results[i].WastedPercent; w != nil {
+			wasted = append(wasted, *w)
+		}
+	}
+	if len(wasted) > 0 {
+		text += fmt.Sprintf(", and clients that kept asking got at least %s %% of their limits", report.Digits(100-slices.Max(wasted)))
+	}
+	return text + "."
 }
 
 func (r *Result) writeRow(w io.Writer) {

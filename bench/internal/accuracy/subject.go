@@ -3,13 +3,12 @@ package accuracy
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
 	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/fixture"
 	"sluice/bench/internal/option"
 )
 
@@ -21,22 +20,44 @@ type subject interface {
 	key(ctx context.Context, limit int64) (string, Rule, error)
 	// done ends the use of the last key.
 	done(ctx context.Context) error
-	// close takes away what was made.
-	close(ctx context.Context) error
 }
 
 // subject finds out, or makes, what the options ask for.
-func (a *Accuracy) subject(ctx context.Context, api *apiclient.Client, crew *crew) (subject, error) {
+func (a *Accuracy) subject(ctx context.Context, f *fixture.Fixture, crew *crew) (subject, error) {
 	if a.Key != "" {
 		a.Progress(Progress{Doing: "looking at the key's limit"})
 		return a.given(crew)
 	}
-	m := &maker{api: api, window: a.Window, sliding: !a.Fixed && !a.Tokens, tokens: a.Tokens, token: a.Token, organization: a.Organization}
 	a.Progress(Progress{Doing: "preparing an account"})
-	if a.Token == "" {
-		return m, m.register(ctx)
+	return &maker{a, f}, f.Open(ctx, a.Token, a.Organization)
+}
+
+// probe lets an operator ask which algorithm the cluster applies to keys, unless the options name one. It returns a key for
+// unmeasured requests, or "" without an operator.
+func (a *Accuracy) probe(ctx context.Context, f *fixture.Fixture) (secret string, err error) {
+	if !f.AsOperator() {
+		return "", nil
 	}
-	return m, m.findOrganization(ctx)
+	key, err := f.NewKey(ctx, fixture.KeySpec{Name: keyName, Limit: fixture.Highest})
+	if err != nil || a.Fixed || a.Tokens {
+		return key.Secret, err
+	}
+	var explained struct {
+		Policies []struct {
+			fixture.Limit
+			Algorithm string
+		}
+	}
+	if err := f.Operate(ctx, "/v1/limits/explain", map[string]string{"subject": key.ID}, &explained); err != nil {
+		return "", fmt.Errorf("ask for the algorithm: %w", err)
+	}
+	for _, p := range explained.Policies {
+		if p.Limit == fixture.Highest {
+			a.Fixed, a.Tokens = p.Algorithm == "fixed_window", p.Algorithm == "token_bucket"
+			break
+		}
+	}
+	return key.Secret, nil
 }
 
 // given is a key that somebody gave.
@@ -90,86 +111,35 @@ func (g *given) key(ctx context.Context, _ int64) (string, Rule, error) {
 
 func (g *given) done(context.Context) error { g.used = time.Now(); return nil }
 
-func (g *given) close(context.Context) error { return nil }
+const keyName = "bench accuracy"
 
-// maker makes keys with limits of their own.
+// maker makes a key for each measurement.
 type maker struct {
-	api          *apiclient.Client
-	window       int64
-	sliding      bool
-	tokens       bool
-	token        string
-	organization string
-	name         string   // of the account that was made; "": none was
-	password     string   // of that account
-	keys         []string // ids of the keys that are still there
-}
-
-// register makes an account, with a random name and a random password.
-func (m *maker) register(ctx context.Context) error {
-	name, password := "bench"+rand.Text()[:12], rand.Text()
-	var answer struct {
-		Token        string
-		Organization struct{ ID string }
-	}
-	err := m.api.Do(ctx, http.MethodPost, "/api/v1/auth/register", "", map[string]any{
-		"username": name, "email": name + "@bench.example", "password": password,
-	}, &answer)
-	if err != nil {
-		return fmt.Errorf("register an account: %w", err)
-	}
-	m.token, m.organization, m.name, m.password = answer.Token, answer.Organization.ID, name, password
-	return nil
-}
-
-// findOrganization is the token's own, unless one was named.
-func (m *maker) findOrganization(ctx context.Context) (err error) {
-	if m.organization == "" {
-		m.organization, err = m.api.OrganizationOf(ctx, m.token)
-	}
-	return err
+	*Accuracy
+	fixture *fixture.Fixture
 }
 
 func (m *maker) limits(asked []int64) []int64 { return asked }
 
 func (m *maker) key(ctx context.Context, limit int64) (string, Rule, error) {
-	var answer struct{ ID, Key string }
-	err := m.api.Do(ctx, http.MethodPost, "/api/v1/api-keys", m.token, map[string]any{
-		"name": fmt.Sprintf("bench accuracy %d", limit), "organization_id": m.organization, "scopes": []string{"events:read"},
-		"environment": "test", "expires_at": time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339),
-		"rate_limit": map[string]any{"limit": limit, "window_seconds": m.window},
-	}, &answer)
-	if err != nil {
-		return "", Rule{}, fmt.Errorf("make a key: %w", err)
-	}
-	m.keys = append(m.keys, answer.ID)
-	rule := Rule{Limit: limit, Window: m.window, Sliding: m.sliding}
-	if m.tokens {
+	key, err := m.fixture.NewKey(ctx, fixture.KeySpec{Name: keyName, Limit: fixture.Limit{Limit: limit, Window: m.Window}, Demand: m.demand})
+	rule := Rule{Limit: limit, Window: m.Window, Sliding: !m.Fixed && !m.Tokens}
+	if m.Tokens {
 		rule.Burst = limit
 	}
-	return answer.Key, rule, nil
+	return key.Secret, rule, err
 }
 
-// done revokes the keys. One that stays is tried again at the end.
+// demand is that of the highest limit, so that the first key reveals a ceiling that is too low. Patterns span two windows.
+func (m *maker) demand(seconds float64) float64 {
+	if seconds > float64(m.Window) {
+		return 2 * float64(slices.Max(m.Limits))
+	}
+	return float64(slices.Max(m.Limits))
+}
+
+// done revokes the key. If that fails, the fixture tries again at the end.
 func (m *maker) done(ctx context.Context) error {
-	m.keys = slices.DeleteFunc(m.keys, func(id string) bool {
-		return m.api.Do(ctx, http.MethodDelete, "/api/v1/api-keys/"+id, m.token, nil, nil) == nil
-	})
+	m.fixture.RevokeKeys(ctx)
 	return ctx.Err()
-}
-
-func (m *maker) close(ctx context.Context) error {
-	if m.token == "" {
-		return nil
-	}
-	ended := m.done(ctx)
-	if m.name != "" {
-		if err := m.api.Do(ctx, http.MethodDelete, "/api/v1/auth/me", m.token, map[string]any{"password": m.password}, nil); err != nil {
-			return fmt.Errorf("the account %s: %w", m.name, err)
-		}
-	}
-	if len(m.keys) > 0 {
-		return fmt.Errorf("the keys %v, which expire within a day", m.keys)
-	}
-	return ended
 }

@@ -41,6 +41,7 @@ type Client struct {
 	base         string
 	client       *http.Client
 	ForwardedFor string // sent as X-Forwarded-For, unless it is ""
+	Host         string // sent as the Host of API calls, unless it is ""
 	tell         func(doing string)
 	// turn is held by the call that waits for a limit. All wait for the same one: together they would be refused again.
 	turn chan struct{}
@@ -137,11 +138,32 @@ func (c *Client) OrganizationOf(ctx context.Context, credential string) (string,
 	return answer.Auth.OrganizationID, nil
 }
 
+// RequiredScopes sends a GET request to a route. If the key lacks a scope, it returns those that the route asks for (RFC 6750).
+func (c *Client) RequiredScopes(ctx context.Context, path, key string) ([]string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
+	if err != nil {
+		return nil, fmt.Errorf("make a request: %w", err)
+	}
+	req.Header.Set("X-API-Key", key)
+	resp, err := c.client.Do(req)
+	if err != nil {
+		return nil, &UnreachableError{Explain(err, c.base)}
+	}
+	defer resp.Body.Close()
+	_, rest, _ := strings.Cut(resp.Header.Get("WWW-Authenticate"), `error="insufficient_scope", scope="`)
+	scopes, _, _ := strings.Cut(rest, `"`)
+	return strings.Fields(scopes), nil
+}
+
 func (c *Client) send(ctx context.Context, method, path, token, once string, body []byte) (status int, header http.Header, answer []byte, err error) {
+	if method == http.MethodPost && ctx.Err() == nil {
+		ctx = context.WithoutCancel(ctx) // the answer names what must be removed; the client's timeout bounds the wait
+	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, nil, fmt.Errorf("make a request: %w", err)
 	}
+	req.Host = c.Host
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}

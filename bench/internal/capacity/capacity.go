@@ -5,11 +5,11 @@
 package capacity
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 
@@ -35,7 +35,7 @@ type Capacity struct {
 	Limit      string `json:"limit"`
 	LimitText  string `json:"limit_text"`
 	ClientText string `json:"client_text"`
-	// Growth is nil if it was not measured for this load.
+	// Growth is built in, and does not come from this run. It is nil if there is no figure for this load.
 	Growth *Growth    `json:"growth"`
 	Sizes  []Sizing   `json:"sizes"` // larger clusters
 	Need   *NeedNodes `json:"need,omitempty"`
@@ -121,9 +121,7 @@ func Of(r *load.Report, need float64) (*Capacity, error) {
 	}
 	best := bestSteps(r)
 	c.judge(r, best)
-	if r.Incomplete != "" {
-		c.Unknown = r.Incomplete
-	}
+	c.Unknown = cmp.Or(r.Invalid, r.Incomplete, c.Unknown)
 	if need > 0 {
 		c.Need = &NeedNodes{Rate: need}
 	}
@@ -175,7 +173,7 @@ func (c *Capacity) judge(r *load.Report, best []*load.Step) {
 		}
 	}
 	if float64(refused) > load.DecisiveShare*float64(requests) {
-		c.Unknown = fmt.Sprintf("%s of %s answers were refusals of an exhausted limit: raise it (for keys see limits.key_ceiling), or this is how many refusals the cluster takes", report.Count(refused), report.Count(requests))
+		c.Unknown = fmt.Sprintf("%s of %s answers were refusals of an exhausted limit: raise it", report.Count(refused), report.Count(requests))
 		return
 	}
 	c.ClientText = fmt.Sprintf("%s of %s connections in use, late by %s at most in 99 of 100 requests", report.Count(int64(client.InUse)), report.Count(int64(client.Connections)), report.Millis(client.LateMicros))
@@ -223,15 +221,8 @@ func (c *Capacity) judge(r *load.Report, best []*load.Step) {
 		c.Notes = append(c.Notes, "the nodes have different numbers of cores, and each gets as many requests: the smallest decides; a further node counts as one of them on average")
 	}
 	if shared {
-		c.Notes = append(c.Notes, fmt.Sprintf("nodes and this program share a machine: a further node has to bring as much as one of these had%s", coresEach(nodes.busy, c.Nodes)))
+		c.Notes = append(c.Notes, "the bench and the nodes share a machine; to size a cluster, run the bench on a separate one")
 	}
-}
-
-func coresEach(busy float64, nodes int) string {
-	if busy == 0 || nodes == 0 {
-		return ""
-	}
-	return fmt.Sprintf(", %s cores", report.Digits(busy/float64(nodes)))
 }
 
 // busyShare is how busy cores are that limit a cluster: at more the p99 does not hold.
@@ -317,7 +308,26 @@ func (c *Capacity) Err() error {
 	return nil
 }
 
-// lines are the answer, as a name and a text each.
+// answer returns the result in one sentence.
+func (c *Capacity) answer() string {
+	if c.Unknown != "" {
+		return "The capacity is not known: " + c.Unknown + "."
+	}
+	if c.Limit == LimitProgram {
+		return load.Answered(c.Nodes, c.Scenario, roundedRate(c.Rate.Rate), c.BoundMicros) + ", but the bench could not send more, so the capacity is not known."
+	}
+	text := load.Answered(c.Nodes, c.Scenario, "up to "+roundedRate(c.Rate.Rate), c.BoundMicros)
+	switch n := c.Need; {
+	case n == nil:
+		return text + "."
+	case n.Nodes == 0:
+		return fmt.Sprintf("%s; no number of nodes is known to reach %s a second.", text, report.Rate(n.Rate))
+	default:
+		return fmt.Sprintf("%s; %s a second need an estimated %s.", text, report.Rate(n.Rate), report.Plural(n.Nodes, "node"))
+	}
+}
+
+// lines are the details, as a name and a text each.
 func (c *Capacity) lines() (lines [][2]string) {
 	put := func(name, format string, args ...any) {
 		lines = append(lines, [2]string{name, fmt.Sprintf(format, args...)})
@@ -327,40 +337,36 @@ func (c *Capacity) lines() (lines [][2]string) {
 		put("in all", "not known: %s", c.Unknown)
 	case c.Limit == LimitProgram:
 		put("in all", "at least %s/s: this program was the limit", roundedRate(c.Rate.Rate))
-		put("limit", "%s", c.LimitText)
-		put("client", "%s", c.ClientText)
+		put("bottleneck", "%s", c.LimitText)
+		put("bench", "%s", c.ClientText)
 	default:
 		put("in all", "%s", c.Rate.text())
 		if c.Nodes > 0 {
 			put("a node", "%s", c.Rate.times(1/float64(c.Nodes)).text())
 		}
-		put("limit", "%s", c.LimitText)
-		put("client", "not the limit: %s", c.ClientText)
+		put("bottleneck", "%s", c.LimitText)
+		put("bench", "not the bottleneck: %s", c.ClientText)
 		switch {
 		case c.Growth != nil:
-			sizes := make([]string, len(c.Growth.Nodes))
-			for i, n := range c.Growth.Nodes {
-				sizes[i] = strconv.Itoa(n)
-			}
-			put("growth", "each further node makes a request %s %% more expensive (measured with %s nodes)", report.Digits(100*c.Growth.Share), strings.Join(sizes, ", "))
+			put("growth", "assumed: each further node makes a request %.0f %% more expensive (a built-in figure, not from this run)", 100*c.Growth.Share)
 		case c.Nodes == 0:
 			put("growth", "not known: the target does not say how many nodes there are; --cluster-size or --admin does")
 		default:
-			put("growth", "not known: it was not measured for %s", c.Scenario)
+			put("growth", "not known: there is no built-in figure for %s", c.Scenario)
 		}
 		for _, s := range c.Sizes {
-			put(report.Plural(s.Nodes, "node"), "%s%s", s.text(), guessed(s.Guess))
+			put(report.Plural(s.Nodes, "node"), "estimated %s%s", s.text(), guessed(s.Guess))
 		}
 	}
 	if n := c.Need; n != nil {
 		name := report.Rate(n.Rate) + "/s"
 		switch {
 		case n.Nodes > 0:
-			put(name, "%s; %d, so that one may fail%s", report.Plural(n.Nodes, "node"), n.Spare, guessed(n.Guess))
+			put(name, "estimated %s; %d, so that one may fail%s", report.Plural(n.Nodes, "node"), n.Spare, guessed(n.Guess))
 		case n.Unclear:
-			put(name, "not known: the interval is too wide to tell how many nodes that needs; more and longer trials narrow it (--trials, --duration)")
+			put(name, "not known: the interval is too wide to tell how many nodes that needs; more and longer searches narrow it (--rounds, --duration)")
 		case c.Growth != nil:
-			put(name, "no number of nodes takes that: each further one adds less than the one before")
+			put(name, "by this estimate, no number of nodes takes that: each further one adds less than the one before")
 		default:
 			put(name, "not known how many nodes that needs")
 		}
@@ -370,7 +376,7 @@ func (c *Capacity) lines() (lines [][2]string) {
 
 func guessed(guess bool) string {
 	if guess {
-		return ", a guess: more than twice the largest cluster that was measured"
+		return "; only a guess at this size"
 	}
 	return ""
 }
@@ -384,7 +390,7 @@ func (c *Capacity) head() string {
 	case c.Nodes > 0:
 		nodes = report.Plural(c.Nodes, "node")
 	}
-	head := fmt.Sprintf("%s, %s, p99 at most %s, %s", nodes, c.Scenario, report.Millis(c.BoundMicros), report.Plural(c.Trials, "trial"))
+	head := fmt.Sprintf("%s, %s, p99 at most %s, %s", nodes, c.Scenario, report.Millis(c.BoundMicros), report.Plural(c.Trials, "round"))
 	if c.Trials > 1 {
 		head += ", 95 % intervals"
 	}
@@ -397,7 +403,7 @@ func (c *Capacity) WriteJSON(w io.Writer) error { return report.WriteJSON(w, c) 
 // WriteText writes the capacity for people.
 func (c *Capacity) WriteText(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintln(&b, c.head())
+	fmt.Fprintf(&b, "%s\n\n%s\n", c.answer(), c.head())
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	for _, l := range c.lines() {
 		fmt.Fprintf(t, "%s\t%s\n", l[0], l[1])
@@ -426,8 +432,8 @@ func (c *Capacity) notes() []string {
 func (c *Capacity) WriteHTML(w io.Writer) error {
 	p := load.NewPage(c.Load)
 	p.Title = "Sluice bench capacity: " + c.Scenario
-	p.Remarks = c.notes()
-	answer := report.Table{Title: c.head(), Head: []string{"", ""}}
+	p.Answer, p.Remarks = c.answer(), c.notes()
+	answer := report.Table{Title: "Capacity", Caption: c.head()}
 	for _, l := range c.lines() {
 		answer.Rows = append(answer.Rows, l[:])
 	}

@@ -26,7 +26,7 @@ type growthTable struct {
 type Growth struct {
 	// Share is a fraction of the cost with one node. N nodes make a request 1 + Share·(N−1) times as expensive.
 	Share float64 `json:"share"`
-	Nodes []int   `json:"nodes"` // the sizes that it was measured with
+	Nodes []int   `json:"nodes"` // the cluster sizes behind the built-in figure
 }
 
 // growthOf weighs the scenarios of a load by what they cost. ok is false if one of them was not measured.

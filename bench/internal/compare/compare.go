@@ -66,8 +66,8 @@ func ReadMeasured(data []byte) (*Measured, error) {
 		if err := json.Unmarshal(data, target); err != nil {
 			return nil, fmt.Errorf("read the report: %w", err)
 		}
-		if run.Incomplete != "" {
-			return nil, fmt.Errorf("the report cannot be compared: %s", run.Incomplete)
+		if why := cmp.Or(run.Incomplete, run.Invalid); why != "" {
+			return nil, fmt.Errorf("the report cannot be compared: %s", why)
 		}
 		m.Figures, m.Seconds = loadFigures(run)
 		m.Setting = loadSetting(run)
@@ -321,9 +321,21 @@ func Compare(first, second []Figure, t Tolerance) (*Comparison, error) {
 // WriteJSON writes the comparison for programs.
 func (c *Comparison) WriteJSON(w io.Writer) error { return report.WriteJSON(w, c) }
 
+// answer returns the result in one sentence.
+func (c *Comparison) answer() string {
+	if i := slices.IndexFunc(c.Ratios, func(r Ratio) bool { return r.Worse }); i >= 0 {
+		return fmt.Sprintf("The second run is worse than the first, for example in %q.", c.Ratios[i].Name)
+	}
+	if c.Unclear {
+		return "The rounds differ too much to tell whether the second run is worse than the first."
+	}
+	return "No figure of the second run is worse than the bounds allow."
+}
+
 // WriteText writes the comparison for people.
 func (c *Comparison) WriteText(w io.Writer) error {
 	var b strings.Builder
+	fmt.Fprintf(&b, "%s\n\n", c.answer())
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "figure\tfirst\tsecond\tratio\t95 % interval\tof\t\t")
 	for _, r := range c.Ratios {

@@ -124,12 +124,31 @@ func (r *PeersReport) table() report.Table {
 	return t
 }
 
+// answer returns the result in one sentence.
+func (r *PeersReport) answer() string {
+	var parts []string
+	for i := range r.Peers {
+		var rates []float64
+		for _, round := range r.Peers[i].Rounds {
+			rates = append(rates, round.Throughput)
+		}
+		if len(rates) > 0 {
+			parts = append(parts, report.Rate(stats.SpreadOf(rates).Median)+" for "+r.Peers[i].Name)
+		}
+	}
+	if len(parts) == 0 {
+		return report.NothingMeasured
+	}
+	return "The answers a second were " + strings.Join(parts, ", ") + "."
+}
+
 // WriteJSON writes the report for programs.
 func (r *PeersReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
 
 // WriteText writes the report for people.
 func (r *PeersReport) WriteText(w io.Writer) error {
 	var b strings.Builder
+	fmt.Fprintf(&b, "%s\n\n", r.answer())
 	report.WriteProvenance(&b, &r.Provenance, 0)
 	fmt.Fprintf(&b, "%s, closed loop of %d, %d keys, rounds of %.0fs\n\n", r.Scenario, r.Concurrency, r.Keys, r.Seconds)
 	t := r.table()
@@ -156,7 +175,7 @@ func (r *PeersReport) WriteText(w io.Writer) error {
 
 // WriteHTML writes the report as one page.
 func (r *PeersReport) WriteHTML(w io.Writer) error {
-	p := &report.Page{Title: "Sluice among its peers: " + r.Scenario, Remarks: r.Notes, Tables: []report.Table{r.table()}}
+	p := &report.Page{Title: "Sluice among its peers: " + r.Scenario, Answer: r.answer(), Remarks: r.Notes, Tables: []report.Table{r.table()}}
 	p.AddProvenance(&r.Provenance, 0)
 	p.AddFact("load", "closed loop of %d, %d keys, rounds of %.0f s in turn", r.Concurrency, r.Keys, r.Seconds)
 	throughput := report.Chart{Title: "Throughput by round", XLabel: "round", YLabel: "answers a second"}

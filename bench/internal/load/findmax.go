@@ -125,7 +125,7 @@ type Search struct {
 	Why        string  `json:"why,omitempty"`
 	Client     string  `json:"client,omitempty"`
 	Cut        bool    `json:"cut,omitempty"` // it ended before its result was sure
-	// Interrupted says that it was ended from outside.
+	// Interrupted says that it was ended from outside, or by a limit's refusals.
 	Interrupted bool `json:"interrupted,omitempty"`
 	// Best is the index of the report's last step at Rate, or -1.
 	Best int `json:"best_step"`
@@ -147,9 +147,9 @@ func (l *Load) ramp(ctx context.Context, g *generator, out *Report) (float64, er
 			return 0, err
 		}
 		closed := c.step(g, 0, 1, run)
-		if closed.Admitted+closed.Refused == 0 {
+		if closed.Admitted+closed.Refused == 0 || l.unwantedRefusals(closed) != "" {
 			out.Steps = append(out.Steps, *closed)
-			return 0, nil // silent tells it
+			return 0, nil // the report says why
 		}
 		if closed.slower || !g.grow() {
 			out.Notes = append(out.Notes, fmt.Sprintf("a closed loop of %s connections reached %s/s", report.Count(int64(closed.Client.Connections)), report.Rate(closed.Throughput)))
@@ -182,7 +182,7 @@ func (l *Load) findMax(ctx context.Context, g *generator, out *Report) error {
 		found, err := l.searchOnce(ctx, g, out, s, round+1)
 		m.Searches, m.Trials = append(m.Searches, found), len(out.Steps)
 		SumSearches(m)
-		if err != nil {
+		if found.Interrupted {
 			return err
 		}
 		if found.Rate > 0 {
@@ -208,13 +208,17 @@ func (l *Load) searchOnce(ctx context.Context, g *generator, out *Report, s *sea
 	spoiled := 0
 	for more := true; more; {
 		rate := s.next
-		l.Progress(Progress{Doing: fmt.Sprintf("trial %d of at most %d", s.trials+1, searchTrials)})
+		l.Progress(Progress{Doing: fmt.Sprintf("step %d of at most %d", s.trials+1, searchTrials)})
 		step, err := g.step(ctx, rate, round)
 		if err != nil {
 			found.Interrupted = true
 			return found, err
 		}
 		out.Steps = append(out.Steps, *step)
+		if l.unwantedRefusals(step) != "" {
+			found.Interrupted = true
+			return found, nil // the report says why
+		}
 		why, client := fails(step, float64(l.MaxP99.Microseconds())), ""
 		if step.Sent < leastSent*rate && why == "" {
 			why = fmt.Sprintf("this program sent %s/s", report.Rate(step.Sent))

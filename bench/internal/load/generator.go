@@ -205,7 +205,7 @@ func (g *generator) step(ctx context.Context, rate float64, round int) (*Step, e
 	before := g.load.usage(ctx)
 	run, err := g.run(ctx, rate, g.load.Duration, c)
 	step := c.step(g, rate, round, run)
-	step.Usage = g.load.usageBetween(before, g.load.usage(ctx))
+	step.Usage = usageBetween(before, g.load.usage(ctx))
 	for _, u := range step.Usage {
 		step.NodeMicros += 1e6 * u.Busy * run.seconds / float64(max(step.Requests, 1))
 	}
@@ -436,9 +436,9 @@ func (g *generator) send(w *worker, node, index int) outcome {
 		g.toldWait.Store(a.Window)
 	}
 	o := operation.judge(a)
-	if o.kind != "" {
+	if o.kind != "" && o.err == nil {
 		o.err = statusProblem(a)
-	} else if operation.keep != nil && !o.refused {
+	} else if o.kind == "" && operation.keep != nil && !o.refused {
 		operation.keep(a.Body)
 	}
 	return o

@@ -10,14 +10,14 @@ import (
 )
 
 // maxCurves is how many steps a plot of curves shows.
-const maxCurves = report.MaxLines
+const maxCurves = report.MaxLines - 1
 
 // WriteHTML writes the report as one page with plots.
 func (r *Report) WriteHTML(w io.Writer) error { return NewPage(r).Write(w) }
 
 // NewPage returns the report as a page, to which the caller may add tables.
 func NewPage(r *Report) *report.Page {
-	p := &report.Page{Title: "Sluice bench run: " + r.Scenario, Remarks: r.Remarks()}
+	p := &report.Page{Title: "Sluice bench run: " + r.Scenario, Answer: r.answer(), Remarks: r.Remarks()}
 	p.AddProvenance(&r.Provenance, len(r.Targets))
 	p.AddFact("targets", "%s", strings.Join(r.Targets, " "))
 	if len(r.Mix) > 1 {
@@ -37,13 +37,16 @@ func NewPage(r *Report) *report.Page {
 	if t := r.errorTable(); len(t.Rows) > 0 {
 		p.Tables = append(p.Tables, t)
 	}
+	if r.Max != nil || r.Beside == nil && len(GroupRounds(r)) > 1 {
+		p.AddChart(r.rateChart())
+	}
 	r.plots(p)
 	return p
 }
 
 func (r *Report) stepTable() report.Table {
 	return report.Table{
-		Title: "Steps", Caption: "Latencies in milliseconds, from the intended time of sending; service from sending; late is the difference.",
+		Title: "Steps", Caption: stepCaption,
 		Head: r.stepHead(), Rows: r.stepRows(),
 	}
 }
@@ -58,6 +61,36 @@ func (r *Report) errorTable() report.Table {
 		}
 	}
 	return t
+}
+
+// rateChart shows the p99 of each step against its rate.
+func (r *Report) rateChart() report.Chart {
+	goal := r.GoalMicros
+	if r.Max != nil {
+		goal = r.Max.BoundMicros
+	}
+	met, missed := report.Line{Name: "a step", Dots: true}, report.Line{Name: "a step that missed the goal", Dots: true}
+	highest := 0.0
+	for i := range r.Steps {
+		s, line := &r.Steps[i], &met
+		if goal > 0 && fails(s, goal) != "" {
+			line = &missed
+		}
+		line.Points = append(line.Points, [2]float64{s.Rate, s.typical().P99Micros / 1e3})
+		highest = max(highest, s.Rate)
+	}
+	return report.Chart{
+		Title: "Latency at each rate", XLabel: "requests a second", YLabel: "99th percentile in milliseconds", Y: report.Logarithmic,
+		Lines: []report.Line{met, missed, goalLine(goal, 1.05*highest)},
+	}
+}
+
+// goalLine marks a latency goal from 0 to end. It is empty without a goal.
+func goalLine(micros, end float64) report.Line {
+	if micros == 0 {
+		return report.Line{}
+	}
+	return report.Line{Name: "goal: 99 % within " + report.Millis(micros), Dashed: true, Points: [][2]float64{{0, micros / 1e3}, {end, micros / 1e3}}}
 }
 
 func (r *Report) plots(p *report.Page) {
@@ -76,6 +109,7 @@ func (r *Report) plots(p *report.Page) {
 	if every > 1 {
 		curves.Title += fmt.Sprintf(" (one of %d steps)", every)
 	}
+	curves.Lines = append(curves.Lines, goalLine(r.GoalMicros, 99))
 	p.AddChart(curves)
 
 	const seconds = "seconds, steps one after the other"
@@ -113,7 +147,7 @@ func (r *Report) plots(p *report.Page) {
 	}
 	p.AddChart(throughput)
 	p.AddChart(report.Chart{Title: "Latency over time", XLabel: seconds, YLabel: "milliseconds", Y: report.Logarithmic, Lines: []report.Line{p50, p99}})
-	if len(limit.Points) > 0 {
+	if len(limit.Points) > 0 && top(refused) > 0 {
 		against := report.Chart{Title: "Admitted against the limit", XLabel: seconds, YLabel: "a second", Lines: []report.Line{admitted, limit}}
 		// A limit far above what is sent would flatten the other line.
 		if top(limit) > 20*top(admitted) || top(admitted) > 20*top(limit) {

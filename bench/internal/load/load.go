@@ -63,8 +63,11 @@ type Load struct {
 	Command                []string
 	Version, Commit, Fsync string
 	Nodes                  int
-	// Operators are the nodes' admin listeners, for the nodes' processor time and the cluster's size; both are unknown without them.
+	// Operators are admin listeners. The first creates the accounts and keys, and reports the cluster's size and processor time.
+	// Releases up to 0.5.0 report only their own processor time, so they need one for each node.
 	Operators []Operator
+	// APIHost is the Host of calls to Sluice's API. Set it if the cluster's api_hosts lacks the targets' hosts.
+	APIHost string
 	// Progress receives each activity, each second of a step, and each finished step. It may be nil. It is called by one goroutine
 	// at a time.
 	Progress func(Progress)
@@ -213,7 +216,8 @@ func (l Load) withDefaults() (*Load, error) {
 }
 
 // Run measures. An error is an *option.Error, or says why the measurement failed or is incomplete. A target that answered
-// nothing at all is such an error. The report holds what was measured before the error or the end of ctx.
+// nothing at all is such an error. The report holds what was measured before the error or the end of ctx. Without an error,
+// [Report.Err] tells whether the figures are valid.
 func (l Load) Run(ctx context.Context) (out *Report, err error) {
 	o, err := l.withDefaults()
 	if err != nil {
@@ -238,12 +242,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 
 	p := newPreparer(o)
 	defer p.api.Close()
-	defer func() {
-		// Even when ctx has ended: what was made is taken away again.
-		clean, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Minute)
-		defer cancel()
-		out.Notes = append(out.Notes, p.close(clean)...)
-	}()
+	defer func() { out.Notes = append(out.Notes, p.close(ctx)...) }()
 	var want needs
 	scenarios := slices.Clone(o.Mix)
 	if beside != nil {
@@ -253,10 +252,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 		scenario, _ := findScenario(s.Scenario)
 		n := scenario.needs
 		want.tokens, want.accounts, want.keys = want.tokens || n.tokens, want.accounts || n.accounts, want.keys || n.keys
-		want.organization, want.manyKeys = want.organization || n.organization, want.manyKeys || n.manyKeys
-		if n.scope != "" && !slices.Contains(p.scopes, n.scope) {
-			p.scopes = append(p.scopes, n.scope)
-		}
+		want.manager, want.manyKeys, want.route = want.manager || n.manager, want.manyKeys || n.manyKeys, want.route || n.route
 	}
 	if err := p.prepare(ctx, want); err != nil {
 		return out, err
@@ -289,6 +285,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 		out.Incomplete = o.cutOff(out, err)
 		return out, err
 	}
+	out.Invalid = o.invalid(out)
 	if err = out.silent(); err == nil {
 		out.Incomplete, err = g.gone(out), out.failedHere()
 	}
@@ -298,7 +295,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 // cutOff says how far a measurement came.
 func (l *Load) cutOff(r *Report, err error) string {
 	if l.MaxP99 > 0 {
-		return fmt.Sprintf("the search for the highest rate ended after %d trials, before its result was sure: %v", len(r.Steps), err)
+		return fmt.Sprintf("the search for the highest rate ended after %d steps, before its result was sure: %v", len(r.Steps), err)
 	}
 	steps := max(len(l.Rates), 1) * l.Rounds
 	if l.Beside != nil {

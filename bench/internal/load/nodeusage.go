@@ -3,18 +3,16 @@ package load
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"sync"
 	"time"
+
+	"sluice/bench/internal/apiclient"
 )
 
-// Operator asks one node's admin listener. Only that listener reports the node's processor time.
-type Operator struct {
-	Name string // of the listener, for people
-	Get  func(ctx context.Context, path string) ([]byte, error)
-}
+// Operator calls one node's admin listener.
+type Operator = apiclient.Operator
 
 // NodeUsage is how busy a node was during a step.
 type NodeUsage struct {
@@ -25,17 +23,36 @@ type NodeUsage struct {
 
 // reading is what a node had used at a moment.
 type reading struct {
+	name       string
 	at         time.Time
 	cpu, cores float64 // seconds, and how many; cores are 0 if the node did not answer
 }
 
-// operatorPatience bounds a question to an admin listener.
-const operatorPatience = 5 * time.Second
+// usage reads the processor time of all nodes.
+func (l *Load) usage(ctx context.Context) (readings []reading) {
+	var figures struct {
+		Nodes []struct {
+			Name  string
+			CPU   float64 `json:"cpu_seconds"`
+			Cores float64
+		}
+	}
+	if len(l.Operators) == 0 || apiclient.ReadJSON(ctx, l.Operators[0], "/v1/figures?series=cpu_cores", &figures) != nil {
+		return l.usageFromMetrics(ctx)
+	}
+	for _, n := range figures.Nodes {
+		if n.Cores == 0 {
+			return l.usageFromMetrics(ctx)
+		}
+		readings = append(readings, reading{n.Name, time.Now(), n.CPU, n.Cores})
+	}
+	return readings
+}
 
-// usage asks all nodes whose operators' listeners are known, at once.
-func (l *Load) usage(ctx context.Context) []reading {
+// usageFromMetrics asks each admin listener about its own node, which works with any release and without a token.
+func (l *Load) usageFromMetrics(ctx context.Context) []reading {
 	readings := make([]reading, len(l.Operators))
-	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.OperatorTimeout)
 	defer cancel()
 	var group sync.WaitGroup
 	for i, o := range l.Operators {
@@ -46,7 +63,7 @@ func (l *Load) usage(ctx context.Context) []reading {
 			}
 			// Passwords are hashed in another process, which keeps a core busy for as long as a hash takes.
 			cpu := metric(text, "process_cpu_seconds_total") + metric(text, "sluice_password_hash_duration_seconds_sum")
-			readings[i] = reading{time.Now(), cpu, metric(text, "go_sched_gomaxprocs_threads")}
+			readings[i] = reading{o.Name, time.Now(), cpu, metric(text, "go_sched_gomaxprocs_threads")}
 		})
 	}
 	group.Wait()
@@ -55,7 +72,7 @@ func (l *Load) usage(ctx context.Context) []reading {
 
 // ReadMetric returns the value of a node's metric without labels.
 func ReadMetric(ctx context.Context, o Operator, name string) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
+	ctx, cancel := context.WithTimeout(ctx, apiclient.OperatorTimeout)
 	defer cancel()
 	text, err := o.Get(ctx, "/metrics")
 	if err != nil {
@@ -82,12 +99,12 @@ func metric(text []byte, name string) float64 {
 }
 
 // usageBetween leaves out nodes that did not answer twice, or were started again between.
-func (l *Load) usageBetween(before, after []reading) []NodeUsage {
+func usageBetween(before, after []reading) []NodeUsage {
 	var used []NodeUsage
-	for i, b := range before {
+	for i, b := range before[:min(len(before), len(after))] {
 		a := after[i]
-		if took := a.at.Sub(b.at).Seconds(); b.cores > 0 && a.cores > 0 && took > 0 && a.cpu >= b.cpu {
-			used = append(used, NodeUsage{Name: l.Operators[i].Name, Busy: min((a.cpu-b.cpu)/took, a.cores), Cores: a.cores})
+		if took := a.at.Sub(b.at).Seconds(); a.name == b.name && b.cores > 0 && a.cores > 0 && took > 0 && a.cpu >= b.cpu {
+			used = append(used, NodeUsage{Name: a.name, Busy: min((a.cpu-b.cpu)/took, a.cores), Cores: a.cores})
 		}
 	}
 	return used
@@ -95,22 +112,11 @@ func (l *Load) usageBetween(before, after []reading) []NodeUsage {
 
 // members asks the first operator's listener that answers how many nodes the cluster has.
 func (l *Load) members(ctx context.Context) (nodes int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
-	defer cancel()
 	for _, o := range l.Operators {
-		var text []byte
-		if text, err = o.Get(ctx, "/v1/cluster"); err != nil {
-			err = fmt.Errorf("ask %s for the cluster: %w", o.Name, err)
-			continue
+		var status struct{ Nodes []struct{} }
+		if err = apiclient.ReadJSON(ctx, o, "/v1/cluster", &status); err == nil {
+			return len(status.Nodes), nil
 		}
-		var status struct {
-			Nodes []struct{ Alive bool }
-		}
-		if err = json.Unmarshal(text, &status); err != nil {
-			err = fmt.Errorf("read what %s says of the cluster: %w", o.Name, err)
-			continue
-		}
-		return len(status.Nodes), nil
 	}
 	return 0, err
 }

@@ -2,19 +2,14 @@ package load
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"sluice/bench/internal/apiclient"
-	"sluice/bench/internal/option"
+	"sluice/bench/internal/fixture"
 )
 
 // material is what requests are made of.
@@ -23,7 +18,7 @@ type material struct {
 	expires          string
 	organization     string
 	tokens           []string
-	signIns          []account // signing in ends older sessions, so these are nobody else's
+	signIns          [][]byte // bodies; signing in ends older sessions, so these accounts have no other use
 	keys, managers   []string
 
 	registered  atomic.Int64
@@ -31,287 +26,151 @@ type material struct {
 	newKeys     *harvest // ids
 }
 
-// account is one that was made here.
-type account struct {
-	name, token, organization string
-	credentials               []byte // the body of a sign-in
-}
-
-// preparer makes what scenarios need, and takes it away again.
+// preparer makes what scenarios need, and removes it again.
 type preparer struct {
 	*material
 	load    *Load
-	users   []account // all that were made before measuring
 	api     *apiclient.Client
-	scopes  []string
-	manager string   // id of the key that makes the others
-	made    []string // ids of keys in an organization that stays
-	mu      sync.Mutex
+	fixture *fixture.Fixture
 }
 
-// Bounds of preparing: what goes on at once, because accounts cost a password hash each, and keys.
 const (
-	preparingKeys     = apiclient.IdleConnections
-	preparingAccounts = 4
-	fewKeys           = 16 // of callers whose number does not matter
+	fewKeys = 16 // of callers whose number does not matter
+	// leastFullSpeed is a rate that any cluster reaches if a load has no fixed rate.
+	leastFullSpeed = 2000
 )
 
-// prepare makes what the scenarios need. The caller cleans up, also after an error.
-func (p *preparer) prepare(ctx context.Context, want needs) error {
-	l := p.load
-	forTokens, forSignIns := 0, 0
-	switch {
-	case want.tokens && len(p.tokens) == 0:
-		forTokens = l.Users
-	case want.keys && len(p.keys) == 0 && l.Token == "":
-		forTokens = 1
+func newPreparer(l *Load) *preparer {
+	api := apiclient.New(l.Targets[0], l.Trust, l.Timeout, func(doing string) { l.Progress(Progress{Doing: doing}) })
+	api.Host = l.APIHost
+	if l.Addresses > 0 {
+		// These calls get an address that the load does not use.
+		api.ForwardedFor = string(appendAddress(nil, l.address(l.Addresses)))
 	}
-	if want.accounts {
-		forSignIns = l.Users
+	f := fixture.New(api, l.Operators)
+	p := &preparer{load: l, api: api, fixture: f, material: &material{
+		prefix: f.Prefix, password: f.Password, expires: f.Expires, keys: l.APIKeys, managers: l.APIKeys,
+		newAccounts: newHarvest(), newKeys: newHarvest(),
+	}}
+	if l.Token != "" {
+		p.tokens = []string{l.Token}
 	}
-	if forTokens+forSignIns > 0 {
-		l.Progress(Progress{Doing: fmt.Sprintf("making accounts: %d", forTokens+forSignIns)})
-		if err := p.accounts(ctx, forTokens+forSignIns); err != nil {
-			return err
-		}
-		p.signIns = p.users[forTokens:]
-	}
-	if want.tokens && len(p.tokens) == 0 {
-		for _, u := range p.users[:forTokens] {
-			p.tokens = append(p.tokens, u.token)
-		}
-	}
-	if len(p.keys) > 0 {
-		p.managers = p.keys
-		if want.organization && p.organization == "" {
-			return p.organizationOf(ctx, p.keys[0])
-		}
-		return nil
-	}
-	if !want.keys {
-		return nil
-	}
-	count := l.Keys
-	if !want.manyKeys {
-		count = min(count, fewKeys)
-	}
-	return p.makeKeys(ctx, count)
+	return p
 }
 
-// atOnce runs n things, some at once, and stops at the first error.
-func atOnce(ctx context.Context, n, most int, do func(ctx context.Context, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	for range min(n, most) {
-		wg.Go(func() {
-			for ctx.Err() == nil {
-				i := int(next.Add(1)) - 1
-				if i >= n {
-					return
-				}
-				if err := do(ctx, i); err != nil {
-					cancel(err)
-				}
-			}
-		})
+// prepare makes what the scenarios need. The caller cleans up, also after an error.
+func (p *preparer) prepare(ctx context.Context, want needs) (err error) {
+	if err := p.makeAccounts(ctx, want); err != nil {
+		return err
 	}
-	wg.Wait()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	switch {
+	case want.keys && len(p.keys) == 0:
+		err = p.makeKeys(ctx, want)
+	case want.manager:
+		err = p.fixture.Open(ctx, p.keys[0], p.load.Organization)
+	}
+	p.organization = p.fixture.Organization
+	return err
+}
+
+func (p *preparer) makeAccounts(ctx context.Context, want needs) error {
+	forTokens, forSignIns := 0, 0
+	if want.tokens && len(p.tokens) == 0 {
+		forTokens = p.load.Users
+	}
+	if want.accounts {
+		forSignIns = p.load.Users
+	}
+	if forTokens+forSignIns == 0 {
+		return nil
+	}
+	p.load.Progress(Progress{Doing: fmt.Sprintf("making accounts: %d", forTokens+forSignIns)})
+	accounts, err := p.fixture.NewAccounts(ctx, forTokens+forSignIns)
+	if err != nil {
+		return err
+	}
+	for _, a := range accounts[:forTokens] {
+		p.tokens = append(p.tokens, a.Token)
+	}
+	for _, a := range accounts[forTokens:] {
+		p.signIns = append(p.signIns, fmt.Appendf(nil, `{"username":%q,"password":%q}`, a.Name, p.password))
 	}
 	return nil
 }
 
-func (p *preparer) accounts(ctx context.Context, n int) error {
-	made := make([]account, n)
-	err := atOnce(ctx, n, preparingAccounts, func(ctx context.Context, i int) error {
-		a := account{name: fmt.Sprintf("%sa%d", p.prefix, i)}
-		var answer struct {
-			Token        string
-			Organization struct{ ID string }
-		}
-		err := p.api.Do(ctx, http.MethodPost, "/api/v1/auth/register", "", map[string]any{
-			"username": a.name, "email": a.name + "@bench.example", "password": p.password,
-		}, &answer)
-		if err != nil {
-			return fmt.Errorf("register an account: %w", err)
-		}
-		a.token, a.organization = answer.Token, answer.Organization.ID
-		a.credentials, err = json.Marshal(map[string]string{"username": a.name, "password": p.password})
-		made[i] = a
-		return err
-	})
-	for _, a := range made {
-		if a.token != "" {
-			p.users = append(p.users, a)
-		}
+func (p *preparer) makeKeys(ctx context.Context, want needs) error {
+	l, f := p.load, p.fixture
+	count, spec := l.Keys, fixture.KeySpec{Name: "bench run", Limit: fixture.Limit{Limit: l.Limit, Window: l.Window}}
+	if !want.manyKeys {
+		count, spec.Limit = min(count, fewKeys), fixture.Highest // l.Limit is for the checks
 	}
-	return err
-}
-
-// organizationOf is the credential's own.
-func (p *preparer) organizationOf(ctx context.Context, credential string) (err error) {
-	p.organization, err = p.api.OrganizationOf(ctx, credential)
-	return err
-}
-
-// makeKeys makes one key that makes the others: its own limit is not that of people.
-func (p *preparer) makeKeys(ctx context.Context, count int) error {
-	l := p.load
-	token := l.Token
-	switch {
-	case token == "":
-		token, p.organization = p.users[0].token, p.users[0].organization
-	case l.Organization != "":
-		p.organization = l.Organization
-	default:
-		if err := p.organizationOf(ctx, token); err != nil {
-			return err
-		}
-	}
-	scopes := slices.Clone(p.scopes)
-	if !slices.Contains(scopes, "api-keys:manage") {
-		scopes = append(scopes, "api-keys:manage")
-	}
-	manager, id, err := p.key(ctx, token, "bench run", scopes, option.MaxLimit, 1)
-	if err != nil {
-		return err
-	}
-	p.managers, p.manager = []string{manager}, id
-	limit, window := l.Limit, l.Window
-	if l.Scenario == "limits-check" {
-		limit, window = option.MaxLimit, 1 // it is the checks' own limit that is asked about
-	}
+	spec.Demand = l.demand(count, spec.Limit)
 	l.Progress(Progress{Doing: fmt.Sprintf("making API keys: %d", count)})
-	p.keys = make([]string, count)
-	return atOnce(ctx, count, preparingKeys, func(ctx context.Context, i int) error {
-		secret, id, err := p.key(ctx, manager, "bench run "+fmt.Sprint(i), p.scopes, limit, window)
+	if err := f.Open(ctx, l.Token, l.Organization); err != nil {
+		return err
+	}
+	if want.route {
+		probe, err := f.NewKey(ctx, spec)
 		if err != nil {
 			return err
 		}
-		p.keys[i] = secret
-		if l.Token != "" {
-			p.mu.Lock()
-			p.made = append(p.made, id)
-			p.mu.Unlock()
+		if spec.Scopes, err = p.api.RequiredScopes(ctx, l.Path, probe.Secret); err != nil {
+			return err
 		}
-		return nil
-	})
-}
-
-func (p *preparer) key(ctx context.Context, credential, name string, scopes []string, limit, window int64) (secret, id string, err error) {
-	var answer struct{ ID, Key string }
-	err = p.api.Do(ctx, http.MethodPost, "/api/v1/api-keys", credential, map[string]any{
-		"name": name, "organization_id": p.organization, "scopes": scopes, "environment": "test", "expires_at": p.expires,
-		"rate_limit": map[string]any{"limit": limit, "window_seconds": window},
-	}, &answer)
-	if err != nil {
-		return "", "", fmt.Errorf("make a key: %w", err)
 	}
-	return answer.Key, answer.ID, nil
+	if want.manager || !f.AsOperator() {
+		if err := f.NewManager(ctx, spec); err != nil {
+			return err
+		}
+		p.managers = []string{f.Credential}
+	}
+	keys, err := f.NewKeys(ctx, spec, count)
+	for _, key := range keys {
+		p.keys = append(p.keys, key.Secret)
+	}
+	return err
 }
 
-// close takes away what was made, and says what could not be.
+// demand returns a lower bound for the requests that each of so many keys must pass in a time. It returns nil if there is no bound.
+func (l *Load) demand(keys int, own fixture.Limit) func(seconds float64) float64 {
+	if scenario, _ := findScenario(l.Scenario); !scenario.needs.keys || scenario.needs.manager {
+		return nil
+	}
+	rate, length := float64(leastFullSpeed), (l.Warmup+l.Duration).Seconds()*float64(l.Rounds)
+	if len(l.Rates) > 0 {
+		rate = slices.Max(l.Rates)
+	}
+	return func(seconds float64) float64 {
+		seconds = min(seconds, length)
+		return min(rate*seconds/float64(keys), float64(own.Limit)*math.Ceil(seconds/float64(own.Window)))
+	}
+}
+
+// close removes what was made, even if ctx has ended. It returns notes about what is left.
 func (p *preparer) close(ctx context.Context) []string {
-	var left []string
-	tell := func(format string, args ...any) { left = append(left, fmt.Sprintf(format, args...)) }
-	if n := p.deleteNew(ctx); n > 0 {
-		tell("left behind: %d of %d accounts that register made, named %s1 and on", n, p.registered.Load(), p.prefix)
-	}
-	// Keys in the organization of an account that was made here end with it.
-	if !slices.ContainsFunc(p.users, func(u account) bool { return u.organization == p.organization }) {
-		if n := p.revoke(ctx); n > 0 {
-			tell("left behind: %d API keys named \"bench run\", which expire at %s", n, p.expires)
-		}
-	}
-	failed := p.deleteAccounts(ctx, p.users)
-	if len(failed) > 0 {
-		tell("left behind: the accounts %s", strings.Join(failed, ", "))
-	}
-	return left
-}
-
-// deleteNew deletes the accounts that the measured requests made, and returns how many are left.
-func (p *preparer) deleteNew(ctx context.Context) int64 {
+	p.load.Progress(Progress{Doing: "cleaning up"})
 	close(p.newAccounts.list)
-	var accounts []account
 	for token := range p.newAccounts.list {
-		accounts = append(accounts, account{name: "one", token: token})
+		p.fixture.AdoptAccount(token)
 	}
-	return int64(len(p.deleteAccounts(ctx, accounts))) + p.newAccounts.dropped.Load()
-}
-
-func (p *preparer) deleteAccounts(ctx context.Context, accounts []account) (failed []string) {
-	deleted := make([]bool, len(accounts))
-	_ = atOnce(ctx, len(accounts), preparingAccounts, func(ctx context.Context, i int) error {
-		err := p.deleteAccount(ctx, accounts[i])
-		deleted[i] = err == nil
-		if unreachable := new(apiclient.UnreachableError); errors.As(err, &unreachable) {
-			return err // the others would fail as well, each after a wait
-		}
-		return nil
-	})
-	for i, a := range accounts {
-		if !deleted[i] {
-			failed = append(failed, a.name)
-		}
-	}
-	return failed
-}
-
-// deleteAccount signs in for it where the session has ended, as it does after many sign-ins.
-func (p *preparer) deleteAccount(ctx context.Context, a account) error {
-	remove := func(token string) error {
-		return p.api.Do(ctx, http.MethodDelete, "/api/v1/auth/me", token, map[string]any{"password": p.password}, nil)
-	}
-	err := remove(a.token)
-	if unreachable := new(apiclient.UnreachableError); err == nil || len(a.credentials) == 0 || errors.As(err, &unreachable) {
-		return err
-	}
-	var answer struct{ Token string }
-	if err := p.api.Do(ctx, http.MethodPost, "/api/v1/auth/login", "", json.RawMessage(a.credentials), &answer); err != nil {
-		return fmt.Errorf("sign in: %w", err)
-	}
-	return remove(answer.Token)
-}
-
-// revoke revokes the keys in an organization that stays, that which made the others last.
-func (p *preparer) revoke(ctx context.Context) int64 {
 	close(p.newKeys.list)
-	ids := p.made
 	for id := range p.newKeys.list {
-		ids = append(ids, id)
+		p.fixture.AdoptKey(id)
 	}
-	var left atomic.Int64
-	left.Store(int64(len(ids)) + p.newKeys.dropped.Load())
-	if len(p.managers) == 0 {
-		return left.Load()
+	notes := p.fixture.Close(ctx)
+	if n := p.newAccounts.dropped.Load(); n > 0 {
+		notes = append(notes, fmt.Sprintf("left behind: %d accounts that register made, named %s1 and on", n, p.prefix))
 	}
-	one := func(ctx context.Context, id string) error {
-		if err := p.api.Do(ctx, http.MethodDelete, "/api/v1/api-keys/"+id, p.managers[0], nil, nil); err != nil {
-			if unreachable := new(apiclient.UnreachableError); errors.As(err, &unreachable) {
-				return err
-			}
-			return nil
-		}
-		left.Add(-1)
-		return nil
+	// Keys in the organization of a new account have ended with it.
+	if n := p.newKeys.dropped.Load(); n > 0 && (p.load.Token != "" || len(p.load.APIKeys) > 0) {
+		notes = append(notes, fmt.Sprintf("left behind: %d API keys named \"bench run\", which expire at %s", n, p.expires))
 	}
-	err := atOnce(ctx, len(ids), preparingKeys, func(ctx context.Context, i int) error { return one(ctx, ids[i]) })
-	if p.manager != "" {
-		left.Add(1)
-		if err == nil {
-			_ = one(ctx, p.manager) // what is left is counted
-		}
-	}
-	return left.Load()
+	return notes
 }
 
-// identify lets a question count in the limit of a credential, or of an address that nobody else has, in place of this
-// machine's address.
+// identify makes a request count against a credential or an unused address, instead of this machine's address.
 func (p *preparer) identify(req *http.Request) {
+	req.Host = p.load.APIHost
 	switch {
 	case len(p.keys) > 0:
 		req.Header.Set("X-API-Key", p.keys[0])
@@ -320,20 +179,4 @@ func (p *preparer) identify(req *http.Request) {
 	case p.api.ForwardedFor != "":
 		req.Header.Set("X-Forwarded-For", p.api.ForwardedFor)
 	}
-}
-
-func newPreparer(l *Load) *preparer {
-	p := &preparer{load: l, api: apiclient.New(l.Targets[0], l.Trust, l.Timeout, func(doing string) { l.Progress(Progress{Doing: doing}) }), material: &material{
-		prefix: "bench" + rand.Text()[:12], password: rand.Text(), expires: time.Now().Add(24 * time.Hour).UTC().Format(time.RFC3339),
-		keys: slices.Clone(l.APIKeys), organization: l.Organization,
-		newAccounts: newHarvest(), newKeys: newHarvest(),
-	}}
-	if l.Token != "" {
-		p.tokens = []string{l.Token}
-	}
-	if l.Addresses > 0 {
-		// Whoever prepares has an address of its own too, one that the load does not use.
-		p.api.ForwardedFor = string(appendAddress(nil, l.address(l.Addresses)))
-	}
-	return p
 }

@@ -38,6 +38,10 @@ type Report struct {
 	Max          *MaxRateOf        `json:"find_max,omitempty"`
 	// Beside compares every second step, which had another load beside it, with the one before.
 	Beside *BesideReport `json:"beside,omitempty"`
+	// GoalMicros is the p99 that the report's first sentence judges the steps by; 0: none. The caller sets it.
+	GoalMicros float64 `json:"p99_goal_us,omitempty"`
+	// Invalid says why the figures show something other than what was asked for, or is "".
+	Invalid string `json:"invalid,omitempty"`
 	// Incomplete says how the measurement was cut off; "": it was not.
 	Incomplete string   `json:"incomplete,omitempty"`
 	Notes      []string `json:"notes,omitempty"`
@@ -239,6 +243,7 @@ func DescribeCallers(r *Report) string {
 // WriteText writes the report for people.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
+	fmt.Fprintf(&b, "%s\n\n", r.answer())
 	report.WriteProvenance(&b, &r.Provenance, len(r.Targets))
 	fmt.Fprintf(&b, "%s, %s loop, %s connections to each target, %s, seed %d\n\n", r.Scenario, r.Loop, report.Count(int64(r.Concurrency)), DescribeCallers(r), r.Seed)
 	t := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -248,7 +253,7 @@ func (r *Report) WriteText(w io.Writer) error {
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("lay out the report: %w", err)
 	}
-	b.WriteString("\nlatencies in milliseconds, from the intended time of sending; service from sending; late is the difference\n")
+	fmt.Fprintf(&b, "\n%s\n", stepCaption)
 	if m := r.Max; m != nil {
 		m.writeText(&b)
 	}
@@ -260,6 +265,8 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 	return nil
 }
+
+const stepCaption = `Latencies are in milliseconds, and begin when a request was due. "Late" is the part before sending, and "service" the rest.`
 
 func (r *Report) stepHead() []string {
 	return []string{"step", "of", "sent/s", "answers/s", "admitted", "refused", "failed", "unsent", "p50", "p90", "p99", "p99.9", "max", "service p99", "late p99"}
@@ -283,7 +290,7 @@ func (r *Report) stepRows() (rows [][]string) {
 		}
 		for _, part := range [][]Split{s.Nodes, s.Scenarios} {
 			for j := range part {
-				if len(part) > 1 {
+				if len(part) > 1 && r.Max == nil { // a search has too many steps for that
 					rows = append(rows, part[j].cells("", part[j].Name, "", "", ""))
 				}
 			}
@@ -347,7 +354,7 @@ func (r *Report) Remarks() []string {
 			lines = append(lines, s.remarks(name)...)
 		}
 		if mostlyRefused(s.Admitted, s.Refused) {
-			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s answers are of an exhausted limit (for keys see limits.key_ceiling)",
+			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s answers are of an exhausted limit",
 				name, report.Count(s.Refused), report.Count(s.Requests)))
 		}
 	}

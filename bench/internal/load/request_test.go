@@ -18,7 +18,7 @@ func TestScenarios_RenderValidRequests(t *testing.T) {
 	l := &Load{Targets: []string{"http://x"}, Keys: 3, Addresses: 5, Limit: 7, Window: 60, Path: "/api/v1/triggers", Distribution: Uniform, Seed: 11}
 	m := &material{
 		prefix: "benchX", password: "secret", expires: "2030-01-01T00:00:00Z", organization: "org_x", tokens: []string{"eyJ.a", "eyJ.b"},
-		signIns: []account{{credentials: []byte(`{"username":"a","password":"b"}`)}}, keys: []string{"sk_test_a", "sk_test_b"}, managers: []string{"sk_test_m"},
+		signIns: [][]byte{[]byte(`{"username":"a","password":"b"}`)}, keys: []string{"sk_test_a", "sk_test_b"}, managers: []string{"sk_test_m"},
 		newAccounts: newHarvest(), newKeys: newHarvest(),
 	}
 	for _, s := range Scenarios() {
@@ -43,7 +43,7 @@ func TestScenarios_RenderValidRequests(t *testing.T) {
 			addresses[req.Header.Get("X-Forwarded-For")] = true
 		}
 		want := 1
-		if s.needs.tokens || s.needs.keys && !s.needs.organization {
+		if s.needs.tokens || s.needs.keys && !s.needs.manager {
 			want = 2
 		}
 		if len(credentials) != want || len(addresses) != l.Addresses {

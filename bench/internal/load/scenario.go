@@ -2,6 +2,7 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"sluice/bench/internal/apiclient"
+	"sluice/bench/internal/fixture"
 	"sluice/bench/internal/wire"
 )
 
@@ -19,6 +21,7 @@ import (
 type Scenario struct {
 	Name     string
 	Describe string
+	unit     string // what its requests are called; "": requests
 	needs    needs
 	// make gives what one worker sends. m is what preparing has made.
 	make func(l *Load, m *material, random *rand.Rand) operation
@@ -28,9 +31,9 @@ type Scenario struct {
 type needs struct {
 	tokens, accounts, keys bool
 	manyKeys               bool // as many API keys as there are keys; otherwise a few
-	organization           bool // that of the keys
+	manager                bool // a key that creates keys
 	addresses              bool // by default from many
-	scope                  string
+	route                  bool // keys need the scopes of the route at Load.Path
 }
 
 // operation renders the requests of one worker and judges their answers.
@@ -73,14 +76,14 @@ const Mixed = "mixed"
 // Scenarios returns all scenarios except Mixed.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true}, make: verifyJWT},
-		{Name: "verify-key", Describe: "the forward-auth check with API keys", needs: needs{keys: true, manyKeys: true, scope: "events:read"}, make: verifyKey},
-		{Name: "verify-anonymous", Describe: "the forward-auth check without a credential", needs: needs{addresses: true}, make: verifyAnonymous},
-		{Name: "limits-check", Describe: "the check API, one check a request", needs: needs{keys: true, scope: "limits:check"}, make: limitsCheck},
-		{Name: "login", Describe: "sign-in with a password", needs: needs{accounts: true, addresses: true}, make: login},
-		{Name: "register", Describe: "new accounts", needs: needs{addresses: true}, make: register},
-		{Name: "create-key", Describe: "new API keys", needs: needs{keys: true, organization: true, scope: "events:read"}, make: createKey},
-		{Name: "gateway", Describe: "a route to an upstream, with API keys", needs: needs{keys: true, manyKeys: true, scope: "triggers:read"}, make: gateway},
+		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true}, make: verifyJWT, unit: "checks"},
+		{Name: "verify-key", Describe: "the forward-auth check with API keys", needs: needs{keys: true, manyKeys: true}, make: verifyKey, unit: "checks"},
+		{Name: "verify-anonymous", Describe: "the forward-auth check without a credential", needs: needs{addresses: true}, make: verifyAnonymous, unit: "checks"},
+		{Name: "limits-check", Describe: "the check API, one check a request", needs: needs{keys: true}, make: limitsCheck, unit: "checks"},
+		{Name: "login", Describe: "sign-in with a password", needs: needs{accounts: true, addresses: true}, make: login, unit: "sign-ins"},
+		{Name: "register", Describe: "new accounts", needs: needs{addresses: true}, make: register, unit: "registrations"},
+		{Name: "create-key", Describe: "new API keys", needs: needs{keys: true, manager: true}, make: createKey},
+		{Name: "gateway", Describe: "a route to an upstream, with API keys", needs: needs{keys: true, manyKeys: true, route: true}, make: gateway},
 	}
 }
 
@@ -104,6 +107,7 @@ func findScenario(name string) (Scenario, bool) {
 // writer renders requests into a buffer from prepared parts.
 type writer struct {
 	first       string // request line, up to the Host header's value
+	apiHost     string // replaces the target's host in requests with a body, which all call Sluice's API
 	addresses   func(b []byte) []byte
 	choose      chooser
 	header      string   // line that the credential ends
@@ -113,7 +117,7 @@ type writer struct {
 func (l *Load) writer(method, path string, credentials []string, name string, random *rand.Rand) *writer {
 	return &writer{
 		first: method + " " + path + " HTTP/1.1\r\nHost: ", addresses: l.addresses(random), header: "\r\n" + name, credentials: credentials,
-		choose: newChooser(len(credentials), l.Distribution, l.ZipfExponent, random),
+		apiHost: l.APIHost, choose: newChooser(len(credentials), l.Distribution, l.ZipfExponent, random),
 	}
 }
 
@@ -132,7 +136,7 @@ func (w *writer) bodyless(b []byte, host string) []byte {
 
 // withBody appends the rest of a request whose body is made by what it gets.
 func (w *writer) withBody(b []byte, host string, body []byte) []byte {
-	b = append(w.head(b, host), "\r\nContent-Type: application/json\r\nContent-Length: "...)
+	b = append(w.head(b, cmp.Or(w.apiHost, host)), "\r\nContent-Type: application/json\r\nContent-Length: "...)
 	b = append(strconv.AppendInt(b, int64(len(body)), 10), "\r\n\r\n"...)
 	return append(b, body...)
 }
@@ -187,6 +191,8 @@ func gateway(l *Load, m *material, random *rand.Rand) operation {
 	return operation{render: w.bodyless}
 }
 
+var errForeignAnswer = errors.New("the answer is not Sluice's: use a target whose host is in api_hosts, or pass --admin")
+
 // limitsCheck asks about as many keys of the caller's own as there are API keys, chosen apart from these.
 func limitsCheck(l *Load, m *material, random *rand.Rand) operation {
 	check := l.Check
@@ -208,6 +214,9 @@ func limitsCheck(l *Load, m *material, random *rand.Rand) operation {
 		},
 		judge: func(a wire.Answer) outcome {
 			o := byStatus(a)
+			if l.Check == nil && o.kind == "" && !o.refused && !bytes.Contains(a.Body, []byte(`"allowed":`)) {
+				return outcome{status: a.Status, kind: "foreign answer", err: errForeignAnswer}
+			}
 			o.refused = o.refused || bytes.Contains(a.Body, refused)
 			return o
 		},
@@ -217,7 +226,7 @@ func limitsCheck(l *Load, m *material, random *rand.Rand) operation {
 func login(l *Load, m *material, random *rand.Rand) operation {
 	w := l.writer("POST", "/api/v1/auth/login", nil, "", random)
 	choose := newChooser(len(m.signIns), l.Distribution, l.ZipfExponent, random)
-	return operation{render: func(b []byte, host string) []byte { return w.withBody(b, host, m.signIns[choose()].credentials) }}
+	return operation{render: func(b []byte, host string) []byte { return w.withBody(b, host, m.signIns[choose()]) }}
 }
 
 func register(l *Load, m *material, random *rand.Rand) operation {
@@ -240,7 +249,7 @@ func register(l *Load, m *material, random *rand.Rand) operation {
 // createKey makes keys that end within a day, should nobody take them away.
 func createKey(l *Load, m *material, random *rand.Rand) operation {
 	w := l.writer("POST", "/api/v1/api-keys", m.managers, "X-API-Key: ", random)
-	body := fmt.Appendf(nil, `{"name":"bench run","organization_id":%q,"scopes":["events:read"],"environment":"test","expires_at":%q}`, m.organization, m.expires)
+	body := fmt.Appendf(nil, `{"name":"bench run","organization_id":%q,"scopes":[%q],"environment":"test","expires_at":%q}`, m.organization, fixture.Scope, m.expires)
 	return operation{
 		render: func(b []byte, host string) []byte { return w.withBody(b, host, body) },
 		keep:   func(body []byte) { m.newKeys.keep(body, `"id":"`) },

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -14,14 +15,13 @@ import (
 //go:embed report.html.tmpl
 var pageText string
 
-var pageTemplate = template.Must(template.New("report").Funcs(template.FuncMap{"isText": isText}).Parse(pageText))
+var pageTemplate = template.Must(template.New("report").Parse(pageText))
 
-// isText reports whether a cell is words or an address, which may be broken into lines; figures may not.
-func isText(cell string) bool { return cell != "" && cell != "n/a" && unicode.IsLetter(rune(cell[0])) }
-
-// Page is a report as HTML: one file that asks for nothing else.
+// Page is a report as HTML: one file that asks for nothing else. It shows the answer, then one chart, then the details.
 type Page struct {
 	Title    string
+	Answer   string // one sentence
+	Bars     *Bars  // the first chart; if nil, the first of Drawings is
 	Facts    []fact
 	Remarks  []string
 	Tables   []Table
@@ -37,7 +37,14 @@ type Table struct {
 	Rows           [][]string
 }
 
-// AddFact adds a named line to the head of the page.
+// IsText reports whether a column has words or addresses. Unlike figures, these are aligned left and may be broken into lines.
+func (t Table) IsText(column int) bool {
+	return slices.ContainsFunc(t.Rows, func(row []string) bool {
+		return column < len(row) && row[column] != "" && row[column] != "n/a" && unicode.IsLetter(rune(row[column][0]))
+	})
+}
+
+// AddFact adds a named line to the end of the page.
 func (p *Page) AddFact(name, format string, args ...any) {
 	p.Facts = append(p.Facts, fact{name, fmt.Sprintf(format, args...)})
 }
@@ -47,6 +54,14 @@ func (p *Page) AddChart(c Chart) {
 	if d, ok := c.draw(); ok {
 		p.Drawings = append(p.Drawings, d)
 	}
+}
+
+// Leading returns how many of the drawings come before the details.
+func (p *Page) Leading() int {
+	if p.Bars != nil {
+		return 0
+	}
+	return min(len(p.Drawings), 1)
 }
 
 // Write writes the page as HTML.

@@ -18,6 +18,7 @@ type Chart struct {
 type Line struct {
 	Name   string
 	Dashed bool
+	Dots   bool // the points are not connected, and may be in any order
 	Points [][2]float64
 }
 
@@ -104,19 +105,23 @@ type drawnLine struct {
 	Points string // of a polyline
 	Class  string
 	Dashed bool
-	Single bool // one point, which a polyline does not show
-	X, Y   float64
+	Dots   [][2]float64
 }
+
+// maxMarked is the most points that a line can have and still show each as a dot.
+const maxMarked = 12
 
 // MaxLines is how many lines of a chart can be told apart: the style sheet has this many colours.
 const MaxLines = 10
 
 // draw lays the chart out, ok if there is anything to show.
 func (c *Chart) draw() (d drawing, ok bool) {
-	d = drawing{Title: c.Title, XLabel: c.XLabel, YLabel: c.YLabel, Width: 760, Height: 300, Left: 70, Right: 745, Top: 12, Bottom: 255}
+	d = drawing{Title: c.Title, XLabel: c.XLabel, YLabel: c.YLabel, Width: 900, Height: 300, Left: 60, Right: 880, Top: 12, Bottom: 255}
 	low, high := [2]float64{math.Inf(1), math.Inf(1)}, [2]float64{math.Inf(-1), math.Inf(-1)}
+	wholeX := c.X == linear
 	for _, l := range c.Lines {
 		for _, p := range l.Points {
+			wholeX = wholeX && p[0] == math.Round(p[0])
 			for i := range p {
 				low[i], high[i] = min(low[i], p[i]), max(high[i], p[i])
 				ok = true
@@ -132,12 +137,12 @@ func (c *Chart) draw() (d drawing, ok bool) {
 			low[i] = 0
 			high[i] = max(high[i], 1e-9)
 			if i == 1 {
-				high[i] *= 1.05
+				high[i] *= 1.1
 			}
 		case Percentile:
 			low[i] = 0
 		case Logarithmic:
-			low[i], high[i] = max(low[i], leastLogarithmic)/1.1, max(high[i], leastLogarithmic)*1.1
+			low[i], high[i] = max(low[i], leastLogarithmic)/1.6, max(high[i], leastLogarithmic)*1.6 // wide enough for a tick
 		}
 	}
 	scale := func(a axis, low, high, from, to, v float64) float64 {
@@ -150,20 +155,29 @@ func (c *Chart) draw() (d drawing, ok bool) {
 	x := func(v float64) float64 { return scale(c.X, low[0], high[0], d.Left, d.Right, v) }
 	y := func(v float64) float64 { return scale(c.Y, low[1], high[1], d.Bottom, d.Top, v) }
 	for _, v := range c.X.ticks(low[0], high[0]) {
+		if wholeX && math.Abs(v-math.Round(v)) > 1e-6 {
+			continue // there is no round 1.5
+		}
 		d.XTicks = append(d.XTicks, tick{x(v), short(v, c.X == Percentile)})
 	}
 	for _, v := range c.Y.ticks(low[1], high[1]) {
 		d.YTicks = append(d.YTicks, tick{y(v), short(v, false)})
 	}
 	for i, l := range c.Lines {
+		if len(l.Points) == 0 {
+			continue
+		}
+		drawn := drawnLine{Name: l.Name, Class: "c" + strconv.Itoa(i%MaxLines), Dashed: l.Dashed}
 		var b strings.Builder
 		for _, p := range l.Points {
-			fmt.Fprintf(&b, "%.1f,%.1f ", x(p[0]), y(p[1]))
+			if !l.Dots {
+				fmt.Fprintf(&b, "%.1f,%.1f ", x(p[0]), y(p[1]))
+			}
+			if l.Dots || len(l.Points) == 1 || !l.Dashed && len(l.Points) <= maxMarked {
+				drawn.Dots = append(drawn.Dots, [2]float64{x(p[0]), y(p[1])})
+			}
 		}
-		drawn := drawnLine{Name: l.Name, Points: strings.TrimSpace(b.String()), Class: "c" + strconv.Itoa(i%MaxLines), Dashed: l.Dashed}
-		if len(l.Points) == 1 {
-			drawn.Single, drawn.X, drawn.Y = true, x(l.Points[0][0]), y(l.Points[0][1])
-		}
+		drawn.Points = strings.TrimSpace(b.String())
 		d.Lines = append(d.Lines, drawn)
 	}
 	return d, true

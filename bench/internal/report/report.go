@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 )
 
 // Kinds of reports, and the version of their JSON.
@@ -19,6 +20,12 @@ const (
 	KindCapacity = "capacity"
 	SchemaReport = 1
 )
+
+// NothingMeasured is the answer of a report without figures.
+const NothingMeasured = "The run ended before anything was measured."
+
+// Sentence turns the text of an error into a sentence.
+func Sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] + "." }
 
 // WriteJSON writes a report as indented JSON.
 func WriteJSON(w io.Writer, report any) error {

@@ -55,8 +55,7 @@ func benchAccuracy(t *testing.T, c *cluster, args ...string) (report bench.Repor
 	if p := report.Provenance; report.Kind != bench.KindAccuracy || report.Schema != bench.SchemaReport || p.Cluster.Seen != 3 || p.Cluster.Fsync != "always" || len(p.Command) < 3 {
 		t.Errorf("%s %d, provenance %+v", report.Kind, report.Schema, p)
 	}
-	plotted := report.Results[0].Burst == 0 // a token bucket has no windows
-	if page, err := os.ReadFile(html); err != nil || strings.Contains(string(page), "Admitted in each window: hopping") != plotted || !strings.Contains(string(page), "no limit was exceeded") {
+	if page, err := os.ReadFile(html); err != nil || !strings.Contains(string(page), "<span>hopping</span>") || !strings.Contains(string(page), "no limit was exceeded") {
 		t.Errorf("the page: %v\n%s", err, page)
 	}
 	return report

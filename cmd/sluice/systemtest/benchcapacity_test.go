@@ -16,7 +16,7 @@ import (
 	"sluice/bench"
 )
 
-// capacity runs `sluice bench capacity` as a user would, with short trials.
+// capacity runs `sluice bench capacity` as a user would, with short steps.
 func capacity(t *testing.T, args ...string) (c bench.Capacity, stderr string, err error) {
 	t.Helper()
 	run := exec.CommandContext(t.Context(), binary, append([]string{"bench", "capacity", "--json", "--duration", "1s", "--warmup", "200ms"}, args...)...)
@@ -83,7 +83,7 @@ func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
 	if err := run.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	if err := run.Wait(); err != nil {
+	if err := run.Wait(); err == nil || !strings.Contains(stderr.String(), "the run is not valid: the bench stood still for") {
 		t.Fatalf("%v\n%s", err, stderr.String())
 	}
 	if !regexp.MustCompile(`this program stood still for [2-4][0-9.]* s: that is what was measured, not the target`).MatchString(stdout.String()) ||

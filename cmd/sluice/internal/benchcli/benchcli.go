@@ -24,22 +24,23 @@ import (
 
 // Command is `sluice bench`.
 type Command struct {
-	Capacity benchCapacityCommand `cmd:"" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
-	Run      benchRunCommand      `cmd:"" help:"Measure the throughput and latency of a running cluster."`
-	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit or a balance, or wastes it."`
-	Keys     benchKeysCommand     `cmd:"" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
-	Gateway  benchGatewayCommand  `cmd:"" help:"Start a node on this machine, and measure its gateway beside nginx."`
-	Quotas   benchQuotasCommand   `cmd:"" help:"Start clusters on this machine, and measure what a quota adds to a rate."`
-	Start    benchStartCommand    `cmd:"" help:"Measure how long a node with many keys takes to start, and its memory and disk."`
-	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, as a baseline for measurements."`
-	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail if the second is worse."`
+	Run      benchRunCommand      `cmd:"" group:"Measure your cluster:" help:"Measure the throughput and latency of a running cluster."`
+	Capacity benchCapacityCommand `cmd:"" group:"Measure your cluster:" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
+	Accuracy benchAccuracyCommand `cmd:"" group:"Measure your cluster:" help:"Find out whether a running cluster ever exceeds a limit or a balance, or wastes it."`
+	Compare  benchCompareCommand  `cmd:"" group:"Measure your cluster:" help:"Compare two reports, and fail if the second is worse."`
+
+	Keys    benchKeysCommand    `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
+	Gateway benchGatewayCommand `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start a node on this machine, and measure its gateway beside nginx."`
+	Quotas  benchQuotasCommand  `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start clusters on this machine, and measure what a quota adds to a rate."`
+	Start   benchStartCommand   `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Measure how long a node with many keys takes to start, and its memory and disk."`
+	Floor   benchFloorCommand   `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Serve empty answers, as a baseline for measurements."`
 }
 
 type benchAccuracyCommand struct {
-	benchTargetFlags
+	benchClusterFlags
 	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with separate keys."`
 	Window       *int64        `type:"seconds" placeholder:"${benchWindow}" help:"Window of the limits, in seconds or as a duration (1 to 3600)."`
-	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket."`
+	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket. With --admin alone, the bench finds it out."`
 	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
 	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`
 	Concurrency  int           `default:"${benchConcurrency}" help:"Requests in flight (1 to 4096)."`
@@ -98,7 +99,7 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Limit == nil {
 		c.Limit = []int64{3, 10, 100, 1000}
 	}
-	trust, err := c.trust()
+	var err error
 	window := givenTo(&err, "window", c.Window)
 	if err != nil {
 		return err
@@ -112,11 +113,16 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Deadline, fmt.Errorf("not done within %v", c.Deadline))
 	defer cancel()
+	cluster, err := c.cluster(ctx, env)
+	if err != nil {
+		return err
+	}
 	if c.Trials != nil {
-		return c.runTrials(ctx, env, trust, files)
+		return c.runTrials(ctx, env, cluster, files)
 	}
 	measurement := bench.Accuracy{
-		Targets: c.Target, Trust: trust, Limits: c.Limit, Window: window, Fixed: c.Algorithm == "fixed_window", Tokens: c.Algorithm == "token_bucket", Patterns: c.Patterns,
+		Targets: cluster.targets, APIHost: cluster.apiHost, Trust: cluster.trust, Operators: cluster.operators,
+		Limits: c.Limit, Window: window, Fixed: c.Algorithm == "fixed_window", Tokens: c.Algorithm == "token_bucket", Patterns: c.Patterns,
 		Requests: c.Requests, Concurrency: c.Concurrency, Duration: c.Duration, After: c.After, Timeout: c.Timeout,
 		ClockSkew: c.ClockSkew, Key: c.Key, Token: c.Token, Organization: c.Organization, Seed: c.Seed, Version: env.Build.Version,
 		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Commit: env.Build.Commit,
@@ -131,11 +137,10 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env shell.Env) error {
 	if errors.As(err, &options) {
 		return shell.Usagef("%s", err.Error())
 	}
-	if report != nil && (len(report.Results) > 0 || c.JSON) {
+	if len(report.Results) > 0 || c.JSON {
 		err = errors.Join(err, c.write(env.Stdout, files, report))
+	} else {
+		printNotes(env, report.Notes)
 	}
-	if report != nil && report.OverAdmitted {
-		err = errors.Join(err, errors.New("a limit was exceeded"))
-	}
-	return err
+	return errors.Join(err, report.Err())
 }

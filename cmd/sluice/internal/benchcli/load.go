@@ -2,11 +2,9 @@ package benchcli
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os/signal"
 	"slices"
 	"strconv"
@@ -15,44 +13,13 @@ import (
 	"time"
 
 	"sluice/bench"
-	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/adminapi"
 )
-
-// benchDefaultTargets are the nodes of `sluice dev`.
-var benchDefaultTargets = []string{"http://127.0.0.1:8080", "http://127.0.0.1:8081", "http://127.0.0.1:8082"}
-
-// benchTargetFlags say what is measured, and how its certificate is trusted.
-type benchTargetFlags struct {
-	Target   []string `placeholder:"URL" default:"${benchTargets}" help:"Base URL of a load balancer, or of a node; repeat for each node (default: ${default}, the nodes of sluice dev)."`
-	CA       string   `name:"ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the targets, instead of the system's."`
-	Insecure bool     `help:"Accept any certificate from the targets."`
-}
-
-func (f *benchTargetFlags) trust() (t bench.Trust, err error) {
-	t.Insecure = f.Insecure
-	if f.CA == "" {
-		return t, nil
-	}
-	if f.Insecure {
-		return t, shell.Usagef("--ca and --insecure exclude each other")
-	}
-	authorities, err := adminclient.LoadCertificates(f.CA)
-	if err != nil {
-		return t, shell.Usagef("--ca: %v", err)
-	}
-	t.Roots = x509.NewCertPool()
-	for _, c := range authorities {
-		t.Roots.AddCert(c)
-	}
-	return t, nil
-}
 
 // benchReportFlags say where a report goes.
 type benchReportFlags struct {
 	JSON   bool   `name:"json" help:"Print the report as JSON."`
-	Output string `placeholder:"FILE" help:"Write the report as JSON into a file as well."`
+	Output string `placeholder:"FILE" help:"Write the report as JSON into a file as well. As in other commands, the values json and text choose what is printed instead."`
 	HTML   string `name:"html" placeholder:"FILE" help:"Write the report as one HTML page, with plots, into a file as well."`
 
 	Progress bool `help:"Print progress even if standard error is not a terminal."`
@@ -78,6 +45,9 @@ type benchFiles struct{ output, html *bench.ReportFile }
 
 // files makes sure that the report can be written at the end. The caller discards them.
 func (f *benchReportFlags) files() (*benchFiles, error) {
+	if f.Output == "json" || f.Output == "text" {
+		f.JSON, f.Output = f.JSON || f.Output == "json", ""
+	}
 	files := new(benchFiles)
 	var err error
 	if files.output, err = bench.NewReportFile(f.Output); err != nil {
@@ -107,7 +77,7 @@ func (f *benchReportFlags) write(stdout io.Writer, files *benchFiles, report ben
 
 // benchLoadFlags are those of all commands that send a load.
 type benchLoadFlags struct {
-	benchTargetFlags
+	benchClusterFlags
 	Scenario     string        `default:"verify-key" help:"One of ${benchScenarios}, mixed."`
 	Mix          []string      `placeholder:"SCENARIO=WEIGHT" help:"Parts of a mixed load."`
 	Concurrency  int           `default:"${benchConnections}" help:"Maximum requests in flight, on separate connections (1 to 4096). A search for the highest rate adds more as needed."`
@@ -126,28 +96,7 @@ type benchLoadFlags struct {
 	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
 	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
 	ClusterSize  int           `placeholder:"N" help:"Number of nodes in the cluster (default: as reported by --admin)."`
-	benchAdminFlags
 	benchReportFlags
-}
-
-// benchAdminFlags are the nodes' admin listeners.
-type benchAdminFlags struct {
-	Admin     []string `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path; repeat for each node. Used to read the cluster's size and the nodes' CPU time. The token comes from SLUICE_ADMIN__TOKEN."`
-	AdminCA   string   `name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listeners; implies https."`
-	AdminCert string   `placeholder:"FILE" help:"Client certificate (PEM), if the listeners require one."`
-	AdminKey  string   `placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
-}
-
-func (f *benchAdminFlags) operators(env shell.Env) (operators []bench.Operator, err error) {
-	for _, address := range f.Admin {
-		one := adminclient.Flags{Admin: address, AdminCA: f.AdminCA, AdminCert: f.AdminCert, AdminKey: f.AdminKey}
-		client, err := one.Client(env)
-		if err != nil {
-			return nil, err
-		}
-		operators = append(operators, bench.Operator{Name: client.Name, Get: reader(client)})
-	}
-	return operators, nil
 }
 
 // givenTo returns the value of a flag, or 0 if the flag is absent, which means the default to package bench. An explicit 0 is wrong usage.
@@ -184,7 +133,6 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 		text string
 	}{
 		{f.Zipf != nil && f.Distribution != bench.Zipf, "--zipf: needs --distribution zipf"},
-		{len(f.Admin) == 0 && f.AdminCA+f.AdminCert+f.AdminKey != "", "--admin-ca, --admin-cert and --admin-key: need --admin"},
 		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
 		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
 		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
@@ -195,35 +143,46 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 		}
 	}
 	l = bench.Load{
-		Targets: f.Target, Scenario: f.Scenario, Mix: mix, Concurrency: f.Concurrency, Addresses: f.Addresses, Distribution: f.Distribution, Path: f.Path,
+		Scenario: f.Scenario, Mix: mix, Concurrency: f.Concurrency, Addresses: f.Addresses, Distribution: f.Distribution, Path: f.Path,
 		Timeout: f.Timeout, APIKeys: f.Key, Token: f.Token, Organization: f.Organization, Seed: f.Seed, Nodes: f.ClusterSize,
 		Command: bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), Version: env.Build.Version, Commit: env.Build.Commit,
 		Progress: func(p bench.LoadProgress) { showProgress(f.progress(env), p) },
 	}
 	l.Users, l.Keys, l.ZipfExponent = givenTo(&err, "users", f.Users), givenTo(&err, "keys", f.Keys), givenTo(&err, "zipf", f.Zipf)
 	l.Limit, l.Window = givenTo(&err, "limit", f.Limit), givenTo(&err, "window", f.Window)
-	if err != nil {
-		return l, err
-	}
-	if l.Trust, err = f.trust(); err != nil {
-		return l, err
-	}
-	l.Operators, err = f.operators(env)
 	return l, err
 }
 
 // measure runs the load until it ends, a signal comes, or its time is over. A report may come with an error.
-func (f *benchLoadFlags) measure(ctx context.Context, load bench.Load) (*bench.LoadReport, error) {
+func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load bench.Load) (*bench.LoadReport, error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	ctx, cancel := context.WithTimeoutCause(ctx, f.Deadline, fmt.Errorf("not done within %v", f.Deadline))
 	defer cancel()
+	c, err := f.cluster(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	load.Targets, load.APIHost, load.Trust, load.Operators = c.targets, c.apiHost, c.trust, c.operators
 	report, err := load.Run(ctx)
 	var options *bench.OptionError
 	if errors.As(err, &options) {
 		return nil, shell.Usagef("%s", err.Error())
 	}
+	if err == nil {
+		err = report.Err()
+	}
+	if err != nil && len(report.Steps) == 0 {
+		printNotes(env, report.Notes)
+	}
 	return report, err
+}
+
+// printNotes prints the notes of a report that has no figures. They say what the bench could not remove.
+func printNotes(env shell.Env, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintf(env.Stderr, "sluice bench: %s\n", note)
+	}
 }
 
 // parseMix reads SCENARIO=WEIGHT.
@@ -246,17 +205,5 @@ func showProgress(w io.Writer, p bench.LoadProgress) {
 		fmt.Fprintf(w, "sluice bench: %s\n", p.Doing)
 	case p.Second != nil:
 		fmt.Fprintf(w, "sluice bench: %s\n", p.Second.Text())
-	}
-}
-
-// reader returns the function with which package bench reads a path of an admin listener.
-func reader(client *adminclient.Client) func(ctx context.Context, path string) ([]byte, error) {
-	return func(ctx context.Context, path string) ([]byte, error) {
-		answer, err := client.Send(ctx, adminapi.Endpoint{Pattern: http.MethodGet + " " + path}, nil, "", http.NoBody)
-		if err != nil {
-			return nil, err
-		}
-		defer answer.Close()
-		return io.ReadAll(io.LimitReader(answer, adminclient.MaxAnswer))
 	}
 }

@@ -57,9 +57,12 @@ func (c *benchRunCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	defer files.discard()
-	report, err := c.measure(ctx, load)
+	report, err := c.measure(ctx, env, load)
 	if report == nil {
 		return err
+	}
+	if !c.FindMax {
+		report.GoalMicros = float64(c.P99) / 1e3
 	}
 	if len(report.Steps) > 0 || c.JSON {
 		err = errors.Join(err, c.write(env.Stdout, files, report))

@@ -19,34 +19,29 @@ const benchDefaultUpstream = "127.0.0.1:9777"
 
 // benchTrialFlags make `sluice bench accuracy` check balances and slots.
 type benchTrialFlags struct {
-	Trials       []string `placeholder:"NAME" help:"Check balances and slots instead of rates: ${benchTrials}, or all. Needs a seller's --token, and the settings in docs/bench.md."`
+	Trials       []string `placeholder:"NAME" help:"Check balances and slots instead of rates: ${benchTrials}, or all. Needs the settings in docs/bench.md."`
 	Upstream     string   `placeholder:"${benchUpstream}" help:"Address on which the trials serve the upstream of their routes."`
 	FaultCommand string   `placeholder:"FILE" help:"Program that causes the trials' faults. Its arguments are kill, cut-power, start or remove, and a target."`
-	benchAdminFlags
 }
 
 // checkTrialFlags refuses flags that would have no effect.
 func (c *benchAccuracyCommand) checkTrialFlags() error {
 	switch {
-	case c.Trials == nil && (c.Admin != nil || c.Upstream+c.FaultCommand != ""):
-		return shell.Usagef("--upstream, --fault-command and --admin: need --trials")
-	case c.Admin == nil && c.AdminCA+c.AdminCert+c.AdminKey != "":
-		return shell.Usagef("--admin-ca, --admin-cert and --admin-key: need --admin")
+	case c.Trials == nil && c.Upstream+c.FaultCommand != "":
+		return shell.Usagef("--upstream and --fault-command: need --trials")
 	case c.Trials != nil && (c.Limit != nil || c.Window != nil || c.Patterns != nil || c.Requests != 0 || c.Key != "" || c.Seed != 0):
 		return shell.Usagef("--limit, --window, --patterns, --requests, --key and --seed: cannot be used with --trials")
 	}
 	return nil
 }
 
-func (c *benchAccuracyCommand) runTrials(ctx context.Context, env shell.Env, trust bench.Trust, files *benchFiles) (err error) {
+func (c *benchAccuracyCommand) runTrials(ctx context.Context, env shell.Env, cluster benchCluster, files *benchFiles) error {
 	trials := balances.Trials{
-		Names: c.Trials, Targets: c.Target, Trust: trust, Token: c.Token, Organization: c.Organization,
+		Targets: cluster.targets, APIHost: cluster.apiHost, Trust: cluster.trust, Operators: cluster.operators,
+		Names: c.Trials, Token: c.Token, Organization: c.Organization,
 		Upstream: cmp.Or(c.Upstream, benchDefaultUpstream), Duration: c.Duration, Connections: c.Concurrency, Timeout: c.Timeout,
 		Provenance: bench.NewProvenance(bench.WithoutSecrets(slices.Concat([]string{"sluice"}, env.Args)), env.Build.Version, env.Build.Commit),
 		Progress:   func(doing string) { fmt.Fprintf(env.Stderr, "sluice bench: %s\n", doing) },
-	}
-	if trials.Operators, err = c.operators(env); err != nil {
-		return err
 	}
 	if c.FaultCommand != "" {
 		if _, err := exec.LookPath(c.FaultCommand); err != nil {

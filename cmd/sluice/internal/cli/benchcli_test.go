@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -107,6 +109,25 @@ func TestBenchCompare_ExitCodes(t *testing.T) {
 		stdout, stderr, code := clitest.Run(t, nil, append([]string{"bench", "compare"}, test.args...)...)
 		if code != test.code || !strings.Contains(stdout, test.stdout) {
 			t.Errorf("%v: code %d, want %d: %s%s", test.args, code, test.code, stdout, stderr)
+		}
+	}
+}
+
+func TestBench_AsksForTargetsThatItCannotFind(t *testing.T) {
+	t.Parallel()
+	const first = `{"name":"a","answered":true,"url":"http://127.0.0.1:1"}`
+	for second, want := range map[string]string{
+		`{"name":"b","error":"timeout"}`: "the node b does not answer (timeout)",
+		`{"name":"b","answered":true}`:   "the release of the node b does not report its address",
+		first:                            "which only its own machine can reach",
+	} {
+		admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, `{"nodes":[%s,%s]}`, first, second)
+		}))
+		_, stderr, code := clitest.Run(t, nil, "bench", "run", "--admin", admin.URL)
+		admin.Close()
+		if code != cli.ExitFailed || !strings.Contains(stderr, want+": name the nodes to measure with --target") {
+			t.Errorf("code %d: %s; want %q", code, stderr, want)
 		}
 	}
 }

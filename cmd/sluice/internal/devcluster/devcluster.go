@@ -260,10 +260,10 @@ Try it, each request on another node if you like:
 
 Find out how much it takes:
 
-  sluice bench capacity --target %[3]s --admin %[4]s
+  sluice bench capacity --admin %[3]s
 
 Ctrl-C stops the cluster.
-`, urls[0], last, strings.Join(urls, ","), strings.Join(admins, ","))
+`, urls[0], last, admins[0])
 }
 
 // listenable says why an address cannot be listened on, nil if it can.
