@@ -1,0 +1,128 @@
+package systemtest
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/bench"
+)
+
+// benchCommand returns `sluice bench` with the words of line as its arguments.
+func benchCommand(t *testing.T, line string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), binary, strings.Fields("bench "+line+" --concurrency 4 --deadline 2m --timeout 30s")...)
+	cmd.Env = cleanEnvironment()
+	return cmd
+}
+
+// benchJSON runs a command that must succeed, and returns its report.
+func benchJSON[Report any](t *testing.T, line string) (report Report) {
+	t.Helper()
+	out, err := benchCommand(t, line+" --output json").CombinedOutput()
+	if err != nil || json.Unmarshal(out, &report) != nil {
+		t.Fatalf("sluice bench %s: %v\n%s", line, err, out)
+	}
+	return report
+}
+
+// interruptBench presses Ctrl-C when the command's progress shows a text.
+func interruptBench(t *testing.T, line, at string) {
+	t.Helper()
+	cmd := benchCommand(t, line+" --progress")
+	progress, err := cmd.StderrPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var last string
+	for lines := bufio.NewScanner(progress); lines.Scan(); {
+		if last = lines.Text(); strings.Contains(last, at) {
+			cmd.Process.Signal(os.Interrupt)
+		}
+	}
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(last, "interrupt") {
+		t.Errorf("sluice bench %s ended with %v: %s", line, err, last)
+	}
+}
+
+// TestBench_NeedsOnlyTheAdminListener_Long measures a cluster of `sluice init`. Its API is not served on the nodes' addresses, and
+// its algorithm is not the bench's default.
+func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
+	t.Parallel()
+	c := startInitCluster(t, 3, `SLUICE_API_HOSTS=["auth.example"]`, "SLUICE_LIMITS__API_KEY__ALGORITHM=fixed_window")
+	admin := " --admin " + c.adminURL(t, 1)
+	brief := admin + " --keys 1 --duration 1s --warmup 0s"
+	apply := func(settings string) {
+		file := filepath.Join(t.TempDir(), "settings.toml")
+		writeExample(t, file, settings)
+		control{c, t}.run(1, "settings", "apply", file, "--yes")
+	}
+
+	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)
+	if s := run.Steps[0]; !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.urls))) ||
+		run.Provenance.Cluster.Seen != 3 || s.Admitted <= 100 || s.Refused > 0 || len(s.Usage) != 3 || s.NodeMicros <= 0 {
+		t.Errorf("want one key above the default limit, at all three nodes: %+v", run)
+	}
+	accuracy := benchJSON[bench.Report](t, "accuracy --limit 120 --window 2 --requests 200 --patterns round_robin --after 100ms"+admin)
+	if len(accuracy.Targets) != 3 || accuracy.Algorithm != "fixed_window" || accuracy.Results[0].Admitted <= 100 {
+		t.Errorf("want fixed windows above the default limit: %+v", accuracy)
+	}
+	interruptBench(t, "run --keys 100000"+admin, "making API keys")
+	interruptBench(t, "accuracy --limit 3 --patterns steady"+admin, "1 of 1")
+
+	// The application answers 50 requests a second, so that a search leaves the processors to other tests.
+	turn := time.Tick(20 * time.Millisecond)
+	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-turn }))
+	defer slow.Close()
+	apply(fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["GET"], scopes = ["orders:read"] }] }]`, slow.URL))
+	mixed := benchJSON[bench.LoadReport](t, "run --scenario mixed --mix gateway=4,limits-check=4,create-key=1 --path /orders --rate 40 --seed 1"+brief)
+	if s := mixed.Steps[0]; s.Admitted != s.Requests || s.Scenarios[0].Admitted == 0 || s.Scenarios[1].Admitted == 0 {
+		t.Errorf("want all requests admitted: %+v", s)
+	}
+	// On a busy machine the bench may blame itself for the bound, and exit with 1.
+	out, err := benchCommand(t, "capacity --json --scenario gateway --path /orders --rounds 1 --p99 500ms"+brief).Output()
+	var found bench.Capacity
+	if json.Unmarshal(out, &found) != nil || (err != nil) != (found.Limit == bench.LimitProgram) ||
+		found.Unknown != "" || found.Nodes != 3 || found.Rate.Rate <= 0 || found.Rate.Rate > 150 {
+		t.Errorf("want about the application's capacity: %v: %+v", err, found)
+	}
+
+	apply(`limits.policies = [{ name = "tight", by = ["key"], limit = 5, window = "1m" }]`)
+	for _, line := range []string{"run --rate 50", "capacity"} {
+		if out, err := benchCommand(t, line+brief).CombinedOutput(); err == nil || !strings.Contains(string(out), "not valid: a limit of 5 in 60 s refused") {
+			t.Errorf("%s under a policy: %v\n%s", line, err, out)
+		}
+	}
+
+	for _, list := range []string{"key", "user", "org"} {
+		if out, stderr, err := c.command(t, 1, list, "list"); err != nil || strings.Contains(out, "bench") {
+			t.Errorf("the bench has left something behind: %v\n%s%s", err, out, stderr)
+		}
+	}
+}
+
+// TestBench_StopsAtTheCeiling_Long has open registration, and the default limit of 100 requests a minute.
+func TestBench_StopsAtTheCeiling_Long(t *testing.T) {
+	t.Parallel()
+	c := startInitCluster(t, 1, "SLUICE_AUTH__REGISTRATION=open", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
+	for _, line := range []string{"run", "capacity", "accuracy"} {
+		out, err := benchCommand(t, line+" --target "+c.urls[0]).CombinedOutput()
+		if err == nil || !strings.HasPrefix(string(out), "sluice: ") || !strings.Contains(string(out), "allows a key 100 requests in 60 s") {
+			t.Errorf("%s: %v\n%s", line, err, out)
+		}
+	}
+	if run := benchJSON[bench.LoadReport](t, "run --rate 20 --keys 2 --duration 1s --warmup 0s --target "+c.urls[0]); run.Steps[0].Admitted == 0 {
+		t.Errorf("a load below the ceiling: %+v", run)
+	}
+}
