@@ -20,6 +20,20 @@ func (r *KeysReport) answer() string {
 		count(row.Size), r.Credential, row.name(), report.Digits(spread(row.Rounds, cpuOf).Median), row.Ratio.Median, referenceSize)
 }
 
+func (r *LimitsReport) answer() string {
+	if len(r.Rows) == 0 {
+		return report.NothingMeasured
+	}
+	row := r.Rows[len(r.Rows)-1]
+	_, steady := row.parts()
+	text := fmt.Sprintf("With the limit %q for each of %s owners, a check took %s µs of processor time",
+		row.Limit, count(row.Size), report.Digits(spread(steady, cpuOf).Median))
+	if first := r.Rows[0].Limit; first != row.Limit {
+		text += fmt.Sprintf(", %.2f times as much as with %q", row.SteadyRatio.Median, first)
+	}
+	return text + "."
+}
+
 func (r *GatewayReport) answer() string {
 	n := len(r.Paths)
 	if n < 2 || len(r.Paths[n-1].Rounds) == 0 {

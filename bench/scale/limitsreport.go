@@ -126,7 +126,7 @@ func medianMillis(micros []float64) string {
 }
 
 // WriteText writes the report as tables.
-func (r *LimitsReport) WriteText(w io.Writer) error { return r.writeText(w, r.tables()...) }
+func (r *LimitsReport) WriteText(w io.Writer) error { return r.writeText(w, r.answer(), r.tables()...) }
 
 // WriteJSON writes the report with all rounds.
 func (r *LimitsReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, r) }
@@ -139,5 +139,5 @@ func (r *LimitsReport) WriteHTML(w io.Writer) error {
 			addPoint(&chart, r.Rows[i].name(), false, float64(second+1), rate)
 		}
 	}
-	return r.writeHTML(w, "Sluice: checks under limits by owner", r.tables(), chart)
+	return r.writeHTML(w, "Sluice: checks under limits by owner", r.answer(), r.tables(), chart)
 }

@@ -348,7 +348,7 @@ func TestAccuracy_EndsWithItsContext(t *testing.T) {
 		t.Errorf("%v, %+v, account deleted %v; want the first result, and nothing left behind", err, report, f.gone)
 	}
 	var text bytes.Buffer
-	if err := report.WriteText(&text); err != nil || !strings.HasSuffix(text.String(), "\n(interrupted after 1 of 2 measurements), and no limit was exceeded until then") {
+	if err := report.WriteText(&text); err != nil || !strings.HasPrefix(text.String(), "The run is incomplete (interrupted after 1 of 2 measurements), and no limit was exceeded until then") {
 		t.Errorf("%v, text:\n%s", err, &text)
 	}
 }

@@ -240,7 +240,7 @@ func (r *Report) answer() string {
 		}
 	}
 	if len(wasted) > 0 {
-		text += fmt.Sprintf(", and clients that kept asking got at least %s %% of their limits", report.Digits(100-slices.Max(wasted)))
+		text += fmt.Sprintf(", and clients that kept asking got %s %% of their limits in the worst case", report.Digits(100-slices.Max(wasted)))
 	}
 	return text + "."
 }

@@ -151,7 +151,7 @@ func TestLoad_FailingFastIsNotFast(t *testing.T) {
 func TestStep_TellsPausesOfThisProgram(t *testing.T) {
 	t.Parallel()
 	s := Step{Rate: 500, Seconds: 10, Figures: Figures{Requests: 5000}, Late: Quantiles{P99Micros: 3_900_000}, Client: ClientSide{StoodStillMillis: 4000}}
-	if got := strings.Join(s.remarks("step 1"), "\n"); got != "step 1: this program stood still for 4 s: that is what was measured, not the target" {
+	if got := strings.Join(s.remarks("step 1"), "\n"); got != "step 1: this program stood still for 4 s, so the target is faster than these figures" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -364,7 +364,7 @@ func (r *Report) Remarks() []string {
 // remarks say whose limits the figures show.
 func (s *Step) remarks(name string) (lines []string) {
 	if s.stoodStill() {
-		lines = append(lines, fmt.Sprintf("%s: this program stood still for %s s: that is what was measured, not the target", name, report.Digits(s.Client.StoodStillMillis/1e3)))
+		lines = append(lines, fmt.Sprintf("%s: this program stood still for %s s, so the target is faster than these figures", name, report.Digits(s.Client.StoodStillMillis/1e3)))
 	}
 	switch {
 	case s.HeldBack != "":
