@@ -50,7 +50,11 @@ func (c *Config) recordsUses() bool {
 // FlushUses takes the place of [Service.Run] and [Service.Flush] in a server that keeps no usage. Call it about once a second,
 // and with all at the end.
 func (s *Service) FlushUses(ctx context.Context, all bool) {
-	if err := s.uploader.send(ctx, func(entries int) bool { return all || s.uploader.onSchedule(entries) }); err != nil {
+	how := s.uploader.onSchedule
+	if all {
+		how = s.uploader.all
+	}
+	if err := s.uploader.send(ctx, how); err != nil {
 		s.cfg.Logger.Debug("uses of keys not recorded yet", "error", err)
 	}
 }

@@ -47,7 +47,11 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	final := s.cfg.Meter.FinalUntil() // of the requests that end while the counts are being sent
-	if err := s.uploader.send(ctx, func(entries int) bool { return q.All || s.uploader.forReport(entries) }); err != nil {
+	how := s.uploader.forReport
+	if q.All {
+		how = s.uploader.all
+	}
+	if err := s.uploader.send(ctx, how); err != nil {
 		s.cfg.Logger.Debug("usage not recorded yet", "error", err)
 	}
 	complete := s.uploader.complete.Load()

@@ -7,19 +7,11 @@ import (
 	"time"
 
 	"sluice/authapi/tick"
+	"sluice/authapi/usage/meter"
 	"sluice/raftfsm/state"
 )
 
 const (
-	// A backlog is sent after sendSoonest, plus sendPerEntry for each entry, but after sendLatest at most. A batch rewrites every
-	// page that it touches, so with many active keys a rare, large batch is much cheaper.
-	sendSoonest  = 10 * time.Second
-	sendPerEntry = 5 * time.Millisecond
-	sendLatest   = 5 * time.Minute
-	sendBytes    = 128 << 20 // a journal of this size, about a million entries, is sent at once
-	// recordLatest takes the place of sendLatest while readers of keys see only the state.
-	recordLatest = 40 * time.Second
-
 	// For a report, a node sends up to askedEntries, and pauses between two such batches. So readers cannot flood the log.
 	askedEntries = 4096
 	askedPause   = 100 * time.Millisecond
@@ -38,16 +30,19 @@ type uploader struct {
 	begun     atomic.Uint64 // attempts to send
 	usesIndex atomic.Uint64 // in the log, of the last state.AddKeyUses that was answered
 
-	turn    chan struct{} // holds an element while a goroutine sends; guards what follows
-	done    uint64        // the last attempt that succeeded
-	sent    time.Time     // when the last attempt with entries ended
-	emptied time.Time     // when the backlog last had nothing that the cluster takes
-	noted   time.Time     // when the progress was last recorded
-	left    bool          // that progress was final
+	turn     chan struct{} // holds an element while a goroutine sends; guards what follows
+	done     uint64        // the last attempt that succeeded
+	sent     time.Time     // when the last attempt with entries ended
+	schedule schedule
+	noted    time.Time // when the progress was last recorded
+	left     bool      // that progress was final
 }
 
-// send sends the backlog if due agrees. It does nothing if another goroutine has sent all that was counted before the call.
-func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
+// sender sends none, some or all of a backlog with so many entries. Its caller has the turn.
+type sender func(entries int, propose meter.Propose) error
+
+// send passes the backlog to a sender. It does nothing if another goroutine has sent all that was counted before the call.
+func (u *uploader) send(ctx context.Context, how sender) error {
 	before := u.begun.Load()
 	select {
 	case u.turn <- struct{}{}:
@@ -67,24 +62,26 @@ func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
 	}
 	if backlog := u.cfg.Meter.Backlog(); backlog.Entries > 0 {
 		u.complete.Store(backlog.Oldest.UnixMilli())
-		if !due(backlog.Entries) {
-			return nil
-		}
-		attempt, level := u.begun.Add(1), u.cfg.State.Level()
-		now = u.cfg.Clock()
-		err := u.cfg.Meter.Send(level, propose)
-		u.sent = time.Now()
-		if err != nil {
-			return err
-		}
-		if level < state.LevelOf(state.TypeAddUsage) { // only the uses of keys were sent
-			u.emptied = time.Now()
-			return nil
-		}
-		u.done = attempt
+		return how(backlog.Entries, propose)
 	}
-	u.emptied = time.Now()
+	u.schedule = schedule{opened: time.Now()}
 	u.complete.Store(now.UnixMilli())
+	return nil
+}
+
+// all is the sender that sends everything at once.
+func (u *uploader) all(_ int, propose meter.Propose) error {
+	attempt, level, now := u.begun.Add(1), u.cfg.State.Level(), u.cfg.Clock()
+	err := u.cfg.Meter.Send(level, propose)
+	u.sent = time.Now()
+	if err != nil {
+		return err
+	}
+	u.schedule = schedule{opened: u.sent}
+	if level >= state.LevelOf(state.TypeAddUsage) { // otherwise only the uses of keys were sent
+		u.done = attempt
+		u.complete.Store(now.UnixMilli())
+	}
 	return nil
 }
 
@@ -105,28 +102,63 @@ func (u *uploader) takesCounts() bool {
 	return u.cfg.State.Level() >= state.LevelOf(state.TypeAddUsage)
 }
 
-// onSchedule is the due of a node that is not asked.
-func (u *uploader) onSchedule(entries int) bool {
-	wait := min(sendSoonest+time.Duration(entries)*sendPerEntry, sendLatest)
-	if u.cfg.recordsUses() {
-		wait = min(wait, recordLatest)
+// onSchedule is the sender of a node that is not asked. It is called once a second.
+func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
+	m, s, now := u.cfg.Meter, &u.schedule, time.Now()
+	switch {
+	case !u.cfg.Cluster.Fresh():
+		return nil
+	case u.cfg.recordsUses():
+		if now.Sub(s.opened) >= min(delay(entries), recordLatest) || u.takesCounts() && m.Bytes() >= closeBytes {
+			return u.all(entries, propose)
+		}
+		return nil
+	case s.spread == 0:
+		phase, err := u.phase()
+		if err != nil {
+			return err
+		}
+		spread, due := s.due(now, entries, m.Bytes(), phase)
+		if !due {
+			return nil
+		}
+		if spread == 0 || !m.CloseBatch() {
+			return u.all(entries, propose)
+		}
+		s.begin(now, spread, m.Bytes())
 	}
-	return u.cfg.Cluster.Fresh() && (time.Since(u.emptied) >= wait || u.takesCounts() && u.cfg.Meter.Bytes() >= sendBytes)
+	done, err := m.SendClosed(u.cfg.State.Level(), s.part(now, m.Bytes()), propose)
+	if done {
+		s.spread = 0
+	}
+	return err
 }
 
-// forReport is the due of a node that is asked for a report.
-func (u *uploader) forReport(entries int) bool {
+// phase returns this node's time within the schedule's cycle. The nodes that have recorded their progress divide the cycle evenly.
+func (u *uploader) phase() (time.Duration, error) {
+	coverage, err := u.cfg.Table.UsageCoverage()
+	rank := 0
+	for _, progress := range coverage.Nodes {
+		if progress.Node < u.cfg.Node {
+			rank++
+		}
+	}
+	return cycle * time.Duration(rank) / time.Duration(max(len(coverage.Nodes), 1)), err
+}
+
+// forReport is the sender of a node that is asked for a report.
+func (u *uploader) forReport(entries int, propose meter.Propose) error {
 	if entries > askedEntries || !u.takesCounts() {
-		return false
+		return nil
 	}
 	time.Sleep(askedPause - time.Since(u.sent))
-	return true
+	return u.all(entries, propose)
 }
 
 // Flush sends all that this node has counted. What it cannot send stays in the journal. Below level 4 it sends only the
 // uses of keys.
 func (s *Service) Flush(ctx context.Context) error {
-	return s.uploader.send(ctx, func(int) bool { return true })
+	return s.uploader.send(ctx, s.uploader.all)
 }
 
 // Run sends and syncs this node's counts until ctx ends. On the leader it also removes old usage.

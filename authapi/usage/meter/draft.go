@@ -36,7 +36,7 @@ func (d *Draft) Write(r *Request) {
 	}
 	s.running[d.hour]++
 	d.written = true
-	if s.parts != nil && m.labeled() && m.Bytes() < crowdedJournal {
+	if s.parts != nil && m.labeled() && m.Bytes() < CrowdedJournal {
 		d.tail.batch.id = s.batch.id
 		d.tail.batch.id.number = firstDraft + m.drafts.Add(1)
 		m.write(s, &d.tail, new(index), r, hash, d.began)

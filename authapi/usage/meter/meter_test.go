@@ -157,6 +157,47 @@ func TestMeter_GoesOnWhereItBrokeOff(t *testing.T) {
 	}
 }
 
+// A batch is sent in parts while requests go on. Then it is finished, or the process is killed.
+func TestMeter_SendsInParts(t *testing.T) {
+	t.Parallel()
+	for _, killed := range []bool{false, true} {
+		c, m, want := newCluster(t), reopen(t, nil), map[Who]state.UsageCounts{}
+		count := func(senders int) {
+			for i := range senders {
+				m.Count(sender(i), state.UsageAdmitted, noon, Use{noon, client})
+				want[sender(i)] = state.UsageCounts{want[sender(i)][0] + 1}
+			}
+		}
+		const senders, commandRows = 10_000, 3000
+		count(senders)
+		if !m.CloseBatch() || m.CloseBatch() {
+			t.Fatal("want exactly one closed batch")
+		}
+		rows := 0
+		for _, fraction := range []float64{0.25, 0.25, 0.5, 0.75} {
+			count(100)
+			done, err := m.SendClosed(state.Level, fraction, func(cmd state.Command) (state.Result, error) {
+				result, err := c.propose(cmd)
+				rows += result.Count
+				return result, err
+			})
+			if least := int(2 * senders * fraction); done || err != nil || rows < least || rows > least+commandRows {
+				t.Fatalf("%v of the batch: %d rows, done %v, %v; want %d rows, and at most one more command", fraction, rows, done, err, least)
+			}
+			c.wantUses(m, want)
+		}
+		if killed {
+			m = reopen(t, onDisk(t, m))
+		} else if done, err := m.SendClosed(state.Level, 1.1, c.propose); !done || err != nil || m.Backlog().Entries != 100 {
+			t.Fatalf("the rest: done %v, %v; %d entries stay, want the 100 of the open batch", done, err, m.Backlog().Entries)
+		}
+		if !maps.Equal(c.after(m), want) {
+			t.Errorf("killed %v: the cluster's counts differ", killed)
+		}
+		c.wantUses(m, want)
+	}
+}
+
 // After a power cut, each sector is either the one that was synced or the latest.
 func TestMeter_PowerCutCountsNothingTwice(t *testing.T) {
 	t.Parallel()

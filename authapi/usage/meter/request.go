@@ -181,7 +181,7 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 	}
 	share := w.meter.share(who.Organization)
 	tooLong := len(name) > state.MaxLabeledUsageName || !w.labeled && len(name) > state.MaxUsageName
-	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= crowdedJournal && share.Load() >= fairShare) {
+	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= CrowdedJournal && share.Load() >= fairShare) {
 		w.summed = true
 		sum := *l
 		if w.labeled {

@@ -114,10 +114,10 @@ func TestRecord_OneOrganizationCannotFillTheJournal(t *testing.T) {
 		}
 	}
 	send(0)
-	m.journal.inUse.Add(crowdedJournal / pageSize)
+	m.journal.inUse.Add(CrowdedJournal / pageSize)
 	send(2000)
 	m.Count(quiet, state.UsageAdmitted, noon, Use{})
-	m.journal.inUse.Add(-crowdedJournal / pageSize)
+	m.journal.inUse.Add(-CrowdedJournal / pageSize)
 	want := map[Who]state.UsageCounts{flood: {2000}, {"org_flood", state.UsageOther, state.UsageOther}: {2000}, quiet: {1}}
 	if entries, got := m.Backlog().Entries, newCluster(t).after(m); entries != 2002 || !maps.Equal(got, want) {
 		t.Errorf("%d entries with %v", entries, got)

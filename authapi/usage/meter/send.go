@@ -55,9 +55,34 @@ func (m *Meter) Send(level uint64, propose Propose) error {
 		return m.recordUses(m.open, propose)
 	}
 	// While the cluster takes nothing, the open batch stays open. Each attempt would otherwise cost new entries.
-	if err := m.sendClosed(level, propose); err != nil {
+	if err := m.sendClosed(level, 1, propose); err != nil {
 		return err
 	}
+	m.closeBatch()
+	return m.sendClosed(level, 1, propose)
+}
+
+// CloseBatch closes the open batch for [Meter.SendClosed], and reports whether it did. It does not while an earlier batch is unsent.
+func (m *Meter) CloseBatch() bool {
+	m.sending.Lock()
+	defer m.sending.Unlock()
+	if len(m.closed) > 0 {
+		return false
+	}
+	m.closeBatch()
+	return true
+}
+
+// SendClosed is like [Meter.Send], but leaves the open batch alone. It stops once the cluster has this fraction of the closed batch,
+// counting earlier calls too. It reports whether nothing is left. The level must allow state.AddUsage.
+func (m *Meter) SendClosed(level uint64, fraction float64, propose Propose) (done bool, err error) {
+	m.sending.Lock()
+	defer m.sending.Unlock()
+	err = m.sendClosed(level, fraction, propose)
+	return len(m.closed) == 0, err
+}
+
+func (m *Meter) closeBatch() {
 	whole := batch{id: m.open}
 	m.open.number++
 	for i := range m.shares {
@@ -73,22 +98,37 @@ func (m *Meter) Send(level uint64, propose Propose) error {
 		s.mu.Unlock()
 	}
 	m.closed = append(m.closed, whole)
-	return m.sendClosed(level, propose)
 }
 
 // progress is how far a closed batch was sent. Its uses go first, and then its counts.
 type progress struct {
 	usesSent bool
-	unsent   []sortable // what is left of the uses or the counts after an error; otherwise nil
+	rows     *upload // of the uses or the counts; nil until they are sorted
 }
 
-func (m *Meter) sendClosed(level uint64, propose Propose) error {
+// upload is the uses or the counts of a batch on their way to the cluster.
+type upload struct {
+	format rowFormat
+	unsent []sortable // the sorted entries that the cluster may not have
+	total  int        // entries, including those that are sent
+	most   int        // rows in the next command
+}
+
+func newUpload(sorted []sortable, format rowFormat) *upload {
+	return &upload{format: format, unsent: sorted, total: len(sorted), most: len(sorted)}
+}
+
+// sendClosed sends the closed batches up to a fraction. The uses are the first half of a batch, and the counts the second.
+func (m *Meter) sendClosed(level uint64, fraction float64, propose Propose) error {
 	for len(m.closed) > 0 {
 		b := m.closed[0]
-		if err := m.sendUses(b, level, propose); err != nil {
-			return err
+		if !m.head.usesSent {
+			if done, err := m.sendUses(b, level, 2*fraction, propose); !done {
+				return err
+			}
+			m.head = progress{usesSent: true}
 		}
-		if err := m.sendCounts(b, propose); err != nil {
+		if done, err := m.sendCounts(b, 2*fraction-1, propose); !done {
 			return err
 		}
 		m.release(b)
@@ -108,31 +148,26 @@ func (m *Meter) release(b batch) {
 	m.journal.release(b)
 }
 
-func (m *Meter) sendUses(b batch, level uint64, propose Propose) (err error) {
-	switch {
-	case m.head.usesSent:
-	case level < state.LevelOf(state.TypeAddKeyUses) || m.usesOnly:
+func (m *Meter) sendUses(b batch, level uint64, fraction float64, propose Propose) (done bool, err error) {
+	if level < state.LevelOf(state.TypeAddKeyUses) || m.usesOnly {
 		err = m.recordUses(b.id, propose)
-	default:
-		if m.head.unsent == nil {
-			m.head.unsent = m.used(b.id)
-		}
-		m.head.unsent, err = m.journal.send(m.head.unsent, keyUseRows(m.journal, b.id), propose)
+		return err == nil, err
 	}
-	m.head.usesSent = err == nil
-	return err
+	if m.head.rows == nil {
+		m.head.rows = newUpload(m.used(b.id), keyUseRows(m.journal, b.id))
+	}
+	return m.journal.send(m.head.rows, fraction, propose)
 }
 
-func (m *Meter) sendCounts(b batch, propose Propose) (err error) {
+func (m *Meter) sendCounts(b batch, fraction float64, propose Propose) (done bool, err error) {
 	if m.usesOnly {
-		return nil
+		return true, nil
 	}
-	if m.head.unsent == nil {
+	if m.head.rows == nil {
 		m.dropDamaged(b, m.status.latest(b), false) // the batch may have waited on the disk for a long time
-		m.head.unsent = m.journal.sorted(b)
+		m.head.rows = newUpload(m.journal.sorted(b), usageRows(m.journal, b.id))
 	}
-	m.head.unsent, err = m.journal.send(m.head.unsent, usageRows(m.journal, b.id), propose)
-	return err
+	return m.journal.send(m.head.rows, fraction, propose)
 }
 
 // rowFormat says how entries become the rows of commands.
@@ -157,30 +192,31 @@ func usageRows(j *journal, id batchID) rowFormat {
 	}
 }
 
-// send proposes sorted entries of a batch. After an error it returns those that the cluster may not have.
-func (j *journal) send(list []sortable, format rowFormat, propose Propose) ([]sortable, error) {
+// send proposes commands until the cluster has this fraction of an upload. It reports whether the cluster has all of it.
+func (j *journal) send(u *upload, fraction float64, propose Propose) (done bool, err error) {
 	var cells state.UsageCells
 	var ends []int // of the command's rows in list
-	for most := len(list); len(list) > 0; {
-		rows := state.UsageWriter{Rows: make([]byte, 0, min(64*most, state.MaxCommandSize))}
+	for keep := int(max(1-fraction, 0) * float64(u.total)); len(u.unsent) > keep; {
+		list := u.unsent
+		rows := state.UsageWriter{Rows: make([]byte, 0, min(64*u.most, state.MaxCommandSize))}
 		ends = ends[:0]
-		for i := 0; i < len(list) && len(ends) < most && len(rows.Rows) < commandRows; ends = append(ends, i) {
+		for i := 0; i < len(list) && len(ends) < u.most && len(rows.Rows) < commandRows; ends = append(ends, i) {
 			first, name := i, j.rowName(list[i])
 			for i++; i < len(list) && bytes.Equal(j.rowName(list[i]), name); {
 				i++
 			}
-			cells = format.cells(cells[:0], list[first:i])
+			cells = u.format.cells(cells[:0], list[first:i])
 			rows.Add(name, cells)
 		}
-		result, err := propose(format.command(rows.Rows))
+		result, err := propose(u.format.command(rows.Rows))
 		if err != nil {
-			return list, err
+			return false, err
 		}
 		if result.Count < 1 || result.Count > len(ends) {
-			return list, fmt.Errorf("the cluster took %d of %d rows", result.Count, len(ends))
+			return false, fmt.Errorf("the cluster took %d of %d rows", result.Count, len(ends))
 		}
 		// Rows that the state does not take are in the log for nothing, so the next command has only a few more than it took.
-		list, most = list[ends[result.Count-1]:], result.Count+result.Count/8+8
+		u.unsent, u.most = list[ends[result.Count-1]:], result.Count+result.Count/8+8
 	}
-	return nil, nil
+	return len(u.unsent) == 0, nil
 }
