@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -46,40 +45,6 @@ func (s stored) Decode(key []byte, entity any) (bool, error) {
 		return false, fmt.Errorf("decode state: record %q: %w", key[:1], err)
 	}
 	return true, nil
-}
-
-func (s stored) Ascend(prefix, from []byte, visit record.Visit) error {
-	if bytes.Compare(from, prefix) < 0 {
-		from = prefix
-	}
-	return s.iterate(badger.IteratorOptions{Prefix: prefix}, from, visit)
-}
-
-func (s stored) Descend(prefix, below []byte, visit record.Visit) error {
-	return s.iterate(badger.IteratorOptions{Prefix: prefix, Reverse: true}, below, func(key, value []byte) (bool, error) {
-		if bytes.Equal(key, below) {
-			return true, nil
-		}
-		return visit(key, value)
-	})
-}
-
-// iterate visits records from start on. Values need no prefetching: they lie beside their keys, and Badger would start a
-// goroutine for each.
-func (s stored) iterate(options badger.IteratorOptions, start []byte, visit record.Visit) error {
-	iterator := s.txn.NewIterator(options)
-	defer iterator.Close()
-	for iterator.Seek(start); iterator.Valid(); iterator.Next() {
-		item, more := iterator.Item(), false
-		err := item.Value(func(value []byte) (err error) {
-			more, err = visit(item.Key(), value)
-			return err
-		})
-		if err != nil || !more {
-			return err
-		}
-	}
-	return nil
 }
 
 // commit writes the finished entries' changes and the applied record in one transaction.
