@@ -28,22 +28,27 @@ type bound struct {
 	b       *batch.Batch
 	most    uint64
 	rooms   map[string]*state.UsageRoom // by the keys of their records
-	coarser map[string]state.UsageCells // by name; the table does not have these yet
+	coarser []row                       // in any order; the table does not have these yet
+
+	// Rows are sorted, so most have the same room as the previous one. Their names begin with roomPrefix.
+	lastRoom   *state.UsageRoom
+	roomPrefix []byte
+	name       state.UsageName // a buffer
+}
+
+type row struct {
+	name  state.UsageName
+	cells state.UsageCells
 }
 
 // addBounded is usageTable.add for rows that firstRooms has cut.
 func addBounded(b *batch.Batch, in *arrivingRows, most uint64) (grown int64) {
-	d := bound{b, most, map[string]*state.UsageRoom{}, map[string]state.UsageCells{}}
+	d := bound{b: b, most: most, rooms: map[string]*state.UsageRoom{}}
 	in.admit = d.admit
 	grown = usageTable.add(b, in)
 	// A coarser row lies in the page of its origin, or where its subject, owner or organization begins. So few pages are added.
 	for len(d.coarser) > 0 {
-		var rows state.UsageWriter
-		for _, name := range slices.Sorted(maps.Keys(d.coarser)) {
-			rows.Add([]byte(name), d.coarser[name])
-		}
-		clear(d.coarser)
-		sums := arriving(rows.Rows, state.UsageCells.AppendSum)
+		sums := arriving(d.takeCoarser(), state.UsageCells.AppendSum)
 		for sums.admit = d.admit; sums.more; {
 			grown += usageTable.add(b, sums)
 		}
@@ -77,7 +82,7 @@ func firstRooms(rows []byte) []byte {
 // admit reports whether there is room for a new row after the previous one. Otherwise it keeps the cells for a coarser row.
 func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bool {
 	organization, owner, subject := name.Parts()
-	room, labels, other := d.room(name.Day(), organization), name.Labels(), []byte(state.UsageOther)
+	room, labels, other := d.room(name, organization), name.Labels(), []byte(state.UsageOther)
 	tagged, summed := len(labels.Tag) > 0 && !bytes.Equal(labels.Tag, other), bytes.Equal(subject, other)
 	switch {
 	case tagged && room.Tagged >= d.most/4:
@@ -93,17 +98,41 @@ func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bo
 		}
 		return true
 	}
-	coarser := string(labels.Append(slices.Concat(name[:2], organization, []byte{0}, owner, []byte{0}, subject)))
-	d.coarser[coarser] = state.UsageCells{}.AppendSum(d.coarser[coarser], cells)
+	d.name = append(append(d.name[:0], d.roomPrefix...), owner...)
+	d.name = labels.Append(append(append(d.name, 0), subject...))
+	if last := len(d.coarser) - 1; last >= 0 && bytes.Equal(d.coarser[last].name, d.name) {
+		d.coarser[last].cells = state.UsageCells{}.AppendSum(d.coarser[last].cells, cells)
+	} else {
+		d.coarser = append(d.coarser, row{bytes.Clone(d.name), cells})
+	}
 	return false
 }
 
-func (d *bound) room(day uint16, organization []byte) *state.UsageRoom {
-	key := record.UsageRoomKey(day, string(organization))
-	if d.rooms[string(key)] == nil {
-		d.rooms[string(key)] = batch.LoadOrZero[state.UsageRoom](d.b, key)
+// takeCoarser returns the coarser rows in order, each name once, and forgets them.
+func (d *bound) takeCoarser() []byte {
+	slices.SortFunc(d.coarser, func(a, b row) int { return bytes.Compare(a.name, b.name) })
+	var rows state.UsageWriter
+	for i, r := range d.coarser {
+		if next := i + 1; next < len(d.coarser) && bytes.Equal(d.coarser[next].name, r.name) {
+			d.coarser[next].cells = state.UsageCells{}.AppendSum(r.cells, d.coarser[next].cells)
+		} else {
+			rows.Add(r.name, r.cells)
+		}
 	}
-	return d.rooms[string(key)]
+	d.coarser = d.coarser[:0]
+	return rows.Rows
+}
+
+// room returns the room of a row of this organization.
+func (d *bound) room(name state.UsageName, organization []byte) *state.UsageRoom {
+	if prefix := name[:3+len(organization)]; !bytes.Equal(prefix, d.roomPrefix) {
+		key := record.UsageRoomKey(name.Day(), string(organization))
+		if d.rooms[string(key)] == nil {
+			d.rooms[string(key)] = batch.LoadOrZero[state.UsageRoom](d.b, key)
+		}
+		d.lastRoom, d.roomPrefix = d.rooms[string(key)], append(d.roomPrefix[:0], prefix...)
+	}
+	return d.lastRoom
 }
 
 // weight returns how many rows a name counts for.

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"bytes"
+	"slices"
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
@@ -65,7 +66,7 @@ func (t table) add(b *batch.Batch, in *arrivingRows) (grown int64) {
 		if len(ahead) > 0 {
 			page, ahead = ahead[0], ahead[1:]
 		}
-		merged.Rows, merged.Last = merged.Rows[:0], merged.Last[:0]
+		merged.Rows, merged.Last = slices.Grow(merged.Rows[:0], len(page.Value)), merged.Last[:0]
 		in.merge(&merged, page)
 		grown += t.replace(b, page, merged.Rows)
 	}
