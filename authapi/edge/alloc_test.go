@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -85,6 +86,21 @@ func TestRouteCookies_AllocateNothing(t *testing.T) {
 	cookie, csrf := e.CookieSession(e.Register(), "")
 	wantNoAllocations(t, "cookie", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
 		"X-Forwarded-Uri: /a\r\nOrigin: "+apitest.PageOrigin+"\r\nCookie: "+cookie+"\r\nX-CSRF-Token: "+csrf+"\r\n\r\n"))
+}
+
+func TestRouteTemplates_AllocateNothing(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		c.Limit.ExemptNetworks = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
+		c.Routes = []authapi.Route{{PathPrefix: "/"}, {
+			PathPrefix: "/users/{id}/avatar", Template: true, Exact: true, AnonymousLimit: new(apitest.Rule(1e12)),
+			Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}},
+		}}
+	})
+	for from, id := range map[string]string{"198.51.100.7": "7", "192.0.2.7": "a%40b"} {
+		wantNoAllocations(t, from, apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+
+			"X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /users/"+id+"/avatar\r\nX-Forwarded-For: "+from+"\r\n\r\n"))
+	}
 }
 
 func TestVerify_AllocatesNothing(t *testing.T) {

@@ -196,7 +196,7 @@ func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
 	r := policy.Request{
-		Route: c.target, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
+		Route: c.target, Sent: c.need.Route, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
 		Claimed: c.claimedAddr, NoDraw: c.noDraw, Proxied: c.toUpstream, Denied: c.denial != nil,
 		Serves: c.onBehalf || c.route != nil && c.route.Auth == AuthRule,
 	}

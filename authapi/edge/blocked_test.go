@@ -20,7 +20,10 @@ func setBlock(t *testing.T, e *apitest.API, network string, remove bool) {
 
 func TestBlocked_OnEveryWayIn(t *testing.T) {
 	t.Parallel()
-	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) { apitest.TrustLoopback(c) })
+	e, _ := apitest.StartSocketGateway(t, func(c *authapi.Config, _ *authapi.Route) {
+		apitest.TrustLoopback(c)
+		c.Limit.ExemptNetworks = []netip.Prefix{netip.MustParsePrefix("2001:db8::/32")} // a block knows no exemption
+	})
 	key, service := e.PutKey(nil, "events:read"), e.PutKey(nil, "tokens:introspect")
 	setBlock(t, e, "192.0.2.0/24", false)
 	setBlock(t, e, "2001:db8::/48", false)

@@ -207,6 +207,9 @@ func (e *Edge) dispatch(c *Call) error {
 	case bad != nil:
 		return c.reject(bad)
 	case e.preflight(c, end, configured):
+		if end == nil {
+			c.target = c.need.Counted
+		}
 		return e.answerPreflight(c)
 	case configured != nil && configured.Upstreams != nil:
 		if len(c.HTTP.Request.Header.Peek(web.HeaderOwnCall)) > 0 {

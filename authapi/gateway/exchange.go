@@ -38,6 +38,7 @@ type exchange struct {
 	body    *uploadReader // nil if there is no body or a short one
 	billing *billing      // nil unless the request's Admission is kept
 	scheme  string        // that upstreams are told the client uses
+	prefix  string        // what strip_prefix has removed, if the route's path is a template
 	up      *upstream     // of the present attempt; nil between attempts
 	sent    bool          // the upstream of the present attempt may have received the request
 	reached bool          // the upstream of any attempt may have handled it

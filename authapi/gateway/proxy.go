@@ -57,6 +57,10 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	x := g.newExchange(c, r)
 	x.scheme = out.scheme()
+	if r.Settings.StripPrefix && r.Settings.Template {
+		path := c.HTTP.URI().PathOriginal()
+		x.prefix = string(path[:len(path)-len(r.Below(path))])
+	}
 	kept, answered := false, false
 	defer func() {
 		if !answered {

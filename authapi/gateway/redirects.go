@@ -1,6 +1,9 @@
 package gateway
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // An application behind the gateway writes URLs with the upstream's host and path. The gateway replaces them with the path that
 // clients have to request. A URL that is only a path stays unchanged, because applications that know their public path write it
@@ -15,7 +18,7 @@ func (x *exchange) clientAddress(address string) string {
 	}
 	front := ""
 	if x.route.Settings.StripPrefix {
-		front = x.route.Path
+		front = cmp.Or(x.prefix, x.route.Path)
 	}
 	for _, u := range x.route.pool.all {
 		if !x.meant(u, scheme, host) {

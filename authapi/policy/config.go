@@ -3,6 +3,7 @@ package policy
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -22,6 +23,8 @@ type LimitConfig struct {
 	Descriptors []DescriptorRule
 	// KeyCeiling names the keys whose own limit may be above their plan.
 	KeyCeiling KeyCeiling
+	// ExemptNetworks spend no limit by address at configured routes.
+	ExemptNetworks []netip.Prefix
 	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 if the decision waited for another node,
 	// otherwise waited=0. It is meant for measurements, because it shows clients how the cluster works.
 	DebugHeader bool

@@ -22,6 +22,7 @@ const mostCharges = MaxCharges + state.MaxKeyChain + 1
 // Request is what a Decision has to know of a request, apart from who pays.
 type Request struct {
 	Route *route.CompiledRoute // nil if no configured route covers the request
+	Sent  *route.CompiledRoute // of the path as it came; Route may be that of another reading
 	From  netip.Addr
 	// Claimed means that the address is only the word of the payer's organization. A policy by address alone then has a separate
 	// bucket for it, or anybody could use up the limit of any address.
@@ -68,7 +69,7 @@ type Decision struct {
 	sold   bool  // the request is for something that quotas pay for
 	priced bool  // a service states the cost, and a policy with a price selects the request
 	guard  int   // the position of the limit of guardUnpaid, or 0
-	// waived is the one of policies that the request does not spend, or nil; see GatherService.
+	// waived is the one of policies that the request does not spend, or nil; see GatherService and addAddress.
 	waived *Limit
 
 	set        *policySet  // nil: the layer's policy is alone
@@ -140,7 +141,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 // The result is valid for the next free position.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
-	case !d.Methods.Among(p.methods), d.skips(p):
+	case !d.selects(p), d.skips(p):
 		return nil
 	case d.payer == nil:
 		return p
@@ -201,7 +202,7 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	set := p.group.routes[d.Route.Slot()]
 	if d.Stated > 0 || d.Hold != nil {
-		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.Methods.Among(l.methods) })
+		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.selects(l) })
 		cost = max(cost, 1) // the service asks for a charge, even on a free route
 	}
 	if !d.priced {
@@ -218,7 +219,7 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 // GatherAddress names what a request without a good credential spends from. open means that the request may pass without one.
 // Otherwise only policies by address count it, so that it cannot use up a limit that others share.
 func (d *Decision) GatherAddress(open bool, cost int64) {
-	p := d.live.policies.anonymous
+	p := d.addressLimits().anonymous
 	if !open && Never(p.Rule, cost) {
 		cost = 1 // or the client would always get a 429 in place of its 401
 	}
@@ -253,6 +254,9 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 
 // addAddress appends p, which is a layer's policy, and counts by the client's address.
 func (d *Decision) addAddress(p *Limit, cost int64) {
+	if d.exempt() {
+		d.waived = p // every answer has the headers of a limit
+	}
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.From, &d.address), Tenant{}, cost))
 }
 

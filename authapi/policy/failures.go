@@ -35,7 +35,7 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
 	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
 	d.addID(made, service.key, service.tenant(), 1)
-	if !byAddress || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
+	if !byAddress || d.exempt() || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
 		return
 	}
 	var of Tenant
@@ -43,6 +43,6 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 		of = service.OrganizationTenant()
 	}
 	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.From, &d.address)...)
-	p := d.live.policies.failedAddress
+	p := d.addressLimits().failed
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, 1))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/bits"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -327,8 +328,8 @@ type policyGroup struct {
 // policies are those that the configuration names.
 type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
-	// failedAddress counts the failed checks of a service by its client's address.
-	failedAddress *Limit
+	addresses                                           []addressLimits // by route.CompiledRoute.Slot
+	exemptNetworks                                      []netip.Prefix
 	// check counts the checks that bring their limit along; checks are the policies that others name.
 	check  *Limit
 	checks map[string]*Limit
@@ -376,7 +377,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		keys:  map[string]*policyGroup{},
 		users: map[string]*policyGroup{},
 	}
-	p.failedAddress = newFailedAddress(p.anonymous)
+	p.addresses, p.exemptNetworks = newAddressLimits(p.anonymous, m.Routes()), cfg.ExemptNetworks
 	for name, rule := range cfg.Plans {
 		p.keyPlans[name] = newPolicy(policyAPIKey, p.apiKey.index, rule)
 		p.userPlans[name] = newPolicy(policyUser, p.user.index, rule)

@@ -28,6 +28,7 @@ package policy
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -71,6 +72,14 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	m, err := route.NewMatcher(routes)
 	if err != nil {
 		return nil, err
+	}
+	for _, r := range m.Routes() {
+		if r.AnonymousLimit == nil {
+			continue
+		}
+		if err := CheckRule(*r.AnonymousLimit); err != nil {
+			return nil, &route.RouteError{Index: r.Index, Name: r.Name, Err: fmt.Errorf("anonymous limit: %w", err)}
+		}
 	}
 	p, err := newPolicies(limits, m)
 	if err != nil {

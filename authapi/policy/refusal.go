@@ -176,7 +176,7 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 				}
 			}
 			if rule.Anonymous {
-				caller(policyAnonymous, state.EnvLive, "", limits.Anonymous)
+				caller(policyAnonymous, state.EnvLive, "", *cmp.Or(entry.AnonymousLimit, &limits.Anonymous))
 			}
 			for _, plan := range plans {
 				if len(rule.Plans) > 0 && !slices.Contains(rule.Plans, cmp.Or(plan, PlanNone)) {

@@ -39,7 +39,11 @@ func (d *Decision) guardUnpaid(p *Payer) {
 // used up, because limits are checked before permissions.
 func (d *Decision) peekAt(i int) (refused bool) {
 	v := &d.verdicts[i]
-	if *v = d.limits.Peek(d.charges[i]); d.spares(i) && (d.free() || d.Waived() || v.Outcome != limiter.Refused || Postponed(v) != "") {
+	if p := d.policies[i]; p == d.waived && d.exempt() { // what the address has spent elsewhere must not slow its clients down
+		*v = limiter.Verdict{Outcome: limiter.Admitted, Remaining: p.most(), ResetAt: (d.Now + 999) / 1000}
+		return false
+	}
+	if *v = d.limits.Peek(d.charges[i]); d.spares(i) && (d.free() || d.policies[i] == d.waived || v.Outcome != limiter.Refused || Postponed(v) != "") {
 		v.Outcome, v.RetryAfter, v.Reason = limiter.Admitted, 0, 0
 	}
 	return v.Outcome == limiter.Refused

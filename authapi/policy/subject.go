@@ -211,6 +211,16 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
 		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject, Tenant{}))
 	}
+	for _, r := range set.Routes() {
+		if r.AnonymousLimit != nil {
+			b := layerBucket(limits, set.policies.addresses[r.Slot()].anonymous, "the route's anonymous_limit", subject, Tenant{})
+			b.Route = r.Name
+			out.Buckets = append(out.Buckets, b)
+		}
+	}
+	if set.exempts(addr) {
+		out.Note = "the address is in limits.exempt_networks, so it spends no limit by address at routes"
+	}
 	groups := []*policyGroup{set.policies.open, set.policies.failed}
 	for _, g := range set.policies.keys {
 		groups = append(groups, g.owned, g.test.owned)

@@ -163,6 +163,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 	remote, _ := authapi.IdentityPreset("remote")
 	return map[string]arrival{
 		"trusted_proxies":         {"10.0.0.0/8", ".TrustedProxies", "[10.0.0.0/8]"},
+		"limits.exempt_networks":  {"10.0.0.0/8", ".Limits.ExemptNetworks", "[10.0.0.0/8]"},
 		"nat64_prefixes":          {"2001:db8::/96", ".NAT64", "[2001:db8::/96]"},
 		"forwarded_header":        {"forwarded", ".Forwarded", true},
 		"on_failure":              {"serve", ".OnFailure", true},

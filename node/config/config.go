@@ -22,7 +22,7 @@
 // The settings replace whole sections, and keys that they omit get their defaults. If they were merged key by key with each
 // node's file, they could mean something different on every node.
 //
-// [Config.WithKept] is more lenient with settings that are already in the log. Otherwise an upgrade that adds a check could make
+// [Config.WithStored] is more lenient with settings that are already in the log. Otherwise an upgrade that adds a check could make
 // a node reject the settings that are in force.
 package config
 

@@ -43,10 +43,8 @@ func (v *validator) costs() {
 		return
 	}
 	for _, u := range authapi.UnpayableCosts(limits, routes.API(v.c.Routes)) {
-		key, field, capacity := "limits."+u.Policy, ".limit", u.Limit.Limit
-		if u.Plan != "" {
-			key = "plans." + u.Plan
-		} else if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
+		key, field, capacity := v.c.basicLimitKey(u.Policy, u.Plan, u.Route), ".limit", u.Limit.Limit
+		if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
 			if key = fmt.Sprintf("limits.policies[%d]", i); u.Limit.Limit != v.c.Limits.Policies[i].Limit {
 				field = ".plan_limits"
 			}

@@ -20,12 +20,12 @@ func (s *LiveSettings) Level() uint64 {
 		}
 	}
 	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel(),
-		s.registrationLevel())
+		s.sectionsLevel())
 }
 
-// registrationLevel returns the level from which every member accepts auth.registration in the document.
-func (s *LiveSettings) registrationLevel() uint64 {
-	if slices.Contains(s.Sections, "auth.registration") {
+// sectionsLevel returns the level from which every member accepts the sections of the document.
+func (s *LiveSettings) sectionsLevel() uint64 {
+	if slices.Contains(s.Sections, "auth.registration") || slices.Contains(s.Sections, "limits.exempt_networks") {
 		return 6
 	}
 	return 1

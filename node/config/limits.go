@@ -11,6 +11,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/node/config/netname"
 	"sluice/node/logging"
 	"sluice/node/timeouts"
 	"sluice/node/tomlfile"
@@ -32,6 +33,9 @@ type LimitsConfig struct {
 	DeadAfter    tomlfile.Duration  `toml:"dead_after"` // a node silent for so long loses its share
 	MaxBuckets   int                `toml:"max_buckets"`
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
+
+	// ExemptNetworks are addresses and CIDR prefixes that spend no limit by address at routes.
+	ExemptNetworks []string `toml:"exempt_networks"`
 
 	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // how long a request waits for other nodes to return units of a quota
 	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
@@ -68,6 +72,8 @@ func defaultLimits() LimitsConfig {
 		DeadAfter:    tomlfile.Duration(15 * time.Second),
 		MaxBuckets:   defaultMaxBuckets,
 
+		ExemptNetworks: []string{},
+
 		DrawWait:      tomlfile.Duration(250 * time.Millisecond),
 		Allowance:     0.01,
 		MaxAllowances: defaultMaxAllowances,
@@ -96,6 +102,7 @@ func (v *validator) limits() {
 		}
 	}
 	v.policies()
+	v.exemptNetworks()
 	v.words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments, []string{"live", "test"})
 	v.organizations("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
 	v.oneOf("limits.on_isolation", l.OnIsolation, "strict", "available")
@@ -113,6 +120,21 @@ func (v *validator) limits() {
 	v.between("limits.dead_after", l.DeadAfter, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Hour))
 	v.count("limits.max_buckets", int64(l.MaxBuckets), 1024, 1<<26)
 	v.quotas(l)
+}
+
+// maxExemptNetworks bounds what the address of a request is compared with.
+const maxExemptNetworks = 1000
+
+func (v *validator) exemptNetworks() {
+	networks := v.c.Limits.ExemptNetworks
+	if len(networks) > maxExemptNetworks {
+		v.fail("limits.exempt_networks", "has %d entries and may have %d", len(networks), maxExemptNetworks)
+	}
+	for i, text := range networks {
+		if _, err := netname.ParsePrefix(text); err != nil {
+			v.fail(fmt.Sprintf("limits.exempt_networks[%d]", i), "want an address or a prefix, as in 203.0.113.0/24, not %s", logging.Quote(text))
+		}
+	}
 }
 
 func (v *validator) quotas(l LimitsConfig) {
@@ -168,6 +190,9 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
 	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
 	var err error
+	if limit.ExemptNetworks, err = netname.Prefixes(c.Limits.ExemptNetworks); err != nil {
+		return limit, fmt.Errorf("limits.exempt_networks: %w", err)
+	}
 	for _, r := range []struct {
 		key  string
 		from RuleConfig

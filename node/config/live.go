@@ -25,6 +25,7 @@ type liveSection struct {
 
 // liveSections in the order in which they are shown.
 var liveSections = []liveSection{
+	{"limits.exempt_networks", func(c, d *Config) { c.Limits.ExemptNetworks = d.Limits.ExemptNetworks }},
 	{"limits.anonymous", func(c, d *Config) { c.Limits.Anonymous = d.Limits.Anonymous }},
 	{"limits.api_key", func(c, d *Config) { c.Limits.APIKey = d.Limits.APIKey }},
 	{"limits.user", func(c, d *Config) { c.Limits.User = d.Limits.User }},
@@ -61,16 +62,26 @@ type LiveSettings struct {
 // in problems. The error is a *ConfigError. It lists the document's problems first, then the parts of c that conflict with the
 // document.
 func (c Config) WithSettings(source, text string) (LiveSettings, error) {
-	return c.overlay(source, text, false)
+	return c.overlay(source, text, false, true)
 }
 
-// WithKept is WithSettings for a version that is stored in the log. It accepts what earlier releases accepted.
+// WithStored is WithSettings for a version that is stored in the log. It accepts what earlier releases accepted.
+func (c Config) WithStored(s state.Settings) (LiveSettings, error) {
+	return c.overlay(SettingsName(s.Version), s.Text, true, s.Templates)
+}
+
+// Templates returns the value of [state.Settings.Templates] for the document.
+func (s *LiveSettings) Templates() bool {
+	return slices.Contains(s.Sections, "routes") && slices.ContainsFunc(s.Config.Routes, func(r routes.Entry) bool { return r.IsTemplate() })
+}
+
+// WithKept is WithStored for a version without templates.
 func (c Config) WithKept(version uint64, text string) (LiveSettings, error) {
-	return c.overlay(SettingsName(version), text, true)
+	return c.WithStored(state.Settings{Version: version, Text: text})
 }
 
-func (c Config) overlay(source, text string, kept bool) (LiveSettings, error) {
-	live, problems := c.readSettings(source, text, kept)
+func (c Config) overlay(source, text string, kept, templates bool) (LiveSettings, error) {
+	live, problems := c.readSettings(source, text, kept, templates)
 	if len(problems) > 0 {
 		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			// Those of the document first.
@@ -91,7 +102,7 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-func (c Config) readSettings(source, text string, kept bool) (live LiveSettings, problems []tomlfile.Problem) {
+func (c Config) readSettings(source, text string, kept, templates bool) (live LiveSettings, problems []tomlfile.Problem) {
 	if len(text) > state.MaxSettingsText {
 		return live, []tomlfile.Problem{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
@@ -121,6 +132,11 @@ func (c Config) readSettings(source, text string, kept bool) (live LiveSettings,
 	next.onlyLive(set, document)
 	set.SetDocument(document)
 	next.fillEntries()
+	if !templates && slices.Contains(sections, "routes") {
+		for i := range next.Routes {
+			next.Routes[i].KeepLiteral()
+		}
+	}
 
 	// A value that could not be read has left its default behind, which says nothing about the document.
 	unreadable := make(map[string]bool, len(set.Problems()))
@@ -227,6 +243,9 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 		l := tomlfile.NewListing(key+".", r)
 		listRule(l, r)
 		list = append(list, l.Values()...)
+	}
+	if len(c.Limits.ExemptNetworks) > 0 {
+		add("limits.exempt_networks", tomlfile.Text(c.Limits.ExemptNetworks))
 	}
 	rule("limits.anonymous", c.Limits.Anonymous)
 	rule("limits.api_key", c.Limits.APIKey)

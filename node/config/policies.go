@@ -67,6 +67,15 @@ func (c *Config) policies() []namedPolicy {
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		add("plans."+name, c.Plans[name], true)
 	}
+	for i := range c.Routes {
+		if own := c.Routes[i].AnonymousLimit; own.IsSet() {
+			rule := RuleConfig{Limit: own.Limit, Window: own.Window, Algorithm: "sliding_window"}
+			if own.Window.IsPeriod() {
+				rule.Algorithm = "fixed_window"
+			}
+			add(routes.Key(i)+".anonymous_limit", rule, false)
+		}
+	}
 	for i, p := range l.Policies {
 		if p.windowless() {
 			continue
@@ -98,6 +107,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
+	notes = append(notes, c.unreachableNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
 	notes = append(notes, c.failureNotes()...)
 	if c.OnFailure == "serve" {

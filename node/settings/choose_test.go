@@ -51,15 +51,23 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 	t.Parallel()
 	const text = "[[routes]]\npath = \"/users/{id}\"\nrules = [{ methods = [\"GET\"] }]\n"
 	base := config.Default()
-	if _, err := base.WithSettings("s.toml", text); err == nil || !strings.Contains(err.Error(), `s.toml:2:1: routes[0].path: want a plain path`) {
-		t.Errorf("new settings: %v", err)
+	applied, err := base.WithSettings("s.toml", text)
+	if err != nil || !applied.Templates() {
+		t.Fatalf("new settings have no template: %v", err)
 	}
-	next := chooseSettings(base, []state.Settings{{Version: 1, Text: text}}, nil)
-	if next.version != 1 || next.problem != nil {
-		t.Fatalf("version %d is in force: %v", next.version, next.problem)
-	}
-	if live, err := next.live.Config.APILive(); err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
-		t.Errorf("the API does not take them: %v", err)
+	for _, templates := range []bool{false, true} {
+		next := chooseSettings(base, []state.Settings{{Version: 1, Text: text, Templates: templates}}, nil)
+		if next.version != 1 || next.problem != nil {
+			t.Fatalf("version %d is in force: %v", next.version, next.problem)
+		}
+		live, err := next.live.Config.APILive()
+		if err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
+			t.Fatalf("the API does not take them: %v", err)
+		}
+		changes := next.live.Config.LiveChanges(&applied.Config)
+		if live.Routes[0].Template != templates || (len(changes) == 0) != templates {
+			t.Errorf("stored with templates = %v: got %+v, and applying them again changes %v", templates, live.Routes[0], changes)
+		}
 	}
 }
 

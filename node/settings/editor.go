@@ -85,11 +85,15 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	if err != nil {
 		return out, err
 	}
-	if err := e.raiseLevel(ctx, source, text, len(unheard) == 0); err != nil {
+	next, err := e.settings.settingsBase().WithSettings(source, text)
+	if err != nil {
+		return out, err
+	}
+	if err := e.raiseLevel(ctx, next.Level(), len(unheard) == 0); err != nil {
 		return out, err
 	}
 	out.Notes = append(out.Notes, unheard...)
-	s := state.Settings{Version: expected + 1, Text: text}
+	s := state.Settings{Version: expected + 1, Text: text, Templates: next.Templates()}
 	if restores != nil {
 		s.Rollback, s.Restores = true, *restores
 	}
@@ -108,12 +112,7 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 
 // raiseLevel raises the cluster's level if the settings need that. A member that is down, or goes back to its previous version,
 // could otherwise not read them. accepted means that every member has checked the text.
-func (e *Editor) raiseLevel(ctx context.Context, source, text string, accepted bool) error {
-	next, err := e.settings.settingsBase().WithSettings(source, text)
-	if err != nil {
-		return err
-	}
-	level := next.Level()
+func (e *Editor) raiseLevel(ctx context.Context, level uint64, accepted bool) error {
 	switch {
 	case level <= max(e.settings.fsm.Level(), 1):
 		return nil
@@ -121,7 +120,7 @@ func (e *Editor) raiseLevel(ctx context.Context, source, text string, accepted b
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("these settings require level %d; apply them when every member runs this version and answers", level))
 	}
-	_, err = e.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level})
+	_, err := e.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level})
 	return err
 }
 

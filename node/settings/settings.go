@@ -112,7 +112,7 @@ func chooseSettings(base config.Config, kept []state.Settings, running *runningS
 		if running != nil && s.Version <= running.version {
 			break
 		}
-		live, err := base.WithKept(s.Version, s.Text)
+		live, err := base.WithStored(s)
 		if err == nil {
 			next.version, next.text, next.live = s.Version, s.Text, live
 			return next
@@ -213,7 +213,8 @@ func (lv *Live) ReloadOAuth(next config.Config) error {
 	base := lv.base
 	base.OAuth.RedirectURIs = next.OAuth.RedirectURIs
 	running := *lv.now.Load()
-	if running.live, err = base.WithKept(running.version, running.text); err != nil {
+	stored := state.Settings{Version: running.version, Text: running.text, Templates: running.live.Templates()}
+	if running.live, err = base.WithStored(stored); err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
 	cfg.RedirectURIs = slices.Clone(running.live.Config.OAuth.RedirectURIs)

@@ -93,7 +93,7 @@ func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 	}
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
 	plan := adminapi.SettingsPlan{
-		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,
+		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text && newest.Templates == next.Templates(),
 		Changes: running.live.Config.LiveChanges(&next.Config),
 		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
 	}

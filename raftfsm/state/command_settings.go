@@ -14,6 +14,8 @@ type Settings struct {
 	// Restores is the version whose text a rollback brought back. 0 means the empty settings before the first version.
 	Restores uint64 `cbor:"5,keyasint"`
 	Address  string `cbor:"6,keyasint"` // the operator's address, "" if it is unknown
+	// Templates means that a segment {name} in a route's path matches any segment. In earlier versions it matches only itself.
+	Templates bool `cbor:"7,keyasint,omitempty" level:"6"`
 }
 
 // PutSettings makes a new version of the settings, by compare-and-set: Settings.Version is one more than the newest, or the

@@ -12,28 +12,31 @@ import (
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/web"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // Matcher finds what a request to a configured route needs. It is immutable.
 type Matcher struct {
-	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
+	// routes are in the order of trying: those of a host before those of any, and narrower paths first.
 	routes []*CompiledRoute
 	named  map[string]*CompiledRoute
 	// byHost: there is a route for one host alone.
 	byHost bool
-	// longest is the length of the longest prefix.
-	longest int
+	// depth is the most segments that a route's path has.
+	depth int
 }
 
 // CompiledRoute is a Route, checked and prepared.
 type CompiledRoute struct {
-	Name   string
-	Index  int    // in the list that NewMatcher got
-	host   string // lower case; "" for any
-	prefix string // decoded, without a trailing slash; "" for "/"
-	folded string // prefix in one case
-	Path   string // prefix as in a URL
+	Name  string
+	Index int    // in the list that NewMatcher got
+	host  string // lower case; "" for any
+	pattern
+	Path  string // as configured, without a trailing slash
+	Place string // see [Place]
+	// AnonymousLimit is that of the Route.
+	AnonymousLimit *limiter.Rule
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []Rule
@@ -110,7 +113,10 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 			continue
 		}
 		c.Index = i
-		m.routes, m.named[c.Name] = append(m.routes, c), c
+		m.routes = append(m.routes, c)
+		if !c.exact || m.named[c.Name] == nil { // by default, an exact route has the same name as the prefix with its path
+			m.named[c.Name] = c
+		}
 	}
 	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {
 		switch {
@@ -124,7 +130,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 	for i := range m.routes {
 		m.routes[i].slot = i + 1
 		m.byHost = m.byHost || m.routes[i].host != ""
-		m.longest = max(m.longest, len(m.routes[i].prefix))
+		m.depth = max(m.depth, m.routes[i].depth)
 		for _, earlier := range m.routes[:i] {
 			if earlier.SamePlace(m.routes[i]) {
 				problems = append(problems, fmt.Errorf("routes %s and %s have the same host and path", earlier.Name, m.routes[i].Name))
@@ -145,8 +151,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)
 	}
 	c.Path = strings.TrimSuffix(r.PathPrefix, "/")
-	c.prefix = decodedPath(r.PathPrefix)
-	c.folded = string(appendFolded(nil, []byte(c.prefix)))
+	c.pattern, c.Place, c.AnonymousLimit = newPattern(&r), Place(&r), r.AnonymousLimit
 	var err error
 	if c.Places, err = NewPlaces(r.Credentials); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
@@ -280,13 +285,6 @@ func parseUpstream(text string) (Upstream, error) {
 	return Upstream{URL: text, Scheme: u.Scheme, Host: u.Host, Base: base}, nil
 }
 
-// How freely a route covers a path.
-const (
-	coverFolded = 1 << iota // in any case
-	coverSuffix             // with a suffix, as in "/admin.json"
-	coverAll    = coverFolded | coverSuffix
-)
-
 // first returns the first route other than until that covers the reading text. It skips routes that are less specific than
 // until, and returns until if it finds nothing. folded is text with its case folded. host is in the form of HostOnly.
 func (m *Matcher) first(host, text, folded []byte, how int, until *CompiledRoute) *CompiledRoute {
@@ -313,33 +311,12 @@ func (r *CompiledRoute) before(other *CompiledRoute) bool {
 	if (r.host == "") != (other.host == "") {
 		return r.host != ""
 	}
-	return len(r.prefix) > len(other.prefix)
+	return r.narrower(&other.pattern)
 }
 
 // serves reports whether the route is for a host.
 func (r *CompiledRoute) serves(host []byte) bool {
 	return r.host == "" || web.EqualFold(host, r.host) || string(host) == string(anyHost)
-}
-
-// covers reports whether a path is the route's or below it.
-func (r *CompiledRoute) covers(text, folded []byte, how int) bool {
-	prefix := r.prefix
-	if how&coverFolded != 0 {
-		text, prefix = folded, r.folded
-	}
-	n := len(prefix)
-	if len(text) < n || string(text[:n]) != prefix && (how&coverFolded == 0 || !web.EqualFold(text[:n], prefix)) {
-		return false
-	}
-	rest := text[n:]
-	if len(rest) == 0 || rest[0] == '/' {
-		return true
-	}
-	if how&coverSuffix == 0 || rest[0] != '.' || n == 0 {
-		return false
-	}
-	slash := bytes.IndexByte(rest, '/')
-	return slash < 0 || slash == len(rest)-1
 }
 
 // Includes reports whether a request is below the route, if its path is read as it was sent. That is not enough to admit it.
@@ -349,12 +326,8 @@ func (r *CompiledRoute) Includes(host, path []byte) bool {
 
 // Below returns path without the route's prefix. It counts segments, so escapes in the prefix do not matter.
 func (r *CompiledRoute) Below(path []byte) []byte {
-	for range strings.Count(r.prefix, "/") {
-		if i := bytes.IndexByte(path[1:], '/'); i >= 0 {
-			path = path[i+1:]
-		} else {
-			return nil
-		}
+	for range r.depth {
+		path = afterSegment(path)
 	}
 	return path
 }
@@ -416,7 +389,7 @@ func newRouteCORS(cfg RouteCORS, r *CompiledRoute) *web.CORS {
 
 // SamePlace reports whether both routes have the same host and path.
 func (r *CompiledRoute) SamePlace(other *CompiledRoute) bool {
-	return r.host == other.host && r.prefix == other.prefix
+	return r.Place == other.Place
 }
 
 // EachRule calls visit with every rule of the route and its methods, in order.

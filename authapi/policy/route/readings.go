@@ -49,8 +49,10 @@ const (
 
 // reader makes the readings of a path. Its buffers are used again.
 type reader struct {
-	enough       int // a reading may end after so many bytes, with "/x" for what is left out
+	depth        int // a long reading may end once it has more segments, with "/x" for what is left out
 	decoded      []byte
+	odd          byte   // the last byte that applications treat differently, or 0
+	mixed        bool   // the path has more than one kind of such bytes
 	text, folded []byte // the reading at hand, and the same in one case
 }
 
@@ -68,7 +70,7 @@ func (r *reader) each(path []byte, yield func()) (clear, vague bool) {
 			return false, false
 		}
 	}
-	r.decoded = append(r.decoded[:0], path...)
+	r.decoded, r.odd, r.mixed = append(r.decoded[:0], path...), 0, false
 	for times := 1; ; times++ {
 		changed, ok := r.decode(times == 1)
 		switch {
@@ -82,6 +84,7 @@ func (r *reader) each(path []byte, yield func()) (clear, vague bool) {
 			return false, vague
 		}
 		vague = vague || swallowed
+		r.mixed = r.mixed || r.odd != 0 // an earlier layer of escapes has one
 		differ := r.differ()
 		for how := 0; how <= readAll; how++ {
 			if how&^differ != 0 {
@@ -135,10 +138,24 @@ func (r *reader) differ() (how int) {
 			how |= readCut | readMerge
 		case ch == '/' && last == '/':
 			how |= readMerge
+		default:
+			last = ch
+			continue
+		}
+		switch {
+		case ch == '/':
+			r.noteOdd(last)
+		case ch != ' ' || !web.IsBase62(last) || i+1 == len(r.decoded) || !web.IsBase62(r.decoded[i+1]): // a space between words stays
+			r.noteOdd(ch)
 		}
 		last = ch
 	}
 	return how
+}
+
+func (r *reader) noteOdd(ch byte) {
+	r.mixed = r.mixed || r.odd != 0 && r.odd != ch
+	r.odd = ch
 }
 
 // read makes a reading. It reports false if that has a segment "." or "..".
@@ -146,6 +163,7 @@ func (r *reader) read(how, differ int) bool {
 	out, rest := r.text[:0], r.decoded
 	// Two of the treatments find each segment that any of them makes, so they look at all. The others stop early.
 	whole, cut := how == differ || how == differ&readSplit, false
+	segments := 0
 	for len(rest) > 0 && (whole || !cut) {
 		rest = rest[1:] // what ended the segment before
 		end := bytes.IndexByte(rest, '/')
@@ -180,10 +198,11 @@ func (r *reader) read(how, differ int) bool {
 		}
 		switch {
 		case cut:
-		case len(out) > r.enough && len(segment)+len(rest) > 0:
+		case len(out) > readingMin && segments > r.depth && len(segment)+len(rest) > 0:
 			out, cut = append(out, "/x"...), true
 		default:
 			out = append(append(out, '/'), segment...)
+			segments++
 		}
 	}
 	r.text = out
@@ -279,14 +298,15 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 	}
 	r := readers.Get().(*reader)
 	defer readers.Put(r)
-	r.enough = max(m.longest, readingMin)
-	begun := false
+	r.depth = m.depth
+	begun, ambiguous := false, false
 	clear, vague := r.each(path, func() {
 		if !begun {
 			begun = true
 			p.route = m.first(host, r.text, r.folded, 0, nil)
 			p.byHost = p.route != nil && p.route.host != ""
 		}
+		ambiguous = ambiguous || m.unclearName(host, r, p.route)
 		p.add(m, host, r.text, r.folded)
 		p.own = p.own || q.Own != nil && q.Own.Owns(q.Host, r.text)
 	})
@@ -298,7 +318,7 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 			}
 		}
 	}
-	return p, clear
+	return p, clear && !ambiguous
 }
 
 // add adds the routes of a reading.
@@ -309,4 +329,17 @@ func (p *place) add(m *Matcher, host, text, folded []byte) {
 			p.byHost = p.byHost || c.host != ""
 		}
 	}
+}
+
+// unclearName reports whether the reading at hand leaves open where a "{name}" ends. sent is the route of the path as it came, or nil.
+func (m *Matcher) unclearName(host []byte, r *reader, sent *CompiledRoute) bool {
+	// A value such as "a%2Fb" could lead to any path of a broader route, and around that route's limits.
+	if sent != nil && len(sent.parts) > 1 && !sent.covers(r.text, nil, 0) {
+		return true
+	}
+	// The readings treat several kinds of bytes alike. An application may end a segment at one kind, and keep another in the value.
+	return r.mixed && slices.ContainsFunc(m.routes, func(c *CompiledRoute) bool {
+		head := pattern{folded: c.folded[:1]}
+		return len(c.parts) > 1 && c.serves(host) && (sent == nil || !sent.before(c)) && head.covers(nil, r.folded, coverFolded)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/limiter"
 )
 
 // Route is one [[routes]] entry.
@@ -20,6 +21,10 @@ type Route struct {
 	Name       string
 	Host       string // "" for any
 	PathPrefix string // matches the path itself and everything below it; see RoutePathProblem
+	Exact      bool   // PathPrefix matches nothing below itself
+	Template   bool   // a segment "{name}" in PathPrefix matches any one segment
+	// AnonymousLimit takes the place of the layer's limit for requests without a valid credential, unless it is nil.
+	AnonymousLimit *limiter.Rule
 	// CaseSensitive means that the application tells paths apart by case. Otherwise the route's rules apply to its path in any
 	// case.
 	CaseSensitive bool

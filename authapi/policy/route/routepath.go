@@ -91,14 +91,16 @@ func escapeProblem(path string) string {
 }
 
 // RouteTemplateProblem returns a message if path looks like a template or a regular expression, otherwise "". Such a path may
-// pass RoutePathProblem, but routes match literally, so it would not match the intended requests.
-func RouteTemplateProblem(path string) string {
-	path = escapedBraces.Replace(path)
+// pass RoutePathProblem, but it is taken literally, so it would not match the intended requests.
+func RouteTemplateProblem(path string) string { return TemplateProblem(path, false) }
+
+// TemplateProblem is RouteTemplateProblem, but accepts segments "{name}" if names is true; see [Route.Template].
+func TemplateProblem(path string, names bool) string {
 	covers := strings.TrimSuffix(strings.TrimPrefix(path, "^"), "$")
 	template := covers != path
 	from := 0
 	for segment := range strings.SplitSeq(covers, "/") {
-		if templateText(segment) {
+		if templateText(escapedBraces.Replace(segment)) && (!names || !parameterSegment.MatchString(segment)) {
 			template, covers = true, strings.TrimSuffix(covers[:from], "/")
 			break
 		}
@@ -111,7 +113,8 @@ func RouteTemplateProblem(path string) string {
 	if covers = strings.TrimSuffix(covers, "/"); !strings.HasPrefix(covers, "/") {
 		covers = "/"
 	}
-	return fmt.Sprintf("%s: templates and regular expressions are taken literally; a route covers all that is below its path, so write %q",
+	return fmt.Sprintf("%s: the only template is a whole segment such as {id}; a route covers all that is below its path, "+
+		"so use that or write %q",
 		plainPathWanted, covers)
 }
 

@@ -49,8 +49,17 @@ type Checker struct {
 
 // Check calls Fail for each mistake. It reads the certificates that the routes name.
 func (v *Checker) Check() {
+	places := map[string]int{}
 	for i := range v.Routes {
 		v.route(i)
+		r := &v.Routes[i]
+		if authapi.RoutePathProblem(r.Path) != "" {
+			continue
+		}
+		if j, taken := places[r.place()]; taken {
+			v.Fail(Key(i)+".path", "%s is the path of %s as well, for the same host", r.Path, v.Also(Key(j)+".path"))
+		}
+		places[r.place()] = i
 	}
 }
 
@@ -158,7 +167,7 @@ func (v *Checker) upstreams(key string, r *Entry) {
 func (v *Checker) route(i int) {
 	r := v.Routes[i]
 	key := Key(i)
-	problem, template := authapi.RoutePathProblem(r.Path), authapi.RouteTemplateProblem(r.Path)
+	problem, template := authapi.RoutePathProblem(r.Path), route.TemplateProblem(r.Path, true)
 	switch {
 	case r.Path == "":
 		v.Fail(key+".path", "is missing")
@@ -176,9 +185,6 @@ func (v *Checker) route(i int) {
 		v.Fail(key+".host", "want a host name in lower case without a port, not %s", logging.Quote(r.Host))
 	}
 	for j, other := range v.Routes[:i] {
-		if other.Path == r.Path && other.Host == r.Host {
-			v.Fail(key+".path", "%s is the path of %s as well, for the same host", r.Path, v.Also(fmt.Sprintf("routes[%d].path", j)))
-		}
 		if other.Name == r.Name && r.Name != "" && v.Origins != nil && v.Origins.Named(key+".name") {
 			v.Fail(key+".name", "%s is the name of %s as well", logging.Quote(r.Name), v.Also(fmt.Sprintf("routes[%d].name", j)))
 		}
@@ -193,6 +199,9 @@ func (v *Checker) route(i int) {
 	}
 	if r.Cookies && !v.CookieSessions && !v.Kept {
 		v.Fail(key+".cookies", "needs auth.cookie_sessions = true on every node")
+	}
+	if at := key + ".anonymous_limit.limit"; r.AnonymousLimit.IsSet() && r.AnonymousLimit.Limit == 0 && v.Origins.Omitted(at) {
+		v.Fail(at, "is missing")
 	}
 	v.gateway(key, &r)
 	if len(r.Rules) == 0 {

@@ -22,17 +22,21 @@ func (r *Entry) modelSettings() []setting {
 	return []setting{{"upstream_headers", r.UpstreamHeaders}, {"errors", r.Errors}, {"tag_header", r.TagHeader}, {"tag_field", r.TagField}}
 }
 
-// Level returns the cluster's level that the routes need for the settings of this file. An empty value counts too, because older
+// Level returns the cluster's level that the routes need. An empty value counts too, because older
 // members do not know the name. origins may be nil.
 func Level(list []Entry, origins *tomlfile.Origins) uint64 {
+	level := uint64(1)
 	for i := range list {
+		if list[i].needsMatchingLevel(Key(i), origins) {
+			return matchingLevel
+		}
 		written := func(s setting) bool { return s.value != "" || origins != nil && origins.Named(Key(i)+"."+s.name) }
 		named := func(place string) bool { return strings.Contains(place, ":") }
 		if slices.ContainsFunc(list[i].modelSettings(), written) || slices.ContainsFunc(list[i].Credentials, named) {
-			return modelLevel
+			level = modelLevel
 		}
 	}
-	return 1
+	return level
 }
 
 func (v *Checker) modelSettings(key string, r *Entry) {

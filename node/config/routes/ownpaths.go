@@ -57,9 +57,13 @@ func (r *Entry) hiddenPaths(apiHosts []string) []string {
 	if !r.gateway() || len(apiHosts) > 0 && !slices.Contains(apiHosts, r.Host) {
 		return nil
 	}
+	alone, err := route.NewMatcher(API([]Entry{*r}))
+	if err != nil {
+		return nil
+	}
 	var hidden []string
 	for _, own := range route.OwnPrefixes {
-		if below(own, r.Path) {
+		if alone.Covering(r.Host, own) != nil {
 			hidden = append(hidden, own)
 		}
 	}

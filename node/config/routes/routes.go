@@ -20,13 +20,16 @@ import (
 
 // Entry is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.
 type Entry struct {
-	Name string `toml:"name"`
-	Host string `toml:"host"`
-	Path string `toml:"path"` // prefix, by whole segments
+	Name    string `toml:"name"`
+	Host    string `toml:"host"`
+	Path    string `toml:"path"`  // prefix, by whole segments
+	Exact   bool   `toml:"exact"` // nothing below Path
+	literal bool   // see KeepLiteral
 	// CaseSensitive says that the application tells paths apart by their case.
 	CaseSensitive bool `toml:"case_sensitive"`
 
-	Rules []Rule `toml:"rules"`
+	Rules          []Rule         `toml:"rules"`
+	AnonymousLimit AnonymousLimit `toml:"anonymous_limit"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials"`
 	Cookies     bool     `toml:"cookies"` // a session's cookie is a credential too
@@ -127,6 +130,9 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 	fill(&r.MaxWebSockets, defaultMaxWebSockets)
 	fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
 	fill(&r.Name, strings.Trim(r.Path, "/"))
+	if at := key + ".anonymous_limit"; (r.AnonymousLimit.Limit != 0 || origins.Named(at+".limit")) && !origins.Named(at+".window") {
+		fill(&r.AnonymousLimit.Window, tomlfile.Duration(time.Minute))
+	}
 	if r.Retries == 0 && !origins.Named(key+".retries") {
 		r.Retries = defaultRetries
 	}
@@ -168,6 +174,7 @@ func API(list []Entry) []authapi.Route {
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
 			WebSocket: r.WebSocket, WebSocketIdleTimeout: time.Duration(r.WebSocketIdle), MaxWebSockets: r.MaxWebSockets,
 			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField,
+			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 		}
 		if r.Retries == 0 {
 			route.Retries = -1
@@ -220,13 +227,17 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		l := tomlfile.NewListing("routes."+name+".", r)
 		l.Skip("name")
 		l.Always("path")
-		l.IfSet("case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
+		l.If(r.AnonymousLimit.IsSet(), "anonymous_limit.limit", "anonymous_limit.window")
+		l.IfSet("exact", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
 			"credentials", "cookies", "preserve_host", "upstreams")
 		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
 			"max_requests", "retries", "max_fails", "eject_time")
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
 		l.If(len(r.CORS.Origins) > 0, "cors.origins", "cors.headers", "cors.expose", "cors.credentials", "cors.max_age")
 		values = append(values, l.Values()...)
+		if r.literal { // so that applying the same text again shows as a change
+			values = append(values, tomlfile.Value{Key: "routes." + name + ".path (braces match only themselves)", Text: "true"})
+		}
 		for i, rule := range r.Rules {
 			l := tomlfile.NewListing(fmt.Sprintf("routes.%s.rules[%d].", name, i), rule)
 			l.IfSet("methods", "scopes", "plans", "environments")

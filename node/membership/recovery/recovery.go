@@ -190,7 +190,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 func (s *recoveredStores) lostShares(cfg config.Config, r *Recovery, now time.Time) []adminapi.RatePart {
 	if kept := s.fsm.Settings(); len(kept) > 0 {
 		// If the live settings do not fit the file, the node says so at its start.
-		if live, err := cfg.WithKept(kept[len(kept)-1].Version, kept[len(kept)-1].Text); err == nil {
+		if live, err := cfg.WithStored(kept[len(kept)-1]); err == nil {
 			cfg = live.Config
 		}
 	}

@@ -1,0 +1,57 @@
+package policy
+
+import (
+	"net/netip"
+	"slices"
+
+	"sluice/authapi/policy/route"
+)
+
+// This file has what routes change about limits by address: their own anonymous limit, and the exempt networks.
+
+// addressLimits are the basic limits of the requests to a route that have no valid credential.
+type addressLimits struct {
+	anonymous *Limit
+	failed    *Limit // counts the failed checks of a service by its client's address
+}
+
+// newAddressLimits returns the limits by [route.CompiledRoute.Slot].
+func newAddressLimits(anonymous *Limit, routes []*route.CompiledRoute) []addressLimits {
+	list := slices.Repeat([]addressLimits{{anonymous, newFailedAddress(anonymous)}}, len(routes)+1)
+	for _, r := range routes {
+		if r.AnonymousLimit != nil {
+			own := newPolicy(policyAnonymous, anonymous.index, *r.AnonymousLimit)
+			own.Space += "/" + r.Place // names need not be unique
+			list[r.Slot()] = addressLimits{own, newFailedAddress(own)}
+		}
+	}
+	return list
+}
+
+// addressLimits returns the limits of the request's route. If its path can be read as that of two routes, the lower limit counts.
+func (d *Decision) addressLimits() addressLimits {
+	all := d.live.policies.addresses
+	counted, sent := all[d.Route.Slot()], all[d.Sent.Slot()]
+	if d.Route != nil && d.Sent != d.Route && moreGenerous(counted.anonymous.Rule, sent.anonymous.Rule) {
+		return sent
+	}
+	return counted
+}
+
+// exempts reports whether an address is in LimitConfig.ExemptNetworks. An unknown address is not.
+func (set *Set) exempts(addr netip.Addr) bool {
+	for _, network := range set.policies.exemptNetworks {
+		if network.Contains(addr.Unmap().WithZone("")) {
+			return !addr.IsUnspecified()
+		}
+	}
+	return false
+}
+
+// exempt reports whether the request spends no limit by address.
+func (d *Decision) exempt() bool { return d.Route != nil && d.live.exempts(d.From) }
+
+// selects reports whether a configured policy of the request's set counts it.
+func (d *Decision) selects(p *Limit) bool {
+	return d.Methods.Among(p.methods) && (!slices.Contains(p.by, ByAddress) || !d.exempt())
+}

@@ -1,0 +1,92 @@
+package policy
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"sluice/authapi/policy/route"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// Unreachable is a policy whose limit a caller never gets, because its basic limit refuses first.
+type Unreachable struct {
+	Policy int // index
+	Limit  int64
+	Layer  string
+	Plan   string // whose limit is the basic one, or ""
+	Route  int    // the index of the route of anonymous requests, or -1
+	Basic  limiter.Rule
+}
+
+// UnreachablePolicies returns the policies by address, key or user that allow more than the basic limit does.
+func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unreachable) {
+	for i, from := range limits.Policies {
+		p := newConfigured(from, i)
+		switch {
+		case p.Shadow || windowless(p.Rule) || p.hasPrice(): // a price has other units
+		case slices.Contains(p.by, ByKey):
+			list = append(list, p.unreachableInPlans(policyAPIKey, limits.APIKey, limits.Plans)...)
+		case slices.Contains(p.by, ByUser):
+			list = append(list, p.unreachableInPlans(policyUser, limits.User, limits.Plans)...)
+		case slices.Contains(p.by, ByAddress):
+			list = append(list, p.unreachableByAddress(limits.Anonymous, routes)...)
+		}
+	}
+	return list
+}
+
+// hiddenBy reports whether basic admits less than p, both at once and within p's window. A limit of 0 is meant to refuse everything.
+func (p *Limit) hiddenBy(basic limiter.Rule) bool {
+	windows := (p.Rule.Length() + basic.Length() - 1) / basic.Length()
+	most := float64(basic.Limit)*float64(windows) + float64(basic.Burst)
+	return basic.Limit > 0 && most < float64(p.Rule.Limit) && (&Limit{Rule: basic}).most() <= p.most()
+}
+
+// unreachableInPlans checks each of p's limits for a plan. It reports p's general limit only if no plan reaches it, because
+// that may be meant for the highest plan.
+func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[string]limiter.Rule) (list []Unreachable) {
+	var general []Unreachable
+	reached := false
+	for _, plan := range append([]string{""}, slices.Sorted(maps.Keys(plans))...) {
+		name := cmp.Or(plan, PlanNone)
+		limit := cmp.Or(p.byPlan[name], p)
+		u := Unreachable{Policy: p.index, Limit: limit.Rule.Limit, Layer: layer, Plan: plan, Route: -1, Basic: cmp.Or(plans[plan], basic)}
+		switch {
+		case len(p.plans) > 0 && !slices.Contains(p.plans, name):
+		case !limit.hiddenBy(u.Basic):
+			reached = reached || limit == p
+		case limit != p:
+			list = append(list, u)
+		case general == nil:
+			general = []Unreachable{u}
+		}
+	}
+	if reached {
+		return list
+	}
+	return append(general, list...)
+}
+
+// unreachableByAddress checks a policy that is meant for anonymous requests: it names only their layer, or a route that admits them.
+func (p *Limit) unreachableByAddress(anonymous limiter.Rule, routes []route.Route) (list []Unreachable) {
+	alone, reached := slices.Equal(p.layers, []string{policyAnonymous}), !p.hiddenBy(anonymous)
+	u := Unreachable{Policy: p.index, Limit: p.Rule.Limit, Layer: policyAnonymous, Route: -1, Basic: anonymous}
+	open := func(rule route.RouteRule) bool { return rule.Anonymous && rule.Overlaps(p.methods) }
+	for i, r := range routes {
+		at := u
+		at.Route, at.Basic = i, *cmp.Or(r.AnonymousLimit, &anonymous)
+		switch {
+		case !p.counts(policyAnonymous, state.EnvLive, "", &route.CompiledRoute{Name: cmp.Or(r.Name, r.PathPrefix)}):
+		case !p.hiddenBy(at.Basic):
+			reached = true
+		case len(p.routes) > 0 && (alone || slices.ContainsFunc(r.Rules, open)):
+			list = append(list, at)
+		}
+	}
+	if len(p.routes) == 0 && alone && !reached {
+		return []Unreachable{u}
+	}
+	return list
+}

@@ -1,0 +1,66 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+const openRoute = "[[routes]]\npath = \"/in\"\nrules = [{ methods = [\"*\"], anonymous = true }]\n"
+
+func TestNotes_UnreachablePolicies(t *testing.T) {
+	t.Parallel()
+	const head, pro = "[[limits.policies]]\nname = \"p\"\nlimit = 1000\n", "[plans.pro]\nlimit = 2000\n"
+	const key, address = head + "window = \"1m\"\nby = [\"key\"]\n", head + "window = \"1m\"\nby = [\"address\"]\n"
+	const routed = address + "routes = [\"in\"]\n" + openRoute
+	for _, test := range []struct{ text, want string }{
+		{key, "limits.api_key (100)"},
+		{key + pro, ""},
+		{key + "plan_limits.pro = 3000\n" + pro, "allows 3000, which is never reached because plans.pro (2000)"},
+		{key + "shadow = true\n", ""},
+		{head + "window = \"day\"\nby = [\"key\"]\n", ""},
+		{head + "window = \"5m\"\nby = [\"user\"]\n", "limits.user (100)"},
+		{head + "window = \"1m\"\nby = [\"organization\"]\n", ""},
+		{address + openRoute, ""}, // several keys at one address reach it
+		{address + "layers = [\"anonymous\"]\n", "limits.anonymous (10)"},
+		{routed, "set anonymous_limit in routes[0]"},
+		{routed + "anonymous_limit.limit = 50\n", "routes[0].anonymous_limit (50)"},
+		{routed + "anonymous_limit.limit = 1000\n", ""},
+	} {
+		live, err := Default().WithSettings("s.toml", test.text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := strings.Join(live.Config.Notes(), "\n")
+		if !strings.Contains(got, test.want) || strings.Contains(got, "never reached") != (test.want != "") {
+			t.Errorf("%sgot %q, want %q", test.text, got, test.want)
+		}
+	}
+}
+
+func TestSettings_RoutesOfLevel6(t *testing.T) {
+	t.Parallel()
+	at := func(path string) string { return strings.Replace(openRoute, "/in", path, 1) }
+	costly := strings.Replace(openRoute, "true", "true, cost = 20", 1)
+	for _, test := range []struct{ text, problem string }{
+		{openRoute + "exact = false", ""},
+		{openRoute + openRoute + "exact = true", ""},
+		{at("/{id}"), ""},
+		{at("/{a}") + at("/{b}"), "is the path of"},
+		{openRoute + `anonymous_limit = { limit = 0 }`, ""},
+		{openRoute + `anonymous_limit = { limit = 5, window = "day" }`, ""},
+		{openRoute + `anonymous_limit = { window = "1m" }`, "anonymous_limit.limit: is missing"},
+		{openRoute + `anonymous_limit = { limit = -1 }`, "anonymous_limit.limit: want"},
+		{openRoute + `anonymous_limit = { limit = 5, window = "0s" }`, "anonymous_limit.window: want"},
+		{costly + `anonymous_limit = { limit = 20 }`, ""},
+		{costly + `anonymous_limit = { limit = 19 }`, "anonymous_limit.limit"},
+		{`limits.exempt_networks = ["10.0.0.0/8", "::1"]`, ""},
+		{`limits.exempt_networks = ["10.0.0.0/8", "office"]`, "exempt_networks[1]: want an address"},
+	} {
+		switch live, err := Default().WithSettings("s.toml", test.text); {
+		case (err != nil) != (test.problem != "") || err != nil && !strings.Contains(err.Error(), test.problem):
+			t.Errorf("%s: got %v, want %q", test.text, err, test.problem)
+		case err == nil && live.Level() != 6:
+			t.Errorf("%s: needs level %d", test.text, live.Level())
+		}
+	}
+}
