@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -20,6 +23,9 @@ import (
 const (
 	maxBlockSeconds = 10 * 365 * 24 * 3600
 	maxBlockNote    = 500
+	maxBlocksBody   = 1 << 20
+	// auditedNetworks is how many networks of a list its audit event names.
+	auditedNetworks = 10
 	// blockTimeout is longer than a failover.
 	blockTimeout = 8 * time.Second
 )
@@ -36,6 +42,7 @@ type Blocks struct {
 func (s *Blocks) Routes() []adminhttp.Route {
 	return []adminhttp.Route{
 		adminhttp.Get(adminapi.ListBlocks, s.list), adminhttp.JSON(adminapi.AddBlock, s.add), adminhttp.JSON(adminapi.RemoveBlock, s.remove),
+		adminhttp.JSONUpTo(adminapi.AddBlocks, maxBlocksBody, s.addMany), adminhttp.JSONUpTo(adminapi.RemoveBlocks, maxBlocksBody, s.removeMany),
 	}
 }
 
@@ -56,39 +63,75 @@ func showBlock(b state.Block) adminapi.Block {
 }
 
 func (s *Blocks) add(r *http.Request, in adminapi.BlockRequest) (adminapi.Block, error) {
-	b, err := s.newBlock(in)
-	if err == nil {
-		err = s.propose(r.Context(), state.SetBlock{Block: b, Audit: operatorEvent("block.added", r, b)})
-	}
+	b, err := s.changeOne(r, in, false)
 	return showBlock(b), err
 }
 
 func (s *Blocks) remove(r *http.Request, in adminapi.UnblockRequest) (adminapi.Unblocked, error) {
-	b, err := s.newBlock(adminapi.BlockRequest{Network: in.Network, Note: in.Note})
-	if err == nil {
-		err = s.propose(r.Context(), state.SetBlock{Block: b, Remove: true, Audit: operatorEvent("block.removed", r, b)})
-	}
+	b, err := s.changeOne(r, adminapi.BlockRequest{Network: in.Network, Note: in.Note}, true)
 	return adminapi.Unblocked{Network: b.Network}, err
 }
 
-func (s *Blocks) newBlock(in adminapi.BlockRequest) (b state.Block, err error) {
+func (s *Blocks) addMany(r *http.Request, in adminapi.BlocksRequest) (adminapi.ChangedBlocks, error) {
+	return s.changeMany(r, in, false)
+}
+
+func (s *Blocks) removeMany(r *http.Request, in adminapi.UnblocksRequest) (adminapi.ChangedBlocks, error) {
+	return s.changeMany(r, adminapi.BlocksRequest{Networks: in.Networks, Note: in.Note}, true)
+}
+
+func (s *Blocks) changeOne(r *http.Request, in adminapi.BlockRequest, remove bool) (b state.Block, err error) {
 	network, err := adminapi.ParseNetwork(in.Network)
-	switch {
-	case err != nil:
+	if err != nil {
 		return b, web.Invalid("network", err.Error())
-	case in.Seconds < 0 || in.Seconds > maxBlockSeconds:
+	}
+	if b, err = s.newBlock(network, in.Seconds, in.Note); err == nil {
+		_, err = s.propose(r, []netip.Prefix{network}, b, remove)
+	}
+	return b, err
+}
+
+func (s *Blocks) changeMany(r *http.Request, in adminapi.BlocksRequest, remove bool) (out adminapi.ChangedBlocks, err error) {
+	if len(in.Networks) == 0 {
+		return out, web.Invalid("networks", "must have at least one network")
+	}
+	networks := make([]netip.Prefix, len(in.Networks))
+	for i, text := range in.Networks {
+		if networks[i], err = adminapi.ParseNetwork(text); err != nil {
+			return out, web.Invalid(fmt.Sprintf("networks[%d]", i), err.Error())
+		}
+	}
+	if networks, err = adminapi.DistinctNetworks(networks); err != nil {
+		return out, web.Invalid("networks", err.Error())
+	}
+	b, err := s.newBlock(networks[0], in.Seconds, in.Note)
+	if err != nil {
+		return out, err
+	}
+	out.ExpiresAt = web.TimeOrNull(b.ExpiresAt)
+	out.Count, err = s.propose(r, networks, b, remove)
+	return out, err
+}
+
+func (s *Blocks) newBlock(network netip.Prefix, seconds int64, note string) (b state.Block, err error) {
+	switch {
+	case seconds < 0 || seconds > maxBlockSeconds:
 		return b, web.Invalid("seconds", fmt.Sprintf("must be 0 to %d", maxBlockSeconds))
-	case len(in.Note) > maxBlockNote:
+	case len(note) > maxBlockNote:
 		return b, web.Invalid("note", fmt.Sprintf("must have at most %d bytes", maxBlockNote))
 	}
-	b = state.Block{Network: network.String(), CreatedAt: s.Clock().UnixMilli(), Note: web.Printable(in.Note)}
-	if in.Seconds > 0 {
-		b.ExpiresAt = b.CreatedAt + in.Seconds*1000
+	b = state.Block{Network: network.String(), CreatedAt: s.Clock().UnixMilli(), Note: web.Printable(note)}
+	if seconds > 0 {
+		b.ExpiresAt = b.CreatedAt + seconds*1000
 	}
 	return b, nil
 }
 
-func operatorEvent(name string, r *http.Request, b state.Block) []state.AuditEvent {
+func blockEvent(r *http.Request, networks []netip.Prefix, b state.Block, remove bool) []state.AuditEvent {
+	name := "block.added"
+	if remove {
+		name = "block.removed"
+	}
 	by := adminhttp.Operator(r)
 	e := state.AuditEvent{
 		ID: web.NewID(web.IDEvent, time.UnixMilli(b.CreatedAt)), Event: name, At: b.CreatedAt, Result: cluster.ResultSuccess,
@@ -101,30 +144,46 @@ func operatorEvent(name string, r *http.Request, b state.Block) []state.AuditEve
 	if b.Note != "" {
 		e.Detail = append(e.Detail, state.Pair{Name: "note", Value: b.Note})
 	}
+	if len(networks) > 1 {
+		first := strings.Trim(fmt.Sprint(networks[:min(len(networks), auditedNetworks)]), "[]")
+		e.Detail = append(e.Detail, state.Pair{Name: "count", Value: strconv.Itoa(len(networks))}, state.Pair{Name: "networks", Value: first})
+	}
 	return []state.AuditEvent{e}
 }
 
-func (s *Blocks) propose(ctx context.Context, cmd state.SetBlock) error {
+// propose stores or removes the blocks of networks, and returns their number. b is the block of the first network.
+func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, b state.Block, remove bool) (int64, error) {
 	s.Cluster.CatchUpToRead()
+	all := state.SetBlocks{Networks: state.PackNetworks(networks), Block: b, Remove: remove, Audit: blockEvent(r, networks, b, remove)}
 	if s.ClockConfirmed() {
-		cmd.PruneAt = cmd.Block.CreatedAt
+		all.PruneAt = b.CreatedAt
 	}
-	ctx, cancel := context.WithTimeout(ctx, blockTimeout)
+	cmd, most, level := state.Command(all), state.MaxListedBlocks, s.View.Level()
+	if len(networks) == 1 && level < state.LevelOf(state.TypeSetBlocks) { // this must work during an upgrade
+		cmd, most = state.SetBlock{Block: b, Remove: remove, PruneAt: all.PruneAt, Audit: all.Audit}, state.MaxBlocks
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), blockTimeout)
 	defer cancel()
-	err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, s.View.Level(), state.LevelOf(state.TypeSetBlock))
+	var result state.Result
+	err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, level, state.LevelOf(cmd.CommandType()))
 	if err == nil {
-		_, err = s.Cluster.Propose(ctx, cmd)
+		result, err = s.Cluster.Propose(ctx, cmd)
 	}
 	switch {
 	case err == nil:
-		return nil
+		return max(int64(result.Count), 1), nil // SetBlock does not count
 	case cluster.RefusedWith(err, state.CodeNotFound):
-		return web.NewProblem(http.StatusNotFound, "not_found", "there is no block of exactly "+cmd.Block.Network+"; `sluice block list` shows the blocks")
+		what := "exactly " + b.Network
+		if len(networks) > 1 {
+			what = "any of these networks"
+		}
+		return 0, web.NewProblem(http.StatusNotFound, "not_found", "there is no block of "+what+"; `sluice block list` shows the blocks")
 	case cluster.RefusedWith(err, state.CodeConflict):
-		return web.NewProblem(http.StatusConflict, "conflict", fmt.Sprintf("at most %d networks can be blocked: replace some by a larger one", state.MaxBlocks))
+		return 0, web.NewProblem(http.StatusConflict, "conflict",
+			fmt.Sprintf("at most %d networks can be blocked, so nothing has changed: replace some by a larger one", most))
 	}
 	if p, listed := web.ProblemOf(err); listed {
-		return p
+		return 0, p
 	}
-	return err
+	return 0, err
 }

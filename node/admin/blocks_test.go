@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -54,4 +55,35 @@ func TestBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	everywhere(200)
+
+	many := func(call string, first byte, n int, last string) (out adminapi.ChangedBlocks, err error) {
+		in := adminapi.UnblocksRequest{Networks: []string{"192.0.2.7"}, Note: "a list"}
+		for i := range n {
+			in.Networks = append(in.Networks, fmt.Sprintf("%d.0.%d.%d", first, i>>8, i&255))
+		}
+		in.Networks = append(in.Networks, last)
+		err = nodetest.AdminPost(m, "/v1/blocks/"+call, in, &out)
+		return out, err
+	}
+	if _, err := many("add-many", 10, 5, "nonsense"); !nodetest.Refused(err, "invalid_input", "networks[6]") {
+		t.Errorf("a list with a mistake: %v", err)
+	}
+	if _, err := many("add-many", 10, 12_000, "192.0.2.7"); !nodetest.Refused(err, "invalid_input", "split the list") {
+		t.Errorf("too long a list: %v", err)
+	}
+	everywhere(200)
+	if out, err := many("add-many", 10, 11_999, "192.0.2.7/32"); err != nil || out.Count != 12_000 {
+		t.Fatalf("the longest list: %+v, %v", out, err)
+	}
+	everywhere(403)
+	if out, err := many("remove-many", 10, 2, "2001:db8::/32"); err != nil || out.Count != 3 {
+		t.Fatalf("removed %+v, %v", out, err)
+	}
+	if _, err := many("add-many", 240, 9000, "2001:db8::/32"); !nodetest.Refused(err, "conflict", "20000") {
+		t.Errorf("more than a cluster holds: %v", err)
+	}
+	everywhere(200)
+	if err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "192.0.2.7"}, &added); err != nil {
+		t.Errorf("one network beside a long list: %v", err)
+	}
 }

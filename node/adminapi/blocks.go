@@ -3,17 +3,21 @@ package adminapi
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"sluice/authapi/operator"
 	"sluice/node/config/netname"
 	"sluice/node/logging"
+	"sluice/raftfsm/state"
 )
 
 // The calls about blocked networks. The list has one page.
 var (
-	ListBlocks  = get[operator.Page[Block]]("/v1/blocks", Read)
-	AddBlock    = post[BlockRequest, Block]("/v1/blocks", Operate)
-	RemoveBlock = post[UnblockRequest, Unblocked]("/v1/blocks/remove", Operate)
+	ListBlocks   = get[operator.Page[Block]]("/v1/blocks", Read)
+	AddBlock     = post[BlockRequest, Block]("/v1/blocks", Operate)
+	RemoveBlock  = post[UnblockRequest, Unblocked]("/v1/blocks/remove", Operate)
+	AddBlocks    = post[BlocksRequest, ChangedBlocks]("/v1/blocks/add-many", Operate)
+	RemoveBlocks = post[UnblocksRequest, ChangedBlocks]("/v1/blocks/remove-many", Operate)
 )
 
 // BlockRequest blocks a network, or replaces its block.
@@ -32,6 +36,25 @@ type UnblockRequest struct {
 // Unblocked names the network whose block was removed.
 type Unblocked struct {
 	Network string `json:"network"`
+}
+
+// BlocksRequest is a BlockRequest for several networks. All are blocked, or none.
+type BlocksRequest struct {
+	Networks []string `json:"networks"`
+	Seconds  int64    `json:"seconds,omitempty"`
+	Note     string   `json:"note,omitempty"`
+}
+
+// UnblocksRequest removes the blocks of those networks that have one.
+type UnblocksRequest struct {
+	Networks []string `json:"networks"`
+	Note     string   `json:"note,omitempty"`
+}
+
+// ChangedBlocks says how many blocks were stored or removed.
+type ChangedBlocks struct {
+	Count     int64   `json:"count"`
+	ExpiresAt *string `json:"expires_at"` // null: never, or they were removed
 }
 
 // Block is a blocked network.
@@ -55,4 +78,15 @@ func ParseNetwork(text string) (netip.Prefix, error) {
 		return network, fmt.Errorf("must be smaller than %s, which would block everybody", network)
 	}
 	return network, nil
+}
+
+// DistinctNetworks sorts list and drops repetitions. It fails if one call cannot take the rest. The error's text follows the name
+// of the field.
+func DistinctNetworks(list []netip.Prefix) ([]netip.Prefix, error) {
+	slices.SortFunc(list, netip.Prefix.Compare)
+	list = slices.Compact(list)
+	if size := len(state.PackNetworks(list)); size > state.MaxPackedNetworks {
+		return nil, fmt.Errorf("are %d, and one call takes about %d of this kind: split the list", len(list), state.MaxPackedNetworks*len(list)/size)
+	}
+	return list, nil
 }

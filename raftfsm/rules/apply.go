@@ -144,6 +144,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return denyToken(b, c)
 	case state.SetBlock:
 		return setBlock(b, c)
+	case state.SetBlocks:
+		return setBlocks(b, c)
 	case state.PutWebhook:
 		return putWebhook(b, c)
 	case state.RemoveWebhook:

@@ -3,6 +3,7 @@ package rules_test
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"testing"
 
 	"sluice/raftfsm/fsmtest"
@@ -69,4 +70,21 @@ func TestSet_FullTable(t *testing.T) {
 	if allocations != 0 {
 		t.Errorf("a look-up after an unrelated change makes %v allocations", allocations)
 	}
+}
+
+func FuzzPackedNetworks(f *testing.F) {
+	for _, text := range []string{"192.0.2.128/25", "192.0.2.7/32", "2001:db8::/33", "::1/128"} {
+		list := []netip.Prefix{netip.MustParsePrefix(text), netip.MustParsePrefix("10.0.0.0/8")}
+		packed := state.PackNetworks(list)
+		if !slices.Equal(packed.Unpack(), list) || packed[:len(packed)-1].Unpack() != nil {
+			f.Errorf("%v comes back as %v, or is accepted without its last byte", list, packed.Unpack())
+		}
+		f.Add([]byte(packed))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		list := state.PackedNetworks(data).Unpack()
+		if back := state.PackNetworks(list).Unpack(); !slices.Equal(back, list) {
+			t.Errorf("%v comes back as %v", list, back)
+		}
+	})
 }

@@ -48,7 +48,7 @@ var samples = []state.Command{
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
-	&state.SetBlock{}, &state.PutWebhook{}, &state.RemoveWebhook{}, &state.AckWebhook{},
+	&state.SetBlock{}, &state.SetBlocks{}, &state.PutWebhook{}, &state.RemoveWebhook{}, &state.AckWebhook{},
 	&state.DenyToken{},
 	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{}, &state.NoteUsage{},
 	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{}, &state.DisableLeakedKey{}, &state.ClaimRequest{}, &state.EndClaim{},

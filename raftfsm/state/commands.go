@@ -86,6 +86,7 @@ const (
 	TypePutWebhook    uint16 = 191
 	TypeRemoveWebhook uint16 = 192
 	TypeAckWebhook    uint16 = 193
+	TypeSetBlocks     uint16 = 194
 
 	TypeAddUsage   uint16 = 125
 	TypePruneUsage uint16 = 126
@@ -201,6 +202,7 @@ var commands = table(
 	define[Prune](1, essential),
 	define[Barrier](1, essential),
 	define[SetBlock](5, narrows|essential),
+	define[SetBlocks](6, narrows), // essential unless it adds a long list
 
 	// Webhooks
 	define[PutWebhook](5, essential),

@@ -106,6 +106,8 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /v1/tokens/revoked":                            adminapi.Read,
 	"GET /v1/blocks":                                    adminapi.Read,
 	"POST /v1/blocks":                                   adminapi.Operate,
+	"POST /v1/blocks/add-many":                          adminapi.Operate,
+	"POST /v1/blocks/remove-many":                       adminapi.Operate,
 	"POST /v1/blocks/remove":                            adminapi.Operate,
 	"GET /v1/webhooks":                                  adminapi.Read,
 	"POST /v1/webhooks/test":                            adminapi.Operate,

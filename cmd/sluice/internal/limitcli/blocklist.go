@@ -1,0 +1,116 @@
+package limitcli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"sluice/authapi/textfile"
+	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
+)
+
+// maxListBytes is enough for the longest list that a call takes, with a long comment on each line.
+const maxListBytes = 8 << 20
+
+// networkList is the networks that a command line names.
+type networkList struct {
+	Networks []string `arg:"" optional:"" name:"network" help:"IPv4 or IPv6 addresses, or prefixes as in 203.0.113.0/24."`
+	File     string   `placeholder:"FILE" help:"A file with a network at the start of each line, or - for standard input."`
+}
+
+// single reports whether the command line names one network itself.
+func (l *networkList) single() bool { return len(l.Networks) == 1 && l.File == "" }
+
+// read returns the networks of the arguments and the file. There is at least one.
+func (l *networkList) read(env shell.Env) (list []netip.Prefix, err error) {
+	if l.File != "" {
+		if list, err = readNetworks(env, l.File); err != nil {
+			return nil, shell.Usagef("%s: %v", l.File, err)
+		}
+	}
+	for _, text := range l.Networks {
+		network, err := adminapi.ParseNetwork(text)
+		if err != nil {
+			return nil, shell.Usagef("the network %v", err)
+		}
+		list = append(list, network)
+	}
+	if len(list) == 0 {
+		return nil, shell.Usagef("name a network, or a file of them with --file")
+	}
+	if list, err = adminapi.DistinctNetworks(list); err != nil {
+		return nil, shell.Usagef("the networks %v", err)
+	}
+	return list, nil
+}
+
+func readNetworks(env shell.Env, path string) ([]netip.Prefix, error) {
+	file, _, err := shell.OpenInput(env, path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	text, err := io.ReadAll(io.LimitReader(file, maxListBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxListBytes {
+		return nil, fmt.Errorf("is longer than %d MiB: split it", maxListBytes>>20)
+	}
+	if text, err = textfile.Decode(text); err != nil {
+		return nil, err
+	}
+	return parseNetworks(string(text))
+}
+
+// heading matches the first word of a spreadsheet's header row.
+var heading = regexp.MustCompile(`(?i)^(sep=|([a-z]+_)?(ip|cidr|net|addr|prefix|subnet)[a-z46_/-]*)$`)
+
+// parseNetworks reads the first field of each line. Published lists and spreadsheets add comments and further columns.
+func parseNetworks(text string) (list []netip.Prefix, err error) {
+	separates := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\ufeff", r) }
+	for i, line := range strings.Split(text, "\n") {
+		line, _, _ = strings.Cut(strings.TrimSpace(line), "#")
+		line, _, _ = strings.Cut(line, "//")
+		fields := strings.FieldsFunc(line, separates)
+		if len(fields) == 0 || line[0] == ';' || list == nil && heading.MatchString(fields[0]) && !strings.ContainsAny(line, ".:") {
+			continue
+		}
+		network, err := adminapi.ParseNetwork(fields[0])
+		if err != nil {
+			return nil, fmt.Errorf("line %d: the network %w; a comment begins with #", i+1, err)
+		}
+		for _, field := range fields[1:] {
+			if extends(network, field) {
+				return nil, fmt.Errorf("line %d: %.60q may be a mask, the end of a range or another network: "+
+					"write one prefix on each line, as in 203.0.113.0/24, and begin a comment with #", i+1, field)
+			}
+		}
+		list = append(list, network)
+	}
+	if list == nil {
+		return nil, errors.New("has no networks")
+	}
+	return list, nil
+}
+
+// extends reports whether a further field of a line may name more addresses. Ignoring it would block too few.
+func extends(network netip.Prefix, field string) bool {
+	if _, err := adminapi.ParseNetwork(strings.TrimLeft(field, "-–")); err == nil {
+		return true
+	}
+	// Lower numbers are taken for the scores that some lists have.
+	const shortestPrefix = 8
+	bits, err := strconv.Atoi(strings.TrimPrefix(field, "/"))
+	if err != nil || !network.IsSingleIP() {
+		return false
+	}
+	address := network.Addr()
+	return field[0] == '/' || bits >= shortestPrefix && bits < network.Bits() && netip.PrefixFrom(address, bits).Masked().Addr() == address
+}
