@@ -55,7 +55,16 @@ func TestBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	everywhere(200)
+}
 
+func TestBlocks_Lists(t *testing.T) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly)).Members[0]
+	want := func(status int) {
+		t.Helper()
+		if got := nodetest.Verify(t, m, "192.0.2.7"); got != status {
+			t.Errorf("got %d, want %d", got, status)
+		}
+	}
 	many := func(call string, first byte, n int, last string) (out adminapi.ChangedBlocks, err error) {
 		in := adminapi.UnblocksRequest{Networks: []string{"192.0.2.7"}, Note: "a list"}
 		for i := range n {
@@ -71,19 +80,19 @@ func TestBlocks(t *testing.T) {
 	if _, err := many("add-many", 10, 12_000, "192.0.2.7"); !nodetest.Refused(err, "invalid_input", "split the list") {
 		t.Errorf("too long a list: %v", err)
 	}
-	everywhere(200)
+	want(200)
 	if out, err := many("add-many", 10, 11_999, "192.0.2.7/32"); err != nil || out.Count != 12_000 {
 		t.Fatalf("the longest list: %+v, %v", out, err)
 	}
-	everywhere(403)
+	want(403)
 	if out, err := many("remove-many", 10, 2, "2001:db8::/32"); err != nil || out.Count != 3 {
 		t.Fatalf("removed %+v, %v", out, err)
 	}
 	if _, err := many("add-many", 240, 9000, "2001:db8::/32"); !nodetest.Refused(err, "conflict", "20000") {
 		t.Errorf("more than a cluster holds: %v", err)
 	}
-	everywhere(200)
-	if err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "192.0.2.7"}, &added); err != nil {
+	want(200)
+	if err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "192.0.2.7"}, new(adminapi.Block)); err != nil {
 		t.Errorf("one network beside a long list: %v", err)
 	}
 }

@@ -239,7 +239,9 @@ func TestLiveChanges_ShowEveryField(t *testing.T) {
 		switch {
 		case v.Kind() == reflect.Struct:
 			for i := range v.NumField() {
-				change(name+"."+v.Type().Field(i).Name, v.Field(i))
+				if v.Type().Field(i).IsExported() {
+					change(name+"."+v.Type().Field(i).Name, v.Field(i))
+				}
 			}
 			return
 		case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct:

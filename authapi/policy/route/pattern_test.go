@@ -70,11 +70,11 @@ func TestPattern_NoSpellingGetsAroundARule(t *testing.T) {
 func TestPattern_StripPrefix(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Location", "http://"+r.Host+"/saw"+r.URL.Path)
+		w.Header().Set("Location", "http://"+r.Host+r.URL.Path+"/next")
 	}, func(_ *authapi.Config, r *authapi.Route) {
 		r.PathPrefix, r.Template, r.StripPrefix, r.Rules = "/shops/{shop}", true, true, anybody
 	})
-	if got := (&shop{API: e}).plain(t, "/shops/acme/cart", "a").Header.Get("Location"); got != "/shops/acme/saw/cart" {
+	if got := (&shop{API: e}).plain(t, "/shops/acme/cart", "a").Header.Get("Location"); got != "/shops/acme/cart/next" {
 		t.Errorf("got the location %q", got)
 	}
 }
