@@ -29,7 +29,8 @@ func OwnPrefix[T string | []byte](path T) string {
 }
 
 // ServesBrowsers reports whether a browser can open an upstream's answer as a page of this host. It cannot if every request
-// needs a credential in a header, because links, forms and frames send none.
+// needs a credential in a header, because links, forms and frames send none. Routes take no HTTP Basic, and [NewPlaces]
+// refuses the header Cookie.
 func (r *CompiledRoute) ServesBrowsers(host []byte) bool {
 	if r.Upstreams == nil || !r.serves(HostOnly(host)) {
 		return false

@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"encoding/base64"
 	"slices"
 	"strings"
 	"testing"
@@ -71,5 +72,21 @@ func TestOwnPaths_ConsoleSharesNoHostWithPages(t *testing.T) {
 		if a := s.plain(t, "/console/", "auth.example:8080"); a.Status != test.status || s.reached.Load() > 0 {
 			t.Errorf("%s: %d %.100s, want Sluice's %d", name, a.Status, a.Body, test.status)
 		}
+	}
+}
+
+// ServesBrowsers relies on this: a link can make a browser send HTTP Basic and cookies.
+func TestOwnPaths_HeaderRoutesTakeNothingThatALinkSends(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, nil, authapi.Route{PathPrefix: "/a"}, authapi.Route{PathPrefix: "/b", Credentials: []string{"header:Authorization"}})
+	key := s.PutKey(nil, "*")
+	for _, user := range []string{key + ":", ":" + key} {
+		basic := "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user))
+		if s.forwards(t, "/a", "a", basic) || s.forwards(t, "/b", "a", basic) {
+			t.Error("a route takes HTTP Basic")
+		}
+	}
+	if _, err := route.NewPlaces([]string{"header:Cookie"}); err == nil {
+		t.Error("a route can take its credential from Cookie")
 	}
 }
