@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"net/http"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -24,9 +25,11 @@ var answerHeaders = map[string]bool{
 	"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n":                                true,
 	"HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n":                         true,
 	"HTTP/1.1 200 OK\r\nContent-Length:\r\n 2\r\n\r\n":                                      true,
+	"HTTP/1.1 200 OK\r\nX-A : 1\r\nx-a\t: 2\r\n\r\n":                                        true,
 	"HTTP/1.1 103 Early Hints\r\n\r\n":                                                      true,
 
 	"\r\nHTTP/1.1 200 OK\r\n\r\n":                                                         false,
+	"HTTP/1.1 200 OK\r\nTransfer-Encoding : chunked\r\n\r\n":                              false,
 	"HTTP/1.1 099 OK\r\n\r\n":                                                             false,
 	"HTTP/1.1 +20 OK\r\n\r\n":                                                             false,
 	"HTTP/1.1 200 OK\r\n X-A: b\r\n\r\n":                                                  false,
@@ -72,12 +75,15 @@ func FuzzAnswer(f *testing.F) {
 		f.Add(text, false)
 		f.Add(text, true)
 	}
+	spacedName := regexp.MustCompile(`(\n[^\s:]+)[ \t]+:`) // net/http does not remove these spaces
 	f.Fuzz(func(t *testing.T, text string, head bool) {
-		ours, theirs := bufio.NewReaderSize(strings.NewReader(text), len(text)), bufio.NewReaderSize(strings.NewReader(text), len(text))
+		ours := bufio.NewReaderSize(strings.NewReader(text), len(text))
 		var a answer
 		if a.readHeader(ours, head) != nil || a.header.get("Trailer") != nil { // the gateway drops Trailer unread
 			return
 		}
+		end := len(text) - ours.Buffered()
+		theirs := bufio.NewReaderSize(strings.NewReader(spacedName.ReplaceAllString(text[:end], "$1:")+text[end:]), len(text))
 		req := &http.Request{Method: http.MethodGet}
 		if head {
 			req.Method = http.MethodHead

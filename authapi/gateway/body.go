@@ -67,7 +67,7 @@ func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
 		return
 	}
 	// After a failed write, an answer that the upstream sent before it closed may still be read.
-	c.expectAnswer(time.Now().Add(x.route.pool.timeout))
+	c.expectAnswer(x.deadline())
 	if writeErr == nil {
 		c.completed()
 	}

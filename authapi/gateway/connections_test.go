@@ -210,3 +210,25 @@ func TestConnections_EndedHandshakeIsNotAFailure(t *testing.T) {
 		t.Errorf("counts %+v, want one abandoned attempt", got)
 	}
 }
+
+// A busy route must dial again, or it would never see a new address of its upstream's name. The TLS session goes on.
+func TestConnections_OldOnesAreReplaced(t *testing.T) {
+	t.Parallel()
+	up := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Resumed", strconv.FormatBool(r.TLS.DidResume))
+		io.WriteString(w, r.RemoteAddr)
+	}))
+	defer up.Close()
+	pool := x509.NewCertPool()
+	pool.AddCert(up.Certificate())
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, up.URL)
+	first := e.Do("POST", "/x", "")
+	e.Clock.Advance(59 * time.Second)
+	if a := e.Do("POST", "/x", ""); a.Body != first.Body {
+		t.Errorf("within a minute, requests came from %s and %s", first.Body, a.Body)
+	}
+	e.Clock.Advance(time.Second)
+	if a := e.Do("POST", "/x", ""); a.Body == first.Body || a.Header.Get("X-Resumed") != "true" {
+		t.Errorf("after a minute, requests came from %s and %s, with %v", first.Body, a.Body, a.Header)
+	}
+}

@@ -52,6 +52,7 @@ type exchange struct {
 	cause    error           // why the exchange was cancelled; nil until then
 	peer     *upstreamConn   // the last connection that it has used
 	watching *time.Timer     // runs checkClient; nil if the client is not watched
+	due      time.Time       // zero until the first call of deadline
 	ctx      context.Context // nil until the first call of context
 	stop     context.CancelFunc
 }
@@ -227,8 +228,11 @@ func (x *exchange) connect(out *outgoing, u *upstream) (*upstreamConn, error) {
 	if cause := x.cancelled(); cause != nil {
 		return nil, cause
 	}
+	now := x.gateway.clock()
 	for c := u.conns.take(); c != nil; c = u.conns.take() {
-		if c.begin(x, out, x.answerDue()) {
+		if now.Sub(c.opened).Abs() >= maxConnAge {
+			c.close()
+		} else if c.begin(x, out, x.answerDue()) {
 			x.reused = true
 			return c, nil
 		}
@@ -238,6 +242,7 @@ func (x *exchange) connect(out *outgoing, u *upstream) (*upstreamConn, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.opened = now
 	c.begin(x, out, x.answerDue())
 	go c.readAnswers()
 	return c, nil
@@ -248,7 +253,18 @@ func (x *exchange) answerDue() time.Time {
 	if x.body != nil {
 		return time.Time{}
 	}
-	return time.Now().Add(x.route.pool.timeout)
+	return x.deadline()
+}
+
+// deadline returns the time by which the client must get a header. The first call starts the route's timeout. All
+// attempts share it, because a balancer in front waits only a little longer before it takes this node for dead.
+func (x *exchange) deadline() time.Time {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.due.IsZero() {
+		x.due = time.Now().Add(x.route.pool.timeout)
+	}
+	return x.due
 }
 
 // outcomeOf classifies an attempt that ended with err.
@@ -282,8 +298,10 @@ func (x *exchange) repeatable(out *outgoing, what outcome, stale bool) bool {
 }
 
 // traceAttempt starts the span of an attempt and adds it to the request's headers. The returned function ends the span.
+// If this node does not record the request, the headers stay as they are. A parent that is marked as not sampled would stop the
+// application from recording its own trace.
 func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(status int, err error) {
-	if x.traced == nil {
+	if x.traced == nil || !trace.SpanContextFromContext(x.traced).IsSampled() {
 		return func(int, error) {}
 	}
 	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.Name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(

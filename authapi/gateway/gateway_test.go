@@ -434,47 +434,6 @@ func TestGateway_VerifyOnlyRoute(t *testing.T) {
 	e.Want(e.Do("GET", "/api/v1/events", ""), 404, "not_found")
 }
 
-func TestGateway_OddUpstreams(t *testing.T) {
-	t.Parallel()
-	long := strings.Repeat("0123456789", 1000)
-	for _, tt := range []struct {
-		name, response string
-		status         int
-		body           string
-		broken         bool // the client must notice that the body is not whole
-	}{
-		{"until close", "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + long, 200, long, false},
-		{"HTTP/1.0", "HTTP/1.0 200 OK\r\n\r\n" + long, 200, long, false},
-		{"early hints", "HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", 200, "ok", false},
-		{"cut short", "HTTP/1.1 200 OK\r\nContent-Length: 20000\r\n\r\n" + long, 200, "", true},
-		{"chunks cut short", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n", 200, "", true},
-		{"no HTTP", "nonsense\r\n\r\n", 502, "", false},
-		{"nothing", "", 502, "", false},
-		{"header too long", "HTTP/1.1 200 OK\r\nX-A: " + strings.Repeat("a", 20<<10) + "\r\nContent-Length: 0\r\n\r\n", 502, "", false},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
-			up := apitest.RawUpstream(t, tt.response)
-			e := apitest.Start(t, func(c *authapi.Config) {
-				c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up, Timeout: apitest.ServerTimeout, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
-			})
-			resp, err := e.Client.Get("http://" + e.Addr + "/x")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer resp.Body.Close()
-			b, err := io.ReadAll(resp.Body)
-			if resp.StatusCode != tt.status || (err != nil) != tt.broken {
-				t.Fatalf("status %d, %d bytes, error %v; want status %d, broken %v", resp.StatusCode, len(b), err, tt.status, tt.broken)
-			}
-			if tt.status == 200 && !tt.broken && string(b) != tt.body {
-				t.Errorf("body of %d bytes, want %d", len(b), len(tt.body))
-			}
-			apitest.WantHeaders(t, apitest.Answer{Status: resp.StatusCode, Header: resp.Header, Body: string(b)})
-		})
-	}
-}
-
 // TestGateway_ClientGoesAway shows that an abandoned upload is not taken for a whole one by the upstream.
 func TestGateway_ClientGoesAway(t *testing.T) {
 	t.Parallel()

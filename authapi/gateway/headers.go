@@ -20,10 +20,11 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	h := &c.HTTP.Response.Header
 	named := a.header.get("Connection")
 	for name, value := range a.header.all() {
-		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.HasNamePrefix(name, "access-control-") {
-			continue
-		}
-		if string(name) != web.HeaderAccelRedirect || string(value) != web.RetryLocation {
+		switch {
+		case hopHeader(name, named), x.route.hides(name, value):
+		case string(name) == "Content-Encoding": // fasthttp keeps only one line
+			h.SetContentEncodingBytes(a.header.get("Content-Encoding"))
+		default:
 			h.AddBytesKV(name, x.readdress(name, value))
 		}
 	}
@@ -32,6 +33,30 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	} else {
 		h.Add("Via", viaHTTP10)
 	}
+}
+
+// ownLocations begins the names of the locations in the shipped nginx files. A redirect to one would repeat the request.
+const ownLocations = "@sluice_"
+
+// hides reports whether a header of an upstream's answer must not reach the client.
+func (r *proxy) hides(name, value []byte) bool {
+	// With upstream_headers, the upstream is usually a provider at which the operator has an account.
+	provider := len(r.headers.spans) > 0
+	switch string(name) {
+	case web.HeaderAccelRedirect:
+		return bytes.HasPrefix(value, []byte(ownLocations))
+	case "Alt-Svc": // it names the upstream's ports, but clients would apply it to the gateway's host
+		return true
+	case "Strict-Transport-Security":
+		return provider && !r.Settings.PreserveHost
+	}
+	return limitHeader(name) || provider && accountHeader(name) || r.CORS != nil && web.HasNamePrefix(name, "access-control-")
+}
+
+// accountHeader reports whether a provider's header may describe the operator's account or its limits.
+func accountHeader(name []byte) bool {
+	return web.HasNamePrefix(name, "openai-") || web.HasNamePrefix(name, "anthropic-") ||
+		bytes.Contains(name, []byte("Ratelimit")) || bytes.Contains(name, []byte("Rate-Limit"))
 }
 
 // Via entries by HTTP version. They name the product, so that clients do not learn the node's name.
@@ -101,11 +126,11 @@ func hopHeader(key, named []byte) bool {
 	return listed(named, key)
 }
 
-// limitHeader reports whether a response header is one that this node sets for every response.
+// limitHeader reports whether a response header is one that this node sets for every response, or would contradict one.
 func limitHeader(key []byte) bool {
 	switch string(key) {
-	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":
+	case "X-Request-Id", "Ratelimit", "Date":
 		return true
 	}
-	return web.HasNamePrefix(key, "x-ratelimit-") || web.HasNamePrefix(key, "x-auth-")
+	return web.HasNamePrefix(key, "ratelimit-") || web.HasNamePrefix(key, "x-ratelimit-") || web.HasNamePrefix(key, "x-auth-")
 }

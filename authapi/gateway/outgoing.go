@@ -21,6 +21,7 @@ type outgoing struct {
 	path   []byte // as sent, without the upstream's own
 	query  []byte
 	kept   []byte // holds query if credentials were removed from it
+	cookie []byte // the application's cookies
 	own    fields // the headers that this node sets
 	lines  []byte // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
@@ -43,7 +44,8 @@ var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan
 func (out *outgoing) release() {
 	*out = outgoing{
 		own: out.own.emptied(), kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
-		answered: out.answered, answer: answer{header: out.answer.header.emptied(), arrived: out.answer.arrived[:0]},
+		cookie: out.cookie[:0], answered: out.answered,
+		answer: answer{header: out.answer.header.emptied(), arrived: out.answer.arrived[:0]},
 	}
 	outgoings.Put(out)
 }
@@ -80,7 +82,8 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 		return err
 	}
 	named := connectionList(in.Header.PeekAll("Connection"))
-	for key, value := range in.Header.All() {
+	// Unlike All, AllInOrder yields the lines as they were sent, and does not parse cookies.
+	for key, value := range in.Header.AllInOrder() {
 		if hopHeader(key, named) || r.withholds(key) || out.own.index(key) >= 0 {
 			continue
 		}
@@ -93,9 +96,8 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 				continue
 			}
 		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again
-			if value = []byte(g.browsers.WithoutCookies(string(value))); len(value) == 0 {
-				continue
-			}
+			out.addCookies(g.browsers.WithoutCookies(string(value)))
+			continue
 		case "Accept-Encoding", "Range", "Traceparent", "Tracestate":
 			if out.changing != nil {
 				out.changing.Add(string(key), string(value))
@@ -103,6 +105,9 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 			}
 		}
 		out.lines = appendLine(out.lines, key, value)
+	}
+	if len(out.cookie) > 0 {
+		out.lines = appendLine(out.lines, "Cookie", out.cookie)
 	}
 	for name, value := range out.own.all() {
 		if !plainValue(value) {
@@ -119,6 +124,14 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	}
 	out.lines = appendLine(out.lines, "Via", via)
 	return nil
+}
+
+// addCookies joins the lines of Cookie. A proxy that speaks HTTP/2 may pass on several, but HTTP/1.1 allows only one.
+func (out *outgoing) addCookies(line string) {
+	if len(out.cookie) > 0 && line != "" {
+		out.cookie = append(out.cookie, "; "...)
+	}
+	out.cookie = append(out.cookie, line...)
 }
 
 // addUpstreamHeaders sets the route's upstream_headers. It refuses the methods whose answer would show them to the client.

@@ -44,7 +44,11 @@ func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.
 	parts := url.URL{Host: host}
 	port := "80"
 	if u.Scheme == "https" {
-		port, p.tls = "443", &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: ca, ServerName: parts.Hostname()}
+		port = "443"
+		p.tls = &tls.Config{
+			MinVersion: tls.VersionTLS12, RootCAs: ca, ServerName: parts.Hostname(),
+			ClientSessionCache: tls.NewLRUClientSessionCache(1), // it has one entry for each server name
+		}
 	}
 	if parts.Port() != "" {
 		port = parts.Port()
@@ -53,7 +57,8 @@ func newConnPool(u route.Upstream, connect time.Duration, maxIdle int, ca *x509.
 	return p
 }
 
-// dial opens a new connection.
+// dial opens a new connection. It ignores HTTPS_PROXY, which operators set for webhooks and issuers. Most upstreams are
+// in a private network that such a proxy cannot reach.
 func (p *connPool) dial(ctx context.Context) (*upstreamConn, error) {
 	dialer := net.Dialer{Timeout: p.connect, KeepAlive: conn.KeepAlive}
 	tcp, err := dialer.DialContext(ctx, "tcp", p.address)

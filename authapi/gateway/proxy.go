@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"time"
 
 	"sluice/authapi/edge"
@@ -167,7 +168,9 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 	buffered := !head && length < 0 && most > 0 && most <= maxBuffered && !isEventStream(&a.header)
 	if buffered {
 		d := x.newDownload(nil, a.body)
+		late := time.AfterFunc(time.Until(x.deadline()), func() { x.cancel(os.ErrDeadlineExceeded) })
 		body, err = io.ReadAll(d)
+		late.Stop()
 		d.stall.Stop()
 		switch {
 		case errors.Is(err, errAnswerTooLarge):
@@ -194,7 +197,8 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 		untilClose(c, x, a.body)
 		return true, nil
 	default:
-		out.ImmediateHeaderFlush = length < 0 // what comes in pieces may begin long after its header
+		// The body may come late or break off. A balancer that gets no header takes this node for dead.
+		out.ImmediateHeaderFlush = true
 		out.SetBodyStream(x.newDownload(c.HTTP, a.body), int(max(length, -1)))
 		return true, nil
 	}

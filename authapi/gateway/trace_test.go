@@ -57,3 +57,18 @@ func TestTrace_StateInSeveralLines(t *testing.T) {
 		t.Errorf("two parents: %+v, want a new trace", got)
 	}
 }
+
+// A request that the node does not record must not tell the application to record nothing.
+func TestTrace_UnsampledRequestPassesUnchanged(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, _ *authapi.Route) {
+		c.Tracer = sdktrace.NewTracerProvider(sdktrace.WithSampler(sdktrace.NeverSample())).Tracer("test")
+	})
+	if a := e.Do("GET", "/api/v1/events", ""); a.Status != 200 || strings.Contains(a.Body, "Traceparent") {
+		t.Errorf("without a parent: %d %s", a.Status, a.Body)
+	}
+	const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	if a := e.Do("GET", "/api/v1/events", "", "Traceparent", parent); !strings.Contains(a.Body, parent) {
+		t.Errorf("with a parent: %d %s", a.Status, a.Body)
+	}
+}

@@ -19,6 +19,8 @@ const (
 	maxAnswerHeader = 16 << 10
 	// upstreamIdle is shorter than the idle time of common servers (5 s in Node.js), so that they rarely close first.
 	upstreamIdle = 4 * time.Second
+	// maxConnAge is the age at which a connection gets no more requests. The next one looks up the upstream's name again.
+	maxConnAge = time.Minute
 	// connTick is how often a connection that waits for an answer or a request wakes up.
 	connTick = hangupEvery / 2
 )
@@ -37,6 +39,8 @@ type upstreamConn struct {
 	conn net.Conn // tcp, or TLS over it
 	in   *bufio.Reader
 	left int64 // how many more bytes in may read from conn
+
+	opened time.Time // by the gateway's clock
 
 	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu
 	user    *exchange  // nil while the connection is idle

@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest"
 )
 
 // script is an upstream over raw TCP: answer has each request and the connection to do with as it likes, and says whether to
@@ -363,52 +364,18 @@ func TestUpstreams_ConnectTimeout(t *testing.T) {
 
 func TestUpstreams_BadBehaviour(t *testing.T) {
 	t.Parallel()
-	drip := func(header string, then func(conn net.Conn, r *bufio.Reader)) func(int64, net.Conn, *bufio.Reader, *http.Request) bool {
-		return func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
-			io.WriteString(conn, header)
-			if then != nil {
-				then(conn, r)
-			}
-			return false
-		}
-	}
-	hang := func(_ net.Conn, r *bufio.Reader) { io.Copy(io.Discard, r) }
-	for _, tt := range []struct {
-		name   string
-		answer func(int64, net.Conn, *bufio.Reader, *http.Request) bool
-		status int
-		code   string
-		broken bool
-	}{
-		{"half a header", drip("HTTP/1.1 200 OK\r\nX-A: b", nil), 502, "bad_gateway", false},
-		{"a header that never ends", drip("HTTP/1.1 200 OK\r\nX-A: b", hang), 504, "gateway_timeout", false},
-		{"a hundred early hints", drip(strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n", 100)+answerOK, nil), 200, "", false},
-		{"early hints without end", drip("", func(conn net.Conn, _ *bufio.Reader) {
-			for {
-				if _, err := io.WriteString(conn, "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"); err != nil {
-					return
-				}
-			}
-		}), 502, "bad_gateway", false},
-		{"two lengths", drip("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nokk", nil), 502, "bad_gateway", false},
-		{"a length that is none", drip("HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\nok", nil), 502, "bad_gateway", false},
-		{"a coding of its own", drip("HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip\r\n\r\nok", nil), 502, "bad_gateway", false},
-		{"a name that is none", drip("HTTP/1.1 200 OK\r\nX A: b\r\nContent-Length: 2\r\n\r\nok", nil), 502, "bad_gateway", false},
-		{"a split header", drip("HTTP/1.1 200 OK\r\nX-A: b\rSet-Cookie: c=1\r\nContent-Length: 2\r\n\r\nok", nil), 502, "bad_gateway", false},
-		{"a NUL", drip("HTTP/1.1 200 OK\r\nX-A: b\x00c\r\nContent-Length: 2\r\n\r\nok", nil), 502, "bad_gateway", false},
-		{"switched unasked", drip("HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\nConnection: Upgrade\r\n\r\n", nil), 502, "bad_gateway", false},
-		{"TLS", drip("\x15\x03\x01\x00\x02\x02\x46", nil), 502, "bad_gateway", false},
-		{"a status of its own", drip("HTTP/1.1 2000 OK\r\n\r\n", nil), 502, "bad_gateway", false},
-		{"a body that stands still", drip("HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n"+strings.Repeat("x", 50000), hang), 200, "", true},
-		{"chunks that stand still", drip("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n", hang), 200, "", true},
-		{"a chunk that is none", drip("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nzz\r\n", hang), 200, "", true},
-		{"more than it said", drip("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\npoison!", nil), 200, "", false},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
+	for _, tt := range authtest.UpstreamFaults() {
+		t.Run(tt.Name, func(t *testing.T) {
 			t.Parallel()
-			s := newScript(t, tt.answer)
+			s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
+				tt.Answer(conn)
+				return false
+			})
 			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
-				r.Timeout, r.IdleTimeout, r.Retries = 300*time.Millisecond, 300*time.Millisecond, -1
+				r.IdleTimeout, r.MaxAnswerBytes, r.Retries = apitest.ServerTimeout, tt.MaxAnswerBytes, -1
+				if tt.Then != nil {
+					r.Timeout, r.IdleTimeout = 300*time.Millisecond, 300*time.Millisecond
+				}
 			}, s.url)
 			resp, err := e.Client.Get("http://" + e.Addr + "/x")
 			if err != nil {
@@ -416,16 +383,16 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 			}
 			defer resp.Body.Close()
 			body, err := io.ReadAll(resp.Body)
-			if (err != nil) != tt.broken {
-				t.Errorf("read %d bytes with %v, want broken %v", len(body), err, tt.broken)
+			if (err != nil) != tt.Broken {
+				t.Errorf("read %d bytes with %v, want broken %v", len(body), err, tt.Broken)
 			}
 			got := apitest.Answer{Status: resp.StatusCode, Header: resp.Header, Body: string(body)}
-			e.Want(got, tt.status, tt.code)
+			e.Want(got, tt.Status, tt.Code)
 			apitest.WantHeaders(t, got)
-			if tt.status == 200 && !tt.broken && got.Body != "ok" {
+			if tt.Body != "" && got.Body != tt.Body {
 				t.Errorf("body %q", got.Body)
 			}
-			if tt.name == "more than it said" {
+			if tt.Name == "more than it said" {
 				if again := e.Do("GET", "/x", ""); again.Body != "ok" {
 					t.Errorf("the next client got %q", again.Body)
 				}
@@ -434,7 +401,7 @@ func TestUpstreams_BadBehaviour(t *testing.T) {
 			if counts.InFlight != 0 {
 				t.Errorf("%d requests in flight at the end", counts.InFlight)
 			}
-			if tt.broken && counts.Broken != 1 {
+			if tt.Broken && counts.Broken != 1 {
 				t.Errorf("counts %+v, want one broken answer", counts)
 			}
 		})
@@ -468,4 +435,17 @@ func TestUpstreams_Authorities(t *testing.T) {
 	if got := upstream(other, 0); got.Failed != 1 {
 		t.Errorf("counts %+v", got)
 	}
+}
+
+// Each upstream drops the request after two thirds of the timeout. The second one must not get the whole timeout again.
+func TestUpstreams_RetriesShareTheTimeout(t *testing.T) {
+	t.Parallel()
+	drop := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
+		conn.SetReadDeadline(time.Now().Add(400 * time.Millisecond))
+		r.ReadByte()
+		return false
+	}
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Timeout = 600 * time.Millisecond },
+		newScript(t, drop).url, newScript(t, drop).url, newScript(t, drop).url)
+	e.Want(e.Do("GET", "/x", ""), 504, "gateway_timeout")
 }

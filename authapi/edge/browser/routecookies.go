@@ -35,6 +35,7 @@ func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []by
 }
 
 // WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins, "" if it has no others.
+// The other cookies stay as they are, even if they are not well-formed.
 func (b *Rules) WithoutCookies(header string) string {
 	if !strings.Contains(header, cookieAccess) { // which is part of all their names
 		return header
@@ -42,11 +43,11 @@ func (b *Rules) WithoutCookies(header string) string {
 	var kept []string
 	for pair := range strings.SplitSeq(header, ";") {
 		name, _, _ := strings.Cut(pair, "=")
-		if pair = strings.TrimSpace(pair); pair != "" && !b.ownCookie(strings.TrimSpace(name)) {
+		if !b.ownCookie(strings.TrimSpace(name)) {
 			kept = append(kept, pair)
 		}
 	}
-	return strings.Join(kept, "; ")
+	return strings.Trim(strings.Join(kept, ";"), "; \t")
 }
 
 func (b *Rules) ownCookie(name string) bool {
