@@ -138,6 +138,8 @@ func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
 	switch {
 	case s.acceptor.SawUntrusted():
 		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it"
+	case s.acceptor.SawWrongHeader():
+		check.Degraded = "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it"
 	case s.acceptor.SawLoopback():
 		check.Degraded = "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it"
 	default:

@@ -99,3 +99,27 @@ func TestStrangers_AreToldOf(t *testing.T) {
 		})
 	}
 }
+
+func TestTrustedProxy_WrongHeaderIsReported(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		headers          []string
+		forwarded, warns bool
+	}{
+		{nil, false, false},
+		{[]string{"X-Real-IP", "192.0.2.1"}, false, true},
+		{[]string{"X-Real-IP", "192.0.2.1", "X-Forwarded-For", "192.0.2.1"}, false, false},
+		{[]string{"Forwarded", "for=192.0.2.1"}, false, true},
+		{[]string{"Forwarded", "for=192.0.2.1"}, true, false},
+		{[]string{"X-Forwarded-For", "192.0.2.1"}, true, true},
+	} {
+		e := apitest.Start(t, func(c *authapi.Config) {
+			apitest.TrustLoopback(c)
+			c.Forwarded = tt.forwarded
+		})
+		e.Want(e.Do("GET", "/api/v1/auth/verify", "", tt.headers...), 200, "")
+		if body := e.Do("GET", "/readyz?verbose", "").Body; strings.Contains(body, "forwarded_header") != tt.warns {
+			t.Errorf("%+v: /readyz says %s", tt, body)
+		}
+	}
+}

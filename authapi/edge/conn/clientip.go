@@ -27,10 +27,14 @@ func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx) Client {
 		return cl
 	}
 	cl.Trusted = true
+	read, other := "X-Forwarded-For", "Forwarded"
 	if ac.cfg.HTTP.Forwarded {
-		ac.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
+		read, other = other, read
+	}
+	if lines := ctx.Request.Header.PeekAll(read); len(lines) > 0 {
+		ac.follow(&cl, lines)
 	} else {
-		ac.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
+		ac.noteWrongHeader(&ctx.Request.Header, cl.peer, other, "X-Real-Ip")
 	}
 	return cl
 }

@@ -40,11 +40,12 @@ type Acceptor struct {
 	clock func() time.Time
 	log   *slog.Logger
 
-	admission *admission
-	nat64     []netip.Prefix // see Untranslated
-	malformed malformed
-	strangers strangers
-	loopback  warning // see noteLoopback
+	admission   *admission
+	nat64       []netip.Prefix // see Untranslated
+	malformed   malformed
+	strangers   strangers
+	loopback    warning // see noteLoopback
+	wrongHeader warning
 }
 
 // New returns the Acceptor for cfg. It starts no goroutines.

@@ -150,3 +150,17 @@ func (ac *Acceptor) noteLoopback(cl *Client, listGoesOn bool) {
 
 // SawLoopback reports whether a trusted proxy has named a loopback address as a client in the last ten minutes.
 func (ac *Acceptor) SawLoopback() bool { return ac.loopback.recent(ac.clock()) }
+
+// noteWrongHeader is called if a trusted proxy names no client in the configured header. It warns if the request has one of
+// the ignored headers instead. A request with none of them is the proxy's own, such as a health check.
+func (ac *Acceptor) noteWrongHeader(h *fasthttp.RequestHeader, proxy netip.Addr, ignored ...string) {
+	for _, name := range ignored {
+		if len(h.Peek(name)) > 0 && ac.wrongHeader.note(ac.clock()) {
+			ac.log.Warn("a trusted proxy names its clients only in a header that is ignored, so they all share its address",
+				"address", proxy.String(), "header", name, "setting", "forwarded_header")
+		}
+	}
+}
+
+// SawWrongHeader reports whether a trusted proxy has named a client only in an ignored header in the last ten minutes.
+func (ac *Acceptor) SawWrongHeader() bool { return ac.wrongHeader.recent(ac.clock()) }
