@@ -36,6 +36,9 @@ type metadata struct {
 	TokenAuth     []string `json:"token_endpoint_auth_methods_supported"`
 	Introspection string   `json:"introspection_endpoint"`
 	Revocation    string   `json:"revocation_endpoint"`
+	// Authorization answers 404, because no response type is supported. RFC 8414 does not require the field then, but
+	// MCP's client library does.
+	Authorization string `json:"authorization_endpoint"`
 	// Introspection needs an API key. Revocation needs only the token itself.
 	IntrospectionAuth []string `json:"introspection_endpoint_auth_methods_supported"`
 	RevocationAuth    []string `json:"revocation_endpoint_auth_methods_supported"`
@@ -87,7 +90,7 @@ func (s *Service) metadata(now time.Time) (metadata, error) {
 	return metadata{
 		Issuer: base, JWKSURI: base + "/.well-known/jwks.json",
 		ResponseTypes: []string{}, GrantTypes: []string{grantClient}, SigningAlgs: algorithms,
-		Documentation: base + "/openapi.json",
+		Documentation: base + "/openapi.json", Authorization: base + "/oauth2/authorize",
 		Introspection: base + "/oauth2/introspect", IntrospectionAuth: []string{"client_secret_basic", "client_secret_post", "Bearer"},
 		Token: base + "/oauth2/token", TokenAuth: []string{"client_secret_basic", "client_secret_post"},
 		Revocation: base + "/oauth2/revoke", RevocationAuth: []string{"none", "client_secret_basic", "client_secret_post"},

@@ -2,7 +2,9 @@ package edge
 
 import (
 	"net/http"
+	"strings"
 
+	"sluice/authapi/console"
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -22,21 +24,38 @@ func (e *Edge) preflight(c *Call, end *endpoint, configured *route.CompiledRoute
 		if c.pages == nil {
 			return false
 		}
-	case e.browsers.CORS(nil) == nil || end == nil || end.Any != nil:
+	case end == nil || end.Any != nil:
 		return false
 	}
 	h := &c.HTTP.Request.Header
-	return string(h.Method()) == http.MethodOptions && len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
+	return string(h.Method()) == http.MethodOptions && (e.browsers.CORS(c.pages) != nil || publicDocument(end)) &&
+		len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
+}
+
+// publicDocument reports whether every web page may read an endpoint. end may be nil.
+func publicDocument(end *endpoint) bool {
+	if end == nil {
+		return false
+	}
+	r := end.Pick([]byte(http.MethodGet))
+	return r != nil && r.Layer == LayerDocuments && !strings.HasPrefix(r.Pattern, console.Path)
 }
 
 // answerPreflight answers without a credential, because browsers send none. It spends from the limit for documents, so that it
-// does not use up what the request itself will need. An origin that is not listed gets no permission.
-func (e *Edge) answerPreflight(c *Call) error {
+// does not use up what the request itself will need. An origin that is not listed may read only public documents.
+func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
 	if err := c.takeDocument(); err != nil {
 		return err
 	}
 	c.HTTP.SetStatusCode(http.StatusNoContent)
-	e.browsers.CORS(c.pages).WritePreflight(c.HTTP)
+	if publicDocument(end) {
+		h := &c.HTTP.Response.Header
+		h.Set("Access-Control-Allow-Origin", "*")
+		h.Set("Access-Control-Allow-Headers", "*, Authorization") // the wildcard does not cover Authorization
+	}
+	if cors := e.browsers.CORS(c.pages); cors != nil {
+		cors.WritePreflight(c.HTTP)
+	}
 	return nil
 }
 

@@ -37,7 +37,8 @@ func TestDiscovery_WithoutIssuers(t *testing.T) {
 		})
 		m := e.Do("GET", openIDDocument, "", "Host", "api.example.com").Object(t)
 		if m["issuer"] != "https://api.example.com" || m["jwks_uri"] != "https://api.example.com/.well-known/jwks.json" ||
-			apitest.Encode(m["id_token_signing_alg_values_supported"]) != want || m["authorization_endpoint"] != nil {
+			apitest.Encode(m["id_token_signing_alg_values_supported"]) != want ||
+			m["authorization_endpoint"] != "https://api.example.com/oauth2/authorize" {
 			t.Errorf("%s: %s", signing, apitest.Encode(m))
 		}
 		e.Want(e.Do("GET", openIDDocument, "", "Host", "app.example.com"), 404, "not_found")
@@ -182,5 +183,35 @@ func TestDiscovery_GivesWayToRoutes(t *testing.T) {
 	url := metadataURL(get(e, "/mcp", "").Header.Get("WWW-Authenticate"))
 	if url != "https://api.example.com"+resourceDocument+"/mcp" || get(e, resourceDocument+"/mcp", "").Object(t)["resource"] != "https://api.example.com/mcp" {
 		t.Errorf("the challenge names %q, or its document is wrong", url)
+	}
+}
+
+func TestResourceMetadata_IsNamedIfAScopeIsMissing(t *testing.T) {
+	t.Parallel()
+	e, _ := newResource(t, func(*authapi.Config, *authapi.Route) {})
+	a := e.Do("POST", "/mcp", "", "Host", "api.example.com", "X-API-Key", e.PutKey(nil, "triggers:read"))
+	e.Want(a, 403, "insufficient_scope")
+	if got := a.Header.Get("WWW-Authenticate"); metadataURL(got) != "https://api.example.com"+resourceDocument+"/mcp" {
+		t.Errorf("the challenge is %s", got)
+	}
+}
+
+// An MCP client in a browser sends a header with its version, so the browser asks for permission first.
+func TestDiscovery_AnswersPreflightsOfEveryPage(t *testing.T) {
+	t.Parallel()
+	for _, origins := range [][]string{nil, {apitest.PageOrigin}} {
+		e := apitest.StartAccounts(t, func(c *authapi.Config) { c.CORS.Origins = origins })
+		for path, want := range map[string]bool{
+			serverDocument: true, openIDDocument: true, resourceDocument + "/mcp": true, "/.well-known/jwks.json": true,
+			"/console/": false, "/oauth2/token": false,
+		} {
+			a := e.Do("OPTIONS", path, "", "Origin", "https://other.example", "Access-Control-Request-Method", "GET",
+				"Access-Control-Request-Headers", "mcp-protocol-version")
+			allowed := a.Status == 204 && a.Header.Get("Access-Control-Allow-Origin") == "*" &&
+				strings.HasPrefix(a.Header.Get("Access-Control-Allow-Headers"), "*")
+			if allowed != want {
+				t.Errorf("%s with the origins %q: %d %v, want allowed %v", path, origins, a.Status, a.Header, want)
+			}
+		}
 	}
 }

@@ -63,9 +63,11 @@ func handleResource(c *Call) error {
 	return c.WriteJSON(http.StatusOK, doc)
 }
 
-// nameResourceMetadata adds resource_metadata to the challenge of a 401, if a token of a configured issuer could pass.
+// nameResourceMetadata adds resource_metadata to the challenge of a 401 or of a missing scope, if a token of a configured
+// issuer could pass.
 func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
-	if p.Status != http.StatusUnauthorized || c.route == nil || c.route.Auth != AuthRule && !c.route.Foreign ||
+	challenged := p.Status == http.StatusUnauthorized || p.Challenge != ""
+	if !challenged || c.route == nil || c.route.Auth != AuthRule && !c.route.Foreign ||
 		len(e.credentials.Issuers().URLs()) == 0 {
 		return
 	}

@@ -210,7 +210,7 @@ func (e *Edge) dispatch(c *Call) error {
 		if end == nil {
 			c.target = c.need.Counted
 		}
-		return e.answerPreflight(c)
+		return e.answerPreflight(c, end)
 	case configured != nil && configured.Upstreams != nil:
 		if len(c.HTTP.Request.Header.Peek(web.HeaderOwnCall)) > 0 {
 			return c.reject(hiddenCall())

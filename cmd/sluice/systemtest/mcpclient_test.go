@@ -1,0 +1,40 @@
+package systemtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"testing"
+)
+
+// mcpServer answers the handshake of MCP's streamable transport. It gives the caller's key as its own name.
+func mcpServer(w http.ResponseWriter, r *http.Request) {
+	var call struct {
+		ID     *int
+		Params struct{ ProtocolVersion string }
+	}
+	switch {
+	case json.NewDecoder(r.Body).Decode(&call) != nil:
+		w.WriteHeader(http.StatusMethodNotAllowed)
+	case call.ID == nil:
+		w.WriteHeader(http.StatusAccepted)
+	default:
+		w.Header().Set("Content-Type", "application/json")
+		json.NewEncoder(w).Encode(object{"jsonrpc": "2.0", "id": call.ID, "result": object{
+			"protocolVersion": call.Params.ProtocolVersion, "capabilities": object{},
+			"serverInfo": object{"name": r.Header.Get("X-Auth-Key"), "version": "1"},
+		}})
+	}
+}
+
+// TestMCPClient_Long lets the library @modelcontextprotocol/sdk find the token endpoint, and connect through the gateway.
+func TestMCPClient_Long(t *testing.T) {
+	t.Parallel()
+	script := installPrograms(t, "testdata/mcp")
+	c := startCluster(t, options{nodes: 1, variables: []string{fmt.Sprintf(
+		`SLUICE_ROUTES=[{ path = "/mcp", upstream = %q, rules = [{ methods = ["*"], scopes = ["events:read"] }] }]`,
+		serve(t, http.HandlerFunc(mcpServer)).URL,
+	)}})
+	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "events:read")
+	runNodeTests(t, script("client.test.js"), object{"base": c.urls[0], "id": key.id, "secret": key.secret})
+}
