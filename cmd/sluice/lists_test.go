@@ -126,7 +126,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 		name, note, _ := strings.Cut(entry, "`")
 		notes[name] = strings.TrimRight(note, "\n")
 	}
-	var lines []string
+	var lines, names []string
 	for folder, pattern := range map[string]string{
 		"authapi": `"((?:access|api_key|balance|credential|identity|limit|member|invitation|oauth|organization|owner|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
 		"raftfsm": `"((?:balance|quota)\.[a-z_]+)"`,
@@ -134,10 +134,13 @@ func TestEvents_AsDocumented(t *testing.T) {
 	} {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(sources(t, folder), -1) {
 			lines = append(lines, "- `"+m[1]+"`"+notes[m[1]])
+			names = append(names, m[1]+"\n")
 		}
 	}
 	slices.Sort(lines)
 	docstest.Check(t, page, "events", strings.Join(slices.Compact(lines), "\n"))
+	slices.Sort(names)
+	docstest.CheckFile(t, "../../node/webhook/events.txt", strings.Join(slices.Compact(names), ""))
 }
 
 func commandTree(t *testing.T) *kong.Node {

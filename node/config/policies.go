@@ -13,6 +13,7 @@ import (
 	"sluice/node/config/routes"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
+	"sluice/node/webhook"
 )
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
@@ -109,6 +110,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.unreachableNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
+	notes = append(notes, webhook.Notes(c.Webhooks)...)
 	notes = append(notes, c.failureNotes()...)
 	if c.OnFailure == "serve" {
 		return append(notes, `on_failure = "serve": after a failure, rates, quotas and slots may be exceeded, and a node that is cut off `+

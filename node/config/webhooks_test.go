@@ -17,6 +17,12 @@ func TestConfig_Webhooks(t *testing.T) {
 	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), "hush") || !strings.HasSuffix(cfg.Webhooks[0].URL, "hush") {
 		t.Errorf("Show must mask the query, and leave %s unchanged: %v", cfg.Webhooks[0].URL, err)
 	}
+	for event, known := range map[string]bool{"*": true, "quota.*": true, "quota.reached": true, "quota.reach": false, "quotas.*": false} {
+		cfg.Webhooks[0].Events = []string{event}
+		if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "webhooks[0].events") == known {
+			t.Errorf("the event %s: the notes are %q", event, notes)
+		}
+	}
 	_, err = Load(write(t, text+"organizations = ['acme']\n"), secretVariables())
 	if err == nil || !strings.Contains(err.Error(), "webhooks[0].organizations[0]") {
 		t.Errorf("a name in place of an id: got %v", err)

@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,9 @@ const (
 	firstPause   = 500 * time.Millisecond
 	longestPause = 15 * time.Second
 )
+
+// longestRetryAfter bounds the pause that a receiver can ask for, because all its later events wait too.
+const longestRetryAfter = 10 * time.Minute
 
 // receiver is a configured webhook.
 type receiver struct {
@@ -48,6 +52,9 @@ func (s *Service) deliver(ctx context.Context, r *receiver) {
 			s.failures.Add(1)
 			if r.failure.Swap(new(err.Error())) == nil {
 				log.Warn("webhook fails", "event", event.ID, "error", err)
+			}
+			if refused, ok := errors.AsType[*refusal](err); ok {
+				pause = max(pause, refused.wait)
 			}
 			wait.Pause(ctx, pause)
 			pause = min(2*pause, longestPause)

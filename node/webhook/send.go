@@ -67,7 +67,30 @@ func (s *Service) send(ctx context.Context, to *Entry, event *state.AuditEvent) 
 	case 3:
 		return fmt.Errorf("the receiver answered %d, and redirects are not followed", resp.StatusCode)
 	}
-	return fmt.Errorf("the receiver answered %d", resp.StatusCode)
+	return &refusal{status: resp.StatusCode, wait: retryAfter(resp.Header.Get("Retry-After"), s.cfg.Clock())}
+}
+
+// refusal is a receiver's answer with an error status.
+type refusal struct {
+	status int
+	wait   time.Duration // 0 unless the receiver has asked for a pause
+}
+
+func (r *refusal) Error() string {
+	if r.wait > 0 {
+		return fmt.Sprintf("the receiver answered %d with Retry-After, so delivery pauses for %v", r.status, r.wait)
+	}
+	return fmt.Sprintf("the receiver answered %d", r.status)
+}
+
+// retryAfter returns the pause that a Retry-After header asks for, up to longestRetryAfter. It returns 0 for an invalid value.
+func retryAfter(value string, now time.Time) time.Duration {
+	seconds, _ := strconv.ParseUint(value, 10, 32) // 0 if it is not a number, and the maximum if it is too large
+	wait := time.Duration(seconds) * time.Second
+	if date, err := http.ParseTime(value); err == nil {
+		wait = date.Sub(now.Truncate(time.Second))
+	}
+	return min(max(wait, 0), longestRetryAfter)
 }
 
 func (s *Service) newRequest(ctx context.Context, to *Entry, event *state.AuditEvent) (*http.Request, error) {

@@ -105,6 +105,32 @@ func TestWebhooks_SurviveAnOutageAndTheLeader_Long(t *testing.T) {
 	}
 }
 
+func TestWebhooks_HeedRetryAfter_Long(t *testing.T) {
+	t.Parallel()
+	attempts := make(chan time.Time, 100)
+	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		attempts <- time.Now()
+		w.Header().Set("Retry-After", "2")
+		w.WriteHeader(http.StatusTooManyRequests)
+	}))
+	file := filepath.Join(t.TempDir(), "webhook.secret")
+	writeExample(t, file, exampleWebhookSecret)
+	setting := fmt.Sprintf(`SLUICE_WEBHOOKS=[{url = %q, secret_file = %q, events = ["api_key.*"]}]`, server.URL, file)
+	c := control{startCluster(t, options{nodes: 1, variables: []string{setting}}), t}
+	seller := register(t, c.urls[0])
+	c.run(1, "org", "set-seller", seller.organization)
+	seller.newKey(t, c.urls[0], 10, "triggers:read")
+	eventually(t, 3*readyWithin, "the leader retries", func() error {
+		if n := len(attempts); n < 2 {
+			return fmt.Errorf("%d attempts", n)
+		}
+		return nil
+	})
+	if first, second := <-attempts, <-attempts; second.Sub(first) < 2*time.Second {
+		t.Errorf("the retry came after %v", second.Sub(first))
+	}
+}
+
 func TestBlock_HoldsEverywhere(t *testing.T) {
 	c := control{sharedCluster(t), t}
 	use := request{path: "/api/v1/triggers", address: newAddress()}
