@@ -17,6 +17,8 @@ static_resources:
                 # Appends who connects to X-Forwarded-For. Behind another load balancer nothing changes: the nodes go along that
                 # list as far as they trust who wrote it.
                 use_remote_address: true
+                # Behind a balancer or CDN that ends TLS, this keeps its X-Forwarded-Proto. Clients must not reach Envoy directly then.
+                # xff_num_trusted_hops: 1
                 # The application gets the path that was checked. What could be read in two ways is refused, by Envoy or by the check.
                 normalize_path: true
                 merge_slashes: false

@@ -30,9 +30,19 @@ func (p *protected) started(t *testing.T, name, url string) string {
 	return url
 }
 
-func startAuthNginx(t *testing.T, p *protected, _ bool) string {
+// behindTLS returns the changes that the files of nginx and HAProxy advise behind a balancer, or nil if there is no such hop.
+func behindTLS(hop bool) []string {
+	if !hop {
+		return nil
+	}
+	return []string{"$sluice_scheme $scheme;", "$sluice_scheme https;", "# unless { src 10.0.0.5 }", "unless { src " + proxyAddress + " }"}
+}
+
+func startAuthNginx(t *testing.T, p *protected, hop bool) string {
 	t.Helper()
-	return p.started(t, "nginx", runProxy(t, p.authConfig("nginx.conf"), nginxCommand(needProgram(t, "nginx"))))
+	c := p.authConfig("nginx.conf")
+	c.replace = append(c.replace, behindTLS(hop)...)
+	return p.started(t, "nginx", runProxy(t, c, nginxCommand(needProgram(t, "nginx"))))
 }
 
 // nginxCommand runs nginx, its workers as the user who runs the tests: only that one may write to their directories.
@@ -46,10 +56,11 @@ func nginxCommand(program string) func(dir, config string) *exec.Cmd {
 	}
 }
 
-func startAuthHAProxy(t *testing.T, p *protected, _ bool) string {
+func startAuthHAProxy(t *testing.T, p *protected, hop bool) string {
 	t.Helper()
 	program := needProgram(t, "haproxy")
 	c := p.authConfig("haproxy.cfg")
+	c.replace = append(c.replace, behindTLS(hop)...)
 	c.beside = []string{filepath.Join("forward-auth", "haproxy.lua")}
 	c.ports = []string{"127.0.0.1:8001"}
 	return p.started(t, "HAProxy", runProxy(t, c, func(dir, config string) *exec.Cmd {

@@ -18,15 +18,20 @@ import (
 func proxyFiles() []proxyKind {
 	files := slices.DeleteFunc(slices.Clone(proxyKinds), func(k proxyKind) bool { return k.program == "" })
 	return append(files,
-		proxyKind{name: "the manual's site", program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
-			return startSite(t, p, manualSite(t))
+		proxyKind{name: "the manual's site", program: "nginx", start: func(t *testing.T, p *protected, hop bool) string {
+			site := manualSite(t)
+			if hop {
+				site = strings.Replace(site, "location / {", "set $sluice_scheme https;\nlocation / {", 1)
+			}
+			return startSite(t, p, site)
 		}},
-		proxyKind{name: "gateway nginx", program: "nginx", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
-			return startProxy(t, p.cluster, "nginx.conf", nginxCommand(needProgram(t, "nginx")))
+		proxyKind{name: "gateway nginx", program: "nginx", gateway: true, start: func(t *testing.T, p *protected, hop bool) string {
+			return startProxyWith(t, p.cluster, "nginx.conf", nginxCommand(needProgram(t, "nginx")), behindTLS(hop)...)
 		}},
-		proxyKind{name: "gateway HAProxy", program: "haproxy", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
+		proxyKind{name: "gateway HAProxy", program: "haproxy", gateway: true, start: func(t *testing.T, p *protected, hop bool) string {
 			program := needProgram(t, "haproxy")
-			return startProxy(t, p.cluster, "haproxy.cfg", func(_, config string) *exec.Cmd { return exec.Command(program, "-db", "-f", config) })
+			command := func(_, config string) *exec.Cmd { return exec.Command(program, "-db", "-f", config) }
+			return startProxyWith(t, p.cluster, "haproxy.cfg", command, behindTLS(hop)...)
 		}})
 }
 
@@ -49,6 +54,8 @@ func TestProxyFiles_Long(t *testing.T) {
 			t.Run("forged identity", f.forgedIdentity)
 			t.Run("the application answers 503", f.busyApplication)
 			t.Run("metadata", f.resourceMetadata)
+			t.Run("a page reads refusals", f.refusalsForPages)
+			t.Run("odd cookies", f.oddCookies)
 		})
 	}
 	t.Run("a route is full", tr.fullRoute)
@@ -56,6 +63,9 @@ func TestProxyFiles_Long(t *testing.T) {
 		if res := must(t, url, request{path: "/readyz?verbose"}, http.StatusOK); strings.Contains(string(res.body), "trusted_proxies") {
 			t.Errorf("%s warns of the proxies: %v", url, res)
 		}
+	}
+	for _, f := range tr.fronts { // after that check, because the nodes do not trust this trial's balancer
+		t.Run("the scheme at "+f.kind.name, f.scheme)
 	}
 	for _, fault := range nodeFaults {
 		t.Run(fault.name, func(t *testing.T) { tr.undergo(t, fault) })
@@ -86,6 +96,7 @@ func startTrials(t *testing.T) *trials {
 	  { name = "full", path = "/full", upstreams = [%[2]q], max_requests = 1, rules = [{ methods = ["*"], anonymous = true }] },
 	]`, "http://"+tr.app.address, full.URL))
 	variables = append(variables, fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = "api" }]`, issuertest.Start(t, issuertest.Okta).Name))
+	variables = append(variables, "SLUICE_CORS__ORIGINS="+listedPage)
 
 	other := startCluster(t, options{variables: variables})
 	other.kill(t, 2)
@@ -157,6 +168,56 @@ func (f *front) resourceMetadata(t *testing.T) {
 		if res, _, reached := f.get(t, f.client, request{method: "GET", path: path}); reached {
 			t.Errorf("%s reached the application without a credential: %v", path, res)
 		}
+	}
+}
+
+// listedPage is the origin in cors.origins.
+const listedPage = "https://page.example"
+
+// refusalsForPages: a browser shows each kind of refusal to a listed page, and to no other.
+func (f *front) refusalsForPages(t *testing.T) {
+	spent := f.limitedKey(t, 1)
+	f.want(t, request{method: "GET", path: "/app", key: spent.secret}, 200)
+	for status, key := range map[int]string{401: "", 403: f.owner.newKey(t, f.cluster.urls[0], 0, "events:read").secret, 429: spent.secret} {
+		r := request{method: "GET", path: "/app", key: key, header: map[string]string{"Origin": listedPage}}
+		res, _ := f.want(t, r, status)
+		value := func(name string) string { return strings.Join(res.header.Values("Access-Control-"+name), ",") }
+		if value("Allow-Origin") != listedPage || value("Allow-Credentials") != "true" || !strings.Contains(value("Expose-Headers"), "Retry-After") {
+			t.Errorf("the page cannot read a %d: %v", status, res.header)
+		}
+		r.header["Origin"] = "https://other.example"
+		if res, _ = f.want(t, r, status); value("Allow-Origin") != "" {
+			t.Errorf("another page can read a %d: %v", status, res.header)
+		}
+	}
+}
+
+// scheme: a client cannot claim https. Behind a balancer that ends TLS, the application and the metadata get https.
+func (f *front) scheme(t *testing.T) {
+	behind := &front{protected: f.protected, kind: f.kind, url: f.kind.start(t, f.protected, true), client: proxyAddress}
+	header := map[string]string{"Host": "shop.example", "X-Forwarded-Proto": "https", "X-Forwarded-For": "192.0.2.1"}
+	for want, f := range map[string]*front{"http": f, "https": behind} {
+		_, s := f.want(t, request{method: "GET", path: "/open", header: header}, 200)
+		if got := s.header.Values("X-Forwarded-Proto"); !slices.Equal(got, []string{want}) {
+			t.Errorf("the application got %q, want %s", got, want)
+		}
+		res, _ := f.want(t, request{method: "GET", path: "/app", header: header}, 401)
+		if got := res.header.Get("WWW-Authenticate"); !strings.Contains(got, want+"://shop.example/") {
+			t.Errorf("the challenge is %s, want %s", got, want)
+		}
+		res, _, _ = f.get(t, f.client, request{method: "GET", path: "/.well-known/oauth-protected-resource/app", header: header})
+		if res.field(t, "resource") != want+"://shop.example/app" {
+			t.Errorf("the document is %v, want %s", res, want)
+		}
+	}
+}
+
+// oddCookies: the application's cookies arrive unchanged, even if they are not well-formed.
+func (f *front) oddCookies(t *testing.T) {
+	const cookies = `consent={"ads":false}; name="a b"; sid=1`
+	_, s := f.want(t, request{method: "GET", path: "/open", header: map[string]string{"Cookie": cookies}}, 200)
+	if got := s.header.Get("Cookie"); got != cookies {
+		t.Errorf("the application got %s", got)
 	}
 }
 

@@ -1,0 +1,137 @@
+package systemtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/authapi/apitest/authtest"
+)
+
+// faultyApp answers a path that ends with a number with that fault, and any other path with 200.
+type faultyApp struct {
+	faults []authtest.UpstreamFault
+
+	mu   sync.Mutex
+	runs map[string]int // by the key's id
+}
+
+func (a *faultyApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	io.Copy(io.Discard, r.Body)
+	n, err := strconv.Atoi(path.Base(r.URL.Path))
+	if err != nil {
+		return
+	}
+	a.mu.Lock()
+	a.runs[r.Header.Get("X-Auth-Key")]++
+	a.mu.Unlock()
+	if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+		defer conn.Close()
+		a.faults[n].Answer(conn)
+	}
+}
+
+// routes returns the setting with the route /healthy, and a route for each max_answer_bytes that a fault needs.
+func (a *faultyApp) routes(url string) string {
+	const rest = `upstream = %q, rules = [{ methods = ["*"] }] },`
+	list := fmt.Sprintf(`{ name = "healthy", path = "/healthy", `+rest, url)
+	for _, f := range a.faults {
+		route := fmt.Sprintf(`{ name = "max%[1]d", path = "/%[1]d", max_answer_bytes = %[1]d, timeout = "3s", `+rest, f.MaxAnswerBytes, url)
+		if !strings.Contains(list, route) {
+			list += route
+		}
+	}
+	return "SLUICE_ROUTES=[" + list + "]"
+}
+
+// faultMethods are the requests that meet each fault. A balancer may repeat the first two, but not the last.
+var faultMethods = map[string]string{"GET": "", "PUT": "a body", "POST": strings.Repeat("a long body", 2000)}
+
+// TestProxyFiles_FaultyUpstreams_Long shows that no fault of an application looks like a failed node to a shipped balancer.
+// Each request runs once and is billed once, and another customer is served right after it.
+func TestProxyFiles_FaultyUpstreams_Long(t *testing.T) {
+	t.Parallel()
+	app := &faultyApp{faults: authtest.UpstreamFaults(), runs: map[string]int{}}
+	c := startCluster(t, options{variables: append([]string{app.routes(serve(t, app).URL)}, wide...)})
+	owner := register(t, c.urls[0])
+	other := owner.newKey(t, c.urls[0], 0, "events:read")
+	names := map[string]string{} // of the trials, by the key's id
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, kind := range proxyFiles() {
+		if !kind.gateway {
+			continue
+		}
+		url := kind.start(t, &protected{cluster: c}, false)
+		for n, fault := range app.faults {
+			name, key := kind.name+", "+fault.Name, owner.newKey(t, c.urls[0], 0, "events:read")
+			names[key.id] = name
+			for method := range faultMethods {
+				running.Go(func() {
+					if err := meetFault(method, fmt.Sprintf("%s/%d/%d", url, fault.MaxAnswerBytes, n), key, fault); err != nil {
+						t.Errorf("%s, %s: %v", name, method, err)
+					}
+					if res, err := send(url, request{path: "/healthy", key: other.secret}); err != nil || res.status != 200 {
+						t.Errorf("after %s, another customer got %v, %v", name, res, err)
+					}
+				})
+			}
+		}
+	}
+	running.Wait()
+	ended := time.Now()
+	report := request{path: "/api/v1/organizations/" + owner.organization + "/usage?by=key", token: owner.token}
+	eventually(t, usagePatience, "the report is complete", func() error {
+		_, err := usageByKey(c.urls[0], report, ended)
+		return err
+	})
+	var usage struct {
+		Data []struct {
+			Key   string
+			Units int
+		}
+	}
+	if err := json.Unmarshal(must(t, c.urls[0], report, http.StatusOK).body, &usage); err != nil {
+		t.Fatal(err)
+	}
+	billed := map[string]int{}
+	for _, row := range usage.Data {
+		billed[row.Key] += row.Units
+	}
+	app.mu.Lock()
+	defer app.mu.Unlock()
+	for id, name := range names {
+		if want := len(faultMethods); app.runs[id] != want || billed[id] != want {
+			t.Errorf("%s: %d requests ran %d times, and cost %d units", name, want, app.runs[id], billed[id])
+		}
+	}
+}
+
+// meetFault sends one request, and returns an error unless the balancer passes on the answer of one node.
+func meetFault(method, url string, key apiKey, fault authtest.UpstreamFault) error {
+	req, err := http.NewRequest(method, url, strings.NewReader(faultMethods[method]))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("X-API-Key", key.secret)
+	// On a connection that was used before, Go would repeat a request unseen.
+	res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: stopWithin}).Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	fromNode := res.Header.Get("X-Request-Id") != ""
+	if !fromNode || res.StatusCode != fault.Status || (err != nil) != fault.Broken ||
+		!strings.Contains(string(body), fault.Code) || fault.Body != "" && string(body) != fault.Body {
+		return fmt.Errorf("got %d %.100q, %v, from %s", res.StatusCode, body, err, res.Header.Get("X-Served-By"))
+	}
+	return nil
+}
