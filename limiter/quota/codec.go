@@ -175,11 +175,15 @@ func (c *coder) field(number byte, written presence) bool {
 }
 
 func (c *coder) uint(number byte, v *uint64, p presence) {
-	switch {
-	case !c.field(number, p || *v != 0):
-	case c.writing:
+	if c.field(number, p || *v != 0) {
+		c.unsigned(v)
+	}
+}
+
+func (c *coder) unsigned(v *uint64) {
+	if c.writing {
 		c.data = appendHead(c.data, cborUint, *v)
-	default:
+	} else {
 		*v = c.readHead(cborUint)
 	}
 }

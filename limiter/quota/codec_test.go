@@ -10,7 +10,7 @@ import (
 
 // listedValues returns a zero value of each type that coder.value knows.
 func listedValues() []any {
-	return []any{new(Record), new(Sync), new(Item), new(Label), new(Period), new(Tenant)}
+	return []any{new(Book), new(Record), new(Sync), new(Item), new(Label), new(Period), new(Tenant)}
 }
 
 // randomize sets each field, at any depth, with the probability share.

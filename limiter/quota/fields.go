@@ -12,6 +12,8 @@ import (
 // value writes or reads what v points to. It returns false if that type has no list.
 func (c *coder) value(v any) bool {
 	switch v := v.(type) {
+	case *Book:
+		c.book(v)
 	case *Record:
 		c.record(v)
 	case *Sync:
@@ -28,6 +30,30 @@ func (c *coder) value(v any) bool {
 		return false
 	}
 	return true
+}
+
+func (c *coder) book(v *Book) {
+	defer c.end(c.begin())
+	c.uint(1, &v.ID, omitZero)
+	c.uint(2, &v.Counter, omitZero)
+	c.int(3, &v.Time, omitZero)
+	for i := range elements(c, 4, &v.Holders) {
+		c.holder(&v.Holders[i])
+	}
+	for i := range elements(c, 5, &v.Lost) {
+		c.lostHolder(&v.Lost[i])
+	}
+	c.uint(6, &v.Recount, omitZero)
+	c.int(7, &v.RecountAt, omitZero)
+	for i := range elements(c, 12, &v.Origins) {
+		c.unsigned(&v.Origins[i])
+	}
+	c.int(15, &v.UpgradeUntil, omitZero)
+	c.int(16, &v.ReportsDue, omitZero)
+	c.uint(17, &v.Reported, omitZero)
+	for i := range elements(c, 75, &v.Removed) {
+		c.holder(&v.Removed[i])
+	}
 }
 
 func (c *coder) record(v *Record) {
@@ -162,6 +188,36 @@ func (c *coder) tenant(v *Tenant) {
 	c.int(1, &v.Records, always)
 }
 
+func (c *coder) holder(v *Holder) {
+	defer c.end(c.begin())
+	c.uint(1, &v.ID, always)
+	c.text(2, &v.Node, always)
+	c.uint(3, &v.File, always)
+	c.uint(4, &v.Incarnation, always)
+	c.uint(5, &v.Number, always)
+	c.uint(6, &v.Counted, omitZero)
+	c.int(20, &v.Allowances, omitZero)
+	c.int(75, (*int64)(&v.Lease), omitZero)
+	c.flag(76, &v.Lapsed)
+	c.uint(77, &v.LastLapse, omitZero)
+	if c.field(80, v.Booked != BookingID{}) {
+		c.bookingID(&v.Booked)
+	}
+	c.int(81, &v.BooksFrom, omitZero)
+	c.uint(82, &v.Offered, omitZero)
+	c.uint(83, &v.AcceptsUpTo, omitZero)
+	c.int(84, &v.AcceptsUntil, omitZero)
+}
+
+func (c *coder) lostHolder(v *LostHolder) {
+	defer c.end(c.begin())
+	c.uint(1, &v.ID, always)
+	c.text(2, &v.Node, always)
+	c.text(3, &v.Cause, always)
+	c.int(4, &v.At, always)
+	c.int(5, &v.Allowances, omitZero)
+}
+
 func (c *coder) allowance(v *Allowance) {
 	defer c.end(c.begin())
 	c.uint(1, &v.ID, always)
@@ -283,6 +339,12 @@ func (c *coder) subject(v *rule.Subject) {
 	c.text(5, &v.Route, omitZero)
 }
 
+func (c *coder) bookingID(v *BookingID) {
+	defer c.end(c.begin())
+	c.uint(1, &v.Incarnation, always)
+	c.uint(2, &v.Number, always)
+}
+
 func (c *coder) balanceName(v *BalanceName) {
 	defer c.end(c.begin())
 	c.text(1, &v.Organization, always)
@@ -309,12 +371,6 @@ func (c *coder) refill(v *Refill) {
 	defer c.end(c.begin())
 	c.int(1, &v.Amount, omitZero)
 	c.int(2, &v.Window, omitZero)
-}
-
-func (c *coder) bookingID(v *BookingID) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Incarnation, always)
-	c.uint(2, &v.Number, always)
 }
 
 func (c *coder) grant(v *balance.Grant) {
