@@ -37,23 +37,38 @@ func drawEntries(f *fsmtest.Fixture, numbers []int, size int, labelled bool) (en
 	return entries
 }
 
-// BenchmarkDraws measures one item among 50,000 quotas: in a running node, and in the long batches of a replay.
+// BenchmarkDraws measures one item among 50,000 quotas.
 func BenchmarkDraws(b *testing.B) {
 	const quotas, itemsPerEntry = 50_000, 16
 	f := fsmtest.Fresh(b)
 	f.Must(state.RaiseLevel{Level: state.Level})
 	f.Must(state.Horizon{Until: f.Now + 3_600_000})
 	applyAll(b, f.FSM, drawEntries(f, rand.Perm(quotas), 128, true), func() int { return 1 })
-	for _, batch := range []int{1, 256} {
-		b.Run(fmt.Sprint("batch=", batch), func(b *testing.B) {
-			numbers := make([]int, b.N)
-			for i := range numbers {
-				numbers[i] = rand.IntN(quotas)
-			}
-			entries := drawEntries(f, numbers, itemsPerEntry, false)
-			b.ReportAllocs()
-			b.ResetTimer()
-			applyAll(b, f.FSM, entries, func() int { return batch })
-		})
+	b.Run("item", func(b *testing.B) {
+		entries := drawEntries(f, randomNumbers(b.N, quotas), itemsPerEntry, false)
+		b.ReportAllocs()
+		b.ResetTimer()
+		applyAll(b, f.FSM, entries, func() int { return 1 })
+	})
+}
+
+// BenchmarkReplay measures one small entry in the long batches of a restart. The cluster remembers many power cuts.
+func BenchmarkReplay(b *testing.B) {
+	f := fsmtest.Fresh(b)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	for file := range uint64(32) {
+		f.SpendQuota(file+1, fsmtest.Month(0), 1)
 	}
+	entries := drawEntries(f, randomNumbers(2*b.N, 100), 2, true)
+	b.ReportAllocs()
+	b.ResetTimer()
+	applyAll(b, f.FSM, entries, func() int { return 256 })
+}
+
+func randomNumbers(count, below int) []int {
+	numbers := make([]int, count)
+	for i := range numbers {
+		numbers[i] = rand.IntN(below)
+	}
+	return numbers
 }

@@ -161,7 +161,7 @@ func LimiterRecord(t testing.TB, f *FSM) (value []byte) {
 }
 
 // ResizeQuotaCache replaces the cache of quotas with an empty one.
-func (f *FSM) ResizeQuotaCache(maxBytes int64) { f.current.Load().quotas = newQuotaCache(maxBytes) }
+func (f *FSM) ResizeQuotaCache(maxBytes int) { f.current.Load().quotas = newQuotaCache(maxBytes) }
 
 // CachedQuotas returns how many records that cache holds.
 func (f *FSM) CachedQuotas() int { return len(f.current.Load().quotas.records) }

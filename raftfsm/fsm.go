@@ -128,8 +128,8 @@ func (a applying) Get(key []byte) ([]byte, error) {
 	if len(key) > 0 && record.Kind(key[0]) == record.KeyUse && !a.handle.touched.Load() {
 		return nil, nil
 	}
-	if value := a.handle.quotas.get(key); value != nil {
-		return value, nil
+	if readByDraws(key) {
+		return a.handle.quotas.get(a.stored, key)
 	}
 	return a.stored.Get(key)
 }
@@ -161,8 +161,8 @@ func (f *FSM) publish(h *handle, b *batch.Batch, at record.Applied) error {
 func (h *handle) committed(changes map[string][]byte) {
 	for key, value := range changes {
 		switch {
-		case record.KindOf(key) == record.Quota:
-			h.quotas.committed(key, value)
+		case readByDraws(key):
+			h.quotas.put(key, value)
 		case record.KindOf(key) == record.KeyUse:
 			h.touched.Store(true)
 		case record.KindOf(key) == record.Org && value != nil:

@@ -6,68 +6,70 @@ import (
 )
 
 const (
-	// quotaCacheBytes is enough for about 80,000 quotas on three nodes.
+	// quotaCacheBytes is enough for about 65,000 quotas on three nodes.
 	quotaCacheBytes = 24 << 20
-	// cachedOverhead is about what a record takes in the map, in bytes.
-	cachedOverhead = 96
+	// cachedOverhead is about what a record's key and its place in the map take, in bytes.
+	cachedOverhead = 112
 )
 
-// quotaCache holds recently written records of quotas and balances, so that the rules need not search Badger for them. It follows
+// quotaCache holds the records that draws from quotas and balances read, so that the rules need not search Badger for them. It follows
 // the commits, and so never affects a result. Records stay encoded: they take much less memory, and hold no pointers.
 // Only Raft's goroutine uses it.
 type quotaCache struct {
-	records         map[quota.ID][]byte
-	bytes, maxBytes int64
+	records         map[string][]byte
+	bytes, maxBytes int
 }
 
-func newQuotaCache(maxBytes int64) *quotaCache {
-	return &quotaCache{records: make(map[quota.ID][]byte), maxBytes: maxBytes}
+func newQuotaCache(maxBytes int) *quotaCache {
+	return &quotaCache{records: make(map[string][]byte), maxBytes: maxBytes}
 }
 
-// quotaAt returns the quota whose record has this key. ok is false for any other key.
-func quotaAt[K string | []byte](key K) (id quota.ID, ok bool) {
-	if len(key) != 2+len(id) || record.KindOf(key) != record.Quota || key[1] != quota.RecordPrefix {
-		return id, false
+// readByDraws reports whether a key belongs in the cache.
+func readByDraws[K string | []byte](key K) bool {
+	if len(key) < 2 {
+		return false
 	}
-	copy(id[:], key[2:])
-	return id, true
+	if record.KindOf(key) == record.Quota {
+		return key[1] == quota.RecordPrefix || key[1] == quota.BookPrefix || key[1] == quota.TenantPrefix
+	}
+	return record.KindOf(key) == record.Node || string(key) == string(record.AtHorizon)
 }
 
-// get returns the value of a key, or nil if the cache does not know it.
-func (c *quotaCache) get(key []byte) []byte {
-	if id, ok := quotaAt(key); ok {
-		return c.records[id]
+// get returns the value of a key. latest must see the last commit.
+func (c *quotaCache) get(latest stored, key []byte) ([]byte, error) {
+	if value, ok := c.records[string(key)]; ok {
+		return value, nil
 	}
-	return nil
+	value, err := latest.Get(key)
+	if value != nil {
+		c.put(string(key), value)
+	}
+	return value, err
 }
 
-// committed takes a key's new value, which is nil if the key was deleted.
-func (c *quotaCache) committed(key string, value []byte) {
-	id, ok := quotaAt(key)
-	if !ok {
-		return
-	}
-	c.set(id, value)
+// put takes a key's committed value, which is nil if the key was deleted.
+func (c *quotaCache) put(key string, value []byte) {
+	c.set(key, value)
 	if c.bytes <= c.maxBytes {
 		return
 	}
 	// Random eviction needs no bookkeeping, and still finds some records if more are in use than fit.
-	for id := range c.records {
-		c.set(id, nil)
+	for key := range c.records {
+		c.set(key, nil)
 		if c.bytes <= c.maxBytes {
 			return
 		}
 	}
 }
 
-func (c *quotaCache) set(id quota.ID, value []byte) {
-	if old, ok := c.records[id]; ok {
-		c.bytes -= int64(cap(old)) + cachedOverhead
+func (c *quotaCache) set(key string, value []byte) {
+	if old, ok := c.records[key]; ok {
+		c.bytes -= cap(old) + cachedOverhead
 	}
 	if value == nil {
-		delete(c.records, id)
+		delete(c.records, key)
 		return
 	}
-	c.records[id] = value
-	c.bytes += int64(cap(value)) + cachedOverhead
+	c.records[key] = value
+	c.bytes += cap(value) + cachedOverhead
 }

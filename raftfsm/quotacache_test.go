@@ -13,14 +13,14 @@ func TestQuotaCache_NeverChangesTheState(t *testing.T) {
 	t.Parallel()
 	const quotas = 40
 	var want [32]byte
-	for _, tt := range []struct{ bytes, least, most int }{{0, 0, 0}, {2000, 1, 20}, {1 << 20, quotas, quotas + 1}} {
+	for _, tt := range []struct{ bytes, least, most int }{{0, 0, 0}, {2000, 1, 20}, {1 << 20, quotas, 2 * quotas}} {
 		f, random := fsmtest.Fresh(t), rand.New(rand.NewPCG(1, 2))
 		draw := func() {
 			for range 3 {
 				applyAll(t, f.FSM, drawEntries(f, random.Perm(quotas), 4, true), func() int { return 1 + random.IntN(5) })
 			}
 		}
-		f.FSM.ResizeQuotaCache(int64(tt.bytes))
+		f.FSM.ResizeQuotaCache(tt.bytes)
 		f.Must(state.RaiseLevel{Level: state.Level})
 
 		// A record is deleted and made again.
