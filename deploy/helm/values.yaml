@@ -16,6 +16,7 @@ publicURL: ""
 trustedProxies: []
 
 # More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
+# Unless strangers are meant to create accounts, begin with: auth.registration = "closed"
 config: ""
 # More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []

@@ -58,8 +58,8 @@ func TestManual_NginxSite_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}})
-	followPage(t, c, readPage(t, "docs/proxies.md"))
 	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
+	followPage(t, c, readPage(t, "docs/proxies.md"))
 	url := startSite(t, p, manualSite(t))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
