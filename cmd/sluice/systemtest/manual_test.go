@@ -22,6 +22,7 @@ type claim struct {
 
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
+	{"README.md", "sh", "deploy/check/installed", 1},
 	{"docs/admin-api.md", "http", "node/adminapi/openapi_test.go", 0},
 	{"docs/api.md", "http", "docs/docstest/apipage_test.go", 0},
 	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
@@ -30,6 +31,7 @@ var claims = []claim{
 	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
 	{"docs/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
 	{"docs/first-cluster.md", "sh", "deploy/check/installed", 0},
+	{"docs/one-node.md", "sh", "deploy/check/installed", 0},
 	{"docs/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
