@@ -18,8 +18,11 @@ type KeyRequest struct {
 	Note string `json:"note,omitempty"` // for the audit log, at most 500 bytes
 }
 
-// DefaultOrgID is the organization of a key whose request names none.
-const DefaultOrgID = state.DefaultOrgID
+// The organization of a key whose request names none.
+const (
+	DefaultOrgID   = state.DefaultOrgID
+	DefaultOrgName = state.DefaultOrgName
+)
 
 var asOperator = state.Actor{Operator: true}
 

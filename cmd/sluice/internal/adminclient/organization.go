@@ -26,6 +26,9 @@ func isName(organization string) bool {
 // Organization returns the id of the organization with this id or exact name. For "", it returns the organization of the caller's
 // credential, or "" for an operator.
 func (c *Client) Organization(ctx context.Context, given string) (string, error) {
+	if given == operator.DefaultOrgName && !c.Public {
+		return c.defaultOrganization(ctx)
+	}
 	if isName(given) {
 		return c.organizationNamed(ctx, given)
 	}
@@ -39,6 +42,15 @@ func (c *Client) Organization(ctx context.Context, given string) (string, error)
 	}
 	err := c.Do(ctx, publicMe, nil, nil, &me)
 	return me.Auth.OrganizationID, err
+}
+
+// defaultOrganization returns the id of the operators' organization, if that exists. A user's organization may have the same name,
+// and is never taken for it.
+func (c *Client) defaultOrganization(ctx context.Context) (string, error) {
+	if err := c.Do(ctx, adminapi.GetOrganization.For(operator.DefaultOrgID), nil, nil, nil); err != nil {
+		return "", fmt.Errorf("look up the default organization: %w; `sluice key create NAME` creates it, and a user's organization of that name needs its id", err)
+	}
+	return operator.DefaultOrgID, nil
 }
 
 func (c *Client) organizationNamed(ctx context.Context, name string) (id string, err error) {
