@@ -232,15 +232,19 @@ func (m *Moment) Contents() (Contents, error) {
 	return inspector.sum(), nil
 }
 
-// Empty reports whether the state holds no account: nothing would be lost by replacing it.
+// Empty reports whether the state holds no user and no organization: nothing would be lost by replacing it.
 func (m *Moment) Empty() bool {
+	return !m.hasAny(record.User.Prefix()) && !m.hasAny(record.Org.Prefix())
+}
+
+func (m *Moment) hasAny(prefix []byte) bool {
 	options := badger.DefaultIteratorOptions
 	options.PrefetchValues = false
-	options.Prefix = record.User.Prefix()
+	options.Prefix = prefix
 	iterator := m.txn.NewIterator(options)
 	defer iterator.Close()
 	iterator.Rewind()
-	return !iterator.Valid()
+	return iterator.Valid()
 }
 
 // Users calls fn for every user, by id, deleted ones too, until it returns an error.

@@ -164,7 +164,7 @@ func (sv *Service) mayReplace(o RestoreOptions) error {
 		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, logging.Clip(o.Replace, 64)))
 	case o.Replace == "" && !m.Empty():
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("cluster %s has users: they would be lost, with every change since the backup; confirm with --force --yes-replace %s", id, id))
+			fmt.Sprintf("cluster %s has users or keys: they would be lost, with every change since the backup; confirm with --force --yes-replace %s", id, id))
 	}
 	return nil
 }
