@@ -70,3 +70,30 @@ func TestHeaders_RepeatedLinesPass(t *testing.T) {
 		t.Errorf("the upstream got %q, %v", a.Body, err)
 	}
 }
+
+// The gateway copies the raw lines of a request. No way of writing a line may carry an identity or a credential past it.
+func TestHeaders_RawLinesHideNothing(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, echoHeader, nil)
+	key := e.PutKey(nil, "events:read")
+	for name, value := range map[string]string{
+		"X-Auth-User": key, "Remote-User": key, "X-Forwarded-For": key, "Proxy-Authorization": key,
+		"X-API-Key": key, "Authorization": "Bearer " + key, "Cookie": "sluice-console=" + key,
+	} {
+		for start, status := range map[string]int{
+			strings.ToLower(name) + ":":   200,
+			strings.ToUpper(name) + ":\t": 200,
+			name + " : ":                  400,
+			name + "\t: ":                 400,
+			name + ":\r\n ":               400,
+			"X-A: b\r\n " + name + ": ":   400,
+			"X-A: b\n" + name + ": ":      400,
+			"X-A: b\r" + name + ": ":      400,
+		} {
+			a, err := e.Raw("GET /api/v1/events HTTP/1.1\r\nHost: a\r\n" + start + value + "\r\n\r\n")
+			if err != nil || a.Status != status || strings.Contains(a.Body, key) {
+				t.Errorf("%q: got %d %s, %v; want %d without the value", start, a.Status, a.Body, err, status)
+			}
+		}
+	}
+}

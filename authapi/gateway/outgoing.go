@@ -83,6 +83,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	}
 	named := connectionList(in.Header.PeekAll("Connection"))
 	// Unlike All, AllInOrder yields the lines as they were sent, and does not parse cookies.
+	// The edge has refused folded lines and invalid names: see web.Misreadable.
 	for key, value := range in.Header.AllInOrder() {
 		if hopHeader(key, named) || r.withholds(key) || out.own.index(key) >= 0 {
 			continue
