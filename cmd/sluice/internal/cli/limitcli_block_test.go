@@ -27,8 +27,9 @@ func TestBlock_Lists(t *testing.T) {
 		"192.0.2.1,192.0.2.9\n":                                             "one prefix on each line",
 		"192.0.2.0 255.255.255.0\n":                                         "may be a mask",
 		"192.0.2.0,24\n":                                                    "may be a mask",
-		"<html>\n":                                                          "line 1",
-		"# the download has failed\n":                                       "has no networks",
+		"why;ip\na bot;192.0.2.0/24\n;198.51.100.7\n":                       "",
+		"<html>\n":                    "line 1",
+		"# the download has failed\n": "has no networks",
 	} {
 		path := filepath.Join(t.TempDir(), "list.txt")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

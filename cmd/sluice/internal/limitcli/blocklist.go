@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -69,18 +70,27 @@ func readNetworks(env shell.Env, path string) ([]netip.Prefix, error) {
 	return parseNetworks(string(text))
 }
 
-// heading matches the first word of a spreadsheet's header row.
+// heading matches a word in a spreadsheet's header row that names the networks' column.
 var heading = regexp.MustCompile(`(?i)^(sep=|([a-z]+_)?(ip|cidr|net|addr|prefix|subnet)[a-z46_/-]*)$`)
 
-// parseNetworks reads the first field of each line. Published lists and spreadsheets add comments and further columns.
+// parseNetworks reads the first field of each line, unless a header row names another column. Published lists and spreadsheets
+// add comments and further columns.
 func parseNetworks(text string) (list []netip.Prefix, err error) {
 	separates := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\ufeff", r) }
+	elsewhere := false // the networks are not in the first column
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(strings.TrimSpace(line), "#")
 		line, _, _ = strings.Cut(line, "//")
 		fields := strings.FieldsFunc(line, separates)
-		if len(fields) == 0 || line[0] == ';' || list == nil && heading.MatchString(fields[0]) && !strings.ContainsAny(line, ".:") {
+		if len(fields) == 0 || line[0] == ';' && !elsewhere {
 			continue
+		}
+		if list == nil && !strings.ContainsAny(line, ".:") && slices.ContainsFunc(fields, heading.MatchString) {
+			elsewhere = !heading.MatchString(fields[0])
+			continue
+		}
+		if elsewhere {
+			fields = fields[max(slices.IndexFunc(fields, isNetwork), 0):]
 		}
 		network, err := adminapi.ParseNetwork(fields[0])
 		if err != nil {
@@ -100,9 +110,14 @@ func parseNetworks(text string) (list []netip.Prefix, err error) {
 	return list, nil
 }
 
+func isNetwork(text string) bool {
+	_, err := adminapi.ParseNetwork(text)
+	return err == nil
+}
+
 // extends reports whether a further field of a line may name more addresses. Ignoring it would block too few.
 func extends(network netip.Prefix, field string) bool {
-	if _, err := adminapi.ParseNetwork(strings.TrimLeft(field, "-–")); err == nil {
+	if isNetwork(strings.TrimLeft(field, "-–")) {
 		return true
 	}
 	// Lower numbers are taken for the scores that some lists have.
