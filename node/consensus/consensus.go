@@ -228,7 +228,7 @@ func (rp *Replica) serveForward(ctx context.Context, caller string, envelope []b
 	}
 	result, err := rp.proposer.serve(ctx, envelope)
 	if err == nil {
-		k.announceCommit(caller)
+		go k.announceCommit(caller) // the answer must not wait behind appends to the caller's disk
 	}
 	return result, err
 }
