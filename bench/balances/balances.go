@@ -62,19 +62,20 @@ type trial struct {
 	name                                     string
 	run                                      func(*session, context.Context) error
 	needsFaults, needsMetrics, needsUpstream bool
+	needsProxy                               bool // it sends forward-auth checks, as a trusted proxy
 }
 
 // trials are in the order in which they run. The last one leaves the cluster with one node less.
 var trials = []trial{
-	{name: "top-up", run: (*session).topUp},
-	{name: "flood", run: (*session).flood, needsMetrics: true},
-	{name: "busy", run: (*session).busy, needsMetrics: true},
-	{name: "streams", run: (*session).streams, needsUpstream: true},
-	{name: "spend", run: (*session).spendWithKills},
+	{name: "top-up", run: (*session).topUp, needsProxy: true},
+	{name: "flood", run: (*session).flood, needsProxy: true, needsMetrics: true},
+	{name: "busy", run: (*session).busy, needsProxy: true, needsMetrics: true},
+	{name: "streams", run: (*session).streams, needsProxy: true, needsUpstream: true},
+	{name: "spend", run: (*session).spendWithKills, needsProxy: true},
 	{name: "settle", run: (*session).settleTwice},
 	{name: "slots", run: (*session).slots, needsUpstream: true},
-	{name: "power-cut", run: (*session).powerCut, needsUpstream: true, needsFaults: true},
-	{name: "lost-node", run: (*session).lostNode, needsUpstream: true, needsFaults: true},
+	{name: "power-cut", run: (*session).powerCut, needsProxy: true, needsUpstream: true, needsFaults: true},
+	{name: "lost-node", run: (*session).lostNode, needsProxy: true, needsUpstream: true, needsFaults: true},
 }
 
 // Names returns the names of the trials.
@@ -154,6 +155,11 @@ func (s *session) runAll(ctx context.Context) (r *Report, err error) {
 	}()
 	if err := s.prepare(ctx); err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(trials, func(t trial) bool { return t.needsProxy && s.includes(t) }) {
+		if err := s.checkForwardAuth(ctx); err != nil {
+			return nil, err
+		}
 	}
 	r = &Report{Kind: "balances", Schema: report.SchemaReport, Provenance: s.Provenance, Targets: s.Targets}
 	for _, t := range trials {

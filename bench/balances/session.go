@@ -110,6 +110,17 @@ func (s *session) newCustomer(ctx context.Context) error {
 	return nil
 }
 
+// checkForwardAuth fails if forward-auth checks do not reach the balance. The trials would take that for overspending.
+func (s *session) checkForwardAuth(ctx context.Context) error {
+	if err := s.newCustomer(ctx); err != nil {
+		return err
+	}
+	if s.verify(ctx, s.Targets[0], 1000).outcome == admitted {
+		return errors.New("a check has passed although its balance is empty: the trials need this machine in trusted_proxies")
+	}
+	return nil
+}
+
 // manage posts a call with the manager's key. It repeats the call after a 429 or 503.
 func (s *session) manage(ctx context.Context, target, path string, body, out any) error {
 	api := apiclient.New(target, s.Trust, s.Timeout, s.Progress)

@@ -71,7 +71,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 
 	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)
 	if s := run.Steps[0]; !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.urls))) ||
-		run.Provenance.Cluster.Seen != 3 || s.Admitted <= 100 || s.Refused > 0 || len(s.Usage) != 3 || s.NodeMicros <= 0 {
+		run.Provenance.Cluster.Seen != 3 || s.Limit != bench.MaxLimit || s.Refused > 0 || len(s.Usage) != 3 || s.NodeMicros <= 0 {
 		t.Errorf("want one key above the default limit, at all three nodes: %+v", run)
 	}
 	accuracy := benchJSON[bench.Report](t, "accuracy --limit 120 --window 2 --requests 200 --patterns round_robin --after 100ms"+admin)
@@ -86,7 +86,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	slow := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-turn }))
 	defer slow.Close()
 	apply(fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["GET"], scopes = ["orders:read"] }] }]`, slow.URL))
-	mixed := benchJSON[bench.LoadReport](t, "run --scenario mixed --mix gateway=4,limits-check=4,create-key=1 --path /orders --rate 40 --seed 1"+brief)
+	mixed := benchJSON[bench.LoadReport](t, "run --scenario mixed --mix gateway=4,limits-check=4,create-key=1 --path /orders --rate 40 --seed 1"+brief+" --duration 2s")
 	if s := mixed.Steps[0]; s.Admitted != s.Requests || s.Scenarios[0].Admitted == 0 || s.Scenarios[1].Admitted == 0 {
 		t.Errorf("want all requests admitted: %+v", s)
 	}
@@ -103,6 +103,11 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		if out, err := benchCommand(t, line+brief).CombinedOutput(); err == nil || !strings.Contains(string(out), "not valid: a limit of 5 in 60 s refused") {
 			t.Errorf("%s under a policy: %v\n%s", line, err, out)
 		}
+	}
+
+	apply(readPage(t, "docs/bench.md").blocks("toml")[0].text)
+	if out, err := benchCommand(t, "accuracy --trials top-up"+admin).CombinedOutput(); err == nil || !strings.Contains(string(out), "trusted_proxies") {
+		t.Errorf("a trial from an untrusted address: %v\n%s", err, out)
 	}
 
 	for _, list := range []string{"key", "user", "org"} {
