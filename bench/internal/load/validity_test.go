@@ -15,7 +15,7 @@ func TestReport_BeginsWithItsAnswer(t *testing.T) {
 	const answered, invalid = "3 nodes answered 1,000 checks a second, 99 % within 2 ms", "The run is not valid: "
 	refuse := func(s *Step) { s.Admitted, s.Refused, s.Limit, s.Window = 500, 500, 100, 60 }
 	for want, change := range map[string]func(*Load, *Report, *Step){
-		answered + ".": func(*Load, *Report, *Step) {},
+		answered + ".": func(_ *Load, _ *Report, s *Step) { s.Failed, s.Unsent = 10, 200 },
 		answered + "; the run met the goal of 5 ms.":    func(_ *Load, r *Report, _ *Step) { r.GoalMicros = 5000 },
 		answered + "; the run missed the goal of 1 ms.": func(_ *Load, r *Report, _ *Step) { r.GoalMicros = 1000 },
 		answered + ", and refused 50 % of them.": func(l *Load, _ *Report, s *Step) {
@@ -30,8 +30,8 @@ func TestReport_BeginsWithItsAnswer(t *testing.T) {
 		invalid + "11 of 1,000 requests failed (status 502).": func(_ *Load, _ *Report, s *Step) {
 			s.Failed, s.Errors = 11, []ErrorCount{{Kind: "status 502"}}
 		},
-		invalid + "200 of 1,200 requests were never sent": func(_ *Load, _ *Report, s *Step) { s.Unsent = 200 },
-		invalid + "a target went away.":                   func(_ *Load, r *Report, _ *Step) { r.Incomplete = "a target went away" },
+		invalid + "2,000 of 3,000 requests were never sent": func(_ *Load, _ *Report, s *Step) { s.Unsent = 2000 },
+		invalid + "a target went away.":                     func(_ *Load, r *Report, _ *Step) { r.Incomplete = "a target went away" },
 	} {
 		l, err := Load{Targets: []string{"http://a.example"}, Scenario: "verify-key"}.withDefaults()
 		if err != nil {
