@@ -141,7 +141,7 @@ func (r *StartReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w, 
 
 // WriteHTML writes the report as one page with plots.
 func (r *StartReport) WriteHTML(w io.Writer) error {
-	start := report.Chart{Title: "Time of a start", XLabel: "keys", YLabel: "s", X: report.Logarithmic}
+	start := report.Chart{Title: "Time of a start", XLabel: "keys", YLabel: "seconds", X: report.Logarithmic}
 	space := report.Chart{Title: "Memory and disk of a node", XLabel: "keys", YLabel: "MiB", X: report.Logarithmic}
 	for _, row := range r.Rows {
 		x := float64(row.Size)

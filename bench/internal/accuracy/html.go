@@ -18,7 +18,8 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	p.AddFact("load", "%s, %d requests in flight, seed %d", r.Algorithm, r.Concurrency, r.Seed)
 	results := report.Table{
 		Title: "Measurements",
-		Caption: `"Over" is the worst excess over the limit. "Wasted" is the part of the limit that a client did not get although it kept asking. ` +
+		Caption: `"Asked" and "admitted" may span several windows. ` +
+			`"Over" is the worst excess over the limit. "Wasted" is the part of the limit that a client did not get although it kept asking. ` +
 			`"Waited" and "refused w/o message" tell whether a node had to ask another; they need limits.debug_header.`,
 		Head: []string{
 			"pattern", "limit", "window", "asked", "admitted", "over %", "wasted %", "waited %", "refused w/o message %",

@@ -201,7 +201,7 @@ func (c *Capacity) judge(r *load.Report, best []*load.Step) {
 		// A lighter client would have left the nodes more.
 		if with > 0 {
 			c.Rate.High *= 1 + client.Cores/with
-			c.Notes = append(c.Notes, "the upper end of the interval counts the cores that this program used as the nodes'")
+			c.Notes = append(c.Notes, "the interval's upper end assumes that the nodes could also use the bench's cores")
 		}
 	case nodes.busiest >= busyShare && nodes.busy < busyShare*nodes.cores:
 		c.Limit = LimitNodes
@@ -323,7 +323,7 @@ func (c *Capacity) answer() string {
 	case n.Nodes == 0:
 		return fmt.Sprintf("%s; no number of nodes is known to reach %s a second.", text, report.Rate(n.Rate))
 	default:
-		return fmt.Sprintf("%s; %s a second need an estimated %s.", text, report.Rate(n.Rate), report.Plural(n.Nodes, "node"))
+		return fmt.Sprintf("%s; a cautious estimate for %s a second is %s.", text, report.Rate(n.Rate), report.Plural(n.Nodes, "node"))
 	}
 }
 

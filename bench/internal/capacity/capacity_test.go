@@ -44,7 +44,7 @@ func TestOf(t *testing.T) {
 	}{
 		{name: "three nodes", need: 33_000, want: []string{"3 nodes, limits-check, p99 at most 10 ms, 3 rounds, 95 % intervals", "in all", "30,000/s (", "a node", "10,000/s (",
 			"the nodes: 85 % of their 3 cores were busy, 85 µs for each request", "not the bottleneck: 40 of 64 connections", "assumed: each further node makes a request", "4 nodes", "33,000/s",
-			"3 nodes answered up to 30,000 checks a second, 99 % within 10 ms; 33,000 a second need an estimated 5 nodes.\n"}, not: []string{"measured"}},
+			"3 nodes answered up to 30,000 checks a second, 99 % within 10 ms; a cautious estimate for 33,000 a second is 5 nodes.\n"}, not: []string{"measured"}},
 		{name: "one node", need: 1000, change: func(r *load.Report) {
 			r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{Nodes: 1, Seen: 1}
 		}, want: []string{"1 node, ", "2 nodes", "3 nodes", "1 node; 3, so that one may fail"}},

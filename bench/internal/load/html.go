@@ -110,7 +110,6 @@ func (r *Report) plots(p *report.Page) {
 		curves.Title += fmt.Sprintf(" (one of %d steps)", every)
 	}
 	curves.Lines = append(curves.Lines, goalLine(r.GoalMicros, 99))
-	p.AddChart(curves)
 
 	const seconds = "seconds, steps one after the other"
 	answers := report.Line{Name: "answers/s"}
@@ -145,7 +144,12 @@ func (r *Report) plots(p *report.Page) {
 	if len(asked.Points) > 0 {
 		throughput.Lines = append(throughput.Lines, asked)
 	}
-	p.AddChart(throughput)
+	first, second := curves, throughput
+	if r.Err() != nil { // the throughput shows what went wrong
+		first, second = second, first
+	}
+	p.AddChart(first)
+	p.AddChart(second)
 	p.AddChart(report.Chart{Title: "Latency over time", XLabel: seconds, YLabel: "milliseconds", Y: report.Logarithmic, Lines: []report.Line{p50, p99}})
 	if len(limit.Points) > 0 && top(refused) > 0 {
 		against := report.Chart{Title: "Admitted against the limit", XLabel: seconds, YLabel: "a second", Lines: []report.Line{admitted, limit}}

@@ -98,7 +98,7 @@ func metric(text []byte, name string) float64 {
 	return 0
 }
 
-// usageBetween leaves out nodes that did not answer twice, or were started again between.
+// usageBetween leaves out nodes that did not answer twice, or were started again between. Both lists have the same order.
 func usageBetween(before, after []reading) []NodeUsage {
 	var used []NodeUsage
 	for i, b := range before[:min(len(before), len(after))] {

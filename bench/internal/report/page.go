@@ -40,7 +40,7 @@ type Table struct {
 // IsText reports whether a column has words or addresses. Unlike figures, these are aligned left and may be broken into lines.
 func (t Table) IsText(column int) bool {
 	return slices.ContainsFunc(t.Rows, func(row []string) bool {
-		return column < len(row) && row[column] != "" && row[column] != "n/a" && unicode.IsLetter(rune(row[column][0]))
+		return column < len(row) && row[column] != "n/a" && strings.IndexFunc(row[column], unicode.IsLetter) == 0
 	})
 }
 

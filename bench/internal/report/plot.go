@@ -134,6 +134,9 @@ func (c *Chart) draw() (d drawing, ok bool) {
 	for i, a := range []axis{c.X, c.Y} {
 		switch a {
 		case linear:
+			if i == 0 && wholeX && low[i] == 1 {
+				continue // rounds count from 1
+			}
 			low[i] = 0
 			high[i] = max(high[i], 1e-9)
 			if i == 1 {
@@ -155,8 +158,8 @@ func (c *Chart) draw() (d drawing, ok bool) {
 	x := func(v float64) float64 { return scale(c.X, low[0], high[0], d.Left, d.Right, v) }
 	y := func(v float64) float64 { return scale(c.Y, low[1], high[1], d.Bottom, d.Top, v) }
 	for _, v := range c.X.ticks(low[0], high[0]) {
-		if wholeX && math.Abs(v-math.Round(v)) > 1e-6 {
-			continue // there is no round 1.5
+		if wholeX && (math.Round(v) < low[0] || math.Abs(v-math.Round(v)) > 1e-6) {
+			continue // there is no round 0 or 1.5
 		}
 		d.XTicks = append(d.XTicks, tick{x(v), short(v, c.X == Percentile)})
 	}

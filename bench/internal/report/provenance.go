@@ -50,11 +50,10 @@ func NewProvenance(command []string, version, commit string) Provenance {
 // text describes it. targets is 0 if the report has others besides Sluice.
 func (c *Cluster) text(targets int) string {
 	size := fmt.Sprintf("cluster of %d", c.Nodes)
-	if c.Nodes == 0 {
-		size = fmt.Sprintf("%d targets, size of the cluster not known", targets)
-		if targets == 1 {
-			size = "1 target, size of the cluster not known"
-		}
+	if c.Nodes == 0 && c.Seen > 0 {
+		size = Plural(c.Seen, "node") + " answered"
+	} else if c.Nodes == 0 {
+		size = Plural(targets, "target") + ", size of the cluster not known"
 	}
 	return fmt.Sprintf("%s, %s, fsync %s", size, cmp.Or(strings.Join(c.Versions, ", "), "unknown version"), c.Fsync)
 }
