@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"errors"
 	"strconv"
 	"testing"
 	"time"
@@ -178,4 +179,23 @@ func TestMany_MoreQuotasThanRoomAreServed(t *testing.T) {
 		}
 	}
 	c.wantAllReturned(4000, 1)
+}
+
+func TestMany_OffersWaitWhileTheDiskIsFull(t *testing.T) {
+	c := newCrowd(t, 100_000, DefaultMaxAllowances)
+	c.round(201, 0)
+	full := c.nodes[2]
+	full.tenants.free, full.File.Grow = nil, func() (Page, error) { return Page{}, errors.New("no space left") }
+	c.round(203, 0) // the new customers come to the other nodes
+	if got := c.record(201).Allowances; len(got) != 3 || full.Len() > 201 {
+		t.Fatalf("the node has %d entries, and the record has %+v", full.Len(), got)
+	}
+	full.Drain()
+	if c.pass(0); full.Drained() {
+		t.Error("the node has drained without its offers")
+	}
+	c.pass(time.Minute) // its other entries go, which makes room in the file
+	if c.pass(0); !full.Drained() || len(c.record(201).Allowances) != 2 {
+		t.Errorf("drained: %t, and the record has %+v", full.Drained(), c.record(201).Allowances)
+	}
 }
