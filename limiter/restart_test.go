@@ -231,7 +231,7 @@ func TestOpen_Errors(t *testing.T) {
 	}
 }
 
-// Another MaxBuckets makes another size of file; what the old one proves goes with it.
+// A higher MaxBuckets makes a larger file; what the old one proves goes with it.
 func TestLimiter_ResizeKeepsRecords(t *testing.T) {
 	t.Parallel()
 	dirs := inDirs(t, 1)

@@ -283,7 +283,7 @@ func (r *recordFile) Grow() error {
 	return nil
 }
 
-// LoadRecords opens the records file in dir and returns the records in it. If the file's size does not fit maxBuckets,
+// LoadRecords opens the records file in dir and returns the records in it. If the file is too small for maxBuckets,
 // LoadRecords copies the records to a new file. If the file is missing or invalid, LoadRecords creates an empty file.
 //
 // The result lostThrough is the time up to which records may be missing, in Unix milliseconds. It comes from the old file's
@@ -297,8 +297,8 @@ func LoadRecords(
 	if words, unmap, err := mapped.Map(path, -1, mapped.RecordBytes(spareSlots)); err == nil {
 		old, windows, lost, ok := OpenRecords(words, boot)
 		switch {
-		case ok && len(words) == mapped.HeaderWords+slots*mapped.SlotWords:
-			old.Unmap, old.path, old.backed = unmap, path, min(max(int(words[wordUsed]), spareSlots), slots)
+		case ok && old.slots >= slots: // a smaller file might not hold all records
+			old.Unmap, old.path, old.backed = unmap, path, min(max(int(words[wordUsed]), spareSlots), old.slots)
 			// Restoring a record in an old format needs a new slot, so the file must have spare slots already. If the disk is
 			// full, the limiter's next call of Grow reports it.
 			_ = old.Grow()

@@ -190,3 +190,23 @@ func TestRecords_GrowFails(t *testing.T) {
 		t.Errorf("the second Grow returned %v, leaving %d slots of which %d have disk space", err, total, r.backed)
 	}
 }
+
+// A node that starts with a lower bound, for example because it has less memory, keeps all its records.
+func TestRecords_SurviveALowerBound(t *testing.T) {
+	t.Parallel()
+	const count = 2 * minSlots
+	dir := t.TempDir()
+	for start, maxBuckets := range []int{count, 1, 1} {
+		r, restored, lostThrough, err := LoadRecords(dir, maxBuckets, "boot", 0)
+		if err != nil || lostThrough != 0 || start > 0 && len(restored) != count {
+			t.Fatalf("start %d: %d of %d records, lost through %d; %v", start, len(restored), count, lostThrough, err)
+		}
+		for i := len(restored); i < count; i++ {
+			b := &Bucket{ID: rule.BucketID{byte(i), byte(i >> 8), 1}, Span: rule.SpanOf(60), Alg: rule.FixedWindow}
+			r.Claim(b, &Subwindow{N: 100, Used: rule.Unit})
+		}
+		if err := r.Unmap(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
