@@ -20,7 +20,7 @@ type APIKey struct {
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -698,7 +698,7 @@ type LimitCheck struct {
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
-	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
+	// Window In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year.
 	Window string `json:"window,omitzero"`
 
 	// WindowSeconds The length of the window in seconds.
@@ -728,7 +728,7 @@ type NewAPIKey struct {
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -1096,7 +1096,7 @@ type RateLimit struct {
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
-	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
+	// Window In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year.
 	Window string `json:"window,omitzero"`
 
 	// WindowSeconds The length of the window in seconds.

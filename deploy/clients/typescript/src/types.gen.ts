@@ -66,7 +66,7 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
             disabled_by: string | null;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
@@ -594,7 +594,7 @@ export interface components {
             key: string;
             /** @description Units in the window; 0 lets nothing pass. */
             limit?: number | null;
-            /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
+            /** @description In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year. */
             window?: string | null;
             /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
             time_zone?: string | null;
@@ -684,7 +684,7 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
             disabled_by: string | null;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
@@ -964,7 +964,7 @@ export interface components {
         RateLimit: {
             /** @description How many units the limit admits in a window. */
             limit: number;
-            /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
+            /** @description In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year. */
             window?: string;
             /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
             time_zone?: string;
