@@ -15,6 +15,16 @@ timeout = "7s"
 cors.origins = ["https://a.example"]
 rules = [{ methods = ["GET"], cost = 0 }, { methods = ["*"], plans = ["gold"] }]
 
+[[routes]]
+name = "item"
+path = "/items/{id}"
+exact = true
+anonymous_limit = { limit = 5, window = "10s" }
+rules = [{ methods = ["GET"], anonymous = true }]
+
+[limits]
+exempt_networks = ["192.0.2.0/24"]
+
 [limits.api_key]
 limit = 500
 window = "1h"

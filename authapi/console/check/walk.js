@@ -302,7 +302,7 @@ const steps = {
     assert.match(shown, /\[limits\.anonymous\]\nlimit = 1000\n.*\[\[routes\]\]/s);
     await operator.send('Check');
     await operator.see('No value changes');
-    await operator.inspect('settings in force');
+    await operator.inspect('settings-in-force');
     await edit(-20);
     await operator.send('Check');
     await operator.see('Line 2');
