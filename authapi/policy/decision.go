@@ -69,7 +69,7 @@ type Decision struct {
 	sold   bool  // the request is for something that quotas pay for
 	priced bool  // a service states the cost, and a policy with a price selects the request
 	guard  int   // the position of the limit of guardUnpaid, or 0
-	// waived is the one of policies that the request does not spend, or nil; see GatherService and addAddress.
+	// waived is a limit that the request does not spend even if it is in policies, or nil; see GatherService and addAddress.
 	waived *Limit
 
 	set        *policySet  // nil: the layer's policy is alone

@@ -6,22 +6,32 @@ package policy
 // nameService counts a service's calls under its key's own limit, if the basic limit has taken the bucket of that.
 const nameService = policyAPIKey + ".service"
 
-// GatherService names what a call about somebody else's credential or hold spends from. A waived limit still shows in the headers.
-// A key's own limit is never waived, and neither is a limit of 0.
+// GatherService names what a call about somebody else's credential or hold spends from. A key's own limit is never waived, and
+// neither is a limit of 0.
 func (d *Decision) GatherService(p *Payer, cost int64, introspector bool) {
-	d.GatherOwn(p, cost)
-	if d.Denied || p.key == "" || p.owner != "" || !p.seller && !introspector {
+	if d.Denied || p.key == "" || p.owner != "" || len(p.narrower) > 0 || !p.seller && !introspector {
+		d.GatherOwn(p, cost)
 		return
 	}
-	switch first := d.policies[0]; {
-	case first.Rule.Limit == 0:
+	d.payer = p
+	switch limit, ceiling := d.key.of(p, d.Now); {
+	case limit.Rule.Limit == 0, ceiling != nil && ceiling.Rule.Limit == 0:
+		d.GatherOwn(p, cost)
 	case p.own.Window == 0:
-		d.waived = first
-	case first.Rule != p.own:
-		d.waived = first
-		d.addID(d.made.set(nameService, first.index, p.own), p.key, p.tenant(), cost)
-	case d.n > 1 && d.policies[1].Name == nameCeiling && d.policies[1].Rule.Limit > 0:
-		d.waived = d.policies[1]
+		// The headers need a limit to show. A quota that is never spent would have to be read from the state for each call, so
+		// the limit for managing calls takes its place.
+		if isRate(limit.Rule) {
+			d.addOwn(limit, p.key, cost)
+		} else {
+			d.addManagingLimit(limit, nil, false, p.key, p.tenant().Customer)
+		}
+		d.waived = d.policies[0]
+	case limit.Rule != p.own:
+		d.addID(d.made.set(nameService, limit.index, p.own), p.key, p.tenant(), cost)
+		d.waived = limit
+	default:
+		d.addOwn(limit, p.key, cost)
+		d.waived = ceiling
 	}
 }
 
