@@ -41,6 +41,8 @@ type shop struct {
 	spent     map[quota.ID]int64 // all costs
 	covered   map[quota.ID]int64 // the costs up to their holds
 	refusedAt map[*process]int64 // the last 402 that the log has confirmed
+
+	slotRefusedAt int64 // by the monotonic clock
 }
 
 // call is a client's call. It holds units of one or more records: on a node, or through the log if process is nil.

@@ -108,6 +108,9 @@ func (s *shop) statement(nodes []*node) balance.Statement {
 // checkVerdict checks a node's decision about the balance.
 func (s *shop) checkVerdict(n *node, c *call, p *charge, waited bool) {
 	s.trace("%s decides %d of algorithm %d: %+v", n.name, p.Charge.Cost, p.Charge.Rule.Algorithm, p.Verdict)
+	if p.Verdict.Reason == rule.ReasonInFlight {
+		s.slotRefusedAt = s.mono
+	}
 	if p.Charge.Quota == credits && p.Verdict.Outcome == rule.Admitted {
 		a := s.record(n.applied, credits).Balance.Account.Clone()
 		a.Expire(pick(waited, 0, s.clock(n).Millis))
@@ -195,6 +198,9 @@ func (s *shop) checkLastUnit(remaining int64) {
 
 // checkSlots lets as many workers as there are slots move between the nodes.
 func (s *shop) checkSlots() {
+	for s.mono < s.slotRefusedAt+int64(time.Second) { // for that long, a node may repeat a refusal
+		s.step()
+	}
 	workers := make([]*call, s.slotLimit)
 	for range 30 {
 		for i, c := range workers {

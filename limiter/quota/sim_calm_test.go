@@ -156,12 +156,13 @@ func (w *world) useUp(q *subject) {
 	if left > 0 && away > 0 {
 		// Only the log can tell that a silent node has the last units. The node then repeats its refusal for a second.
 		w.takeAt([]*node{n}, q, 1)
-		before := n.Stats().Syncs
+		before := n.Stats()
 		for range 8 {
 			w.check(w.takeAt([]*node{n}, q, 1).Reason == rule.ReasonSilent, "over: %s gives out the units of a silent node", q.name)
 			w.tick()
 		}
-		w.check(n.Stats().Syncs == before, "a flood writes while a silent node has the last units")
+		after := n.Stats() // one empty Sync may end the node's offers
+		w.check(after.Items == before.Items && after.Syncs <= before.Syncs+1, "a flood writes while a silent node has the last units")
 		return
 	}
 	before, cost := w.log.last(), 1+w.Int64N(q.limit)
