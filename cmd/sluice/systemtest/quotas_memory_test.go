@@ -52,10 +52,10 @@ func TestQuotaMemory_Long(t *testing.T) {
 	var calls atomic.Int64
 	for began := time.Now(); 100*int(calls.Load()) < *manyQuotas && !t.Failed(); {
 		var clients sync.WaitGroup
-		for i := range 2 * *quotasNodes {
+		for i := range *quotasNodes { // more clients could fill a small node in the second before it may evict
 			clients.Go(func() {
-				for range 5 {
-					s.wantAllowed("new quotas", 100, 1+i/2, key, hundred(int(calls.Add(1)), 1)...)
+				for range 10 {
+					s.wantAllowed("new quotas", 100, 1+i, key, hundred(int(calls.Add(1)), 1)...)
 				}
 			})
 		}
