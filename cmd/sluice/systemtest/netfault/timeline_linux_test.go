@@ -1,6 +1,7 @@
 package netfault
 
 import (
+	"net/http"
 	"slices"
 	"time"
 
@@ -26,9 +27,17 @@ func (l *load) noteRepair(node string, before time.Time, harms ...checker.Harm) 
 	})
 }
 
+// rebuildTime is the most that a node gets for building its state again after a power cut. That takes a second of processor time
+// for about 10,000 entries of the log, and all nodes share this machine.
+const rebuildTime = 10 * time.Second
+
 // noteStart repairs a node's earlier stops once its new process answers anything. Sluice promises no time for loading the program.
+// A power cut lasts until the node is ready, or for rebuildTime.
 func (l *load) noteStart(node target, p *process) {
-	started := time.Now()
+	started, check := time.Now(), request{path: "/readyz"}
+	if serves() {
+		check.path += "?noleader"
+	}
 	l.all.Go(func() {
 		for l.pause(50 * time.Millisecond) {
 			select {
@@ -36,8 +45,13 @@ func (l *load) noteStart(node target, p *process) {
 				return
 			default:
 			}
-			if _, err := send(node.machine, request{path: "/readyz"}); err == nil {
-				l.noteRepair(node.name, started, checker.Down, checker.DataLost)
+			res, err := send(node.machine, check)
+			if err != nil {
+				continue
+			}
+			l.noteRepair(node.name, started, checker.Down)
+			if res.status == http.StatusOK || time.Since(started) > rebuildTime {
+				l.noteRepair(node.name, started, checker.DataLost)
 				return
 			}
 		}
