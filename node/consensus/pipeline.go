@@ -49,6 +49,7 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 
 // AppendEntries implements raft.Transport. If a follower is silent, a failed append returns only when the follower answers again.
 // Raft doubles its pause after each failed append, up to ten seconds, and a restarted node would wait that long for the log.
+// So would a follower that has rejected entries because its disk was full. It gets a fixed pause instead.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
 	if isHeartbeat(args) {
@@ -57,6 +58,9 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	if err != nil {
 		t.awaitAnswer(string(id), args.Term)
+	} else if !resp.Success && !resp.NoRetryBackoff && resp.Term == args.Term {
+		time.Sleep(t.timeout / 2)
+		resp.NoRetryBackoff = true
 	}
 	return err
 }

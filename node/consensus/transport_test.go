@@ -104,3 +104,23 @@ func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
 		}
 	}
 }
+
+// Raft's own pause would grow to ten seconds, and a follower whose disk has space again would wait that long for the log.
+func TestRaftTransport_RejectedAppendsKeepASteadyPace(t *testing.T) {
+	t.Parallel()
+	follower := openTransport(t)
+	go func() {
+		select {
+		case rpc := <-follower.Consumer():
+			rpc.Respond(&raft.AppendEntriesResponse{Term: 2}, nil)
+		case <-t.Context().Done():
+		}
+	}()
+	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 100 * time.Millisecond}
+	var resp raft.AppendEntriesResponse
+	began := time.Now()
+	err := leader.AppendEntries("f", follower.LocalAddr(), &raft.AppendEntriesRequest{Term: 2, Entries: []*raft.Log{{Index: 1}}}, &resp)
+	if took := time.Since(began); err != nil || resp.Success || !resp.NoRetryBackoff || took < leader.timeout/2 {
+		t.Errorf("got %+v and %v after %v, want a rejection without back-off after half of the time-out", resp, err, took)
+	}
+}
