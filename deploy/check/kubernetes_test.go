@@ -233,9 +233,11 @@ func TestChart_Manual(t *testing.T) {
 	if m == nil {
 		t.Fatal("the page does not say how to install the chart, or the changelog how to take over")
 	}
-	helm := exec.Command("helm", strings.Fields("template "+m[1]+" "+m[2])...)
-	helm.Dir = "../.."
-	if out, err := helm.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) {
+	values := bytes.Trim(regexp.MustCompile("`config: .*?`").Find(page), "`")
+	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[1], "values.yaml", "-", 1)+" "+m[2])...)
+	helm.Dir, helm.Stdin = "../..", bytes.NewReader(values)
+	out, err := helm.CombinedOutput()
+	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte(`registration = "closed"`)) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
