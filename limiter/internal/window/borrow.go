@@ -85,7 +85,7 @@ func (ws *Windows) Borrow(
 		if pos < 0 {
 			break
 		}
-		m.Want, m.Extra = min(need, spare), expectedDemand(b, n)
+		m.Want, m.Extra = min(need, spare), expectedDemand(b, r, n)
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 		need -= m.Want
 	}
@@ -138,8 +138,9 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 // expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
 // to what it lacks. The estimate follows the node's own spending, because a borrower's power loss wastes the unused rest of a loan.
 // In a long fixed window each loan doubles what the node has spent, so few loans are needed. In a short one a loss ends soon, so
-// the node takes all that the peer offers. In a window with pledges all loans are small.
-func expectedDemand(b *table.Bucket, n int64) int64 {
+// the node takes all that the peer offers, unless it has no share in r and borrows for every client. In a window with
+// pledges all loans are small.
+func expectedDemand(b *table.Bucket, r *roster.Version, n int64) int64 {
 	small := b.Limit / smallLoans * rule.Unit
 	if b.Span.Pledged() {
 		return small
@@ -149,7 +150,7 @@ func expectedDemand(b *table.Bucket, n int64) int64 {
 		now = w.Used
 	}
 	if b.Alg != rule.SlidingWindow {
-		if b.Span.Short() {
+		if b.Span.Short() && r.Self >= 0 {
 			return b.Limit * rule.Unit
 		}
 		return max(rule.FloorToUnit(now), small, minExtra)
@@ -197,14 +198,14 @@ func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c 
 	if share < table.AheadShare*rule.Unit || b.Load(n) < share/2 {
 		return
 	}
-	want := min(rule.FloorToUnit(share/table.AheadDivisor), expectedDemand(b, n))
+	want := min(rule.FloorToUnit(share/table.AheadDivisor), expectedDemand(b, r, n))
 	if s := ws.evaluate(sh, v, b, n, limit, t); s.undecided || want == 0 || s.available >= want || ws.awaited(sh, b, n, t) > 0 {
 		return
 	}
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
 	ws.passOnStranded(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
-		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, n) - want}
+		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, r, n) - want}
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 	}
 }

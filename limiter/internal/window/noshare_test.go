@@ -45,3 +45,47 @@ func guestWaitsForHeir(t *testing.T, alg rule.Algorithm, earlier int) {
 		t.Errorf("%d admitted once there is an heir; %s", s.Admitted, s.Failure)
 	}
 }
+
+// borrowingGuest adds a node in the middle of a fixed window with a limit of 1,000, and lets it admit one request.
+func borrowingGuest(t *testing.T) (*sim.Sim, *sim.SimNode) {
+	s := sim.LeaveSim(1, rule.Rule{Limit: 1000, Window: 60, Algorithm: rule.FixedWindow})
+	guest := s.AddNode()
+	s.Start(guest, sim.StartKeep)
+	s.Members = append(s.Members, guest.Index)
+	s.CommitRoster()
+	sim.Tick(s, 2)
+	s.Gossip()
+	sim.Tick(s, 2)
+	s.Attempt(guest, s.One(0))
+	if sim.Tick(s, 25); s.Admitted != 1 {
+		t.Fatal("the guest has refused the first request")
+	}
+	return s, guest
+}
+
+func spendAt(s *sim.Sim, n *sim.SimNode, requests int) {
+	for range requests {
+		s.Attempt(n, s.One(0))
+		sim.Tick(s, 3)
+	}
+}
+
+func TestGuest_LendsItsLoanBackAfterLeavingTheRoster(t *testing.T) {
+	t.Parallel()
+	s, _ := borrowingGuest(t)
+	s.Members = s.Members[:1]
+	s.CommitRoster()
+	sim.Tick(s, 2)
+	if spendAt(s, s.Nodes[0], 1010); s.Admitted != 1000 || s.Failure != "" {
+		t.Errorf("%d admitted, want 1000; %s", s.Admitted, s.Failure)
+	}
+}
+
+func TestGuest_DiesWithASmallLoan(t *testing.T) {
+	t.Parallel()
+	s, guest := borrowingGuest(t)
+	guest.Up = false
+	if spendAt(s, s.Nodes[0], 1000); s.Admitted < 980 || s.Failure != "" {
+		t.Errorf("%d admitted, want at least 980; %s", s.Admitted, s.Failure)
+	}
+}

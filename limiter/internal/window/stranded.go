@@ -60,18 +60,20 @@ func holders(v *roster.View, g rule.Grid, n int64, visit func(r *roster.Version,
 	}
 }
 
-// guests calls visit for each peer that is in the newest roster, but has no share in the window ending with subwindow n. Such a
-// peer may hold the unused rest of a loan.
+// guests calls visit once for each peer that has no share in the window ending with subwindow n, but is in a later roster. Such a
+// peer may hold the unused rest of a loan, also after it has left the roster again.
 func guests(v *roster.View, g rule.Grid, n int64, visit func(peer uint16)) {
-	first, last := max(v.IndexAt(g.Begin(g.First(n))), 0), v.IndexAt(g.Begin(n))
-	newest := &v.Rosters[len(v.Rosters)-1]
-	for pos := 0; pos < len(newest.Peers) && last+1 < len(v.Rosters); pos++ {
-		skip := pos == newest.Self || newest.Left(pos)
-		for i := first; i <= last && !skip; i++ {
-			skip = v.Rosters[i].Position(newest.Peers[pos]) >= 0
-		}
-		if !skip {
-			visit(newest.Peers[pos])
+	first := max(v.IndexAt(g.Begin(g.First(n))), 0)
+	for i := v.IndexAt(g.Begin(n)) + 1; i < len(v.Rosters); i++ {
+		r := &v.Rosters[i]
+		for pos, peer := range r.Peers {
+			skip := pos == r.Self || r.Left(pos)
+			for j := i - 1; j >= first && !skip; j-- {
+				skip = v.Rosters[j].Position(peer) >= 0
+			}
+			if !skip {
+				visit(peer)
+			}
 		}
 	}
 }
