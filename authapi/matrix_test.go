@@ -34,10 +34,10 @@ func permissions() (operations, scopes []documentedRight) {
 
 var roles = []string{state.RoleOwner, state.RoleAdmin, state.RoleMember, state.RoleViewer}
 
-// docs/permissions.md says what the code's tables say, row by row.
+// docs/identify/accounts.md says what the code's tables say, row by row.
 func TestPermissionsDocument_IsTheTable(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/permissions.md")
+	text, err := os.ReadFile("../docs/identify/accounts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,9 @@ func TestPermissionsDocument_IsTheTable(t *testing.T) {
 		row(p, "")
 	}
 	var got []string
-	for _, line := range strings.Split(string(text), "\n") {
+	_, section, _ := strings.Cut(string(text), "\n## Permissions\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, line := range strings.Split(section, "\n") {
 		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| ---") && !strings.Contains(line, "| owner |") {
 			got = append(got, line)
 		}

@@ -196,7 +196,7 @@ func (l *Limiter) noteCleanShutdown() error {
 }
 
 // asidePrefix begins the name of a records file that an earlier release set aside. That release kept a downgrade possible while
-// the cluster's feature level was below 4 (see docs/upgrade.md). At shutdown, it renamed its records file and left one in the
+// the cluster's feature level was below 4 (see docs/operate/nodes.md#upgrading). At shutdown, it renamed its records file and left one in the
 // older format under table.RecordsName. The prefix is followed by the number of the process (its incarnation), so that the file can be
 // ignored if another process has run since.
 const asidePrefix = table.RecordsName + "-"

@@ -10,7 +10,7 @@
 // authenticated under the cluster secret before any of its data is trusted.
 //
 // A node that cannot trust its disk exits with code 3 and relies on a supervisor to restart it. [NeedsOperator] identifies the
-// failures that a restart does not fix. docs/runbook.md describes each failure and its remedy.
+// failures that a restart does not fix. docs/operate/runbook.md describes each failure and its remedy.
 //
 // Package authapi handles the payloads of the public API. This package only implements the small interfaces that authapi needs.
 //

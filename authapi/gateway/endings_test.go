@@ -146,7 +146,7 @@ func TestEndings(t *testing.T) {
 
 func TestEndings_AreThoseOfTheManual(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/charges.md")
+	page, err := os.ReadFile("../../docs/sell/charges.md")
 	_, table, found := strings.Cut(string(page), "| what happened | the request pays |\n| --- | --- |\n")
 	if !found {
 		t.Fatalf("the manual has no table of charges: %v", err)

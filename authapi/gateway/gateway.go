@@ -1,7 +1,7 @@
 // Package gateway passes requests and WebSockets on to upstreams.
 //
 // Start with [Gateway.Configure], then proxy.go for a request's way, outgoing.go for its headers and exchange.go for attempts. A
-// request arrives here after the edge has admitted it. docs/gateway.md describes what users see.
+// request arrives here after the edge has admitted it. docs/protect/gateway.md describes what users see.
 //
 // # Requests
 //

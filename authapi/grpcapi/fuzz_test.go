@@ -88,7 +88,7 @@ func FuzzCheck(f *testing.F) {
 	})
 }
 
-// The rule that counts a descriptor is the one that docs/envoy.md says, by a plain search.
+// The rule that counts a descriptor is the one that docs/protect/envoy.md says, by a plain search.
 func TestShouldRateLimit_RulesAsDocumented(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()

@@ -7,7 +7,7 @@ import (
 	"sluice/authapi/policy/price"
 )
 
-// This file decides what a request pays. "What a request pays" in docs/charges.md says the same to users.
+// This file decides what a request pays. "What a request pays" in docs/sell/charges.md says the same to users.
 //
 // A rate protects the service, so an admitted request spends it even if it fails. A quota or a balance pays for what
 // the customer got.

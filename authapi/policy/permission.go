@@ -104,7 +104,7 @@ var roleScopes = [...]RoleGrant{
 
 // RoleGrant is a class of scopes and the roles that have them.
 type RoleGrant struct {
-	Name  string // in docs/permissions.md
+	Name  string // in docs/identify/accounts.md#permissions
 	Roles []string
 }
 

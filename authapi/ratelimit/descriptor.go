@@ -51,7 +51,7 @@ func (d *DescriptorStatus) Over() bool {
 var ErrDescriptor = errors.New("invalid descriptors")
 
 // LimitDescriptors spends from the limits of all descriptors. If one is over its limit, over is true, and it spends only
-// hits that are charged after the response (docs/charges.md).
+// hits that are charged after the response (docs/sell/charges.md).
 // Shadow policies are charged separately, after the others have let the request pass. A domain without rules limits nothing,
 // even if its descriptors carry limits.
 //

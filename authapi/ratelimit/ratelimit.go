@@ -1,7 +1,7 @@
 // Package ratelimit keeps limits for callers' own keys: the check API, Envoy's descriptors and Gubernator's API.
 //
 // Start with check.go, [Service.LimitDescriptors] and [Service.GetRateLimits]. Package grpcapi serves the last two over gRPC.
-// docs/check-api.md, docs/envoy.md and docs/gubernator.md describe what callers may rely on.
+// docs/protect/from-code.md#the-check-api, docs/protect/envoy.md and docs/protect/gubernator.md describe what callers may rely on.
 //
 // The buckets of a caller with an API key are named with its organization, so organizations cannot spend from each other's
 // limits. If the limiter cannot decide one part of a call, the whole call fails and the other parts are refunded. An error in a

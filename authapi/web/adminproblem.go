@@ -8,7 +8,7 @@ type AdminProblem struct {
 	Title  string `json:"title"`
 	Status int    `json:"status"`
 	Detail string `json:"detail,omitempty"`
-	Code   string `json:"code"` // one of docs/errors.md
+	Code   string `json:"code"` // one of docs/reference/errors.md
 	// Errors lists every mistake in the settings.
 	Errors []AdminFieldError `json:"errors,omitempty"`
 }
@@ -25,7 +25,7 @@ type AdminFieldError struct {
 // Error returns the code and the detail, for logs.
 func (p *AdminProblem) Error() string { return p.Code + ": " + p.Detail }
 
-// NewAdminProblem returns a problem of the admin API. The code is one of docs/errors.md.
+// NewAdminProblem returns a problem of the admin API. The code is one of docs/reference/errors.md.
 func NewAdminProblem(status int, code, detail string) *AdminProblem {
 	return &AdminProblem{Type: "about:blank", Title: http.StatusText(status), Status: status, Code: code, Detail: detail}
 }

@@ -15,7 +15,7 @@ import (
 	"sluice/bench/internal/report"
 )
 
-// These must agree with the settings in docs/bench.md.
+// These must agree with the settings in docs/operate/bench.md.
 const (
 	plan          = "bench"
 	ratePath      = "/bench/rate"
@@ -76,7 +76,7 @@ func (s *session) prepare(ctx context.Context) (err error) {
 			return fmt.Errorf("make the bench's organization a seller: %w", err)
 		}
 		if err := s.fixture.Operate(ctx, path+"/plan", object{"plan": plan}, nil); err != nil {
-			return fmt.Errorf("set the plan, which needs the settings in docs/bench.md: %w", err)
+			return fmt.Errorf("set the plan, which needs the settings in docs/operate/bench.md: %w", err)
 		}
 	}
 	if _, s.manager, err = s.newKey(ctx, "balances:manage", "balances:read", "balances:spend", "tokens:introspect"); err != nil {
@@ -104,7 +104,7 @@ func (s *session) newCustomer(ctx context.Context) error {
 	var made struct{ ID string }
 	body := object{"policy": creditsPolicy, "organization_id": s.Organization, "key_id": id}
 	if err := s.api.Do(ctx, http.MethodPost, "/api/v1/balances", s.manager, body, &made); err != nil {
-		return fmt.Errorf("make a balance, which needs a seller and the settings in docs/bench.md: %w", err)
+		return fmt.Errorf("make a balance, which needs a seller and the settings in docs/operate/bench.md: %w", err)
 	}
 	s.customer, s.balance = secret, "/api/v1/balances/"+made.ID
 	return nil

@@ -7,7 +7,7 @@
 //   - [Start] measures the start of a cluster that holds many keys.
 //
 // A machine's speed drifts. So a measurement alternates with its reference, and reports the median of the rounds' ratios. The
-// client shares the machine with the servers, so processor time says more than throughput. docs/bench.md explains the method.
+// client shares the machine with the servers, so processor time says more than throughput. docs/operate/bench.md explains the method.
 package scale
 
 import (

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestRunbook_HasEveryAlert checks that each alert says what to do, and links to a heading of docs/runbook.md.
+// TestRunbook_HasEveryAlert checks that each alert says what to do, and links to a heading of docs/operate/runbook.md.
 func TestRunbook_HasEveryAlert(t *testing.T) {
 	t.Parallel()
 	read := func(file string) string {
@@ -19,10 +19,10 @@ func TestRunbook_HasEveryAlert(t *testing.T) {
 		return string(text)
 	}
 	var anchors []string
-	for _, m := range regexp.MustCompile(`(?m)^##+ (.+)$`).FindAllStringSubmatch(read("../../docs/runbook.md"), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^##+ (.+)$`).FindAllStringSubmatch(read("../../docs/operate/runbook.md"), -1) {
 		anchors = append(anchors, strings.NewReplacer(" ", "-", "'", "", ",", "").Replace(strings.ToLower(m[1])))
 	}
-	const home = "https://docs.example.com/sluice/runbook.md"
+	const home = "https://docs.example.com/sluice/operate/runbook.md"
 	advice := regexp.MustCompile(`action: ".+"\s+runbook_url: "` + regexp.QuoteMeta(home) + `#(.+)"`)
 	alerts := strings.Split(read("../../deploy/prometheus/alerts.yml"), "- alert: ")[1:]
 	if len(alerts) < 20 {

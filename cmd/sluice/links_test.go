@@ -23,7 +23,7 @@ var (
 	markdownHeading = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	notInAnchor     = regexp.MustCompile(`[^\pL\pN _-]`)
 	// Alerts and the dashboard name pages by a URL that the operator replaces.
-	namedPage    = regexp.MustCompile(`docs(?:\.example\.com/sluice)?/([\w-]+\.md(?:#[\w-]+)?)`)
+	namedPage    = regexp.MustCompile(`docs(?:\.example\.com/sluice)?/([\w/-]+\.md(?:#[\w-]+)?)`)
 	shellQuote   = regexp.MustCompile(`'[^'\n]*'|"[^"$\n]*"`)
 	shellCommand = regexp.MustCompile(`(?m)(?:^|[$(|;&]|sudo(?: -u \w+)?|go run) *(?:\w+=\S+ +)*(?:\./|\./cmd/)?sluice +([^\n|;&)<>#]*)`)
 	commandWord  = regexp.MustCompile(`^[a-z][a-z-]*$`)
@@ -119,15 +119,23 @@ func TestDocs_LinksLeadSomewhere(t *testing.T) {
 
 func TestDocs_IndexHasEveryPage(t *testing.T) {
 	t.Parallel()
-	const index = "docs/README.md"
 	texts := allTexts(t)
-	listed := append(linksOf(index, texts[index]), index)
-	for name := range texts {
-		if path.Dir(name) == "docs" && path.Ext(name) == ".md" && !slices.Contains(listed, name) {
+	for name, text := range texts {
+		if !strings.HasPrefix(name, "docs/") || path.Ext(name) != ".md" || strings.HasPrefix(text, movedTitle) {
+			continue
+		}
+		index := path.Join(path.Dir(name), "README.md") // each API lists its own pages
+		if index == name || texts[index] == "" {
+			index = "docs/README.md"
+		}
+		if name != index && !slices.Contains(linksOf(index, texts[index]), name) {
 			t.Errorf("%s does not list %s", index, name)
 		}
 	}
 }
+
+// movedTitle begins a file that only points to a page's new place.
+const movedTitle = "# Moved\n"
 
 // codeOf returns the shell commands of a page's fences, and its code spans.
 func codeOf(text string) (code []string) {

@@ -71,7 +71,7 @@ func errorCodes(t *testing.T) map[string][]string {
 // The sources give the codes and their statuses. The explanations are written in the page.
 func TestErrors_AsDocumented(t *testing.T) {
 	t.Parallel()
-	const page = "../../docs/errors.md"
+	const page = "../../docs/reference/errors.md"
 	statusOf, textOf := map[string]string{}, map[string]string{}
 	for section := range strings.SplitSeq(docstest.List(t, page, "errors"), "\n## ") {
 		entries := strings.Split(section, "\n### ")
@@ -87,7 +87,7 @@ func TestErrors_AsDocumented(t *testing.T) {
 			status = known[0]
 		}
 		if status == "" || textOf[code] == "" {
-			t.Errorf("explain %s in docs/errors.md, under its status", code)
+			t.Errorf("explain %s in docs/reference/errors.md, under its status", code)
 		}
 		sections[status] += fmt.Sprintf("### %s\n%s\n\n", code, textOf[code])
 	}
@@ -120,7 +120,7 @@ func codesSchema(t *testing.T, codes []string, statusOf, textOf map[string]strin
 // The sources give the events. If a name does not explain itself, the page has a note after it.
 func TestEvents_AsDocumented(t *testing.T) {
 	t.Parallel()
-	const page = "../../docs/audit.md"
+	const page = "../../docs/reference/events.md"
 	notes := map[string]string{}
 	for entry := range strings.SplitSeq(docstest.List(t, page, "events"), "\n- `") {
 		name, note, _ := strings.Cut(entry, "`")
@@ -166,5 +166,5 @@ func TestCommands_AsDocumented(t *testing.T) {
 		}
 		fmt.Fprintf(&list, "- **`%s`**%s: %s\n", command.Name, strings.TrimSuffix(" ("+strings.Join(below, ", ")+")", " ()"), command.Help)
 	}
-	docstest.Check(t, "../../docs/commands.md", "commands", list.String())
+	docstest.Check(t, "../../docs/reference/commands.md", "commands", list.String())
 }

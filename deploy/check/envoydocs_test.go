@@ -19,10 +19,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// What docs/envoy.md says to Envoy is valid by Envoy's own messages and their rules.
+// What docs/protect/envoy.md says to Envoy is valid by Envoy's own messages and their rules.
 func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../../docs/envoy.md")
+	doc, err := os.ReadFile("../../docs/protect/envoy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

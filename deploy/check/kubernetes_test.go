@@ -221,7 +221,7 @@ func TestKubernetes(t *testing.T) {
 
 // TestChart_Manual runs the manual's command, without a Kubernetes cluster.
 func TestChart_Manual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/deploy.md")
+	page, err := os.ReadFile("../../docs/operate/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,7 @@
-# Alert rules for a Sluice cluster, for Prometheus 2.x. docs/metrics.md explains the metrics; the admin listener of each node
+# Alert rules for a Sluice cluster, for Prometheus 2.x. docs/reference/metrics.md explains the metrics; the admin listener of each node
 # (admin.listen) serves them at /metrics. The severity "page" means act now, and "ticket" means today. action says what to do.
 #
-# runbook_url links to the procedure in docs/runbook.md. Replace the example with the address at which you read docs/, here and in alerts_test.yml:
+# runbook_url links to the procedure in docs/operate/runbook.md. Replace the example with the address at which you read docs/, here and in alerts_test.yml:
 #     sed -i 's|https://docs.example.com/sluice|https://YOURS|' deploy/prometheus/*.yml deploy/grafana/sluice.json
 #
 # Check after a change:
@@ -21,7 +21,7 @@ groups:
           summary: "Units were admitted beyond a limit"
           description: "{{ $value | humanize }} units beyond limits in ten minutes, by the node that found most."
           action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # Clients were refused though the cluster had more than a tenth of their limit left: shares do not get to where the
       # traffic is. Only windows in which somebody was refused count.
@@ -36,7 +36,7 @@ groups:
           summary: "Clients are refused while part of their limit is left"
           description: "On average {{ $value | humanizePercentage }} of the limit was left when somebody was refused."
           action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
       # After a power cut, or the removal of a dead node. The losses that any crash causes have the cause "brief", and do not fire this alert.
       - alert: SluiceSharesLost
@@ -48,7 +48,7 @@ groups:
           summary: "Shares of rates are lost"
           description: "Up to {{ $value | humanizePercentage }} of a rate is lost until its window ends. Clients are refused although they keep their limit."
           action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
 
       # The minimum leaves out a single node that is cut off, for which all other nodes are silent.
       - alert: SluiceSharesOutOfReach
@@ -60,7 +60,7 @@ groups:
           summary: "Half or more of a rate is out of reach"
           description: "Nodes that do not answer hold {{ $value | humanizePercentage }} of a rate."
           action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
 
       # Requests wait for another node's share, and long. A request that waits in vain is refused.
       - alert: SluiceLimitWaitsLong
@@ -72,7 +72,7 @@ groups:
           summary: "Requests wait long for shares of other nodes"
           description: "One in a hundred of those that wait takes {{ $value | humanizeDuration }} or more."
           action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The node does not hear the log of the cluster any more: it opens no new window ("strict": clients get 503), or goes on by
       # its base shares ("available": limits may be exceeded by them).
@@ -85,7 +85,7 @@ groups:
           summary: "{{ $labels.instance }} is cut off from the cluster's log"
           description: "The horizon is {{ $value | humanizeDuration }} ahead of its clock."
           action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A clock is half a second off, which is half of what limits.max_clock_skew allows by default; beyond that the node is
       # unready and does not lead.
@@ -98,7 +98,7 @@ groups:
           summary: "The clock of {{ $labels.instance }} is off"
           description: "It is {{ $value | humanizeDuration }} away from the median of the cluster's clocks."
           action: "Repair that machine's time service: check its servers, UDP port 123, and a virtual machine's host. sluice_clock_peer_offset_seconds compares the nodes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-clock-is-off"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-clock-is-off"
 
       # A node takes no traffic. sluice_check_failing says which check fails, /readyz?verbose on its admin listener why.
       - alert: SluiceNodeNotReady
@@ -110,7 +110,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready"
           description: "Load balancers leave it out, unless it serves in doubt; /readyz?verbose says why."
           action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A node is down, or its admin listener is out of reach. Its shares are out of reach too, until limits.dead_after has
       # passed and a new window begins.
@@ -123,7 +123,7 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "It is down, or its admin listener is out of reach."
           action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
       # A disk that a node writes to is nearly full: the node gives up leading while another can. sluice_storage_level says which volume, 1
       # for low, 2 for critical. With all nodes like that new accounts, keys and sessions are refused.
@@ -136,7 +136,7 @@ groups:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} is nearly full"
           description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
           action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # At this pace of the last six hours a volume comes to its low threshold within a day.
       - alert: SluiceDiskFilling
@@ -151,7 +151,7 @@ groups:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} fills up"
           description: "In a day {{ $value | humanize1024 }}B would be left."
           action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # A node takes no entries of the log: its disk is full, does not answer, or could not be written. It is out of the load balancer as well
       # (SluiceNodeNotReady), and one more node like that may cost the majority.
@@ -167,7 +167,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} stops its writes"
           description: "It is full, does not answer or has failed; the node stands back from leading."
           action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # Writes of the Raft log took so long that the node stood back from leading, more than once: each time writes stood still for some
       # seconds.
@@ -179,9 +179,9 @@ groups:
           summary: "The disk of {{ $labels.instance }} stands still again and again"
           description: "{{ $value | humanize }} times in an hour."
           action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
-      # A queue is full and work is turned away. docs/resources.md says what that means for each.
+      # A queue is full and work is turned away. docs/operate/sizing.md says what that means for each.
       - alert: SluiceQueueFull
         expr: rate(sluice_queue_rejected_total{queue!="shadow_decisions"}[5m]) > 0
         for: 5m
@@ -190,10 +190,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns work away: {{ $labels.queue }}"
           description: "{{ $value | humanize }} a second."
-          action: "Compare sluice_queue_length with sluice_queue_max. docs/resources.md says what each queue holds, and what to check."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+          action: "Compare sluice_queue_length with sluice_queue_max. docs/operate/sizing.md says what each queue holds, and what to check."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
-      # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/metrics.md
+      # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/reference/metrics.md
       # lists what can be.
       - alert: SluiceDegraded
         expr: sluice_degraded{check!~"configuration|shares|doubt"} == 1 # these have their own alerts
@@ -204,7 +204,7 @@ groups:
           summary: "{{ $labels.instance }} is degraded: {{ $labels.check }}"
           description: "It goes on; /readyz?verbose says what is wrong."
           action: "Read the lines with [!] in /readyz?verbose."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # Packets came that were made without the cluster's secret (strange), or with it and yet are not understood or not of the
       # node that they name: a node with another secret, versions that do not fit, an address that changed hands, somebody who
@@ -221,7 +221,7 @@ groups:
           summary: "{{ $labels.instance }} refuses packets of other nodes"
           description: "{{ $value | humanize }} packets a second are not understood or not from whom they say."
           action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
       # A certificate ends within two weeks: clients, callers over gRPC, operators or the other nodes will refuse this node then.
       - alert: SluiceCertificateEnds
@@ -239,7 +239,7 @@ groups:
           summary: "A certificate of {{ $labels.instance }} ends soon: {{ $labels.certificate }}"
           description: "It is good for {{ $value | humanizeDuration }}."
           action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
       # Files of a certificate hold nothing that could be used: the one before is in use until it ends.
       - alert: SluiceCertificateFailing
@@ -253,7 +253,7 @@ groups:
           summary: "{{ $labels.instance }} cannot use a certificate that it was given"
           description: "The one before is in use."
           action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
       # Nodes are not let in: another secret, cluster or authority, a certificate that has ended, an address that changed hands.
       - alert: SluicePeerRefused
@@ -265,7 +265,7 @@ groups:
           summary: "{{ $labels.instance }} refuses connections of other nodes: {{ $labels.reason }}"
           description: "{{ $value | humanize }} a second."
           action: "Search the log for 'peer connection refused'. On the other node (sluice_peer_dials_refused_total), search the log for 'peer not reached'. Follow the hint there. If the address is not a node's, close the peer port to it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # The mark, ahead of which no decision may be made, cannot be written: some seconds later the node stops deciding.
       - alert: SluiceMarkFailing
@@ -277,7 +277,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write its mark"
           description: "Decisions stop when the clock reaches it."
           action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # The file that keeps what was spent over a restart is nearly full. What finds no slot counts in this process, and after a
       # restart of this node the share of such buckets is lost for the window (never exceeded).
@@ -290,7 +290,7 @@ groups:
           summary: "The records file of {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} of its slots are in use."
           action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
 
       # There is no room for a counter of each client: newcomers of a policy share cells, and their limits come sooner. Somebody
       # may be flooding with addresses, or there are more clients than limits.max_buckets has room for.
@@ -303,7 +303,7 @@ groups:
           summary: "{{ $labels.instance }} has no room for more counters"
           description: "{{ $value | humanize }} decisions a second are made in shared cells: stricter than they should be."
           action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
 
       # A customer has as many buckets or debts as it may have. It may be flooding, or it has more clients than there is room for.
       - alert: SluiceCustomerFillsRoom
@@ -315,7 +315,7 @@ groups:
           summary: "A customer has filled its room on {{ $labels.instance }}"
           description: "Its requests that need more may be refused. Other customers are not affected."
           action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-customer-fills-the-memory"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-customer-fills-the-memory"
 
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
@@ -328,7 +328,7 @@ groups:
           summary: "{{ $labels.instance }} has no new backup"
           description: "The newest is {{ $value | humanizeDuration }} old."
           action: "Search the log for 'backup failed' (sluice_backup_failures_total). Check backup.dir, backup.key_file and that there is a leader. The node retries within five minutes (sluice_backup_last_success_timestamp_seconds); meanwhile run sluice backup."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#backups-fail"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#backups-fail"
 
       # With on_failure = "serve", a node goes on without a leader, or spends shares that are lost or out of reach.
       - alert: SluiceServesInDoubt
@@ -342,7 +342,7 @@ groups:
             Limits may be exceeded since {{ $value | humanizeTimestamp }}. Units admitted in doubt since the node started:
             {{ range printf "sluice_doubt_admitted_units_total{job=%q,instance=%q}" $labels.job $labels.instance | query }}{{ .Value | humanize }}{{ end }}.
           action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # No node leads: nothing can be written anywhere, and within limits.lease no new window opens.
       - alert: SluiceNoLeader
@@ -355,7 +355,7 @@ groups:
           summary: "The cluster has no leader"
           description: "No node of {{ $labels.job }} leads: nothing can be written."
           action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#the-majority-is-lost"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-majority-is-lost"
 
       # The lead moves again and again: each time writes wait for an election.
       - alert: SluiceLeaderUnstable
@@ -367,7 +367,7 @@ groups:
           summary: "The leader changes again and again"
           description: "{{ $value | humanize }} changes in 15 minutes."
           action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The leader gets no answer from a member. The cluster goes on, with one less to lose.
       - alert: SluiceMemberSilent
@@ -380,7 +380,7 @@ groups:
           summary: "Member {{ $labels.peer }} does not answer the leader"
           description: "It has been silent for {{ $value | humanizeDuration }}."
           action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
       # One more voter lost, and nothing can be written.
       - alert: SluiceQuorumAtRisk
@@ -394,7 +394,7 @@ groups:
           summary: "The cluster cannot lose another voter"
           description: "{{ $value }} voters answer."
           action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
       # Gossip sees fewer nodes than the cluster has: one is down, or its gossip port (UDP and TCP) is out of reach.
       - alert: SluiceMembersMissing
@@ -407,7 +407,7 @@ groups:
           summary: "{{ $labels.instance }} misses members of the cluster"
           description: "It sees {{ $value }} by gossip, itself included."
           action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
       # A node is far behind what the cluster has committed: what is new there (a revoked key) it may not know yet.
       - alert: SluiceReplicationLags
@@ -420,7 +420,7 @@ groups:
           summary: "{{ $labels.instance }} lags behind"
           description: "It is {{ $value | humanize }} entries behind."
           action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # A node could not confirm for a while that its state is up to date. After auth.max_staleness it refuses credentials (or serves on, with
       # auth.on_stale = "serve").
@@ -434,7 +434,7 @@ groups:
           summary: "The state of {{ $labels.instance }} may be old"
           description: "Its age is {{ $value | humanizeDuration }}; -1s: it was never confirmed."
           action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A node goes by older settings than the cluster's newest: they do not go with its own configuration. Its log says why.
       - alert: SluiceSettingsBehind
@@ -447,7 +447,7 @@ groups:
           summary: "{{ $labels.instance }} goes by old settings"
           description: "The newest version is {{ $value }}."
           action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A node was told to read its configuration again and took over nothing of it. It goes on with the one before; with a mistake in
       # its files it does not start again.
@@ -461,7 +461,7 @@ groups:
           summary: "{{ $labels.instance }} has not taken over its configuration"
           description: "It goes on with the one before, and may not start again."
           action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # Nodes of one cluster run different versions for longer than an upgrade should take.
       - alert: SluiceVersionsDiffer
@@ -474,7 +474,7 @@ groups:
           summary: "The nodes run different versions"
           description: "{{ $value }} versions run side by side."
           action: "Finish the upgrade, or roll it back."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upgrade-has-gone-wrong"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upgrade-has-gone-wrong"
 
       # Writing to the log takes long: every write of every client waits for the disks of a majority. This is the early
       # warning. A node that steps aside for its disk raises SluiceNodeNotReady, and slow disks on most nodes raise SluiceDegraded.
@@ -488,7 +488,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} is slow"
           description: "One in a hundred writes to the log takes {{ $value | humanizeDuration }} or more."
           action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk. If the cluster's status names a slow disk, restart no other node."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The log grows and no snapshot is taken: a restart reads all of it, and the disk fills. (raft.snapshot_threshold is 8192 by default; with
       # a far greater one raise the figure here.)
@@ -502,7 +502,7 @@ groups:
           summary: "{{ $labels.instance }} takes no snapshots"
           description: "{{ $value | humanize }} entries came since the last one."
           action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # Writes of clients are refused (503) or end without a known outcome, and not only in the second of an election.
       - alert: SluiceWritesFailing
@@ -515,7 +515,7 @@ groups:
           summary: "Writes through {{ $labels.instance }} fail"
           description: "{{ $value | humanize }} a second are refused or of unknown outcome."
           action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
       # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.) Health checks are left out:
       # SluiceNodeNotReady covers their 503s, and their 200s would hide the clients' errors.
@@ -530,7 +530,7 @@ groups:
           summary: "{{ $labels.instance }} answers with errors"
           description: "{{ $value | humanizePercentage }} of the requests get 500 or 503."
           action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
       # Forward-auth checks are slow, and each request of every client waits for one.
       - alert: SluiceVerifySlow
@@ -543,7 +543,7 @@ groups:
           summary: "Checks at {{ $labels.instance }} are slow"
           description: "One in a hundred takes {{ $value | humanizeDuration }} or more."
           action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The queue for hashing passwords is full: people who sign in get 503.
       - alert: SluicePasswordsRejected
@@ -556,7 +556,7 @@ groups:
           summary: "Sign-ins at {{ $labels.instance }} are refused"
           description: "{{ $value | humanize }} a second find the queue full."
           action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#too-many-sign-ins"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#too-many-sign-ins"
 
       # Connections are closed since their address has too many (http.max_connections_per_address).
       - alert: SluiceConnectionsRefused
@@ -569,7 +569,7 @@ groups:
           summary: "{{ $labels.instance }} refuses connections"
           description: "{{ $value | humanize }} a second are closed, since their address has too many."
           action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-load-balancer-gets-errors"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
 
       # Envoy asks about descriptors that no rule counts: they pass. A misspelt domain or entry looks like this.
       - alert: SluiceDescriptorsUnmatched
@@ -582,7 +582,7 @@ groups:
           summary: "Descriptors pass that no rule counts"
           description: "{{ $value | humanize }} a second, by their {{ $labels.reason }}."
           action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # An upstream of a gateway route is left out after failures; the route's others take its requests.
       - alert: SluiceUpstreamDown
@@ -595,7 +595,7 @@ groups:
           summary: "{{ $labels.instance }} leaves out {{ $labels.upstream }}"
           description: "An upstream of route {{ $labels.route }} failed and is tried again from time to time."
           action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
 
       # All upstreams of a gateway route are left out: clients get 502.
       - alert: SluiceRouteDown
@@ -608,7 +608,7 @@ groups:
           summary: "Route {{ $labels.route }} has no upstream at {{ $labels.instance }}"
           description: "All its upstreams failed."
           action: "If all nodes report this, check the upstreams. Otherwise check the network from this node to them."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
 
       # Attempts at an upstream fail or time out, though not so many in a row that it is left out.
       - alert: SluiceUpstreamFailing
@@ -622,7 +622,7 @@ groups:
           summary: "{{ $labels.upstream }} fails"
           description: "{{ $value | humanizePercentage }} of the attempts for route {{ $labels.route }} fail or time out."
           action: "Search the log for 'upstream failed'. Check the upstream's log and load, and the route's timeout."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
 
       # The public listener's certificate ends within two weeks.
       - alert: SluiceHTTPCertificateExpiring
@@ -635,7 +635,7 @@ groups:
           summary: "The certificate of {{ $labels.instance }} ends soon"
           description: "The public listener's ends in {{ $value | humanizeDuration }}."
           action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
       # The certificate of the listener for gRPC ends within two weeks.
       - alert: SluiceGRPCCertificateExpiring
@@ -648,7 +648,7 @@ groups:
           summary: "The certificate for gRPC of {{ $labels.instance }} ends soon"
           description: "It ends in {{ $value | humanizeDuration }}."
           action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
       # The files of a certificate hold no pair that can be loaded: an older one is served, until it ends.
       - alert: SluiceListenerCertificateFailing
@@ -661,7 +661,7 @@ groups:
           summary: "A new certificate of {{ $labels.instance }} cannot be loaded"
           description: "An older one is served."
           action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
       # The process has nearly as many files and connections open as it may.
       - alert: SluiceFileDescriptors
@@ -674,7 +674,7 @@ groups:
           summary: "{{ $labels.instance }} runs out of file descriptors"
           description: "{{ $value | humanizePercentage }} are in use."
           action: "Raise the unit's LimitNOFILE to sluice_files_needed, and restart. If clients leave connections open (sluice_http_connections), lower http.idle_timeout or http.max_connections."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # Spans are lost: the collector does not take them, or not fast enough. Requests do not wait for it.
       - alert: SluiceSpansDropped
@@ -687,7 +687,7 @@ groups:
           summary: "{{ $labels.instance }} loses spans"
           description: "{{ $value | humanize }} a second ({{ $labels.reason }})."
           action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # The cluster seals under a key that this node does not hold: it does not start again.
       - alert: SluiceSecretsKeyMissing
@@ -699,7 +699,7 @@ groups:
           summary: "{{ $labels.instance }} does not hold the key for secrets at rest"
           description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
           action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
       # Something is sealed under a key that the leader does not hold.
       - alert: SluiceSecretsUnopenable
@@ -711,7 +711,7 @@ groups:
           summary: "Secrets at rest cannot be opened"
           description: "{{ $value }} records are sealed under a key that the leader does not hold."
           action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
       # There are several keys for secrets at rest, and the leader does not come to the point where one is enough. It takes a minute or two, and
       # longer with millions of records.
@@ -724,7 +724,7 @@ groups:
           summary: "Secrets at rest are still sealed under an old key"
           description: "There are {{ $value }} keys, and the leader has not found that one is enough."
           action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
       # A rotation of the key for secrets at rest was begun and not brought to its end.
       - alert: SluiceSecretsKeyLeft
@@ -736,7 +736,7 @@ groups:
           summary: "{{ $labels.instance }} still holds an old key for secrets at rest"
           description: "It holds {{ $value }} keys."
           action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
       # Requests go on, and the node is ready, so nothing else shows the loss. The alert ends after an hour.
       - alert: SluiceAllowancesLost
@@ -747,7 +747,7 @@ groups:
           summary: "A node has lost its allowances of quotas"
           description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
           action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#allowances-are-lost"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
 
       # Requests go on, so nothing else shows that invoices will be too low.
       - alert: SluiceUsageLost
@@ -759,7 +759,7 @@ groups:
           summary: "{{ $labels.instance }} loses usage counts"
           description: "Its journal or its disk is full."
           action: "Free space in data_dir. If sluice_usage_journal_bytes is at 256 MiB, the node cannot write to the cluster: see sluice cluster status. Lost counts do not return."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
       # A node sends at 128 MiB at the latest, and loses counts at 256 MiB.
       - alert: SluiceUsageUnsent
@@ -771,7 +771,7 @@ groups:
           summary: "{{ $labels.instance }} cannot send its usage counts"
           description: "Its journal is more than half full."
           action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # Every node reports the same queues. The minimum ignores a node that is behind.
       - alert: SluiceWebhookDelayed
@@ -783,7 +783,7 @@ groups:
           summary: "A webhook's events are not delivered"
           description: "Its receiver is down, refuses an event or is too slow. The events wait."
           action: "sluice webhook list names the receiver and the error. Repair the receiver; delivery resumes automatically."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-webhook-fails"
 
       - alert: SluiceWebhookDropsEvents
         expr: time() - max by (job) (sluice_webhook_last_drop_timestamp_seconds > 0) < 3600
@@ -793,4 +793,4 @@ groups:
           summary: "A webhook has missed events"
           description: "Its queue was full."
           action: "sluice webhook list names the receiver. Repair it, then give it the missed events from the audit log."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-webhook-fails"

@@ -176,7 +176,7 @@ tests:
               summary: "Units were admitted beyond a limit"
               description: "2 units beyond limits in ten minutes, by the node that found most."
               action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceLimitUnused
         exp_alerts:
@@ -185,7 +185,7 @@ tests:
               summary: "Clients are refused while part of their limit is left"
               description: "On average 25% of the limit was left when somebody was refused."
               action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceLimitWaitsLong
         exp_alerts:
@@ -194,7 +194,7 @@ tests:
               summary: "Requests wait long for shares of other nodes"
               description: "One in a hundred of those that wait takes 15ms or more."
               action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceHorizonPassed
         exp_alerts:
@@ -203,7 +203,7 @@ tests:
               summary: "a is cut off from the cluster's log"
               description: "The horizon is -2s ahead of its clock."
               action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceClockSkew
         exp_alerts:
@@ -212,7 +212,7 @@ tests:
               summary: "The clock of a is off"
               description: "It is 800ms away from the median of the cluster's clocks."
               action: "Repair that machine's time service: check its servers, UDP port 123, and a virtual machine's host. sluice_clock_peer_offset_seconds compares the nodes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-clock-is-off"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-clock-is-off"
       - eval_time: 30m
         alertname: SluiceNodeNotReady
         exp_alerts:
@@ -221,7 +221,7 @@ tests:
               summary: "a is not ready"
               description: "Load balancers leave it out, unless it serves in doubt; /readyz?verbose says why."
               action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceNodeDown
         exp_alerts:
@@ -230,7 +230,7 @@ tests:
               summary: "b cannot be scraped"
               description: "It is down, or its admin listener is out of reach."
               action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceDegraded
         exp_alerts:
@@ -239,7 +239,7 @@ tests:
               summary: "a is degraded: gossip"
               description: "It goes on; /readyz?verbose says what is wrong."
               action: "Read the lines with [!] in /readyz?verbose."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceGossipRefused
         exp_alerts:
@@ -248,7 +248,7 @@ tests:
               summary: "a refuses packets of other nodes"
               description: "1 packets a second are not understood or not from whom they say."
               action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceMarkFailing
         exp_alerts:
@@ -257,7 +257,7 @@ tests:
               summary: "a cannot write its mark"
               description: "Decisions stop when the clock reaches it."
               action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceRecordsFull
         exp_alerts:
@@ -266,7 +266,7 @@ tests:
               summary: "The records file of a is nearly full"
               description: "97.66% of its slots are in use."
               action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
         alertname: SluiceBucketsFull
         exp_alerts:
@@ -275,7 +275,7 @@ tests:
               summary: "a has no room for more counters"
               description: "1 decisions a second are made in shared cells: stricter than they should be."
               action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
         alertname: SluiceCustomerFillsRoom
         exp_alerts:
@@ -284,7 +284,7 @@ tests:
               summary: "A customer has filled its room on a"
               description: "Its requests that need more may be refused. Other customers are not affected."
               action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-customer-fills-the-memory"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-customer-fills-the-memory"
       - eval_time: 30m
         alertname: SluiceBackupOld
         exp_alerts:
@@ -293,7 +293,7 @@ tests:
               summary: "a has no new backup"
               description: "The newest is 2d 0h 16m 40s old."
               action: "Search the log for 'backup failed' (sluice_backup_failures_total). Check backup.dir, backup.key_file and that there is a leader. The node retries within five minutes (sluice_backup_last_success_timestamp_seconds); meanwhile run sluice backup."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#backups-fail"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#backups-fail"
       - eval_time: 30m
         alertname: SluiceDiskLow
         exp_alerts:
@@ -302,7 +302,7 @@ tests:
               summary: "The raft volume of a is nearly full"
               description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
               action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 31m
         alertname: SluiceDiskFilling
         exp_alerts:
@@ -311,7 +311,7 @@ tests:
               summary: "The state volume of b fills up"
               description: "In a day 55.31MiB would be left."
               action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceDiskStopsWrites
         exp_alerts:
@@ -320,13 +320,13 @@ tests:
               summary: "The disk of a stops its writes"
               description: "It is full, does not answer or has failed; the node stands back from leading."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
           - exp_labels: {instance: c, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of c stops its writes"
               description: "It is full, does not answer or has failed; the node stands back from leading."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceDiskStalls
         exp_alerts:
@@ -335,7 +335,7 @@ tests:
               summary: "The disk of a stands still again and again"
               description: "30 times in an hour."
               action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceQueueFull
         exp_alerts:
@@ -343,8 +343,8 @@ tests:
             exp_annotations:
               summary: "a turns work away: argon2"
               description: "1 a second."
-              action: "Compare sluice_queue_length with sluice_queue_max. docs/resources.md says what each queue holds, and what to check."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+              action: "Compare sluice_queue_length with sluice_queue_max. docs/operate/sizing.md says what each queue holds, and what to check."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
   - name: a cluster that is well rings nothing else either
     interval: 1m
     input_series:
@@ -525,7 +525,7 @@ tests:
               summary: "The cluster has no leader"
               description: "No node of sluice leads: nothing can be written."
               action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#the-majority-is-lost"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-majority-is-lost"
       - eval_time: 30m
         alertname: SluiceLeaderUnstable
         exp_alerts:
@@ -534,7 +534,7 @@ tests:
               summary: "The leader changes again and again"
               description: "30 changes in 15 minutes."
               action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceMemberSilent
         exp_alerts:
@@ -543,7 +543,7 @@ tests:
               summary: "Member b does not answer the leader"
               description: "It has been silent for 30m 0s."
               action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceQuorumAtRisk
         exp_alerts:
@@ -552,7 +552,7 @@ tests:
               summary: "The cluster cannot lose another voter"
               description: "2 voters answer."
               action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceMembersMissing
         exp_alerts:
@@ -561,7 +561,7 @@ tests:
               summary: "a misses members of the cluster"
               description: "It sees 2 by gossip, itself included."
               action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceReplicationLags
         exp_alerts:
@@ -570,7 +570,7 @@ tests:
               summary: "b lags behind"
               description: "It is 20k entries behind."
               action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceStateStale
         exp_alerts:
@@ -579,7 +579,7 @@ tests:
               summary: "The state of a may be old"
               description: "Its age is 9s; -1s: it was never confirmed."
               action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceSettingsBehind
         exp_alerts:
@@ -588,7 +588,7 @@ tests:
               summary: "a goes by old settings"
               description: "The newest version is 4."
               action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceReloadFailed
         exp_alerts:
@@ -597,7 +597,7 @@ tests:
               summary: "a has not taken over its configuration"
               description: "It goes on with the one before, and may not start again."
               action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceLogSlow
         exp_alerts:
@@ -606,7 +606,7 @@ tests:
               summary: "The disk of a is slow"
               description: "One in a hundred writes to the log takes 475ms or more."
               action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk. If the cluster's status names a slow disk, restart no other node."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 40m
         alertname: SluiceNoSnapshot
         exp_alerts:
@@ -615,7 +615,7 @@ tests:
               summary: "a takes no snapshots"
               description: "300k entries came since the last one."
               action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceWritesFailing
         exp_alerts:
@@ -624,7 +624,7 @@ tests:
               summary: "Writes through a fail"
               description: "1 a second are refused or of unknown outcome."
               action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
       - eval_time: 30m
         alertname: SluiceErrors
         exp_alerts:
@@ -633,7 +633,7 @@ tests:
               summary: "a answers with errors"
               description: "10% of the requests get 500 or 503."
               action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
       - eval_time: 30m
         alertname: SluiceVerifySlow
         exp_alerts:
@@ -642,7 +642,7 @@ tests:
               summary: "Checks at a are slow"
               description: "One in a hundred takes 95ms or more."
               action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluicePasswordsRejected
         exp_alerts:
@@ -651,7 +651,7 @@ tests:
               summary: "Sign-ins at a are refused"
               description: "1 a second find the queue full."
               action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#too-many-sign-ins"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#too-many-sign-ins"
       - eval_time: 30m
         alertname: SluiceConnectionsRefused
         exp_alerts:
@@ -660,7 +660,7 @@ tests:
               summary: "a refuses connections"
               description: "2 a second are closed, since their address has too many."
               action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-load-balancer-gets-errors"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
       - eval_time: 30m
         alertname: SluiceDescriptorsUnmatched
         exp_alerts:
@@ -669,7 +669,7 @@ tests:
               summary: "Descriptors pass that no rule counts"
               description: "1 a second, by their domain."
               action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceUpstreamDown
         exp_alerts:
@@ -678,7 +678,7 @@ tests:
               summary: "a leaves out http://u"
               description: "An upstream of route orders failed and is tried again from time to time."
               action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceRouteDown
         exp_alerts:
@@ -687,7 +687,7 @@ tests:
               summary: "Route orders has no upstream at a"
               description: "All its upstreams failed."
               action: "If all nodes report this, check the upstreams. Otherwise check the network from this node to them."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceUpstreamFailing
         exp_alerts:
@@ -696,7 +696,7 @@ tests:
               summary: "http://u fails"
               description: "10% of the attempts for route orders fail or time out."
               action: "Search the log for 'upstream failed'. Check the upstream's log and load, and the route's timeout."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceHTTPCertificateExpiring
         exp_alerts:
@@ -705,7 +705,7 @@ tests:
               summary: "The certificate of a ends soon"
               description: "The public listener's ends in 1d 0h 0m 0s."
               action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceGRPCCertificateExpiring
         exp_alerts:
@@ -714,7 +714,7 @@ tests:
               summary: "The certificate for gRPC of a ends soon"
               description: "It ends in 1d 0h 0m 0s."
               action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceListenerCertificateFailing
         exp_alerts:
@@ -723,7 +723,7 @@ tests:
               summary: "A new certificate of a cannot be loaded"
               description: "An older one is served."
               action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceFileDescriptors
         exp_alerts:
@@ -732,7 +732,7 @@ tests:
               summary: "a runs out of file descriptors"
               description: "90% are in use."
               action: "Raise the unit's LimitNOFILE to sluice_files_needed, and restart. If clients leave connections open (sluice_http_connections), lower http.idle_timeout or http.max_connections."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceSpansDropped
         exp_alerts:
@@ -741,7 +741,7 @@ tests:
               summary: "a loses spans"
               description: "1 a second (full)."
               action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
   - name: versions that differ for hours ring
     interval: 4m
     input_series:
@@ -759,7 +759,7 @@ tests:
               summary: "The nodes run different versions"
               description: "2 versions run side by side."
               action: "Finish the upgrade, or roll it back."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upgrade-has-gone-wrong"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upgrade-has-gone-wrong"
   - name: keys for secrets at rest after a rotation that came to its end
     interval: 4m
     input_series:
@@ -804,7 +804,7 @@ tests:
               summary: "b does not hold the key for secrets at rest"
               description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
               action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
       - eval_time: 30m
         alertname: SluiceSecretsUnopenable
         exp_alerts:
@@ -813,7 +813,7 @@ tests:
               summary: "Secrets at rest cannot be opened"
               description: "3 records are sealed under a key that the leader does not hold."
               action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
       - {eval_time: 50m, alertname: SluiceSecretsUnsettled, exp_alerts: []}
       - eval_time: 70m
         alertname: SluiceSecretsUnsettled
@@ -823,7 +823,7 @@ tests:
               summary: "Secrets at rest are still sealed under an old key"
               description: "There are 2 keys, and the leader has not found that one is enough."
               action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
       - {eval_time: 71h, alertname: SluiceSecretsKeyLeft, exp_alerts: []}
       - eval_time: 73h
         alertname: SluiceSecretsKeyLeft
@@ -833,7 +833,7 @@ tests:
               summary: "a still holds an old key for secrets at rest"
               description: "It holds 2 keys."
               action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
   - name: a certificate of the operators' listener rings as the others do
     interval: 1m
     input_series:
@@ -852,7 +852,7 @@ tests:
               summary: "A certificate of a ends soon: admin"
               description: "It is good for 23h 30m 0s."
               action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceCertificateFailing
         exp_alerts:
@@ -861,7 +861,7 @@ tests:
               summary: "a cannot use a certificate that it was given"
               description: "The one before is in use."
               action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
   - name: usage that piles up or is lost rings, and an old loss does not
     interval: 1m
     input_series:
@@ -882,7 +882,7 @@ tests:
               summary: "a loses usage counts"
               description: "Its journal or its disk is full."
               action: "Free space in data_dir. If sluice_usage_journal_bytes is at 256 MiB, the node cannot write to the cluster: see sluice cluster status. Lost counts do not return."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceUsageUnsent
         exp_alerts:
@@ -891,7 +891,7 @@ tests:
               summary: "a cannot send its usage counts"
               description: "Its journal is more than half full."
               action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
   - name: the 503s of health checks are not errors, and their 200s hide none
     interval: 1m
@@ -932,7 +932,7 @@ tests:
               summary: "Shares of rates are lost"
               description: "Up to 100% of a rate is lost until its window ends. Clients are refused although they keep their limit."
               action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
       - {eval_time: 25m, alertname: SluiceSharesLost, exp_alerts: []}
   - name: shares ring if they are out of reach for all nodes
     interval: 1m
@@ -951,7 +951,7 @@ tests:
               summary: "Half or more of a rate is out of reach"
               description: "Nodes that do not answer hold 100% of a rate."
               action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#shares-of-rates-are-lost"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
   - name: lost allowances ring for an hour
     interval: 1m
     input_series:
@@ -970,7 +970,7 @@ tests:
               summary: "A node has lost its allowances of quotas"
               description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
               action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#allowances-are-lost"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
       - eval_time: 75m
         alertname: SluiceAllowancesLost
   - name: a receiver is down until its queue is full, and recovers
@@ -992,7 +992,7 @@ tests:
               summary: "A webhook's events are not delivered"
               description: "Its receiver is down, refuses an event or is too slow. The events wait."
               action: "sluice webhook list names the receiver and the error. Repair the receiver; delivery resumes automatically."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-webhook-fails"
       - {eval_time: 90m, alertname: SluiceWebhookDelayed, exp_alerts: []}
       - {eval_time: 8m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}
       - eval_time: 25m
@@ -1003,7 +1003,7 @@ tests:
               summary: "A webhook has missed events"
               description: "Its queue was full."
               action: "sluice webhook list names the receiver. Repair it, then give it the missed events from the audit log."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-webhook-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-webhook-fails"
       - {eval_time: 90m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}
 
   - name: a node serves in doubt for ten minutes
@@ -1023,7 +1023,7 @@ tests:
               summary: "a serves in doubt"
               description: "Limits may be exceeded since 1970-01-01 00:05:00 +0000 UTC. Units admitted in doubt since the node started: 42."
               action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - {eval_time: 20m, alertname: SluiceServesInDoubt, exp_alerts: []}
 
   # A member that has lost its vote does not endanger the majority.

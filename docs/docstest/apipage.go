@@ -15,12 +15,12 @@ import (
 
 var (
 	notInAnchor = regexp.MustCompile(`[^a-z0-9 _-]`)
-	namedPage   = regexp.MustCompile("`?docs/([a-z-]+\\.md)(#[a-z-]+)?`?")
+	namedPage   = regexp.MustCompile("`?docs/([\\w/-]+\\.md)(#[\\w-]+)?`?")
 )
 
-// Prose turns a description into Markdown for a page in docs. Names of pages become links.
+// Prose turns a description into Markdown for a page in docs. Names of pages become links, which [Check] makes relative.
 func Prose(text string) string {
-	parts := strings.Split(namedPage.ReplaceAllString(text, "[$1]($1$2)"), "`")
+	parts := strings.Split(namedPage.ReplaceAllString(text, "[$1](/docs/$1$2)"), "`")
 	for i := 0; i < len(parts); i += 2 { // outside code spans
 		parts[i] = strings.NewReplacer("<", "&lt;", "*", `\*`).Replace(parts[i])
 	}

@@ -28,7 +28,7 @@ func List(t testing.TB, path, name string) string {
 func Check(t testing.TB, path, name, want string) {
 	t.Helper()
 	before, got, after := split(t, path, name)
-	want = "\n" + strings.TrimSpace(want) + "\n\n"
+	want = "\n" + strings.TrimSpace(relativeLinks(path, want)) + "\n\n"
 	if got == want {
 		return
 	}
@@ -57,6 +57,12 @@ func CheckFile(t testing.TB, path, want string) {
 	if string(got) != want {
 		t.Errorf("%s differs from the code; run `go generate ./docs/docstest`\nonly in the code:\n%s", path, without(want, string(got)))
 	}
+}
+
+// relativeLinks makes the links that begin with /docs/ relative to the page at path, so that they also work in a package.
+func relativeLinks(path, text string) string {
+	_, below, _ := strings.Cut(path, "docs/")
+	return strings.ReplaceAll(text, "](/docs/", "]("+strings.Repeat("../", strings.Count(below, "/")))
 }
 
 func split(t testing.TB, path, name string) (before, list, after string) {

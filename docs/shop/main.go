@@ -1,4 +1,4 @@
-// Shop is the example of docs/selling.md: it sells weather forecasts and a model's answers.
+// Shop is the example of docs/sell/tutorial.md: it sells weather forecasts and a model's answers.
 //
 // It has no database and checks no key. It trusts the X-Auth headers, so customers must reach it only through Sluice.
 package main

@@ -29,7 +29,7 @@ type survey struct {
 
 // remedies holds the advice for each health check. The other checks recover by themselves or fail only as a consequence.
 var remedies = []struct{ check, do string }{
-	{"storage", "check its disk, and make room if it is full (docs/runbook.md); the node resumes automatically"},
+	{"storage", "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically"},
 	{"clock", "repair its time service; the node resumes automatically"},
 	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)"},
 	{"configuration", "correct its configuration and reload it; do not restart it until then"},
@@ -128,7 +128,7 @@ func (v survey) advise() {
 	leads := func(n adminapi.NodeStatus) bool { return v.seen[n.ID].Reply.LeaderID != "" }
 	switch {
 	case running < majority:
-		v.add("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/runbook.md)", majority, v.Voters)
+		v.add("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)", majority, v.Voters)
 	case v.Leader != "" || v.VotersAnswering < majority || slices.ContainsFunc(v.Nodes, leads):
 	case !slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return says(&n, "storage") || says(&n, "clock") }): // these prevent leading
 		v.add("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
@@ -148,7 +148,7 @@ func (v survey) advise() {
 	v.adviseCrowding()
 	v.adviseWebhooks()
 	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
-		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
+		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/operate/runbook.md`)
 	}
 	v.adviseLost()
 	switch {
@@ -171,7 +171,7 @@ func (v survey) adviseAnswering(n *adminapi.NodeStatus) {
 	}
 	for _, r := range remedies {
 		if mentions(n, r.check, consensus.SlowDiskText) || mentions(n, r.check, consensus.StalledDiskText) {
-			v.add(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/runbook.md); the node resumes automatically`, title(n))
+			v.add(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/operate/runbook.md); the node resumes automatically`, title(n))
 		} else if says(n, r.check) {
 			v.add("%s: %s", title(n), r.do)
 		}
@@ -207,7 +207,7 @@ func (v survey) adviseLost() {
 	case v.restorable():
 		v.add("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded")
 	default:
-		v.add("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/runbook.md)")
+		v.add("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/operate/runbook.md)")
 	}
 }
 

@@ -30,7 +30,7 @@ func (a *Server) addCrowding(ctx context.Context, s survey, members []datadir.Me
 // adviseCrowding names only ids, so that no text that a user chose becomes part of a command.
 func (v survey) adviseCrowding() {
 	for _, c := range v.Crowding {
-		v.add("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/runbook.md)", c.Customer.ID)
+		v.add("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/operate/runbook.md)", c.Customer.ID)
 	}
 }
 

@@ -47,7 +47,7 @@ func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (er
 func (v survey) adviseWebhooks() {
 	for _, w := range v.Webhooks {
 		if w.Problem != "" && w.Pending > 0 {
-			v.add("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/runbook.md)", w.Name)
+			v.add("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/operate/runbook.md)", w.Name)
 		}
 	}
 }

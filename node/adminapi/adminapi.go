@@ -2,7 +2,7 @@
 // and the types of its request and its answer.
 //
 // Each [Call] is declared here and nowhere else. The listener serves it, the configuration lets tokens name it, the commands
-// send it, and docs/admin-api.md describes it. The compiler checks that its handler uses the declared types.
+// send it, and docs/reference/admin-api/README.md describes it. The compiler checks that its handler uses the declared types.
 // To add a call, declare it in the file of its subject and give it a route in the package that serves that subject.
 //
 // A call requires the role [Operate] if it changes something or reveals secrets: a backup holds all hashes, an export all

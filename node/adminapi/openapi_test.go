@@ -49,7 +49,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 		t.Errorf("reference/calls.json describes calls that do not exist: %q", calls.Names())
 	}
 	docstest.CheckFile(t, "openapi.json", docstest.JSON(t, doc))
-	docstest.Check(t, "../../docs/admin-api.md", "calls", docstest.APIPage(t, doc))
+	docstest.Check(t, "../../docs/reference/admin-api/README.md", "calls", docstest.APIPage(t, doc))
 }
 
 func (s *schemas) operation(call typedCall, text object) object {

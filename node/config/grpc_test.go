@@ -102,7 +102,7 @@ func TestLoadConfig_GRPCDocuments(t *testing.T) {
 	t.Parallel()
 	block := regexp.MustCompile("(?s)\n```toml\n(.*?)\n```\n")
 	for _, name := range []string{"envoy.md", "gubernator.md"} {
-		doc, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
+		doc, err := os.ReadFile(filepath.Join("..", "..", "docs", "protect", name))
 		if err != nil {
 			t.Fatal(err)
 		}

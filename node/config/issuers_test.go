@@ -64,7 +64,7 @@ func TestIssuers_Problems(t *testing.T) {
 
 func TestIssuers_ExamplesOfThePage(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/issuers.md")
+	page, err := os.ReadFile("../../docs/identify/issuers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

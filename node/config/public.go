@@ -36,7 +36,7 @@ func (c *Config) doorNotes() (notes []string) {
 	for _, e := range c.Auth.Issuers {
 		if e.AdmitsStrangers() {
 			notes = append(notes, fmt.Sprintf("the issuer %s gives tokens with your audience to others too: "+
-				"name a claim that only your callers have in the entry's require (docs/issuers.md)", logging.Quote(e.Issuer)))
+				"name a claim that only your callers have in the entry's require (docs/identify/issuers.md)", logging.Quote(e.Issuer)))
 		}
 	}
 	if c.Auth.Registration != "open" {
@@ -45,7 +45,7 @@ func (c *Config) doorNotes() (notes []string) {
 	passes, readable, writable := c.openToStrangers()
 	if passes && len(c.Auth.Issuers) > 0 {
 		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
-			"close the registration, or name a scope outside scopes.resources in each rule (docs/public.md)")
+			"close the registration, or name a scope outside scopes.resources in each rule (docs/start/one-node.md#open-to-the-public)")
 	}
 	var may []string
 	if len(writable) > 0 {
@@ -56,11 +56,11 @@ func (c *Config) doorNotes() (notes []string) {
 	}
 	if len(may) > 0 {
 		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may %s: `+
-			`set auth.registration = "closed", or name plans in the rules (docs/public.md)`, strings.Join(may, ", and ")))
+			`set auth.registration = "closed", or name plans in the rules (docs/start/one-node.md#open-to-the-public)`, strings.Join(may, ", and ")))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers make a key with any limit: "+
-			"use exempt_organizations if strangers can reach the cluster (docs/public.md)")
+			"use exempt_organizations if strangers can reach the cluster (docs/start/one-node.md#open-to-the-public)")
 	}
 	return notes
 }

@@ -141,5 +141,5 @@ func TestSettings_AsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docstest.Check(t, "../../docs/reference.md", "settings", reference(t, string(example)))
+	docstest.Check(t, "../../docs/reference/settings.md", "settings", reference(t, string(example)))
 }

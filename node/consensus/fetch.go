@@ -45,7 +45,7 @@ func (rp *Replica) fetchSnapshot(into raft.SnapshotStore, peers []string, minInd
 		failures = append(failures, fmt.Sprintf("%s: %v", from, err))
 	}
 	return fmt.Errorf("the snapshots are damaged, and no peer has given one (%s): start this node again while an upgraded member runs, "+
-		`or see "A file is damaged" in docs/runbook.md`, strings.Join(failures, "; "))
+		`or see "A file is damaged" in docs/operate/runbook.md`, strings.Join(failures, "; "))
 }
 
 func (rp *Replica) fetchFrom(into raft.SnapshotStore, from string, minIndex uint64) error {

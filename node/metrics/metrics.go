@@ -8,7 +8,7 @@
 // Two nodes in one process share only those.
 //
 // Names include their unit and never change. Labels have few values, such as policies, outcomes, checks and nodes. A label never
-// identifies a client. docs/metrics.md lists every metric, and a test compares that page with the tables here.
+// identifies a client. docs/reference/metrics.md lists every metric, and a test compares that page with the tables here.
 package metrics
 
 import (

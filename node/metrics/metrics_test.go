@@ -22,7 +22,7 @@ func get(t *testing.T, n *node.Node, path string) string {
 	return nodetest.Text(t, n.HTTPAddr(), path)
 }
 
-// metricsList is the list of docs/metrics.md. It names no types, because a metric's name and labels must tell its type.
+// metricsList is the list of docs/reference/metrics.md. It names no types, because a metric's name and labels must tell its type.
 func metricsList(t *testing.T, e nodetest.Metrics) string {
 	t.Helper()
 	type section struct{ title, subjects, list string }
@@ -59,7 +59,7 @@ func metricsList(t *testing.T, e nodetest.Metrics) string {
 	return out.String()
 }
 
-// What a node of a cluster serves and docs/metrics.md lists is the same, to the word.
+// What a node of a cluster serves and docs/reference/metrics.md lists is the same, to the word.
 func TestMetrics_AsDocumented(t *testing.T) {
 	t.Parallel()
 	issuer := issuertest.Start(t, issuertest.Okta)
@@ -101,7 +101,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 		}
 		return nil
 	})
-	docstest.Check(t, "../../docs/metrics.md", "metrics", metricsList(t, got))
+	docstest.Check(t, "../../docs/reference/metrics.md", "metrics", metricsList(t, got))
 	// No label has as many values as there are clients: a request of a new address adds no sample.
 	count := len(got.Samples)
 	for range 3 {

@@ -108,7 +108,7 @@ func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 	return one(func(s *scrape) float64 { return float64(read(s.Rotation.Sealing())) })
 }
 
-// queues lists this node's queues with their bounds. docs/resources.md describes what happens when each is full.
+// queues lists this node's queues with their bounds. docs/operate/sizing.md describes what happens when each is full.
 func (s *scrape) queues() []authapi.QueueCount {
 	var list []authapi.QueueCount
 	for _, q := range []wait.Count{

@@ -21,7 +21,7 @@ func Notes(entries []Entry) (notes []string) {
 			prefix, group := strings.CutSuffix(pattern, "*")
 			matches := func(name string) bool { return name == pattern || group && strings.HasPrefix(name, prefix) }
 			if !slices.ContainsFunc(known, matches) {
-				notes = append(notes, fmt.Sprintf("%s.events: %q matches no event; docs/audit.md lists the names", Key(i), pattern))
+				notes = append(notes, fmt.Sprintf("%s.events: %q matches no event; docs/reference/events.md lists the names", Key(i), pattern))
 			}
 		}
 	}

@@ -1,6 +1,6 @@
 // Package oauth signs users in through Google, GitHub or an OpenID Connect provider.
 //
-// Start with [Service.Configure], then follow a sign-in through begin.go, callback.go and signin.go. docs/oauth.md describes
+// Start with [Service.Configure], then follow a sign-in through begin.go, callback.go and signin.go. docs/identify/accounts.md#sign-in-with-providers describes
 // what users and operators see.
 //
 // # Unfinished sign-ins

@@ -29,7 +29,7 @@ func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)
 	h, err := readHash(encoded)
 	if err != nil {
-		return "", "must be a hash of argon2id, bcrypt, PBKDF2 or scrypt, in one of the forms of docs/imports.md"
+		return "", "must be a hash of argon2id, bcrypt, PBKDF2 or scrypt, in one of the forms of docs/identify/imports.md"
 	}
 	switch h := h.(type) {
 	case phc:

@@ -105,7 +105,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		}
 	}
 
-	apply(readPage(t, "docs/bench.md").blocks("toml")[0].text)
+	apply(readPage(t, "docs/operate/bench.md").blocks("toml")[0].text)
 	if out, err := benchCommand(t, "accuracy --trials top-up"+admin).CombinedOutput(); err == nil || !strings.Contains(string(out), "trusted_proxies") {
 		t.Errorf("a trial from an untrusted address: %v\n%s", err, out)
 	}

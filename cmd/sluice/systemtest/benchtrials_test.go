@@ -27,7 +27,7 @@ var boundsWhenBusy = map[string]float64{
 	"processor time ÷ that of a rate":       2.5,
 }
 
-// TestBenchAccuracy_Balances_Long runs all trials as docs/bench.md describes them, with real faults. With -v it prints the report.
+// TestBenchAccuracy_Balances_Long runs all trials as docs/operate/bench.md describes them, with real faults. With -v it prints the report.
 func TestBenchAccuracy_Balances_Long(t *testing.T) {
 	// A dead node's slots return after dead_after, so that is short.
 	c := control{startCluster(t, options{variables: []string{"SLUICE_LIMITS__LEASE=6s", "SLUICE_LIMITS__DEAD_AFTER=9s"}}), t}
@@ -36,7 +36,7 @@ func TestBenchAccuracy_Balances_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	upstream, settings, output := fmt.Sprint("127.0.0.1:", port), filepath.Join(t.TempDir(), "trials.toml"), filepath.Join(t.TempDir(), "report.json")
-	writeExample(t, settings, strings.ReplaceAll(readPage(t, "docs/bench.md").blocks("toml")[0].text, "127.0.0.1:9777", upstream))
+	writeExample(t, settings, strings.ReplaceAll(readPage(t, "docs/operate/bench.md").blocks("toml")[0].text, "127.0.0.1:9777", upstream))
 	seller := register(t, c.urls[0])
 	c.run(1, "settings", "apply", settings, "--yes")
 	c.run(1, "org", "set-seller", seller.organization)

@@ -70,10 +70,10 @@ func TestCheck_IsNeverExceeded(t *testing.T) {
 	}
 }
 
-// TestCheck_PythonExample_Long runs the program of docs/check-api.md at all nodes in turn, until it has used up its limit.
+// TestCheck_PythonExample_Long runs the program of docs/protect/from-code.md at all nodes in turn, until it has used up its limit.
 func TestCheck_PythonExample_Long(t *testing.T) {
 	python, c := needProgram(t, "python3"), sharedCluster(t)
-	program := readPage(t, "docs/check-api.md").blocks("python")[0].text
+	program := readPage(t, "docs/protect/from-code.md").blocks("python")[0].text
 	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "limits:check")
 	turn, allowed := 0, 0
 	eventually(t, time.Minute, "five checks pass, and the next is refused", func() error {

@@ -15,11 +15,11 @@ import (
 )
 
 // TestForwardAuth_TwoHosts_Long has clients name one host in the first line and another one in Host, behind nginx with the lines of
-// docs/proxies.md. The rules of the host that nginx goes by count.
+// docs/protect/proxies.md. The rules of the host that nginx goes by count.
 func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	t.Parallel()
 	program := needProgram(t, "nginx")
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "proxies.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "protect", "proxies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,7 +147,7 @@ func (c *cluster) localize(text string) string {
 	return strings.NewReplacer("/etc/sluice/node.toml", c.dir+"/node1.toml", "/etc/sluice", c.dir, "/tmp/cluster", c.dir).Replace(text)
 }
 
-const firstStepsPage = "docs/first-steps.md"
+const firstStepsPage = "docs/start/try.md"
 
 // firstSteps returns the commands with which a reader has set the variables that later pages use.
 func firstSteps(t *testing.T) []shownCommand {

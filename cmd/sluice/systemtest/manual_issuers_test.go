@@ -15,7 +15,7 @@ import (
 func TestManual_Issuers_Long(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "bash")
-	const name = "docs/issuers.md"
+	const name = "docs/identify/issuers.md"
 	issuer := issuertest.Start(t, issuertest.Auth0)
 	token := issuer.Token(issuertest.M{"aud": "https://api.example.com", "permissions": []string{"orders:read"}})
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// manualSite returns the nginx site of docs/proxies.md. It includes the files of the checkout in place of the installed ones.
+// manualSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
 func manualSite(t *testing.T) string {
 	t.Helper()
 	examples, err := filepath.Abs(filepath.Join(repository, "deploy"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	site := regexp.MustCompile(`(?m)^\+`).ReplaceAllString(readPage(t, "docs/proxies.md").blocks("diff")[0].text, "")
+	site := regexp.MustCompile(`(?m)^\+`).ReplaceAllString(readPage(t, "docs/protect/proxies.md").blocks("diff")[0].text, "")
 	return regexp.MustCompile(`/usr/share/sluice/examples([^;]+)`).ReplaceAllString(site, `"`+examples+`$1"`)
 }
 
@@ -51,7 +51,7 @@ func startSite(t *testing.T, p *protected, site string) string {
 	return url
 }
 
-// TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
+// TestManual_NginxSite_Long moves a site behind Sluice with what docs/protect/proxies.md says, and nothing else.
 func TestManual_NginxSite_Long(t *testing.T) {
 	t.Parallel()
 	for _, program := range []string{"nginx", "bash", "curl", "jq"} {
@@ -59,7 +59,7 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}})
 	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
-	followPage(t, c, readPage(t, "docs/proxies.md"))
+	followPage(t, c, readPage(t, "docs/protect/proxies.md"))
 	url := startSite(t, p, manualSite(t))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",

@@ -23,20 +23,18 @@ type claim struct {
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
 	{"README.md", "sh", "deploy/check/installed", 1},
-	{"docs/admin-api.md", "http", "node/adminapi/openapi_test.go", 0},
-	{"docs/api.md", "http", "docs/docstest/apipage_test.go", 0},
-	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
-	{"docs/clients.md", "go", "deploy/clients/go/manual_test.go", 0},
-	{"docs/clients.md", "sh", "deploy/clients/go/manual_test.go", 1},
-	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
-	{"docs/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
-	{"docs/first-cluster.md", "sh", "deploy/check/installed", 0},
-	{"docs/one-node.md", "sh", "deploy/check/installed", 0},
-	{"docs/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
-	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
-	{"docs/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
-	{"docs/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
-	{"docs/selling.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
+	{"docs/protect/from-code.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
+	{"docs/protect/from-code.md", "go", "deploy/clients/go/manual_test.go", 0},
+	{"docs/protect/from-code.md", "sh", "deploy/clients/go/manual_test.go", 1},
+	{"docs/protect/from-code.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
+	{"docs/protect/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
+	{"docs/start/cluster.md", "sh", "deploy/check/installed", 0},
+	{"docs/start/one-node.md", "sh", "deploy/check/installed", 0},
+	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
+	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
+	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
+	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
+	{"docs/sell/tutorial.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
 }
 
 // manualPage is a Markdown file, named by its path in the repository.
@@ -82,13 +80,14 @@ func readPage(t *testing.T, name string) manualPage {
 	return page
 }
 
+// readManual returns all pages except those of the two APIs, whose examples are generated from the OpenAPI documents.
 func readManual(t *testing.T) (pages []manualPage) {
 	t.Helper()
-	names, err := fs.Glob(os.DirFS(repository), "docs/*.md")
+	names, err := fs.Glob(os.DirFS(repository), "docs/*/*.md")
 	if err != nil || len(names) == 0 {
 		t.Fatalf("found no pages: %v", err)
 	}
-	for _, name := range append(names, "README.md") {
+	for _, name := range append(names, "README.md", "docs/README.md") {
 		pages = append(pages, readPage(t, name))
 	}
 	return pages

@@ -58,7 +58,7 @@ func TestMetrics_Live(t *testing.T) {
 	c := sharedCluster(t)
 	served := scrape(t, c, 1)
 	named := regexp.MustCompile(`sluice_[a-z0-9_]+`)
-	for _, file := range []string{alerts, filepath.Join("..", "..", "..", "docs", "runbook.md")} {
+	for _, file := range []string{alerts, filepath.Join("..", "..", "..", "docs", "operate", "runbook.md")} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

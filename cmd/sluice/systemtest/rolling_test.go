@@ -44,7 +44,7 @@ func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
 	}
 }
 
-// TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/upgrade.md says. They are down for 4, 8 and 12 seconds.
+// TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/operate/nodes.md says. They are down for 4, 8 and 12 seconds.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	t.Parallel()
 	s := startSeller(t, 3)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestRunbook_Restarts_Long replaces secrets as the runbook and docs/admin.md say. After each step every node reads its files again, and
+// TestRunbook_Restarts_Long replaces secrets as the runbook and docs/operate/secure.md say. After each step every node reads its files again, and
 // then is restarted: none of the steps may leave a node that does not start.
 func TestRunbook_Restarts_Long(t *testing.T) {
 	t.Parallel()

@@ -28,10 +28,10 @@ var notRunnable = map[string]string{
 	"tcpdump":     "needs root",
 }
 
-// runbookCommands are the lines of the blocks of commands in docs/runbook.md, each once.
+// runbookCommands are the lines of the blocks of commands in docs/operate/runbook.md, each once.
 func runbookCommands(t *testing.T) (lines []string) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "runbook.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "operate", "runbook.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,11 +41,11 @@ func runbookCommands(t *testing.T) (lines []string) {
 		switch {
 		case strings.HasPrefix(line, "```"):
 			if fenced && ours && commands == 0 {
-				t.Errorf("docs/runbook.md:%d: a block without a command", number+1)
+				t.Errorf("docs/operate/runbook.md:%d: a block without a command", number+1)
 			}
 			fenced, ours, commands = !fenced, !fenced && line == "```sh", 0
 			if fenced && !ours {
-				t.Errorf("docs/runbook.md:%d: a block of something else than commands (sh): %s", number+1, line)
+				t.Errorf("docs/operate/runbook.md:%d: a block of something else than commands (sh): %s", number+1, line)
 			}
 		case ours && line != "":
 			commands++
@@ -148,7 +148,7 @@ func (r *runbook) looks() {
 			r.do(line, 0, "^sluice_")
 		}
 	}
-	text := slices.Concat(read(r.t, alerts), read(r.t, filepath.Join("..", "..", "..", "docs", "runbook.md")))
+	text := slices.Concat(read(r.t, alerts), read(r.t, filepath.Join("..", "..", "..", "docs", "operate", "runbook.md")))
 	names := regexp.MustCompile(`\b(?:sluice|process)_[a-z0-9_]+`).FindAllString(string(text), -1)
 	slices.Sort(names)
 	names = slices.Compact(names)
@@ -192,7 +192,7 @@ func (r *runbook) leader() {
 	r.values["ADMIN"] = nodeSetting(r.t, r.cluster, n, "admin")
 }
 
-// TestRunbook_Long runs every command of docs/runbook.md: on a sound cluster, and on one to which happens what the page is about.
+// TestRunbook_Long runs every command of docs/operate/runbook.md: on a sound cluster, and on one to which happens what the page is about.
 func TestRunbook_Long(t *testing.T) {
 	for _, program := range []string{"curl", "openssl"} {
 		needProgram(t, program)
@@ -257,7 +257,7 @@ func TestRunbook_NotRun(t *testing.T) {
 		}
 	}
 	page := runbookCommands(t)
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "runbook.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "operate", "runbook.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

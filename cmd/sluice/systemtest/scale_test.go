@@ -28,7 +28,7 @@ var (
 	scaleDir      = flag.String("accounts-dir", "", "where TestScale_Accounts_Long keeps its nodes and files, on a disk as a node has one; a temporary directory unless given")
 )
 
-// What is promised of a million users and a million keys (docs/performance.md has the measurements).
+// What is promised of a million users and a million keys (docs/operate/sizing.md has the measurements).
 const (
 	promisedAccounts = 1_000_000
 	promisedRows     = 20_000 // a second

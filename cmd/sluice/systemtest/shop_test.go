@@ -16,7 +16,7 @@ import (
 	"sluice/cmd/sluice/sluicetest"
 )
 
-// TestShop_BehindNginx_Long follows docs/selling.md, and then takes more customers through a month.
+// TestShop_BehindNginx_Long follows docs/sell/tutorial.md, and then takes more customers through a month.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	t.Parallel()
 	s := openWeatherShop(t)
@@ -78,7 +78,7 @@ func openWeatherShop(t *testing.T) *weatherShop {
 		log: filepath.Join(c.dir, "sales.txt"), cutOff: map[product]int{},
 		monthEnd: time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, 14),
 	}
-	page := readPage(t, "docs/selling.md")
+	page := readPage(t, "docs/sell/tutorial.md")
 	for i, f := range page.fences {
 		page.fences[i].text = strings.NewReplacer("http://127.0.0.1:8000", s.front, "127.0.0.1:9000", address).Replace(f.text)
 	}

@@ -29,15 +29,15 @@ func main() {
 }
 `
 
-// blocks returns the code of docs/clients.md in one language.
+// blocks returns the code of docs/protect/from-code.md in one language.
 func blocks(language string) (code string) {
-	for _, fence := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../../docs/clients.md")), -1) {
+	for _, fence := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllSubmatch(must(os.ReadFile("../../../docs/protect/from-code.md")), -1) {
 		code += string(fence[1])
 	}
 	return code
 }
 
-// TestManual_ExampleRuns installs the client in another module as docs/clients.md says, and runs the page's examples there.
+// TestManual_ExampleRuns installs the client in another module as docs/protect/from-code.md says, and runs the page's examples there.
 func TestManual_ExampleRuns(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "shop")
 	must(0, os.Mkdir(dir, 0o700))

@@ -30,6 +30,6 @@ listen = ":7101"
 
 [admin]
 # Off the pod's loopback for Prometheus' sake; the admin API itself answers callers in the pod only. For tokens
-# from elsewhere it needs a certificate as well (docs/admin.md).
+# from elsewhere it needs a certificate as well (docs/operate/secure.md#the-operators-listener).
 listen = ":7102"
 {{- end }}

@@ -62,7 +62,7 @@ type HandoffEntry struct {
 	// Lost is true if the leaver could not prove what it had spent in the window.
 	Lost bool
 	// WholeWindow is true if the entry has one count for a whole sliding window. The field N is then the number of a window, not
-	// of a subwindow. Only old releases wrote such entries: those below compatibility level 4 (see docs/upgrade.md).
+	// of a subwindow. Only old releases wrote such entries: those below compatibility level 4 (see docs/operate/nodes.md#upgrading).
 	WholeWindow bool
 	// Granted is the milliunits that peers granted to the leaver in this subwindow, after a roster change. They are part of its
 	// share from subwindow N+GrantedAfter on. Both fields are 0 if there is no grant.

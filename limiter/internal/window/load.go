@@ -119,7 +119,7 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 }
 
 // restoreWholeWindow restores a record in the old format, which has one count for a whole sliding window. Old releases wrote that
-// format (below level 4 in docs/upgrade.md). The record does not say in which subwindows its units were spent. To be safe, they
+// format (below level 4 in docs/operate/nodes.md#upgrading). The record does not say in which subwindows its units were spent. To be safe, they
 // all count in the last subwindow in which the node may have spent them, so that they expire as late as possible.
 func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 	g := b.Grid()

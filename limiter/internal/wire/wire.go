@@ -51,7 +51,7 @@ import (
 const wireVersion = 1
 
 // These are the packet types for windows. Never reuse the numbers 1 to 4, because old releases used them for other formats. Those
-// are the releases below feature level 4 (see docs/upgrade.md).
+// are the releases below feature level 4 (see docs/operate/nodes.md#upgrading).
 const (
 	TypeAsk       = 14 // an [AskMessage]
 	TypeAnswer    = 15 // an [AnswerMessage]

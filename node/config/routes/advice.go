@@ -10,7 +10,7 @@ func limitAdvice(key string) string {
 	switch key {
 	case "limit", "limits", "rate", "rate_limit", "window", "window_seconds", "burst", "algorithm", "policy", "policies":
 		return `to limit a route, add a [[limits.policies]] entry with name, by = ["key"], routes = ["the route's name"], ` +
-			"limit and window (docs/limits.md)"
+			"limit and window (docs/protect/limits.md)"
 	}
 	return ""
 }

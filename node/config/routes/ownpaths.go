@@ -32,7 +32,7 @@ func Notes(list []Entry, apiHosts []string) []string {
 		if r.Host != "" && !byHost {
 			byHost = true
 			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
-				"with $host and not with $http_host: docs/proxies.md", i))
+				"with $host and not with $http_host: docs/protect/proxies.md", i))
 		}
 		if slices.ContainsFunc(r.Credentials, func(place string) bool { return strings.HasPrefix(place, "query:") }) {
 			notes = append(notes, fmt.Sprintf("routes[%d].credentials takes keys from the query, and proxies log queries: "+

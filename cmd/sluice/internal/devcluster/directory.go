@@ -174,7 +174,7 @@ func replaceFile(path, text string) error {
 }
 
 const nodeTemplate = `# Node {i} of {n} of a cluster made by "sluice dev". "sluice node --config" with this file starts it by itself. Changes
-# are kept; docs/reference.md explains every setting.
+# are kept; docs/reference/settings.md explains every setting.
 name = "node{i}"
 cluster = "dev"
 data_dir = "node{i}"

@@ -9,7 +9,7 @@ import { dev, newKey, sluice, startSelling } from "./cluster.ts";
 
 const root = join(import.meta.dirname, "..");
 
-test("the packed package installs, has its types, and runs the examples of docs/clients.md", async (t) => {
+test("the packed package installs, has its types, and runs the examples of docs/protect/from-code.md", async (t) => {
   const cwd = mkdtempSync(join(tmpdir(), "sluice-client-"));
   t.after(() => rmSync(cwd, { recursive: true }));
   const service = await newKey({ scopes: ["tokens:introspect", "limits:check", "api-keys:manage", "organizations:read", "events:read"] });
@@ -27,7 +27,7 @@ test("the packed package installs, has its types, and runs the examples of docs/
   assert.equal(names, "Sluice,SluiceError,SluiceStore,UnavailableError,WebhookError,verifyWebhook authenticate,limit authenticate,limit");
 
   for (const name of ["express", "express-rate-limit", "@types"]) symlinkSync(join(root, "node_modules", name), join(cwd, "node_modules", name));
-  const fences = readFileSync(join(root, "../../../docs/clients.md"), "utf8").matchAll(/```js\n(.*?)```/gs);
+  const fences = readFileSync(join(root, "../../../docs/protect/from-code.md"), "utf8").matchAll(/```js\n(.*?)```/gs);
   write("example.mts", `
     import express from "express";
     import { rateLimit } from "express-rate-limit";
