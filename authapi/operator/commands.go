@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,7 +140,8 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 			return u, err
 		}
 		if org != nil && org.DeletedAt == 0 {
-			u.Organizations = append(u.Organizations, Membership{org.ID, org.Name, org.Personal, web.TextOrNull(org.Plan), m.Role})
+			plan := s.settings.Live().PlanName(org.Plan)
+			u.Organizations = append(u.Organizations, Membership{org.ID, org.Name, org.Personal, web.TextOrNull(plan), m.Role})
 		}
 	}
 	return u, nil
@@ -231,7 +231,8 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 
 // SetPlan assigns a configured plan to an organization. An empty plan removes the assignment.
 func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
-	if plan != "" && !slices.Contains(s.settings.Live().Plans(), plan) {
+	set := s.settings.Live()
+	if plan = set.PlanName(plan); plan != "" && !set.HasPlan(plan) {
 		return PlanChange{}, web.Invalid("plan", s.noSuchPlan())
 	}
 	if !web.PlainID(organizationID) {
@@ -251,8 +252,8 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	defer cancel()
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.SetPlan{
-		OrganizationID: org.ID, Plan: plan, At: now.UnixMilli(),
-		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, cluster.KindOrganization, org.ID, "from", org.Plan, "plan", plan)},
+		OrganizationID: org.ID, Plan: set.StoredPlan(plan), At: now.UnixMilli(),
+		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, cluster.KindOrganization, org.ID, "from", set.PlanName(org.Plan), "plan", plan)},
 	})
 	if err != nil {
 		return PlanChange{}, operatorError(err)

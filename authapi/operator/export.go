@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -87,7 +88,7 @@ type exportedKey struct {
 
 // WriteExport writes users, organizations, members, owners and keys as NDJSON, in this order and each sorted by id. It writes no
 // secrets or hashes. Deleted users, organizations and owners are left out. Revoked keys are included, because the audit log refers to
-// them.
+// them. Plans and policies have their original names, which an import accepts before and after a rename.
 func WriteExport(w io.Writer, from Export) error {
 	out := json.NewEncoder(w)
 	out.SetEscapeHTML(false)
@@ -114,7 +115,7 @@ func WriteExport(w io.Writer, from Export) error {
 			return nil
 		}
 		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt), Metadata: o.Metadata}
-		e.Seller, e.Overrides = o.Seller, owner.ShowOverrides(o.Overrides, time.Time{})
+		e.Seller, e.Overrides = o.Seller, owner.ShowOverrides(policy.Names{}, o.Overrides, time.Time{})
 		if o.Owners > 0 {
 			withOwners[o.ID] = &state.Organization{Seller: o.Seller}
 		}
@@ -157,6 +158,6 @@ func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organiza
 		if org == nil || o.Deleted() {
 			return nil
 		}
-		return out.Encode(exportedOwner{"owner", o.OrganizationID, owner.NewSummary(o, org, time.Time{})})
+		return out.Encode(exportedOwner{"owner", o.OrganizationID, owner.NewSummary(policy.Names{}, o, org, time.Time{})})
 	})
 }

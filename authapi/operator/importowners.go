@@ -163,7 +163,8 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, l *
 	}
 	if !m.dryRun {
 		event := Operator{}.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
-			"seller", strconv.FormatBool(org.Seller), "overrides", owner.DescribeOverrides(owner.ShowOverrides(org.Overrides, m.owners.Clock())))
+			"seller", strconv.FormatBool(org.Seller),
+			"overrides", owner.DescribeOverrides(owner.ShowOverrides(m.owners.Settings.Live().Names, org.Overrides, m.owners.Clock())))
 		cmd := state.SetOrgTerms{OrganizationID: org.ID, Seller: &org.Seller, Overrides: &org.Overrides, Audit: []state.AuditEvent{event}}
 		if _, err := m.owners.Cluster.Propose(ctx, cmd); err != nil {
 			return err
@@ -221,13 +222,14 @@ func (m *ownerImport) charges(l *importLine, record *state.Owner) (charges []lim
 		return nil, nil
 	}
 	account := policy.Account{Organization: m.orgs[l.OrganizationID], Owner: record, Now: m.owners.Clock()}
-	subject, err := m.owners.Settings.Live().ExplainOwner(m.owners.Limits, policy.Subject{Environment: state.EnvLive}, account, l.Owner)
+	set := m.owners.Settings.Live()
+	subject, err := set.ExplainOwner(m.owners.Limits, policy.Subject{Environment: state.EnvLive}, account, l.Owner)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Spent)) {
 		at := slices.IndexFunc(subject.Buckets, func(b policy.SubjectBucket) bool {
-			return b.Policy == name && !b.Quota.IsZero() && b.Terms.Subject.Owner != "" && b.Route == ""
+			return b.Policy == set.PolicyName(name) && !b.Quota.IsZero() && b.Terms.Subject.Owner != "" && b.Route == ""
 		})
 		if at < 0 {
 			return nil, web.Invalid("spent", fmt.Sprintf("%.80q must be a quota that counts this owner, and not by key or route", name))

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -83,7 +84,7 @@ func (s *Service) ListUsers(query func(name string) string) (Page[User], error) 
 // ListOrganizations lists the organizations that are not deleted, the oldest first. query has search, limit and cursor.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
-		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, showOrganization)
+		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, s.showOrganization)
 }
 
 // unlessDeleted returns the texts in which a search looks. A deleted record has none, so that no list shows it.
@@ -94,12 +95,17 @@ func unlessDeleted(deletedAt int64, texts ...string) []string {
 	return texts
 }
 
-func showOrganization(o *state.Organization) (Organization, error) {
-	shown := Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil}
+func (s *Service) showOrganization(o *state.Organization) (Organization, error) {
+	return newOrganization(s.settings.Live().Names, o), nil
+}
+
+func newOrganization(names policy.Names, o *state.Organization) Organization {
+	plan := web.TextOrNull(names.PlanName(o.Plan))
+	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil}
 	if o.Overrides != "" {
-		shown.Overrides = new(owner.ShowOverrides(o.Overrides, time.Time{}))
+		shown.Overrides = new(owner.ShowOverrides(names, o.Overrides, time.Time{}))
 	}
-	return shown, nil
+	return shown
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.

@@ -32,7 +32,7 @@ func (s *Service) FindOrganization(id string) (Organization, error) {
 	case err != nil:
 		return Organization{}, err
 	}
-	return showOrganization(org)
+	return s.showOrganization(org)
 }
 
 // ListMembers lists an organization's members by their ids. query has limit and cursor.

@@ -75,7 +75,7 @@ func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd st
 			return Organization{}, err
 		}
 		org.Seller, org.Overrides = *cmp.Or(cmd.Seller, &org.Seller), *cmp.Or(cmd.Overrides, &org.Overrides)
-		return showOrganization(org)
+		return newOrganization(s.owners.Settings.Live().Names, org), nil
 	})
 }
 

@@ -33,6 +33,13 @@ func NewBody(o *state.Organization, role string) *Body {
 	}
 }
 
+// body is NewBody with the present name of the plan.
+func (s *Service) body(o *state.Organization, role string) *Body {
+	b := NewBody(o, role)
+	b.Plan = web.TextOrNull(s.settings.Live().PlanName(o.Plan))
+	return b
+}
+
 type createOrganizationRequest struct {
 	Name     string          `json:"name"`
 	OwnerID  string          `json:"owner_id"`
@@ -90,7 +97,7 @@ func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	}
 	defer once.End()
 	org := &cmd.Organization
-	answer := NewBody(org, state.RoleOwner)
+	answer := s.body(org, state.RoleOwner)
 	cmd.Audit = []state.AuditEvent{c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", org.Name)}
 	if cmd.Actor != nil { // the key's organization must be able to see what its keys did
 		answer.Role = nil
@@ -141,7 +148,7 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 			next = list[limit-1].ID
 			break
 		}
-		list = append(list, NewBody(org, m.Role))
+		list = append(list, s.body(org, m.Role))
 	}
 	return c.WritePage(list, next)
 }
@@ -152,7 +159,7 @@ func (s *Service) handleGetOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, s.body(a.org, a.role))
 }
 
 // updateOrganizationRequest tells absent (empty) from null.
@@ -204,7 +211,7 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 			return err
 		}
 	}
-	return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, s.body(a.org, a.role))
 }
 
 func (s *Service) handleDeleteOrganization(c *edge.Call) error {
@@ -256,7 +263,7 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	if user.ID == c.Principal.UserID {
 		return web.Invalid(req.field(), "must be another member")
 	}
-	answer := NewBody(a.org, state.RoleAdmin)
+	answer := s.body(a.org, state.RoleAdmin)
 	record, err := once.Record(http.StatusOK, answer)
 	if err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -99,10 +98,10 @@ func (r *reader) readName(raw json.RawMessage) (wrong string) {
 
 func (r *reader) readPlan(raw json.RawMessage) string {
 	plan, ok := nullable[string](raw)
-	if plans := r.set.Plans(); !ok || *plan != "" && !slices.Contains(plans, *plan) {
-		return "must be null or a plan of the settings, which have " + cmp.Or(strings.Join(plans, ", "), "no plans")
+	if !ok || *plan != "" && !r.set.HasPlan(*plan) {
+		return "must be null or a plan of the settings, which have " + cmp.Or(strings.Join(r.set.Plans(), ", "), "no plans")
 	}
-	r.cmd.Plan = plan
+	r.cmd.Plan = new(r.set.StoredPlan(*plan))
 	r.audit("plan", *plan)
 	return ""
 }

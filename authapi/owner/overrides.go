@@ -23,11 +23,11 @@ type Override struct {
 }
 
 // ShowOverrides returns the overrides that have not expired.
-func ShowOverrides(list state.Overrides, now time.Time) []Override {
+func ShowOverrides(names policy.Names, list state.Overrides, now time.Time) []Override {
 	shown := []Override{}
 	for _, o := range list.All() {
 		if o.ExpiresAt == 0 || o.ExpiresAt > now.UnixMilli() {
-			shown = append(shown, Override{o.Policy, &o.Limit, web.TimeOrNull(o.ExpiresAt)})
+			shown = append(shown, Override{names.PolicyName(o.Policy), &o.Limit, web.TimeOrNull(o.ExpiresAt)})
 		}
 	}
 	return shown
@@ -53,7 +53,7 @@ func ReadOverrides(set *policy.Set, given []Override, ofOwner bool, now time.Tim
 	list := make([]state.Override, len(given))
 	for i, o := range given {
 		list[i], wrong = o.read(set, ofOwner, now)
-		if wrong == "" && slices.ContainsFunc(given[:i], func(earlier Override) bool { return earlier.Policy == o.Policy }) {
+		if wrong == "" && slices.ContainsFunc(list[:i], func(earlier state.Override) bool { return earlier.Policy == list[i].Policy }) {
 			wrong = "names the same policy as an earlier one"
 		}
 		if wrong != "" {
@@ -67,7 +67,7 @@ func (o Override) read(set *policy.Set, ofOwner bool, now time.Time) (read state
 	if o.Limit == nil {
 		return read, "must have a limit"
 	}
-	read = state.Override{Policy: o.Policy, Limit: *o.Limit}
+	read = state.Override{Policy: set.StoredPolicy(o.Policy), Limit: *o.Limit}
 	if o.ExpiresAt != nil {
 		var ok bool
 		if read.ExpiresAt, ok = web.ParseTime(*o.ExpiresAt); !ok || read.ExpiresAt <= max(now.UnixMilli(), 0) {

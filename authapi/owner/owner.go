@@ -50,11 +50,11 @@ type Summary struct {
 }
 
 // NewSummary returns an owner with the terms that are in force at a time.
-func NewSummary(o *state.Owner, org *state.Organization, now time.Time) Summary {
+func NewSummary(names policy.Names, o *state.Owner, org *state.Organization, now time.Time) Summary {
 	terms := o.Terms(org)
 	s := Summary{
-		Owner: o.ID, Name: web.TextOrNull(o.Name), Plan: web.TextOrNull(terms.Plan), Enabled: !o.Disabled,
-		TimeZone: web.TextOrNull(terms.Billing.TimeZone()), Metadata: o.Metadata, Overrides: ShowOverrides(terms.Overrides, now),
+		Owner: o.ID, Name: web.TextOrNull(o.Name), Plan: web.TextOrNull(names.PlanName(terms.Plan)), Enabled: !o.Disabled,
+		TimeZone: web.TextOrNull(terms.Billing.TimeZone()), Metadata: o.Metadata, Overrides: ShowOverrides(names, terms.Overrides, now),
 	}
 	if day := terms.Billing.AnchorDay(); day != 0 {
 		s.AnchorDay = &day
@@ -108,7 +108,8 @@ func (s *Service) Get(ctx context.Context, org *state.Organization, id string) (
 		return Detail{}, err
 	}
 	quotas, err := s.Usage.Quotas(ctx, org, id, "", nil)
-	return Detail{Summary: NewSummary(o, org, s.Clock()), Quotas: append([]usage.Quota{}, quotas...), etag: o.ETag()}, err
+	summary := NewSummary(s.Settings.Live().Names, o, org, s.Clock())
+	return Detail{Summary: summary, Quotas: append([]usage.Quota{}, quotas...), etag: o.ETag()}, err
 }
 
 // ListQuery names the parameters of a list of owners.
@@ -119,7 +120,8 @@ const maxSearched = 100_000
 
 // List returns a page of the owners that the query selects. A page may be empty and still have a next.
 func (s *Service) List(org *state.Organization, query func(string) string, after string, limit int) (page []Summary, next string, err error) {
-	plan, enabled, search := query("plan"), query("enabled"), fold(strings.TrimSpace(query("search")))
+	names := s.Settings.Live().Names
+	plan, enabled, search := names.StoredPlan(query("plan")), query("enabled"), fold(strings.TrimSpace(query("search")))
 	if enabled != "" && enabled != "true" && enabled != "false" {
 		return nil, "", web.Invalid("enabled", "must be true or false")
 	}
@@ -128,12 +130,13 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 		return nil, "", err
 	}
 	found, next, err := records.Owners(org.ID, after, limit, maxSearched, func(o *state.Owner) bool {
-		return (plan == "" || plan == cmp.Or(o.Terms(org).Plan, policy.PlanNone)) && (enabled == "" || enabled == strconv.FormatBool(!o.Disabled)) &&
+		return (plan == "" || plan == cmp.Or(names.StoredPlan(o.Terms(org).Plan), policy.PlanNone)) &&
+			(enabled == "" || enabled == strconv.FormatBool(!o.Disabled)) &&
 			(search == "" || strings.Contains(fold(o.ID), search) || strings.Contains(fold(o.Name), search))
 	})
 	page = make([]Summary, len(found))
 	for i := range found {
-		page[i] = NewSummary(&found[i], org, s.Clock())
+		page[i] = NewSummary(names, &found[i], org, s.Clock())
 	}
 	return page, next, err
 }

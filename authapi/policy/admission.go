@@ -227,7 +227,7 @@ func (d *Decision) addItem() *item {
 	i := len(a.items)
 	a.items, a.charges = append(a.items, item{}), d.charges[:i+1]
 	it, p, charge := &a.items[i], d.policies[i], &d.charges[i]
-	it.policy, it.shadow, it.refund = p.Name, p.Shadow, p.refund
+	it.policy, it.shadow, it.refund = p.Stored, p.Shadow, p.refund
 	it.sold, it.balance, it.slots, it.signIn = d.isSold(i), p.IsBalance(), p.isSlots(), p == d.live.policies.signIn
 	if d.spares(i) || d.inLog(i) {
 		return it

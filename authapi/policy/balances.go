@@ -39,7 +39,7 @@ func (set *Set) BalancePolicies() []*Limit {
 
 // balanceOf returns the name of a subject's balance. If the request lacks the policy's dimension, By is "", and no balance has that name.
 func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
-	name := quota.BalanceName{Organization: s.organization, Policy: p.Name}
+	name := quota.BalanceName{Organization: s.organization, Policy: p.Stored}
 	switch by := p.by[0]; {
 	case by == ByOwner && s.owner != "":
 		name.By, name.Subject = quota.ByOwner, s.owner
@@ -53,7 +53,7 @@ func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
 
 // CheckBalance returns the charge for the balance of a check's key.
 func (p *Limit) CheckBalance(of Tenant, key []byte, cost int64) limiter.Charge {
-	return limiter.BalanceCharge(quota.BalanceName{Organization: of.ID, Policy: p.Name, By: quota.ByCheck, Subject: string(key)}.ID(), cost)
+	return limiter.BalanceCharge(quota.BalanceName{Organization: of.ID, Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}.ID(), cost)
 }
 
 // Balances returns the balances that the payer's requests spend on any route. They need not exist.

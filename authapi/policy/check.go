@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -128,7 +127,7 @@ func (p *Policy) noticesProblem() string {
 // checkPolicy says what is wrong with a policy by itself. taken are the names before it.
 func checkPolicy(p Policy, taken []string) error {
 	switch {
-	case p.Name == "" || len(p.Name) > 63 || strings.Trim(p.Name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
+	case !validName(p.Name):
 		return errors.New("the name is not of 1 to 63 lower-case letters, digits, dashes and underscores")
 	case slices.Contains(taken, p.Name) || OfSignIn(p.Name):
 		return errors.New("the name is taken")

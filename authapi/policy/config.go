@@ -19,6 +19,8 @@ type LimitConfig struct {
 	SignIn    limiter.Rule // policy "sign_in": by address, and renewals by session; zero: 100 a minute, or Anonymous if that is more
 	Plans     map[string]limiter.Rule
 	Policies  []Policy // in addition to the above; a request spends from all that count it, or from none
+	// OriginalPlanNames has the first name of each renamed plan, by its present name; see [Names].
+	OriginalPlanNames map[string]string
 	// Descriptors say which limits Envoy's rate-limit service keeps.
 	Descriptors []DescriptorRule
 	// KeyCeiling names the keys whose own limit may be above their plan.

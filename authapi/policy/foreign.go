@@ -14,6 +14,7 @@ func (set *Set) ForeignPayer(issuer, subject, organization string, plans []strin
 	p.policy = set.policies.user
 	plan := ""
 	for _, name := range plans {
+		name = set.PlanName(name)
 		if limit := set.policies.userPlans[name]; limit != nil && (plan == "" || moreGenerous(limit.Rule, p.policy.Rule)) {
 			p.policy, plan = limit, name
 		}

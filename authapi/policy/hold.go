@@ -69,7 +69,7 @@ func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
 	var quotas, rest subset // quotas are those that charge the route's cost
 	for i, p := range d.policies[:d.n] {
 		if d.holds(p, &d.charges[i]) {
-			names = append(names, p.Name)
+			names = append(names, p.Stored)
 		}
 		if d.charges[i].Quota.IsZero() || d.inLog(i) {
 			rest.add(d, i)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -69,6 +70,8 @@ type Policy struct {
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
 	Routes []string    // names of configured routes; empty for all requests, except for most calls that manage (managing.go)
 	Plans  []string    // names of plans, or PlanNone; empty for all
+	// OriginalName is the first name of a renamed policy, or ""; see [Names].
+	OriginalName string
 	// Environments are "live" and "test"; empty for both. A request without a test key is live.
 	Environments []string
 	// Methods are in capitals; empty for all. GET includes HEAD. A request whose method is not known is counted.
@@ -104,6 +107,8 @@ type Limit struct {
 	// index is the position in policies.names, and selects the metrics. Plans and keys' own limits share the index of their
 	// layer.
 	index int
+	// Stored is the name under which records refer to the policy; see [Names].
+	Stored string
 	// Space is the namespace of the policy's buckets. For a layer's policy it is the name.
 	Space string
 	// Only configured policies have the fields below.
@@ -136,7 +141,7 @@ func newPolicy(name string, index int, rule limiter.Rule) *Limit {
 
 // set overwrites the limit and returns it. It allocates only if the texts do not fit.
 func (l *packedLimit) set(name string, index int, rule limiter.Rule) *Limit {
-	l.Limit = Limit{Name: name, index: index, Space: name, Rule: rule}
+	l.Limit = Limit{Name: name, Stored: name, index: index, Space: name, Rule: rule}
 	return l.writeTexts()
 }
 
@@ -191,7 +196,7 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 	case p.window != nil:
 		return append(b, p.window...)
 	case billing != "":
-		return strconv.AppendInt(b, billing.Cycle(p.Name, calendar.Window(p.Rule.Window)).Seconds(now), 10)
+		return strconv.AppendInt(b, billing.Cycle(p.Stored, calendar.Window(p.Rule.Window)).Seconds(now), 10)
 	}
 	return strconv.AppendInt(b, p.Rule.Seconds(now), 10)
 }
@@ -199,15 +204,16 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 // newConfigured prepares a configured policy.
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
+	p.Stored = cmp.Or(from.OriginalName, from.Name)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
 	p.environments, p.Charge, p.advance, p.advancePerKiB, p.LowAt = from.Environments, from.Charge, from.Hold, from.HoldPerKiB, from.LowAt
-	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: from.Name}
+	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: p.Stored}
 	if !p.Shadow {
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
 	}
 	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
-	p.Space = "policy/" + from.Name
+	p.Space = "policy/" + p.Stored
 	for _, d := range dimensions {
 		if slices.Contains(from.By, d) {
 			p.by = append(p.by, d)
@@ -351,6 +357,11 @@ type policies struct {
 	keys, users  map[string]*policyGroup // by plan, "" for none
 }
 
+// builtInNames are the names of the policies that are always there, by index.
+var builtInNames = []string{
+	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
+}
+
 func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	p := policies{
 		anonymous: newPolicy(policyAnonymous, 0, cfg.Anonymous),
@@ -371,11 +382,9 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		exempt:    cfg.KeyCeiling,
 		keyPlans:  map[string]*Limit{},
 		userPlans: map[string]*Limit{},
-		names: []string{
-			policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
-		},
-		keys:  map[string]*policyGroup{},
-		users: map[string]*policyGroup{},
+		names:     slices.Clone(builtInNames),
+		keys:      map[string]*policyGroup{},
+		users:     map[string]*policyGroup{},
 	}
 	p.addresses, p.exemptNetworks = newAddressLimits(p.anonymous, m.Routes()), cfg.ExemptNetworks
 	for name, rule := range cfg.Plans {
@@ -392,7 +401,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		}
 		made := newConfigured(from, len(p.names))
 		if slices.Contains(from.By, ByCheck) {
-			p.checks[from.Name] = made
+			p.checks[made.Name], p.checks[made.Stored] = made, made
 		}
 		if slices.Contains(from.By, ByDescriptor) {
 			p.descriptors[from.Name] = made

@@ -7,8 +7,9 @@ import (
 // MemberPayer returns the limits of a user who chose to act for org. Only that organization's plan and quotas count.
 func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
 	p := Payer{user: userID, organization: org.ID, policy: set.policies.user, group: set.policies.users[""]}
-	if plan := set.policies.userPlans[org.Plan]; plan != nil {
-		p.policy, p.group = plan, set.policies.users[org.Plan]
+	name := set.PlanName(org.Plan)
+	if plan := set.policies.userPlans[name]; plan != nil {
+		p.policy, p.group = plan, set.policies.users[name]
 	}
 	p.terms.organizationPlan, p.terms.organizationOverrides = p.group.plan, org.Overrides
 	return p

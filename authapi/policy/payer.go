@@ -107,14 +107,14 @@ func (set *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policy
 		return nil, nil, err
 	}
 	for i := range planned {
-		if p := set.policies.userPlans[planned[i].Plan]; p != nil && planned[i].ID == own {
-			base, group = p, set.policies.users[planned[i].Plan]
+		if p := set.policies.userPlans[set.PlanName(planned[i].Plan)]; p != nil && planned[i].ID == own {
+			base, group = p, set.policies.users[set.PlanName(planned[i].Plan)]
 		}
 	}
 	best := base
 	for i := range planned {
 		// A higher rate is not enough: 2 a second would refuse a client that sends its 100 a minute at once.
-		if p := set.policies.userPlans[planned[i].Plan]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
+		if p := set.policies.userPlans[set.PlanName(planned[i].Plan)]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
 			best = p
 		}
 	}

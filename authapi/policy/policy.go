@@ -13,7 +13,7 @@
 // a group for each layer and plan, and in it a set for each route (limit.go). A [Payer] holds the credential's group, so a
 // request searches for no policy.
 //
-// A bucket's identity has the policy's name, window, algorithm and dimensions, but not its limit. So a lowered limit still sees
+// A bucket's identity has the policy's original name, window, algorithm and dimensions, but not its limit. So a lowered limit still sees
 // what was spent. A plan has one limit; further windows are policies that name the plan.
 //
 // A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
@@ -57,6 +57,7 @@ type Limits interface {
 // that it does not keep the Set in memory.
 type Set struct {
 	*Catalog
+	Names
 	seq       uint64 // see Seq
 	policies  policies
 	matcher   *route.Matcher
@@ -86,6 +87,9 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 		return nil, err
 	}
 	set := &Set{policies: p, matcher: m, Catalog: NewCatalog(scopes, routes), plans: limits.Plans}
+	if set.Names, err = NewNames(limits); err != nil {
+		return nil, err
+	}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {
@@ -120,6 +124,9 @@ func (set *Set) Route(name []byte) *route.CompiledRoute { return set.matcher.Nam
 
 // Plans returns the names of the plans, sorted.
 func (set *Set) Plans() []string { return slices.Sorted(maps.Keys(set.plans)) }
+
+// HasPlan reports whether a plan has this name, or had it originally.
+func (set *Set) HasPlan(name string) bool { return set.policies.keyPlans[set.PlanName(name)] != nil }
 
 // NamedCheck returns the policy for checks that has this name, or nil.
 func (set *Set) NamedCheck(name []byte) *Limit { return set.policies.checks[string(name)] }

@@ -30,11 +30,11 @@ type terms struct {
 // have is ignored.
 func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
 	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: owner.Billing}
-	if plan != "" && set.policies.keyPlans[plan] != nil {
+	if plan = set.PlanName(plan); plan != "" && set.policies.keyPlans[plan] != nil {
 		t.plan, t.organizationPlan = plan, plan
 	}
-	if owner.Plan != "" && set.policies.keyPlans[owner.Plan] != nil {
-		t.plan = owner.Plan
+	if plan = set.PlanName(owner.Plan); plan != "" && set.policies.keyPlans[plan] != nil {
+		t.plan = plan
 	}
 	return t
 }
@@ -59,10 +59,10 @@ func (t *terms) override(p *Limit, now int64) (limit int64, source string) {
 	if p.IsBalance() { // the override is from a time when the policy had a limit
 		return 0, ""
 	}
-	if limit, ok := t.overrides.Limit(p.Name, now); ok && p.ofOwner() {
+	if limit, ok := t.overrides.Limit(p.Stored, now); ok && p.ofOwner() {
 		return limit, sourceOwner
 	}
-	if limit, ok := t.organizationOverrides.Limit(p.Name, now); ok && p.ofOrganization() {
+	if limit, ok := t.organizationOverrides.Limit(p.Stored, now); ok && p.ofOrganization() {
 		return limit, sourceOrganization
 	}
 	return 0, ""
@@ -113,9 +113,9 @@ func withLimit(r limiter.Rule, limit int64) limiter.Rule {
 	return r
 }
 
-// Configured returns the configured policy with this name, or nil.
+// Configured returns the configured policy with this present or original name, or nil.
 func (set *Set) Configured(name string) *Limit {
-	if i := slices.IndexFunc(set.policies.configured, func(p *Limit) bool { return p.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(set.policies.configured, func(p *Limit) bool { return p.Name == name || p.Stored == name }); i >= 0 {
 		return set.policies.configured[i]
 	}
 	return nil

@@ -126,7 +126,7 @@ func (s *Service) Name(in *NewBalance) (name quota.BalanceName, err error) {
 	if !p.IsBalance() {
 		return name, web.Invalid("policy", `must be the name of a policy with algorithm = "balance"`)
 	}
-	name = quota.BalanceName{Organization: in.OrganizationID, Policy: in.Policy, By: p.BalanceBy()}
+	name = quota.BalanceName{Organization: in.OrganizationID, Policy: p.Stored, By: p.BalanceBy()}
 	var m mistakes
 	for _, field := range []struct {
 		name  string

@@ -82,7 +82,7 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	case err != nil:
 		return Hold{}, cmp.Or(failure, state.ErrOverloaded)
 	case outcome != limiter.Admitted:
-		return Hold{}, policy.ShortfallProblem(name.Policy, amount, &verdicts[0])
+		return Hold{}, policy.ShortfallProblem(s.Settings.Live().PolicyName(name.Policy), amount, &verdicts[0])
 	}
 	return openHold(change.ID, result.ExpiresAt), nil
 }

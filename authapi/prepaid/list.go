@@ -23,6 +23,7 @@ func (s *Service) List(org string, query func(string) string, after string, limi
 	if err != nil {
 		return nil, "", err
 	}
+	filter.Policy = s.Settings.Live().StoredPolicy(filter.Policy)
 	book, err := quota.Read[quota.Book](s.records(), quota.BookKey())
 	if err != nil {
 		return nil, "", err
@@ -41,7 +42,7 @@ func (s *Service) List(org string, query func(string) string, after string, limi
 		case r != nil && len(page) == limit:
 			return page, page[limit-1].ID, nil
 		case r != nil:
-			page = append(page, showBalance(r, book, s.Clock().UnixMilli(), nil))
+			page = append(page, showBalance(s.Settings.Live().Names, r, book, s.Clock().UnixMilli(), nil))
 		}
 	}
 	return page, next, nil
@@ -71,7 +72,7 @@ func (s *Service) namesOfSubject(filter quota.BalanceName, after string) []quota
 	if filter.Policy == "" {
 		names = nil
 		for _, p := range s.Settings.Live().BalancePolicies() {
-			filter.Policy = p.Name
+			filter.Policy = p.Stored
 			names = append(names, filter)
 		}
 	}

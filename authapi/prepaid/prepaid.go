@@ -88,7 +88,7 @@ func (s *Service) Get(ctx context.Context, name quota.BalanceName) (Balance, err
 	if newest.Record.Balance == nil {
 		return Balance{}, web.NotFound()
 	}
-	b := showBalance(&newest.Record, &newest.Book, s.Clock().UnixMilli(), views)
+	b := showBalance(s.Settings.Live().Names, &newest.Record, &newest.Book, s.Clock().UnixMilli(), views)
 	b.Complete = b.Complete && all
 	return b, nil
 }

@@ -1,6 +1,7 @@
 package prepaid
 
 import (
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
@@ -63,11 +64,11 @@ type Entry struct {
 	CreatedAt string  `json:"created_at"`
 }
 
-func showBalance(r *quota.Record, book *quota.Book, now int64, views []quota.View) Balance {
+func showBalance(names policy.Names, r *quota.Record, book *quota.Book, now int64, views []quota.View) Balance {
 	s, complete := r.BalanceStatement(book, now, views)
 	name := r.Balance.Name
 	b := Balance{
-		ID: quota.FormatBalanceID(name.ID()), OrganizationID: name.Organization, Policy: name.Policy, By: name.By,
+		ID: quota.FormatBalanceID(name.ID()), OrganizationID: name.Organization, Policy: names.PolicyName(name.Policy), By: name.By,
 		Refill: showRefill(r.Balance.Refill), CreatedAt: web.FormatTime(r.Balance.CreatedAt),
 		Granted: s.Granted, Owed: s.Owed, Spent: s.Spent, Held: s.Held, InDoubt: s.InDoubt, Expired: s.Expired, Withdrawn: s.Withdrawn,
 		Remaining: s.Remaining, Complete: complete, Grants: make([]Grant, len(s.Grants)),

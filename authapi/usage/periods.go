@@ -68,6 +68,7 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 		return nil, web.Invalid("policy", "must name api_key, one of limits.policies, or a removed one that has periods")
 	}
 	for i := range page.Rows {
+		page.Rows[i].Policy = s.cfg.InForce.Live().PolicyName(page.Rows[i].Policy)
 		if err := s.updateLimit(&page.Rows[i], q.Now); err != nil {
 			return nil, err
 		}
@@ -81,7 +82,7 @@ func (s *Service) readPeriodsQuery(r Request, cursors web.Cursors) (q period.Que
 		return q, err
 	}
 	p, set := parser{Request: r}, s.cfg.InForce.Live()
-	wanted := p.filter("policy")
+	wanted := set.StoredPolicy(p.filter("policy"))
 	q = period.Query{
 		Organization: r.Organization, Owner: p.filter("owner"), Limit: p.limit(maxRows, defaultPeriods), Now: s.cfg.Clock(), Retention: s.cfg.Retention,
 		Policy: func(name string) bool {

@@ -44,6 +44,7 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	if err != nil {
 		return nil, nil, err
 	}
+	q.policy = s.cfg.InForce.Live().StoredPolicy(q.policy)
 	org, key, err := s.find(q.organization, q.key)
 	if err != nil {
 		return nil, nil, err

@@ -47,6 +47,12 @@ var readInPlace = []string{
 	"limits.lease", "limits.dead_after", "auth.max_staleness",
 }
 
+// refusedSetting reports whether a key exists only because the basic limits have the same type as plans.
+func refusedSetting(key string) bool {
+	parts := strings.Split(key, ".")
+	return len(parts) == 3 && parts[0] == "limits" && !strings.HasPrefix(parts[1], "policies") && parts[2] == "original_name"
+}
+
 // renamed maps a field of Config to the field of translation that gets its value. The longest prefix counts. So a setting that
 // keeps its name within its section needs no entry.
 var renamed = map[string]string{
@@ -74,6 +80,7 @@ var renamed = map[string]string{
 	".Limits.Policies.0.CostFields":  ".API.Limit.Policies.0.Cost.Fields",
 	".Limits.Policies.0.CostDefault": ".API.Limit.Policies.0.Cost.Default",
 	".Plans":                         ".API.Limit.Plans",
+	".Plans.x.OriginalName":          ".API.Limit.OriginalPlanNames.x",
 	".Auth.Issuers":                  ".API.Issuers",
 	".Auth.Issuers.0.Claims.Headers": ".API.Issuers.0.Headers",
 	".OAuth.Google":                  ".API.OAuth.Providers.0",
@@ -107,6 +114,9 @@ func TestConfig_EverySettingArrives(t *testing.T) {
 	n := 2000 // no default is near it
 	eachSetting(reflect.TypeFor[Config](), "", "", func(key, field string, typ reflect.Type) {
 		if slices.ContainsFunc(readInPlace, func(k string) bool { return key == k || strings.HasPrefix(key, k+".") }) {
+			return
+		}
+		if refusedSetting(key) {
 			return
 		}
 		n++

@@ -99,7 +99,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 			}
 			fallthrough
 		default:
-			if !cfg.origins.Named(key) {
+			if !cfg.origins.Named(key) && !refusedSetting(key) {
 				missing = append(missing, key)
 			}
 		}

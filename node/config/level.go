@@ -20,7 +20,7 @@ func (s *LiveSettings) Level() uint64 {
 		}
 	}
 	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel(),
-		s.sectionsLevel())
+		s.sectionsLevel(), c.namesLevel())
 }
 
 // sectionsLevel returns the level from which every member accepts the sections of the document.

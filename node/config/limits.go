@@ -51,6 +51,8 @@ type RuleConfig struct {
 	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
 	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
 	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
+	// OriginalName is the first name of a renamed plan or policy, or "".
+	OriginalName string `toml:"original_name"`
 }
 
 func defaultLimits() LimitsConfig {
@@ -188,6 +190,7 @@ func (c LimitsConfig) Limiter() limiter.Config {
 // apiLimits maps the policies.
 func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
+	limit.OriginalPlanNames = map[string]string{}
 	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
 	var err error
 	if limit.ExemptNetworks, err = netname.Prefixes(c.Limits.ExemptNetworks); err != nil {
@@ -212,6 +215,9 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 		if limit.Plans[name], err = plan.rule(); err != nil {
 			return limit, fmt.Errorf("plans.%s: %w", name, err)
 		}
+		if plan.OriginalName != "" {
+			limit.OriginalPlanNames[name] = plan.OriginalName
+		}
 	}
 	for i, p := range c.Limits.Policies {
 		policy := authapi.Policy{
@@ -220,6 +226,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault, PerMillion: slices.Clone(p.CostPerMillion)},
 		}
+		policy.OriginalName = p.OriginalName
 		for _, by := range p.By {
 			policy.By = append(policy.By, authapi.Dimension(by))
 		}

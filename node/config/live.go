@@ -365,19 +365,25 @@ func (c *Config) ownResourceNotes(next *Config) []string {
 }
 
 // BucketNotes returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity
-// depends on the policy's name, window, algorithm and dimensions. So does a balance's.
+// depends on the policy's original name, window, algorithm and dimensions. So does a balance's.
 func (c *Config) BucketNotes(next *Config) []string {
 	type identity struct{ window, algorithm, by string }
+	shown := map[string]string{} // the keys with the newest names, by the keys with the original names
 	buckets := func(c *Config) map[string]identity {
 		out := map[string]identity{}
 		for _, p := range c.policies() {
-			out[p.key] = identity{p.rule.windowName(), p.rule.Algorithm, ""}
+			key := p.key
+			if strings.HasPrefix(key, "plans.") && p.rule.OriginalName != "" {
+				key = "plans." + p.rule.OriginalName
+			}
+			out[key], shown[key] = identity{p.rule.windowName(), p.rule.Algorithm, ""}, p.key
 		}
 		for i, p := range c.Limits.Policies {
 			delete(out, fmt.Sprintf("limits.policies[%d]", i))
 			by := slices.Clone(p.By)
 			slices.Sort(by)
-			out["limits.policies."+p.Name] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}
+			key := "limits.policies." + cmp.Or(p.OriginalName, p.Name)
+			out[key], shown[key] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}, "limits.policies."+p.Name
 		}
 		return out
 	}
@@ -385,16 +391,16 @@ func (c *Config) BucketNotes(next *Config) []string {
 	var notes []string
 	for _, key := range slices.Sorted(maps.Keys(before)) {
 		if before[key].algorithm == "balance" && before[key] != after[key] {
-			notes = append(notes, "Requests no longer spend the balances of "+key+". They keep their units, which a policy with another name or dimension does not get.")
+			notes = append(notes, "Requests no longer spend the balances of "+shown[key]+". They keep their units, which a policy with another name or dimension does not get.")
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		switch old, ok := before[key]; {
 		case old == after[key]:
 		case after[key].algorithm == "balance":
-			notes = append(notes, key+" refuses each request that it selects until a balance under this name and dimension has a grant")
+			notes = append(notes, shown[key]+" refuses each request that it selects until a balance under this name and dimension has a grant")
 		case ok:
-			notes = append(notes, "The counters of "+key+" restart at zero. In the current window, a client may get both the old limit and the new one.")
+			notes = append(notes, "The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.")
 		}
 	}
 	return notes

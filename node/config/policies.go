@@ -188,6 +188,7 @@ func (v *validator) policies() {
 	if err != nil {
 		return // the invalid rule is reported separately
 	}
+	v.originalNames(limits)
 	list := routes.API(v.c.Routes)
 	for i, p := range limits.Policies {
 		for _, wrong := range p.Mistakes(limits.Plans) {
