@@ -163,6 +163,11 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	if err := a.addWebhooks(ctx, &s); err != nil {
 		return s, fmt.Errorf("read webhooks: %w", err)
 	}
+	warnings, err := a.settings.Warnings()
+	if err != nil { // the rest of the status is needed most if the store fails
+		warnings = []string{"cannot tell who depends on the settings: " + err.Error()}
+	}
+	s.Warnings = append(s.Warnings, warnings...)
 	v.countSpare()
 	v.advise()
 	return s, nil

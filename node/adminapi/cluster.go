@@ -41,7 +41,8 @@ type ClusterStatus struct {
 	MayFail         int      `json:"may_fail"`
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
-	// Warnings need no action: brief losses, and nodes whose stop would cost more than their part of a rate.
+	// Warnings may need no action: brief losses, nodes whose stop would cost more than their part of a rate, and customers
+	// whom the settings leave out.
 	Warnings []string `json:"warnings"`
 	// Shortfalls lists the lost and the unreachable parts of the rates in use. Each is among Problems or, if it is brief, among
 	// Warnings.

@@ -406,5 +406,19 @@ func (c *Config) BucketNotes(next *Config) []string {
 	return notes
 }
 
+// Compile returns the routes and limits of a valid configuration, so that they can be examined. It reads no files.
+func (c *Config) Compile() (*policy.Set, error) {
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil, err
+	}
+	set, err := policy.Compile(limits, routes.API(c.Routes), c.Scopes.Resources, nil)
+	if err != nil {
+		return nil, err
+	}
+	set.SetIssuers(len(c.Auth.Issuers) > 0)
+	return set, nil
+}
+
 // SettingsName returns the name of a stored version of the settings, for use in problems.
 func SettingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

@@ -76,6 +76,8 @@ type Live struct {
 	now  atomic.Pointer[runningSettings]
 
 	tellMu sync.Mutex // serializes TellLimiter; locked before mu
+
+	warnings lastWarnings
 }
 
 // New returns a Live that starts with the newest stored settings that fit the configuration.

@@ -103,7 +103,10 @@ func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 	plan.Notes = append(plan.Notes, slices.DeleteFunc(next.Config.Notes(), func(note string) bool {
 		return slices.Contains(own, note) && slices.Contains(current, note)
 	})...)
-	lost, err := lv.lostPlanNotes(running.live.Config.Plans, next.Config.Plans)
+	if onlyLimits(plan.Changes) {
+		return plan, nil
+	}
+	lost, err := lv.consequences(&running.live.Config, &next.Config, changeTimeout)
 	plan.Notes = append(plan.Notes, lost...)
 	return plan, err
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -223,8 +224,10 @@ func (c *confirmation) change(ctx context.Context, env shell.Env, flags *admincl
 		}
 	}
 	return flags.Print(env, out, func(w io.Writer) error {
-		for _, note := range out.Notes[min(len(plan.Notes), len(out.Notes)):] { // the others were shown
-			fmt.Fprintf(w, "! %s\n", note)
+		for _, note := range out.Notes {
+			if !slices.Contains(plan.Notes, note) { // the others were shown
+				fmt.Fprintf(w, "! %s\n", note)
+			}
 		}
 		if out.Applied {
 			fmt.Fprintf(w, "version %d is in force\n", out.Version)

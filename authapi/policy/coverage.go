@@ -1,0 +1,88 @@
+package policy
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+
+	"sluice/authapi/policy/route"
+	"sluice/raftfsm/state"
+)
+
+// The kinds of a Caller, as warnings name them.
+const (
+	OwnersKeys    = "live keys with an owner"
+	OwnerlessKeys = "live keys without an owner"
+	TestKeys      = "test keys"
+	Users         = "signed-in users"
+	ForeignTokens = "tokens of other issuers"
+)
+
+// Caller stands for the requests that rules and policies treat alike.
+type Caller struct {
+	Kind   string
+	Plan   string // the stored name, or PlanNone
+	Method string
+}
+
+// Payment says whether an admitted request spends a quota or a balance.
+type Payment int
+
+// The payments. The zero value means that the request is not admitted.
+const (
+	Free Payment = iota + 1 // its rule has a cost of 0, or needs no credential
+	Counted
+	Uncounted
+)
+
+// Coverage returns the callers that a route admits, and how each pays.
+func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
+	kinds := []string{OwnersKeys, OwnerlessKeys, TestKeys, Users}
+	if set.issuers {
+		kinds = append(kinds, ForeignTokens)
+	}
+	coverage, plans := map[Caller]Payment{}, append(set.Plans(), "")
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
+		need := r.Requirement([]byte(method))
+		for _, plan := range plans {
+			for _, kind := range kinds {
+				if payment := set.payment(&need, kind, plan); payment != 0 {
+					coverage[Caller{kind, cmp.Or(set.StoredPlan(plan), PlanNone), method}] = payment
+				}
+			}
+		}
+	}
+	return coverage
+}
+
+// payment returns how a kind of caller with a plan ("" for none) pays for a request.
+func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
+	group, environment := set.policies.users[plan], state.EnvLive
+	switch keys := set.policies.keys[plan]; kind {
+	case OwnersKeys:
+		group = keys.owned
+	case OwnerlessKeys:
+		group = keys
+	case TestKeys:
+		group, environment = keys.test.owned, state.EnvTest
+	}
+	counts := func(p *Limit) bool { return p.sells() && need.Methods.Among(p.methods) }
+	switch rule := need.Rule; {
+	case rule == nil, !rule.AdmitsPlan(cmp.Or(plan, PlanNone)), !rule.AdmitsEnvironment(environment):
+		return 0
+	case rule.Anonymous:
+		return Free
+	case kind != ForeignTokens && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
+		return 0
+	case rule.Cost == 0:
+		return Free
+	case slices.ContainsFunc(group.routes[need.Route.Slot()].enforced, counts):
+		return Counted
+	}
+	return Uncounted
+}
+
+// sells reports whether a configured policy is a balance, or a quota for each customer.
+func (p *Limit) sells() bool {
+	return p.IsBalance() || p.Rule.IsQuota(true) && !p.common() && !slices.Contains(p.by, ByAddress)
+}

@@ -1,0 +1,36 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/limiter/quota"
+)
+
+// This file tells whether the settings still use a stored record.
+
+// AppliesOverride reports whether an override for an owner, or else for an organization, changes a policy's limit.
+func (set *Set) AppliesOverride(policy string, ofOwner bool) bool {
+	return set.StoredPolicy(policy) == policy && set.CheckOverride(policy, 0, ofOwner) == ""
+}
+
+// SpendsBalance reports whether a policy spends this balance.
+func (set *Set) SpendsBalance(name quota.BalanceName) bool {
+	p := set.Configured(name.Policy)
+	return p.IsBalance() && p.Stored == name.Policy && p.BalanceBy() == name.By
+}
+
+// CountsQuota reports whether a configured policy counts in this quota.
+func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool {
+	p, of := set.Configured(label.Policy.Name), label.Subject
+	if p == nil || set.LacksRoute(p.Name, of.Route) {
+		return false
+	}
+	subject := subjectOf{organization: of.Organization, owner: of.Owner, key: of.Key, user: of.User, route: of.Route}
+	return p.charge(limits, &subject, 1).Quota == id
+}
+
+// LacksRoute reports whether a policy exists, but selects no route with this name. It is false for an empty name.
+func (set *Set) LacksRoute(policy, route string) bool {
+	p := set.Configured(policy)
+	return p != nil && route != "" && (set.Route([]byte(route)) == nil || len(p.routes) > 0 && !slices.Contains(p.routes, route))
+}

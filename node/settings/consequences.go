@@ -1,0 +1,68 @@
+package settings
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/settings/impact"
+)
+
+// The timeouts bound the count of customers, so that a cluster of any size can apply settings and show its status.
+const (
+	changeTimeout = 2 * time.Second
+	statusTimeout = time.Second
+)
+
+// warningsReuse is how many times as long as its count a result of Warnings is used. So a console that polls the status costs at
+// most 1 % of a core.
+const warningsReuse = 100
+
+// lastWarnings is the last result of [Live.Warnings].
+type lastWarnings struct {
+	mu       sync.Mutex
+	settings *runningSettings
+	until    time.Time
+	texts    []string
+}
+
+// Warnings says which records name a plan, policy or route that the settings in force lack, and who is served uncounted. It finds
+// the consequences of changed files, which no `settings diff` has shown. The caller must not change the result.
+func (lv *Live) Warnings() ([]string, error) {
+	last := &lv.warnings
+	last.mu.Lock()
+	defer last.mu.Unlock()
+	running, began := lv.now.Load(), time.Now()
+	if last.settings == running && began.Before(last.until) {
+		return last.texts, nil
+	}
+	texts, err := lv.consequences(nil, &running.live.Config, statusTimeout)
+	if err == nil {
+		last.settings, last.until, last.texts = running, began.Add(warningsReuse*time.Since(began)), texts
+	}
+	return texts, err
+}
+
+// consequences returns the notes of an [impact.Change]. before may be nil.
+func (lv *Live) consequences(before, after *config.Config, timeout time.Duration) (notes []string, err error) {
+	change := impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.now(), Timeout: timeout}
+	if before != nil {
+		if change.Before, err = before.Compile(); err != nil {
+			return nil, err
+		}
+	}
+	if change.After, err = after.Compile(); err != nil {
+		return nil, err
+	}
+	return change.Notes()
+}
+
+// onlyLimits reports whether nothing changes but the sizes of limits. Such a change is often urgent, and needs no count.
+func onlyLimits(changes []adminapi.SettingChange) bool {
+	return !slices.ContainsFunc(changes, func(c adminapi.SettingChange) bool {
+		return !strings.HasSuffix(c.Key, ".limit") && !strings.HasSuffix(c.Key, ".burst") && !strings.Contains(c.Key, ".plan_limits.")
+	})
+}

@@ -1,0 +1,140 @@
+package impact
+
+import (
+	"fmt"
+	"time"
+
+	"sluice/authapi/policy"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+const pageSize = 1000
+
+// The kinds of a customer.
+const (
+	kindOrganization = "organization"
+	kindOwner        = "owner"
+)
+
+// customer stands for all organizations or owners that have the same plans.
+type customer struct {
+	kind            string
+	plan, inherited string // inherited is the plan of an owner's organization
+}
+
+// planIn returns the stored name of the plan that applies, or policy.PlanNone.
+func (who customer) planIn(set *policy.Set) string {
+	for _, plan := range []string{who.plan, who.inherited} {
+		if set.HasPlan(plan) {
+			return set.StoredPlan(plan)
+		}
+	}
+	return policy.PlanNone
+}
+
+// counts is what the records say about a change.
+type counts struct {
+	customers         map[customer]int // all, also those that lose nothing
+	byPolicy, byRoute tallies          // only losses
+	deadline          time.Time
+	partial           bool // some records were not read
+}
+
+// late reports whether the time is up. The caller must then stop.
+func (n *counts) late() bool {
+	late := !time.Now().Before(n.deadline)
+	n.partial = n.partial || late
+	return late
+}
+
+func (c *Change) count() (*counts, error) {
+	n := &counts{customers: map[customer]int{}, byPolicy: tallies{}, byRoute: tallies{}, deadline: time.Now().Add(c.Timeout / 2)}
+	if err := c.countCustomers(n); err != nil {
+		return nil, fmt.Errorf("count customers: %w", err)
+	}
+	n.deadline = n.deadline.Add(c.Timeout / 2)
+	if err := c.countQuotas(n); err != nil {
+		return nil, fmt.Errorf("count quotas: %w", err)
+	}
+	return n, nil
+}
+
+func (c *Change) countCustomers(n *counts) error {
+	for last, more := "", true; more && !n.late(); {
+		page, err := c.State.Organizations(last, pageSize)
+		if err != nil {
+			return err
+		}
+		for _, org := range page {
+			if last = org.ID; org.DeletedAt != 0 {
+				continue
+			}
+			c.countCustomer(n, customer{kind: kindOrganization, plan: org.Plan}, org.Overrides)
+			if err := c.countOwners(n, &org); err != nil {
+				return err
+			}
+		}
+		more = len(page) == pageSize
+	}
+	return nil
+}
+
+// countOwners counts the owners of a seller. Those of other organizations have no plans or overrides.
+func (c *Change) countOwners(n *counts, org *state.Organization) (err error) {
+	count := func(o *state.Owner) (listed bool) {
+		c.countCustomer(n, customer{kindOwner, o.Plan, org.Plan}, o.Overrides)
+		return false
+	}
+	for last, more := "", org.Seller; more && err == nil && !n.late(); more = last != "" {
+		_, last, err = c.State.Owners(org.ID, last, 1, pageSize, count)
+	}
+	return err
+}
+
+func (c *Change) countCustomer(n *counts, who customer, overrides state.Overrides) {
+	n.customers[who]++
+	for _, o := range overrides.All() {
+		applies := func(set *policy.Set) bool { return set.AppliesOverride(o.Policy, who.kind == kindOwner) }
+		if (o.ExpiresAt == 0 || o.ExpiresAt > c.Now.UnixMilli()) && c.loses(applies) {
+			n.byPolicy.add(o.Policy, "override", 1)
+		}
+	}
+}
+
+func (c *Change) countQuotas(n *counts) error {
+	book, err := quota.Read[quota.Book](c.State, quota.BookKey())
+	if err != nil {
+		return err
+	}
+	return c.State.EachQuota([]byte{quota.RecordPrefix}, nil, func(key, value []byte) (bool, error) {
+		switch r, err := quota.Decode[quota.Record](value); {
+		case err != nil, n.late():
+			return false, err
+		case r.Balance != nil:
+			if c.loses(func(set *policy.Set) bool { return set.SpendsBalance(r.Balance.Name) }) {
+				n.byPolicy.add(r.Balance.Name.Policy, "balance", 1)
+			}
+		case r.Label != nil && r.Label.Policy.Name != policy.KeyQuota:
+			c.countPeriod(n, quota.ID(key[1:]), r, book)
+		}
+		return true, nil
+	})
+}
+
+// countPeriod counts a quota that is lost while its present window is in use.
+func (c *Change) countPeriod(n *counts, id quota.ID, r *quota.Record, book *quota.Book) {
+	if !c.loses(func(set *policy.Set) bool { return set.CountsQuota(c.Limits, id, r.Label) }) {
+		return
+	}
+	window := r.Tally(id, book, 0)
+	if window.Roll(quota.PartsOf(id, r.Cycle).At(c.Now.UnixMilli()), r.Limit); window.Load() == 0 {
+		return
+	}
+	const noun = "running period"
+	if name, route := r.Label.Policy.Name, r.Label.Subject.Route; c.After.LacksRoute(name, route) {
+		n.byRoute.add(route, noun, 1)
+	} else {
+		n.byPolicy.add(name, noun, 1)
+	}
+}

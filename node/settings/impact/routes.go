@@ -1,0 +1,190 @@
+package impact
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+)
+
+// coverage is the result of [policy.Set.Coverage].
+type coverage map[policy.Caller]policy.Payment
+
+// paid reports whether a quota or a balance counts any caller.
+func (v coverage) paid() bool {
+	return slices.Contains(slices.Collect(maps.Values(v)), policy.Counted)
+}
+
+// routeChange is a route of the new settings. before is nil if the route is new, or if the previous settings are not known.
+type routeChange struct {
+	name          string
+	before, after coverage
+}
+
+func (c *Change) routes() (all []routeChange) {
+	for _, r := range c.After.Routes() {
+		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
+		if old := c.previous(r); old != nil {
+			change.before = c.Before.Coverage(old)
+		}
+		all = append(all, change)
+	}
+	slices.SortStableFunc(all, func(a, b routeChange) int { return strings.Compare(a.name, b.name) })
+	return all
+}
+
+// previous returns the route that had the same host and path, or else the same name, or nil.
+func (c *Change) previous(r *route.CompiledRoute) *route.CompiledRoute {
+	if c.Before == nil {
+		return nil
+	}
+	for _, old := range c.Before.Routes() {
+		if old.Place == r.Place {
+			return old
+		}
+	}
+	return c.Before.Route([]byte(r.Name))
+}
+
+// accessNotes says how many customers a route now refuses, or no longer counts.
+func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
+	refused, uncounted := tallies{}, tallies{}
+	for who, count := range n.customers {
+		var refusing, free []string
+		for _, r := range routes {
+			refuses, misses := c.access(who, r)
+			if refuses {
+				refusing = append(refusing, r.name)
+			}
+			if misses {
+				free = append(free, r.name)
+			}
+		}
+		if len(refusing) > 0 {
+			refused.add(routesText(refusing), who.kind, count)
+		}
+		if len(free) > 0 {
+			uncounted.add(routesText(free), who.kind, count)
+		}
+	}
+	for _, at := range slices.Sorted(maps.Keys(refused)) {
+		notes = append(notes, n.phrase(refused[at], "is", "are")+" now refused at "+at)
+	}
+	for _, at := range slices.Sorted(maps.Keys(uncounted)) {
+		notes = append(notes, n.phrase(uncounted[at], "is", "are")+" now served uncounted at "+at)
+	}
+	return notes
+}
+
+// access reports whether a route begins to refuse a customer's live keys for their plan, and whether it stops counting them.
+func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
+	kind := policy.OwnerlessKeys
+	if who.kind == kindOwner {
+		kind = policy.OwnersKeys
+	}
+	before, oldPlan, plan := r.before, "", who.planIn(c.After)
+	if c.Before != nil {
+		oldPlan = who.planIn(c.Before)
+	} else if c.losesPlan(cmp.Or(who.plan, who.inherited)) {
+		before = r.after // the lost plan's terms are not known, so compare with those of all plans
+	}
+	for caller, was := range before {
+		if caller.Kind != kind || oldPlan != "" && caller.Plan != oldPlan {
+			continue
+		}
+		caller.Plan = plan
+		payment, admitted := r.after[caller]
+		refused = refused || !admitted
+		uncounted = uncounted || was == policy.Counted && payment == policy.Uncounted
+	}
+	return refused, uncounted
+}
+
+func routesText(names []string) string {
+	if len(names) == 1 {
+		return "the route " + names[0]
+	}
+	return "the routes " + list(names)
+}
+
+// uncountedNotes names the callers that pass a paid route without spending a quota or a balance, unless they did so before.
+func (c *Change) uncountedNotes(routes []routeChange) (notes []string) {
+	at := map[string][]string{}
+	for _, r := range routes {
+		wasPaid := r.before.paid()
+		if !wasPaid && !r.after.paid() {
+			continue
+		}
+		var fresh []policy.Caller
+		for caller, payment := range r.after {
+			if payment == policy.Uncounted && !operatorsChoice(caller, r.after) && (!wasPaid || r.before[caller] != policy.Uncounted) {
+				fresh = append(fresh, caller)
+			}
+		}
+		if len(fresh) > 0 {
+			who := list(c.describe(fresh, r.after))
+			at[who] = append(at[who], r.name)
+		}
+	}
+	for _, who := range slices.Sorted(maps.Keys(at)) {
+		notes = append(notes, fmt.Sprintf("at %s, no quota or balance counts %s. If they should pay, add a policy for them, "+
+			"or name plans and environments in the rules", routesText(at[who]), who))
+	}
+	return notes
+}
+
+// operatorsChoice reports whether a caller passes a route that is sold to owners only if an operator gives its organization a plan.
+// No setting can keep such a caller out, so a warning would never end.
+func operatorsChoice(caller policy.Caller, v coverage) bool {
+	owned := caller
+	owned.Kind = policy.OwnersKeys
+	ownerless := caller
+	ownerless.Kind = policy.OwnerlessKeys
+	return (caller.Kind == policy.OwnerlessKeys || caller.Kind == policy.Users) && caller.Plan != policy.PlanNone &&
+		v[owned] == policy.Counted && v[ownerless] != policy.Counted
+}
+
+// groupsOf returns the groups that contain a caller, the widest first. An empty field stands for all values.
+func groupsOf(c policy.Caller) []policy.Caller {
+	return []policy.Caller{
+		{}, {Kind: c.Kind}, {Plan: c.Plan}, {Method: c.Method},
+		{Kind: c.Kind, Plan: c.Plan}, {Kind: c.Kind, Method: c.Method}, {Plan: c.Plan, Method: c.Method}, c,
+	}
+}
+
+// describe names each caller by the widest group in which no caller is counted.
+func (c *Change) describe(callers []policy.Caller, v coverage) (texts []string) {
+	counted := map[policy.Caller]bool{}
+	for caller, payment := range v {
+		for _, group := range groupsOf(caller) {
+			counted[group] = counted[group] || payment == policy.Counted
+		}
+	}
+	for _, caller := range callers {
+		groups := groupsOf(caller)
+		widest := slices.IndexFunc(groups, func(group policy.Caller) bool { return !counted[group] })
+		texts = append(texts, c.groupText(groups[widest]))
+	}
+	slices.Sort(texts)
+	return slices.Compact(texts)
+}
+
+func (c *Change) groupText(group policy.Caller) string {
+	text := cmp.Or(group.Kind, "callers")
+	switch {
+	case group.Plan == policy.PlanNone:
+		text += " that have no plan"
+	case group.Plan != "":
+		text += " on the plan " + c.After.PlanName(group.Plan)
+	case group.Kind == "":
+		return cmp.Or(group.Method, "any") + " requests"
+	}
+	if group.Method != "" {
+		return group.Method + " requests of " + text
+	}
+	return text
+}
