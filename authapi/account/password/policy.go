@@ -1,6 +1,7 @@
 package password
 
 import (
+	_ "embed"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -88,6 +89,11 @@ passwordpassword password12345678910 thisismypassword thisispassword letmeinplea
 notapassword ihatepasswords nopassword mypassword123 iloveyousomuch iloveyouforever ilovemyself ilovemyfamily godisgood jesusislord
 inthebeginning maytheforcebewithyou winteriscoming`
 
+// commonRanked are the 3,000 most common passwords of ten characters and more. The script renew-common writes the file.
+//
+//go:embed common.txt
+var commonRanked string
+
 type commonSets struct {
 	words, endings map[string]bool
 	exact          map[string]bool
@@ -101,7 +107,7 @@ var commonPasswords = sync.OnceValue(func() commonSets {
 		}
 		return m
 	}
-	c := commonSets{words: set(commonWords), endings: set(commonEndings), exact: set(commonExact)}
+	c := commonSets{words: set(commonWords), endings: set(commonEndings), exact: set(commonRanked + commonExact)}
 	return c
 })
 

@@ -1,6 +1,9 @@
 package password
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestCheckPassword(t *testing.T) {
 	t.Parallel()
@@ -16,6 +19,19 @@ func TestCheckPassword(t *testing.T) {
 		"correcthorsebatterystaple", "alice1234567"[:10], "alicealicealice", "alice@example.com", "\xff\xfe\xfd\xfc\xfb\xfa\xf9\xf8\xf7\xf6"} {
 		if Problem(p, "alice", "alice@example.com") == "" {
 			t.Errorf("%q is accepted", p)
+		}
+	}
+}
+
+func TestProblem_RefusesTheMostCommon(t *testing.T) {
+	t.Parallel()
+	ranked := strings.Fields(commonRanked)
+	if len(ranked) != 3000 {
+		t.Errorf("the list has %d passwords", len(ranked))
+	}
+	for _, p := range append(ranked, "HarryPotter", "volleyball", "strawberry") {
+		if got := Problem(p, "", ""); got != "is one of the most common passwords" {
+			t.Errorf("%q: %q", p, got)
 		}
 	}
 }
