@@ -210,8 +210,8 @@ func startSession(b *batch.Batch, c state.StartSession) state.Result {
 	return result
 }
 
-// makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not counted; they
-// end only if the list of open ones is full.
+// makeRoom ends live sessions so that one more makes limit, and returns how many. It ends those that were refreshed longest ago,
+// or the oldest below level 6. Expired ones are not counted; they end only if the list of open ones is full.
 func makeRoom(b *batch.Batch, open []state.Session, limit int, at int64) int {
 	expired := func(s state.Session) bool { return s.ExpiresAt <= b.At.Time }
 	if len(open) >= maxSessions {
@@ -222,7 +222,11 @@ func makeRoom(b *batch.Batch, open []state.Session, limit int, at int64) int {
 		}
 	}
 	live := slices.DeleteFunc(open, expired)
+	byRefresh := b.Level() >= 6
 	slices.SortFunc(live, func(x, y state.Session) int {
+		if byRefresh && x.RefreshedAt != y.RefreshedAt {
+			return cmp.Compare(x.RefreshedAt, y.RefreshedAt)
+		}
 		return cmp.Or(cmp.Compare(x.CreatedAt, y.CreatedAt), cmp.Compare(x.ID, y.ID))
 	})
 	count := 0

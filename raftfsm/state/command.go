@@ -42,7 +42,7 @@ type StartSession struct {
 	Replaced   []AuditEvent      `cbor:"3,keyasint"`
 }
 
-// CreateSession adds a session. If the user then has more than MaxSessions live sessions, the oldest ends
+// CreateSession adds a session. If the user then has more than MaxSessions live sessions, the longest idle ends
 // ("too_many_sessions"). Refused with CodeNotFound if the user is missing, deleted or disabled, or the password hash is no
 // longer PasswordHash (the password was changed while this one was being checked).
 type CreateSession struct {
