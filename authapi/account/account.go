@@ -94,7 +94,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerRegistration},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
-		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true},
 		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

@@ -175,6 +175,9 @@ func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 
 func (s *Service) handleLogout(c *edge.Call) error {
 	c.Browser().DropCookies()
+	if c.Principal.SessionID == "" { // the session has already ended
+		return c.NoContent()
+	}
 	return s.endSession(c, c.Principal.SessionID, endLogout)
 }
 

@@ -161,6 +161,8 @@ func (k *signingKey) token(claims *accessClaims) (string, error) {
 
 // Verify checks a token completely: form, key, signature, and every claim. It does not look at the session. Errors:
 // ErrTokenInvalid, ErrTokenExpired, ErrUnknownKey, or the store's.
+//
+// With ErrTokenExpired, the claims still name the session and its user, because the token is enough to end that session.
 func (t *Tokens) Verify(raw []byte, now time.Time) (Claims, error) {
 	if len(raw) > maxTokenLen {
 		return Claims{}, ErrTokenInvalid
@@ -233,7 +235,7 @@ func (t *Tokens) verifyWith(key *signingKey, token string, now time.Time) (Claim
 	case !web.SameButLoopbackPort(t.issuer, ac.Issuer) || len(ac.Audience) != 1 || ac.Audience[0] != ac.Issuer:
 		return Claims{}, ErrTokenInvalid
 	case errors.Is(err, jwt.ErrTokenExpired): // the library checks claims after the signature only
-		return Claims{}, ErrTokenExpired
+		return Claims{UserID: ac.Subject, SessionID: ac.SessionID}, ErrTokenExpired
 	case err != nil || ac.Issued == nil:
 		return Claims{}, ErrTokenInvalid
 	}

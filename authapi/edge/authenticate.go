@@ -32,6 +32,11 @@ type authenticator struct {
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {
 	cred, err := a.findCredential(c)
+	if cred == nil && c.route != nil && c.route.EndsSession {
+		if session := a.sentSession(c); session != "" {
+			return a.admitSignOut(c, session)
+		}
+	}
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
 	}

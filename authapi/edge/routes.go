@@ -68,6 +68,8 @@ type Route struct {
 	Foreign bool
 	// ConsoleRead counts a call of the console like a GET, so that it works when the user's limit is used up.
 	ConsoleRead bool
+	// EndsSession also admits a genuine token of a session that is not a valid credential; see signout.go.
+	EndsSession bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	// That does not hold on Config.APIHosts, or below [route.OwnPrefixes]. List other paths in [route.YieldingPaths].
 	Yields bool
