@@ -259,8 +259,8 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 // guess; it is audited and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long
 // as any other that fails.
 func (s *Service) confirm(c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
-	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guarded)
-	if err != nil {
+	attempt := s.passwordAttempt(c.Client.Addr, guarded, user)
+	if err := c.Guard(attempt, user); err != nil {
 		return password.NoMatch, err
 	}
 	found, err := s.check(c, hash, secret)

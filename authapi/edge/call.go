@@ -73,6 +73,8 @@ type attempt struct {
 	need route.Requirement
 	// denial is why the caller may not make the request, or nil.
 	denial error
+	// guarded is nil unless Guard has refused the request.
+	guarded *guardRefusal
 	// hold is nil unless a service asks for one.
 	hold *policy.Hold
 	// stated is the cost that a service states, or 0.

@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"net/http"
 
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // limitUsedUp stands for policy.ErrRefused, whose answer is written without a Problem.
@@ -29,9 +32,33 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 			}
 		}
 	}
+	if g := c.guarded; g != nil {
+		if g.user != nil && c.Principal.Method == credential.MethodAnonymous { // another caller must not learn who has the name
+			note.Principal.UserID, note.Principal.OrganizationID = g.user.ID, g.user.PersonalOrg
+		}
+		for _, b := range g.buckets {
+			note.Policy, note.Bucket = b.Policy, b.Bucket
+			e.refused.Add(&note)
+		}
+	}
 	if note.Policy == "" {
 		e.refused.Add(&note)
 	}
+}
+
+// guardRefusal says which guards have refused a guess, and at whose account.
+type guardRefusal struct {
+	buckets []policy.SubjectBucket
+	user    *state.User
+}
+
+// Guard charges a guess at a user's password or code, or returns a 429. user is nil if no account has the name that was tried.
+func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
+	err := c.Settings.Guard(a)
+	if err != nil {
+		c.guarded = &guardRefusal{a.Refused, user}
+	}
+	return err
 }
 
 // RefusalNote returns a note that says who has made the call, when, and to which route.

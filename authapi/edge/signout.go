@@ -49,7 +49,7 @@ func (a *authenticator) admitSignOut(c *Call, sessionID string) error {
 			return err
 		}
 	}
-	session, err := cluster.Found(a.cluster, func() (*state.Session, error) { return c.edge.cfg.State.Session(sessionID) })
+	session, err := cluster.Found(a.cluster, func() (*state.Session, error) { return c.edge.state.Session(sessionID) })
 	if err != nil || session == nil || session.EndedAt != 0 {
 		return err
 	}

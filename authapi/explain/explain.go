@@ -250,6 +250,9 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	}
 	t := targets[0]
 	t.Note = cmp.Or(t.Note, s.emptyBalance(t))
+	if by.operator() {
+		t.Buckets = append(t.Buckets, s.currentGuards(t)...)
+	}
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
@@ -315,6 +318,7 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 		case !t.counters || r.Policy == "":
 		case i >= 0:
 			add(t.Buckets[i])
+		case byGuard(r): // it no longer applies, or the asker may not see it
 		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
 		case t.Kind == kindOwner:
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "the key " + r.KeyID})

@@ -12,19 +12,27 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The guard slows down password guessing. Every attempt is charged first and refunded if it succeeds, so parallel guesses count
-// too. All rules count by address, so an attacker cannot lock an owner out from elsewhere. No header shows the rules.
-var guardRules = []struct {
-	policy  string
-	rule    limiter.Rule
-	account bool // by account and address; otherwise by address
-}{
-	{"sign_in_minute", limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow}, true},
-	{"sign_in_hour", limiter.Rule{Limit: 60, Window: 3600, Algorithm: limiter.SlidingWindow}, true},
-	{"sign_in_address", limiter.Rule{Limit: 300, Window: 3600, Algorithm: limiter.SlidingWindow}, false},
+// guard is a limit on guesses. Every attempt is charged first and refunded if it succeeds, so parallel guesses count too. No
+// header shows the guards.
+type guard struct {
+	policy           string
+	rule             limiter.Rule
+	account, address bool // what it counts by
 }
 
-const guardCharges = 3
+// guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
+// elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
+var guardRules = [...]guard{
+	{"sign_in_minute", limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow}, true, true},
+	{"sign_in_hour", limiter.Rule{Limit: 60, Window: 3600, Algorithm: limiter.SlidingWindow}, true, true},
+	{"sign_in_address", limiter.Rule{Limit: 300, Window: 3600, Algorithm: limiter.SlidingWindow}, false, true},
+	{"sign_in_code", limiter.Rule{Limit: 10, Window: 3600, Algorithm: limiter.SlidingWindow}, true, false},
+}
+
+const (
+	passwordGuards = 3
+	guardCharges   = len(guardRules)
+)
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
 // people are not locked out. No configured policy may have such a name.
@@ -42,48 +50,79 @@ func guardNames(policies []string) []string {
 	return append(names, policyQuestions)
 }
 
-// Attempt is one sign-in that the guard let through.
+// GuardBucket describes a guard's bucket as a part of a user's or an address's limits. ok is false if the policy is not a guard.
+func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool) (_ SubjectBucket, ok bool) {
+	for _, g := range guardRules {
+		if g.policy == policy {
+			return SubjectBucket{Policy: policy, Rule: g.rule, Bucket: bucket, Shared: ofUser && !g.account || !ofUser && !g.address}, true
+		}
+	}
+	return SubjectBucket{}, false
+}
+
+// Attempt is one guess at a password or a code.
 type Attempt struct {
+	// Refused has the guards that refused the attempt in [Set.Guard].
+	Refused []SubjectBucket
+
 	limits  Limits
-	charges [guardCharges]limiter.Charge
+	first   int // the index in guardRules of the first charge
+	charges []limiter.Charge
+}
+
+// PasswordAttempt returns a guess at the password that subject names.
+func PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
+	address := web.AddressKey(from, new([16]byte))
+	both := append(append([]byte{byte(len(address))}, address...), subject...)
+	a := &Attempt{limits: limits}
+	for _, g := range guardRules[:passwordGuards] {
+		of := address
+		if g.account {
+			of = both
+		}
+		a.charges = append(a.charges, NewCharge(limits, g.policy, g.rule, of, Tenant{}, 1))
+	}
+	return a
+}
+
+// CodeAttempt returns a guess at a code of the second factor that subject names.
+func CodeAttempt(limits Limits, subject string) *Attempt {
+	g := guardRules[passwordGuards]
+	charge := NewCharge(limits, g.policy, g.rule, []byte(subject), Tenant{}, 1)
+	return &Attempt{limits: limits, first: passwordGuards, charges: []limiter.Charge{charge}}
+}
+
+// Spends reports whether the attempt counts in this bucket.
+func (a *Attempt) Spends(bucket limiter.BucketID) bool {
+	return slices.ContainsFunc(a.charges, func(c limiter.Charge) bool { return c.Bucket == bucket })
 }
 
 // Refund gives an attempt back: it succeeded, or this node could not decide it.
-func (a *Attempt) Refund() { a.limits.Refund(a.charges[:]) }
+func (a *Attempt) Refund() { a.limits.Refund(a.charges) }
 
-// GuardSignIn charges one attempt, or returns a 429. subject is the name that was tried, or a signed-in user's id.
-func (set *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Attempt, error) {
-	var buf [16]byte
-	address := web.AddressKey(from, &buf)
-	both := append(append([]byte{byte(len(address))}, address...), subject...)
-	a := &Attempt{limits: limits}
-	for i, r := range guardRules {
-		of := address
-		if r.account {
-			of = both
-		}
-		a.charges[i] = NewCharge(limits, r.policy, r.rule, of, Tenant{}, 1)
-	}
-	var verdicts [guardCharges]limiter.Verdict
-	outcome := limits.Take(a.charges[:], verdicts[:])
+// Guard charges an attempt, or returns a 429.
+func (set *Set) Guard(a *Attempt) error {
+	verdicts := make([]limiter.Verdict, len(a.charges))
+	outcome := a.limits.Take(a.charges, verdicts)
 	for i := range a.charges {
-		set.decisions.note(len(set.policies.names)+i, &a.charges[i].Bucket, &verdicts[i], outcome)
+		set.decisions.note(len(set.policies.names)+a.first+i, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {
 	case limiter.Admitted:
-		return a, nil
+		return nil
 	case limiter.Undecided:
-		return nil, state.ErrUnavailable
+		return state.ErrUnavailable
 	}
-	why := cmp.Or(troubleOf(verdicts[:]), "too many attempts to sign in")
+	why := cmp.Or(troubleOf(verdicts), "too many attempts to sign in")
 	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; retry_after says when to retry")
 	p.Type = quotaExceeded
 	p.Violated = []string{"sign_in"}
 	p.RetryAfter = 1
-	for _, v := range verdicts {
+	for i, v := range verdicts {
 		if v.Outcome == limiter.Refused {
 			p.RetryAfter = max(p.RetryAfter, v.RetryAfter)
+			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[a.first+i].policy, Bucket: a.charges[i].Bucket})
 		}
 	}
-	return nil, p
+	return p
 }

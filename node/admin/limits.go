@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/explain"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -263,6 +264,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if len(matches) > 0 {
 		return adminapi.LimitsReset{}, ambiguous(matches)
 	}
+	s.Buckets = append(s.Buckets, explain.Guards(r.Context(), a.inquiry, s)...)
 	rest, err := selectBuckets(&s, q, false)
 	if err != nil {
 		return adminapi.LimitsReset{}, err
