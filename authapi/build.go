@@ -131,7 +131,7 @@ func (s *Server) buildHandlers() {
 	s.balances.Nodes, _ = cfg.Nodes.(prepaid.Nodes)
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
-		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	s.providers = oauth.New(oauth.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts,

@@ -25,6 +25,9 @@ type consoleStart struct {
 	ScopeResources   []string `json:"scope_resources"`
 	PublicURL        string   `json:"public_url"`
 	Providers        []string `json:"providers,omitempty"` // if oauth.redirect_uris lists the console
+
+NoPasswords bool `json:"no_passwords,omitempty"`
+RequireSecondFactor bool `json:"require_second_factor,omitempty"`
 }
 
 func (s *Server) handleConsole(c *edge.Call) error {
@@ -38,6 +41,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			Providers: s.providers.ProvidersFor("https://"+page, "http://"+page),
+NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}
 	file, ok := console.Get(path, string(h.Peek("Accept-Encoding")), string(h.Peek("If-None-Match")))

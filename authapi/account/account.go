@@ -11,6 +11,9 @@
 // a user out. An attempt is charged before the hash is computed, so parallel guesses count too. Slow guessing from many
 // addresses remains possible, which is why package password refuses common passwords.
 //
+// If the user has a second factor, every way to a session calls [Service.SpendCode] before it changes anything. The state machine
+// refuses a session whose sign-in did not know of the factor.
+//
 // User names and e-mail addresses are unique in lower case. Two accounts that differ only in case would be a duplicate or an
 // impostor.
 //
@@ -54,6 +57,7 @@ type Config struct {
 	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
+Sealer credential.Sealer
 	Idempotency   *idempotency.Store
 	Organizations *organization.Service
 	Logger        *slog.Logger
@@ -94,10 +98,13 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerRegistration},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
-		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true, BeforeEnrolment: true},
 		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Layer: edge.LayerManaging, Auth: edge.AuthAny, BeforeEnrolment: true},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+{Method: "POST", Pattern: "/api/v1/auth/me/totp", Handle: s.handleBeginEnrolment, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
+{Method: "PUT", Pattern: "/api/v1/auth/me/totp", Handle: s.handleEnrol, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
+{Method: "DELETE", Pattern: "/api/v1/auth/me/totp", Handle: s.handleRemoveFactor, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

@@ -21,6 +21,7 @@ const (
 	endTokenReused     = "token_reused"
 	endAccountDeleted  = "account_deleted"
 	EndDisabled        = "disabled"
+endFactorChanged = "second_factor_changed"
 	endTooMany         = "too_many_sessions"
 	EndCodeReused      = "code_reused"
 )
@@ -166,7 +167,7 @@ func endedAnswer(session *state.Session) *web.Problem {
 	return SessionEnded()
 }
 
-// Replaced returns the audit event for a sign-in that ends the user's oldest sessions. The state machine adds their number.
+// Replaced returns the audit event for a sign-in that ends the user's longest idle sessions. The state machine adds their number.
 func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
@@ -284,6 +285,9 @@ func (r *passwordRequest) cleanup() Cleanup {
 }
 
 func (s *Service) handlePassword(c *edge.Call) error {
+if err := s.MayUsePasswords(); err != nil {
+return err
+}
 	var req passwordRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -370,6 +374,7 @@ func (s *Service) firstPassword(c *edge.Call, user *state.User, req passwordRequ
 type meResponse struct {
 	User *userBody `json:"user"`
 	Auth authBody  `json:"auth"`
+SecondFactor *factorBody `json:"second_factor,omitempty"`
 }
 
 type authBody struct {
@@ -398,7 +403,7 @@ func (s *Service) handleMe(c *edge.Call) error {
 		if user == nil {
 			return credential.Invalid("the session has ended")
 		}
-		me.User = newUserBody(user)
+		me.User, me.SecondFactor = newUserBody(user), newFactorBody(user)
 	}
 	return c.WriteJSON(http.StatusOK, me)
 }

@@ -17,6 +17,8 @@ type loginRequest struct {
 	Password string `json:"password"`
 	// NewPassword takes the place of a one-time password.
 	NewPassword string `json:"new_password"`
+// Code is a code of the second factor, or a recovery code.
+Code string `json:"code"`
 	// OrganizationID is the organization that the tokens speak for; "" for the personal one.
 	OrganizationID string `json:"organization_id"`
 }
@@ -37,7 +39,18 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 	return r.Username + r.Email, nil
 }
 
+// MayUsePasswords returns a 403 if users sign in only through providers.
+func (s *Service) MayUsePasswords() error {
+if s.cfg.Auth.NoPasswords {
+return web.NewProblem(http.StatusForbidden, "passwords_disabled", "passwords are turned off here (auth.passwords); users sign in through a provider")
+}
+return nil
+}
+
 func (s *Service) handleLogin(c *edge.Call) error {
+if err := s.MayUsePasswords(); err != nil {
+return err
+}
 	var req loginRequest
 	cookies, err := c.Browser().WantsCookies()
 	if err != nil {
@@ -66,11 +79,17 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	// A wrong organization must not use up a one-time password.
+	// A wrong organization or new password must not use up a code or a one-time password.
 	session, pair, err := s.SessionFor(c, user, req.OrganizationID)
 	if err != nil {
 		return err
 	}
+if err := req.checkNewPassword(user, once); err != nil {
+return err
+}
+if err := s.SpendCode(c, user, "code", req.Code); err != nil {
+return err
+}
 	hash, err := s.replaceOneTime(c, user, once, req)
 	if err != nil {
 		return err
@@ -80,12 +99,12 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
+	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), FactorAt: user.FactorAt, ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
 	}})
 	if cluster.RefusedWith(err, state.CodeNotFound) {
-		// Disabled, deleted, or given another password while this one was being checked.
+		// Disabled, deleted, or given another password or second factor while the sign-in was being checked.
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
@@ -123,23 +142,31 @@ func signInFailed(c *edge.Call, user *state.User) {
 	c.Note(cluster.SessionFailed, what)
 }
 
+// checkNewPassword returns what is wrong with the request's new password. once is the result of [Service.prove].
+func (r *loginRequest) checkNewPassword(user *state.User, once string) error {
+switch {
+case once == "" && r.NewPassword == "":
+return nil
+case once == "":
+return web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
+case r.NewPassword == "":
+return web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
+}
+if detail := password.Problem(r.NewPassword, user.Username, user.Email); detail != "" {
+return web.Invalid("new_password", detail)
+}
+if password.Normalize(r.NewPassword) == password.Normalize(r.Password) {
+return web.Invalid("new_password", "must not be the one-time password")
+}
+return nil
+}
+
 // replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
 // password it returns the stored hash.
 func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
-	switch {
-	case once == "" && req.NewPassword == "":
-		return user.PasswordHash, nil
-	case once == "":
-		return "", web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
-	case req.NewPassword == "":
-		return "", web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
-	}
-	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
-		return "", web.Invalid("new_password", detail)
-	}
-	if password.Normalize(req.NewPassword) == password.Normalize(req.Password) {
-		return "", web.Invalid("new_password", "must not be the one-time password")
-	}
+if once == "" {
+return user.PasswordHash, nil
+}
 	hash, err := s.hash(c, req.NewPassword)
 	if err != nil {
 		return "", err
@@ -234,11 +261,11 @@ func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
 }
 
 // Reauthenticate checks that the request comes from the user, not from a thief of the session's token. It checks the password
-// or, if the account has no password, the age of the session. For an account with a one-time password, either proof is
+// or, if the account has no usable password, the age of the session. For an account with a one-time password, either proof is
 // accepted.
 func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) error {
 	hash, once := password.Of(user, c.Now)
-	if hash == "" || once && secret == "" {
+	if hash == "" || s.cfg.Auth.NoPasswords || once && secret == "" {
 		session, err := s.state.Session(c.Principal.SessionID)
 		if err != nil {
 			return err

@@ -42,7 +42,7 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)
 		}),
 		adminhttp.JSON(adminapi.ResetPassword, func(r *http.Request, in adminapi.PasswordRequest) (operator.OneTimePassword, error) {
-			cleanup := account.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys}
+			cleanup := account.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys, SecondFactor: in.RemoveFactor}
 			return api.ResetPassword(r.Context(), adminhttp.Operator(r), r.PathValue("user"), cleanup)
 		}),
 		adminhttp.JSON(adminapi.IssueResetCode, func(r *http.Request, _ struct{}) (operator.ResetCode, error) {

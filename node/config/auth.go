@@ -39,6 +39,9 @@ type AuthConfig struct {
 	CredentialCache      bool         `toml:"credential_cache"` // false for measurements
 	CredentialCacheBytes int64        `toml:"credential_cache_bytes"`
 	Argon2               Argon2Config `toml:"argon2"`
+// Passwords is false if users sign in only through providers.
+Passwords bool `toml:"passwords"`
+RequireSecondFactor bool `toml:"require_second_factor"`
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuers.Entry `toml:"issuers"`
 }
@@ -63,6 +66,7 @@ func defaultAuth() AuthConfig {
 		SigningRotation:      tomlfile.Duration(apiconfig.DefaultSigningRotation),
 		MaxSessions:          apiconfig.DefaultMaxSessions,
 		Registration:         "open",
+Passwords: true,
 		AuditRetention:       tomlfile.Duration(apiconfig.DefaultAuditRetention),
 		KeyPrefix:            credential.DefaultKeyPrefix,
 		OnLeakedKey:          "revoke",
@@ -113,6 +117,9 @@ func (v *validator) auth() {
 	v.count("auth.credential_cache_bytes", a.CredentialCacheBytes, 4<<20, 1<<40)
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
 	v.registration()
+if !a.Passwords && len(v.c.OAuth.Enabled()) == 0 && !v.kept {
+v.fail("auth.passwords", "false needs a sign-in provider: configure one in [oauth], or no user can sign in")
+}
 	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
 	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), password.MinMemoryKiB, 4<<20)
 	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), password.MinIterations, 100)
@@ -139,6 +146,8 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		MaxSessions:          c.MaxSessions,
 		RegistrationClosed:   c.Registration == "closed",
 		Invitations:          c.Invitations,
+NoPasswords: !c.Passwords,
+RequireSecondFactor: c.RequireSecondFactor,
 		CookieSessions:       c.CookieSessions,
 		AuditRetention:       c.AuditRetention.D(),
 		KeyPrefix:            c.KeyPrefix,

@@ -192,14 +192,18 @@ func createSession(b *batch.Batch, c state.CreateSession) state.Result {
 
 func startSession(b *batch.Batch, c state.StartSession) state.Result {
 	var result state.Result
+var userID string
 	switch {
 	case c.ByPassword != nil && c.ByIdentity == nil:
-		result = createSession(b, *c.ByPassword)
+		result, userID = createSession(b, *c.ByPassword), c.ByPassword.Session.UserID
 	case c.ByIdentity != nil && c.ByPassword == nil:
-		result = signInByIdentity(b, *c.ByIdentity)
+		result, userID = signInByIdentity(b, *c.ByIdentity), c.ByIdentity.Session.UserID
 	default:
 		return batch.Refuse(state.CodeInvalid)
 	}
+if user := activeUser(b, userID); user != nil && user.FactorAt != c.FactorAt {
+return batch.Refuse(state.CodeNotFound)
+}
 	if result.Refused == "" && result.Count > 0 {
 		events := slices.Clone(c.Replaced)
 		for i := range events {

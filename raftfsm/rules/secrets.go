@@ -39,11 +39,15 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 	if len(c.Records) == 0 || len(c.Records) > state.MaxResealed {
 		return batch.Refuse(state.CodeInvalid)
 	}
+lastKind := state.SealedGossipKey
+if b.Level() >= 6 {
+lastKind = state.SealedSeed
+}
 	signing := false
 	for i := range c.Records {
 		r := &c.Records[i]
 		if len(r.Sealed) == 0 || len(r.OldHash) != sha256.Size || (r.Kind == state.SealedRefreshKey) != (len(r.ID) == 0) ||
-			r.Kind == state.SealedAnswer && len(r.ID) != record.HashSize || r.Kind < state.SealedRefreshKey || r.Kind > state.SealedGossipKey ||
+			r.Kind == state.SealedAnswer && len(r.ID) != record.HashSize || r.Kind < state.SealedRefreshKey || r.Kind > lastKind ||
 			r.Kind == state.SealedGossipKey && len(r.Sealed) > maxSealedKey {
 			return batch.Refuse(state.CodeInvalid)
 		}
@@ -84,6 +88,8 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 			}
 		case state.SealedGossipKey:
 			done = resealGossipKey(b, r)
+case state.SealedSeed:
+done = resealSeed(b, r)
 		}
 		if done {
 			count++

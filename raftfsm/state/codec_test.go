@@ -52,7 +52,7 @@ var samples = []state.Command{
 	&state.DenyToken{},
 	&state.AddUsage{}, &state.PruneUsage{}, &state.AddKeyUses{}, &state.NoteUsage{},
 	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{}, &state.DisableLeakedKey{}, &state.ClaimRequest{}, &state.EndClaim{},
-	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
+	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{}, &state.SetSecondFactor{}, &state.UseCode{},
 }
 
 // fill sets every field of v to something that is not zero and depends on nothing but the order of the fields.

@@ -61,6 +61,9 @@ const (
 	TypeClaimRequest uint16 = 201
 	TypeEndClaim     uint16 = 202
 
+TypeSetSecondFactor uint16 = 230
+TypeUseCode uint16 = 231
+
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
 	TypeSignInByIdentity uint16 = 36
@@ -120,6 +123,8 @@ var commands = table(
 	define[RegisterUser](1, 0),
 	define[SetPassword](1, narrows|essential),
 	define[ReplacePassword](1, 0),
+define[SetSecondFactor](6, narrows|essential),
+define[UseCode](6, 0),
 	define[SecureAccount](3, narrows|essential),
 	define[SetUserDisabled](1, narrows|essential),
 	define[DeleteUser](1, narrows|essential),

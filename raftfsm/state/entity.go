@@ -13,6 +13,15 @@ type User struct {
 	// EmailVerified is true if a provider verified Email and that identity was later unlinked. A linked identity is proof by
 	// itself.
 	EmailVerified bool `cbor:"9,keyasint,omitempty" level:"3"`
+
+// FactorAt is when the second factor was turned on, and identifies it. If it is 0, the next three fields are empty.
+FactorAt int64 `cbor:"20,keyasint,omitempty" level:"6"`
+// SealedTOTP is [User.SealedSeed] in base64. With a slice, programs could no longer compare users.
+SealedTOTP string `cbor:"21,keyasint,omitempty" level:"6"`
+// TOTPStep is the time step of the last code that was used.
+TOTPStep int64 `cbor:"22,keyasint,omitempty" level:"6"`
+// RecoveryHashes are the hashes of the unused recovery codes, separated by spaces.
+RecoveryHashes string `cbor:"23,keyasint,omitempty" level:"6"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).

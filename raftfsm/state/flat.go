@@ -157,6 +157,14 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.PersonalOrg = r.string()
 	case 9:
 		u.EmailVerified = r.bool()
+	case 20:
+		u.FactorAt = r.int()
+	case 21:
+		u.SealedTOTP = r.string()
+	case 22:
+		u.TOTPStep = r.int()
+	case 23:
+		u.RecoveryHashes = r.string()
 	default:
 		r.failed = true
 	}

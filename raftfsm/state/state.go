@@ -13,7 +13,7 @@
 //
 // # Entities
 //
-//   - Accounts: [User], [Session], [Identity], [ProviderIssuers], [IssuerUnknown], [OnceRecord], [TokenAuth].
+//   - Accounts: [User], [Session], [Identity], [ProviderIssuers], [IssuerUnknown], [OnceRecord], [TokenAuth], [SeedPurpose].
 //   - Organizations: [Organization], [Membership], [RoleOwner], [Actor].
 //   - API keys: [APIKey], [KeyUsage], [UseTally], [KeyAuth], [Lineage], [LineageOf], [BindsScopes], [MaxKeyChain], [Sooner].
 //   - Scopes: [ScopeAllows], [ScopeCovers], [ScopesWithin].

@@ -96,9 +96,9 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 		return err
 	}
 	// The user must keep a way to sign in. The state machine cannot see that three things do not count: an identity of an
-	// unconfigured provider, an identity of a different issuer, and a one-time password.
+	// unconfigured provider, an identity of a different issuer, and a password that is one-time or turned off.
 	hash, once := password.Of(user, c.Now)
-	subject, usable := "", hash != "" && !once
+	subject, usable := "", hash != "" && !once && !s.cfg.Auth.NoPasswords
 	for _, i := range identities {
 		if i.Provider == name {
 			subject = i.Subject

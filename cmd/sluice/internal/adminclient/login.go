@@ -63,7 +63,7 @@ func readLogin(env shell.Env) (l savedLogin, err error) {
 
 // obtain gets tokens from a call and replaces the file, which only the user can read. The new file is created first, because a
 // refresh spends the previous token.
-func (l *savedLogin) obtain(ctx context.Context, env shell.Env, client *Client, call adminapi.Endpoint, body map[string]string) error {
+func (l *savedLogin) obtain(ctx context.Context, env shell.Env, client *Client, call adminapi.Endpoint, body any) error {
 	path := LoginPath(env)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -102,33 +102,40 @@ func (l *savedLogin) end(ctx context.Context, client *Client) error {
 	return answer.Close()
 }
 
-// Login signs in and saves the session. organization is an id, a name, or "" for the personal organization.
-// newPassword replaces a one-time password, and is "" for any other.
-func (c *Client) Login(ctx context.Context, env shell.Env, username, password, newPassword, organization string) (err error) {
-	body := map[string]string{"username": username, "password": password}
-	if newPassword != "" {
-		body["new_password"] = newPassword
-	}
-	if isName(organization) { // only a signed-in user can look it up
-		var brief savedLogin
-		if err := c.Do(ctx, publicLogin, nil, body, &brief.Tokens); err != nil {
-			return err
-		}
-		if newPassword != "" { // that sign-in has spent the one-time password
-			body = map[string]string{"username": username, "password": newPassword}
-			fmt.Fprintln(env.Stderr, "sluice: the new password is set")
-		}
-		user := *c
-		user.Token = brief.Tokens.Token
-		organization, err = user.Organization(ctx, organization)
-		if err := errors.Join(err, brief.end(ctx, c)); err != nil {
-			return err
-		}
-	}
-	if organization != "" {
-		body["organization_id"] = organization
-	}
-	return (&savedLogin{URL: c.Base}).obtain(ctx, env, c, publicLogin, body)
+// SignIn is what a user signs in with.
+type SignIn struct {
+Username string `json:"username"`
+Password string `json:"password"`
+NewPassword string `json:"new_password,omitempty"` // replaces a one-time password
+Code string `json:"code,omitempty"` // of the second factor
+// Organization is an id, a name, or "" for the personal organization.
+Organization string `json:"organization_id,omitempty"`
+}
+
+// Login signs in and saves the session.
+func (c *Client) Login(ctx context.Context, env shell.Env, in SignIn) error {
+l, name := savedLogin{URL: c.Base}, in.Organization
+if !isName(name) {
+return l.obtain(ctx, env, c, publicLogin, in)
+}
+// Only a signed-in user can look the name up. A code works once, so a refresh then moves the same session there.
+in.Organization = ""
+if err := c.Do(ctx, publicLogin, nil, in, &l.Tokens); err != nil {
+return err
+}
+if in.NewPassword != "" {
+fmt.Fprintln(env.Stderr, "sluice: the new password is set")
+}
+user := *c
+user.Token = l.Tokens.Token
+id, err := user.Organization(ctx, name)
+if err == nil {
+err = l.obtain(ctx, env, c, publicRefresh, map[string]string{"refresh_token": l.Tokens.RefreshToken, "organization_id": id})
+}
+if err != nil {
+return errors.Join(err, l.end(ctx, c))
+}
+return nil
 }
 
 // Logout ends the saved session. It removes the file even if the cluster cannot be reached.
