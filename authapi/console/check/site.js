@@ -22,7 +22,7 @@ function neighbour(incoming, outgoing) {
 }
 
 /** Reconfigures a cluster of one, and returns its addresses. Browsers resolve the names below localhost themselves. */
-export async function makeSite(cluster) {
+export async function makeSite(cluster, variables = {}) {
   const server = createServer(neighbour);
   await once(server.listen(0, '127.0.0.1').unref(), 'listening');
   const other = `http://127.0.0.1:${server.address().port}`;
@@ -35,6 +35,7 @@ export async function makeSite(cluster) {
     SLUICE_CONSOLE__HOST: 'console.sluice.localhost',
     SLUICE_HTTP__TLS_CERT: cert, SLUICE_HTTP__TLS_KEY: key, SLUICE_ADMIN__TLS_CERT: cert, SLUICE_ADMIN__TLS_KEY: key,
     SLUICE_OAUTH__GITHUB__CLIENT_SECRET: 'secret',
+    ...variables,
   }, `
 [oauth]
 redirect_uris = ["${site.users}/console/"]

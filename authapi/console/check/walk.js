@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { patience, startBalancer, startCluster, until } from './cluster.js';
+import { walkSecondFactor } from './factor.js';
 import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
 import { Visitor, launch } from './visitor.js';
@@ -407,6 +408,14 @@ const steps = {
       assert.equal(answer.status(), status, url);
       await app.close();
     }
+  },
+
+  async 'users enrol, sign in with a code, and sign out after their token has expired'() {
+    await grace.page.close();
+    await cluster.stop();
+    cluster = await startCluster(1);
+    site = await makeSite(cluster, { SLUICE_AUTH__REQUIRE_SECOND_FACTOR: 'true', SLUICE_AUTH__TOKEN_TTL: '5s' });
+    await walkSecondFactor(() => open(`${site.users}/console/`), password);
   },
 };
 

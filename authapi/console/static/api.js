@@ -69,7 +69,9 @@ let refreshing = null;
 
 /** Renews a user's session if that is needed. If the session has ended, the sign-in appears. @type {typeof exchange} */
 async function inSession(method, url, body) {
-  const expired = (/** @type {unknown} */ error) => error instanceof Failure && error.status === 401 && session.get()?.signed_in;
+  const mistyped = ['invalid_credentials', 'wrong_code']; // these concern a form's field, not the session
+  const expired = (/** @type {unknown} */ error) =>
+    error instanceof Failure && error.status === 401 && !mistyped.includes(error.code) && session.get()?.signed_in;
   try {
     return await exchange(method, url, body).catch(async (error) => {
       if (!expired(error) || isOperator()) throw error;

@@ -7,7 +7,8 @@ import { announcement, closeDialog, openDialog } from './change.js';
 import { clock, sentence } from './format.js';
 import { go, href, live, place, reload, stale, useData } from './state.js';
 import { button, card, component, empty, failure, field, focusTitle, heading, html, link, loaded, note, row, useAction } from './view.js';
-import { account, loadAccount, loadSession, mayInspect, mayOperate, organizationID, roleIn, to } from './viewer.js';
+import { account, loadAccount, loadSession, mayInspect, mayOperate, mustEnrol, organizationID, roleIn, to } from './viewer.js';
+import { ownAccount } from './pages/account.js';
 import { audit } from './pages/audit.js';
 import { key, keys } from './pages/keys.js';
 import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
@@ -31,6 +32,7 @@ const menu = () => [
   { path: 'audit', name: 'Audit', all: audit, hidden: !mayInspect() },
   { path: 'nodes', name: 'Nodes', all: nodes, hidden: !isOperator() },
   { path: 'settings', name: 'Settings', all: settings, hidden: !isOperator() },
+  { path: 'account', name: 'Account', all: ownAccount, hidden: isOperator() },
 ].filter((entry) => !entry.hidden);
 
 /** @param {Place} at */
@@ -80,6 +82,7 @@ const frame = component(() => {
     (/** @type {HTMLElement | null} */ (document.querySelector('main [autofocus]')) ?? document.querySelector('h1'))?.focus();
   }, [at.page, at.id]);
   if (!isOperator() && !me) return door(loaded(state, () => null));
+  if (me && mustEnrol(me.factor)) return door([ownAccount({}), failure(leaving.error), button('Sign out', () => leaving.run(signOut))]);
   return html`<div class="frame">
     <header class="side">
       <button class="skip" onClick=${focusTitle}>Skip to the page</button>

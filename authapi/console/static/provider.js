@@ -1,9 +1,12 @@
 // Sign-in through a provider. The code that comes back is worth nothing without the verifier, which stays in this tab.
 
 import { Failure, api, publicURL } from './api.js';
-import { search } from './state.js';
+import { search, shared } from './state.js';
 
 const pending = 'sluice-sign-in';
+
+/** A sign-in that the provider has confirmed, and that waits for a code of the second factor. */
+export const awaitingCode = shared(/** @type {{code: string, code_verifier: string} | null} */ (null));
 
 /** @param {Uint8Array} bytes */
 const base64url = (bytes) => btoa(String.fromCharCode(...bytes)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
@@ -33,5 +36,9 @@ export async function comeBack() {
   if (begun.state !== state) throw new Failure({ detail: 'this sign-in was not begun in this tab' }, 'Sign in again.');
   if (begun.hash) location.replace(begun.hash);
   if (!code) throw new Failure({ detail: error_description }, 'Try again, or sign in another way.');
-  await api('post', '/api/v1/auth/exchange', { body: { code, code_verifier: begun.verifier } }).send();
+  const body = { code, code_verifier: begun.verifier };
+  await api('post', '/api/v1/auth/exchange', { body }).send().catch((error) => {
+    if (error.code !== 'code_required') throw error;
+    awaitingCode.set(body);
+  });
 }

@@ -3,13 +3,18 @@
 import { admin, api, everything, isOperator, session } from './api.js';
 import { href, place, shared } from './state.js';
 
-export const account = shared(/** @type {{user: Schemas['User'], organizations: Organization[]} | null} */ (null));
+export const account = shared(/** @type {{user: Schemas['User'], organizations: Organization[], factor: Schemas['Me']['second_factor']} | null} */ (null));
+
+/** Whether the user can do nothing but set up a second factor. @param {Schemas['Me']['second_factor']} factor */
+export const mustEnrol = (factor) => session.get()?.require_second_factor && !factor;
 
 export async function loadAccount() {
-  const { user } = await api('get', '/api/v1/auth/me', {}).send();
+  const { user, second_factor: factor } = await api('get', '/api/v1/auth/me', {}).send();
   const organizations = [];
-  for await (const page of everything((cursor) => api('get', '/api/v1/organizations', { query: { limit: 200, cursor } }))) organizations.push(...page.data);
-  account.set(user && { user, organizations });
+  if (!mustEnrol(factor)) {
+    for await (const page of everything((cursor) => api('get', '/api/v1/organizations', { query: { limit: 200, cursor } }))) organizations.push(...page.data);
+  }
+  account.set(user && { user, organizations, factor });
 }
 
 export async function loadSession() {

@@ -7,6 +7,8 @@ interface Session {
   registration_open?: boolean;
   providers?: string[];
   invitations?: boolean;
+  no_passwords?: boolean;
+  require_second_factor?: boolean;
   scope_resources?: string[];
   public_url?: string;
   name?: string;
