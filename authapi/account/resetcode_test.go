@@ -91,3 +91,26 @@ func TestResetCode_UnlinksUnlessTheAddressIsVerified(t *testing.T) {
 		}
 	}
 }
+
+func TestSignInGuard_RestartsWithANewPassword(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	lockOut := func() {
+		for range 10 {
+			e.Want(useCode(e, p.Name, "a previous password", ""), 401, "invalid_credentials")
+		}
+		e.Want(useCode(e, p.Name, "a previous password", ""), 429, "rate_limit_exceeded")
+	}
+	lockOut()
+	e.Want(e.Send("POST", "/api/v1/auth/password", p.Token, object{"current_password": apitest.GoodPassword, "new_password": nextPassword}), 204, "")
+	lockOut()
+	e.Want(useCode(e, p.Name, resetCode(e, p), apitest.GoodPassword), 200, "")
+	e.Login(p)
+	lockOut()
+	made, err := e.Server.SetOneTimePassword(t.Context(), authapi.Operator{}, p.Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.Want(useCode(e, p.Name, made.Password, nextPassword), 200, "")
+}

@@ -154,8 +154,8 @@ func TestRevoke_UnknownIsDone(t *testing.T) {
 		t.Errorf("unknown tokens made %d log entries", got-before)
 	}
 	e.Clock.Advance(2 * time.Hour)
-	e.Want(e.Revoke("", p.Token), 200, "") // expired: the session goes on
-	e.Want(e.Refresh(p.Refresh), 200, "")
+	e.Want(e.Revoke("", p.Token), 200, "") // expired, but genuine
+	e.Want(e.Refresh(p.Refresh), 401, "session_ended")
 }
 
 func TestRevoke_ACredentialMustOwnTheToken(t *testing.T) {
