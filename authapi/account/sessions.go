@@ -21,7 +21,7 @@ const (
 	endTokenReused     = "token_reused"
 	endAccountDeleted  = "account_deleted"
 	EndDisabled        = "disabled"
-endFactorChanged = "second_factor_changed"
+	endFactorChanged   = "second_factor_changed"
 	endTooMany         = "too_many_sessions"
 	EndCodeReused      = "code_reused"
 )
@@ -285,9 +285,9 @@ func (r *passwordRequest) cleanup() Cleanup {
 }
 
 func (s *Service) handlePassword(c *edge.Call) error {
-if err := s.MayUsePasswords(); err != nil {
-return err
-}
+	if err := s.MayUsePasswords(); err != nil {
+		return err
+	}
 	var req passwordRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -372,9 +372,9 @@ func (s *Service) firstPassword(c *edge.Call, user *state.User, req passwordRequ
 }
 
 type meResponse struct {
-	User *userBody `json:"user"`
-	Auth authBody  `json:"auth"`
-SecondFactor *factorBody `json:"second_factor,omitempty"`
+	User         *userBody   `json:"user"`
+	Auth         authBody    `json:"auth"`
+	SecondFactor *factorBody `json:"second_factor"`
 }
 
 type authBody struct {

@@ -323,7 +323,7 @@ func TestPasswordChange(t *testing.T) {
 	e.Want(login(apitest.GoodPassword), 401, "invalid_credentials")
 	e.Want(login(newPassword), 200, "")
 	// The guard holds here too, for whoever has stolen a token.
-	for range 9 {
+	for range 10 {
 		e.Want(change("wrong-password-1", newPassword), 401, "invalid_credentials")
 	}
 	e.Want(change(newPassword, apitest.GoodPassword), 429, "rate_limit_exceeded")
