@@ -53,19 +53,31 @@ func (c Cycle) Seconds(unix int64) int64 {
 // Change returns the cycle after a change to the window w at the time now. usedUntil is the end of the last period in which
 // something was spent, or 0.
 //
-// If w's present period overlaps no such period, it applies at once. Otherwise the running period lasts until w's first anchor at or
-// after the period's original end. So no change shortens a period in use below its original length, and changes do not add up.
+// If w's present period overlaps no such period, it applies at once. Otherwise the running period lasts until w's first anchor on or
+// after the date of its original end. So changes do not add up, and a new time zone moves the end only by hours.
 func (c Cycle) Change(w Window, now, usedUntil int64) Cycle {
 	n, present := c.At(now), w.At(now)
 	next := Cycle{Window: w, Version: max(c.Version+1, now), Number: n, From: w.Begin(present), Due: w.Begin(present + 1)}
-	if usedUntil > next.From {
-		next.From, next.Due = c.Begin(n), c.Begin(n+1)
-		if c.Until != 0 && n == c.Number {
-			next.Due = c.Due
-		}
+	if next.Until = next.Due; usedUntil <= next.From {
+		return next
 	}
-	next.Until = w.Begin(w.At(max(next.Due-1, now)) + 1)
+	end := c.Begin(n + 1)
+	due := end
+	if c.Until != 0 && n == c.Number {
+		due = c.Due
+	}
+	next.From, next.Due = c.Begin(n), c.Window.sameDate(due, w)
+	if w.plain() != c.Window.plain() || w.shift() != c.Window.shift() {
+		next.Until = w.Begin(w.At(max(next.Due-1, now)) + 1)
+	} else if next.Until = w.Begin(n + 1 - c.offset()); next.Until <= now { // that date has already begun in the new zone
+		next.Until = end
+	}
 	return next
+}
+
+// sameDate takes the time at which a date begins in w's zone, and returns when that date begins in the zone of other.
+func (w Window) sameDate(midnight int64, other Window) int64 {
+	return other.zone().midnight(w.zone().dayAt(midnight + daySeconds/2))
 }
 
 // Newer returns the cycle with the higher Version, or c if the versions are equal.

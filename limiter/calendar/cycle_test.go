@@ -46,9 +46,10 @@ func TestCycle_Change(t *testing.T) {
 	}
 }
 
-// However often the calendar changes, each period in use is at least as long as an ordinary one, and no two overlap.
+// However often the calendar changes, each period in use has at least as many dates as an ordinary one, and no two overlap.
 func TestCycle_NoSecondQuota(t *testing.T) {
 	zones := []string{"", "Pacific/Kiritimati", "Pacific/Pago_Pago", "Europe/Berlin", "Asia/Kathmandu", "America/Santiago"}
+	const zonesApart = 26 * 3600
 	random := rand.New(rand.NewPCG(1, 2))
 	for policy, days := range map[Window]int64{Day: 1, Week: 7, Month: 28, Year: 365} {
 		var b Billing
@@ -66,11 +67,53 @@ func TestCycle_NoSecondQuota(t *testing.T) {
 				used, previousUntil = n, usedUntil
 			}
 			from, until := c.Begin(n), c.Begin(n+1)
-			if c.At(now) != n || now < from || now >= until || c.At(until) != n+1 || from < previousUntil || until-from < days*daySeconds-3600 {
+			if c.At(now) != n || now < from || now >= until || c.At(until) != n+1 || from < previousUntil || until-from < days*daySeconds-zonesApart {
 				t.Fatalf("%s at %d: period %d of %+v is from %d until %d, and the last one ended at %d", policy, now, n, c, from, until, previousUntil)
 			}
 			if n == used {
 				usedUntil = until
+			}
+		}
+	}
+}
+
+func TestCycle_ANewZoneMovesTheEndByHours(t *testing.T) {
+	for _, test := range []struct {
+		period, zone, now, until string
+		anchor                   int64
+	}{
+		{"month", "Europe/Paris", "2026-12-10T00:00:00Z", "2026-12-31T23:00:00Z", 0},
+		{"year", "Europe/Paris", "2026-12-10T00:00:00Z", "2026-12-31T23:00:00Z", 0},
+		{"day", "Pacific/Kiritimati", "2026-12-10T01:00:00Z", "2026-12-10T10:00:00Z", 0},
+		{"month", "America/Los_Angeles", "2026-12-01T02:00:00Z", "2027-01-01T08:00:00Z", 0},
+		{"year", "Europe/Paris", "2026-12-31T23:30:00Z", "2027-01-01T00:00:00Z", 0},
+		{"month", "Europe/Paris", "2026-12-10T00:00:00Z", "2027-01-14T23:00:00Z", 15},
+	} {
+		old, _ := New(test.period, "", 0)
+		w, _ := New(test.period, test.zone, test.anchor)
+		now := must(time.Parse(time.RFC3339, test.now)).Unix()
+		end := old.Begin(old.At(now) + 1)
+		c := Cycle{Window: old}.Change(w, now, end)
+		if got := time.Unix(c.Until, 0).UTC().Format(time.RFC3339); got != test.until {
+			t.Errorf("%+v: the period ends at %s", test, got)
+		}
+		if back := c.Change(old, now, c.Until); back.Until != end {
+			t.Errorf("%+v: after a change back, the period ends %d s later", test, back.Until-end)
+		}
+	}
+}
+
+// A move eastwards shortens a period, but no series of moves gives more periods than there are dates.
+func TestCycle_ZonesDoNotAddUp(t *testing.T) {
+	zones := []string{"", "Pacific/Kiritimati", "Pacific/Pago_Pago", "Asia/Kathmandu"}
+	random := rand.New(rand.NewPCG(3, 4))
+	for range 100 {
+		c, now := Cycle{Window: Day}, day2027("01-01")
+		for range 50 {
+			w, _ := New("day", zones[random.IntN(len(zones))], 0)
+			now += random.Int64N(daySeconds / 2)
+			if c = c.Change(w, now, now+daySeconds); c.At(now) > Day.At(now+14*3600) {
+				t.Fatalf("%+v is ahead of every zone at %d", c, now)
 			}
 		}
 	}
