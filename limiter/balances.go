@@ -163,10 +163,10 @@ func (q *QuotaLog) planHold(parts []allowance.Request) (h *quota.Hold, outcome O
 }
 
 // refusal returns the verdict of a charge that no recall can help. Otherwise the verdict is Admitted. Take confirms a refusal, so
-// a flood of holds on an empty balance writes no more than a flood of requests. Prepare applies the tenant's bounds on new records.
+// a hold causes the same notices as a request, and a flood of holds writes no more. Prepare applies the tenant's bounds on new records.
 func (q *QuotaLog) refusal(c Charge) Verdict {
 	switch v := q.limiter.Peek(c); {
-	case v.Reason == ReasonBalance:
+	case v.Outcome == Refused && c.Rule.Algorithm != Slots:
 		return q.ask(c)
 	case v.Outcome == Admitted && c.Rule.Algorithm != Balance:
 		return q.limiter.Prepare(c)

@@ -208,7 +208,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		n.follow(t, e, r, epoch)
 	}
 	e.bucket, e.limit, e.usedAt, e.evicted = c.Bucket, c.Rule.Limit, t.Mono, false
-	sh.noteTerms(t, e, c)
+	n.noteTerms(t, sh, e, c)
 	return e, 0, 0
 }
 

@@ -86,7 +86,7 @@ func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Book
 	// The booking has all that a new record needs, because the customer may never come again.
 	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: c.Rule.Limit, Cycle: e.cycle, Booking: new(b)}
 	if admits || rule.TicketOf(c).Charged == 0 {
-		it.Label = quota.NewLabel(c, t.Millis)
+		it.Label = n.newLabel(t, c)
 	}
 	sh.addBooking(n.Journal.add(n.Incarnation, &it))
 	n.Wake()

@@ -170,7 +170,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		n.countFirstDraw(t)
 	}
 	e.describe(&it, s.At)
-	it.Running, it.Label, e.label = e.unsettled(), e.label, nil
+	n.reportTerms(e, &it)
 	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
 	if e.refunded > e.mine.Refunded {
 		it.RefundPart = e.fileRecord.get(wordRefundPart)

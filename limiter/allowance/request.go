@@ -107,6 +107,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	case w.Used()+r.Total > limit:
 		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
 		n.refusals[r.Verdict.Reason].Add(1)
+		n.noteRefusal(t, e, r, &w)
 	case w.Load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.Lacks(quota.RepeatRefusal)):
 		n.refuseBusy(t, r, &w, limit)
 	default:
@@ -310,6 +311,9 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		return rule.Admitted, 0
 	}
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
+	if more > 0 {
+		e.admittedUnder = max(e.admittedUnder, c.Rule.Limit)
+	}
 	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
 	renewed := ticket.Charged != 0 && ticket.Since != e.record.Since && (!ticket.Isolated || e.record.Reset)
 	switch {

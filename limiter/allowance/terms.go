@@ -15,7 +15,15 @@ type terms struct {
 	cycle   calendar.Cycle   // the newest that a request or the record had
 	label   *quota.Label     // waits for the next item; nil if the record's label is right
 	running []quota.Units    // the provisional charges that are not settled yet, by part
+	// admittedUnder is the highest limit of the requests whose costs above their advances wait for an item.
+	admittedUnder int64
+	// refused is the cost of the last refused request that may cause a notice. refusalDue is true until an item has it.
+	refused    int64
+	refusalDue bool
 }
+
+// keepsTerms reports whether all nodes can read the fields that need quota.TermsLevel.
+func (n *Node) keepsTerms() bool { return n.Level != nil && n.Level() >= quota.TermsLevel }
 
 // longestRun is how long after the end of its part a provisional charge counts as running, in milliseconds.
 const longestRun = 24 * 60 * 60 * 1000
@@ -42,21 +50,65 @@ func (e *entry) noteBilling(c *rule.Charge) {
 }
 
 // noteTerms takes the cycle and the label from a charge. It allocates only if they have changed.
-func (sh *shard) noteTerms(t rule.Instant, e *entry, c *rule.Charge) {
+func (n *Node) noteTerms(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
 	switch e.noteBilling(c); {
 	case c.Terms.Policy == nil, quota.Windowless(e.id):
 	case rule.TicketOf(c).Charged != 0 && e.record.Label != nil: // a settlement has the terms of its admission
 	case e.label != nil:
 		e.label.Update(c, t.Millis)
-	case !e.record.Label.Describes(c):
-		e.label = quota.NewLabel(c, t.Millis)
+		n.setPlan(e.label, c)
+	case !e.record.Label.Describes(c), n.lacksPlan(e.record.Label, c):
+		e.label = n.newLabel(t, c)
 		sh.note(t, e)
+	}
+}
+
+// newLabel is quota.NewLabel, with the plan.
+func (n *Node) newLabel(t rule.Instant, c *rule.Charge) *quota.Label {
+	l := quota.NewLabel(c, t.Millis)
+	if l != nil {
+		n.setPlan(l, c)
+	}
+	return l
+}
+
+func (n *Node) lacksPlan(l *quota.Label, c *rule.Charge) bool {
+	return l.Plan != c.Terms.Plan && n.keepsTerms()
+}
+
+func (n *Node) setPlan(l *quota.Label, c *rule.Charge) {
+	if n.lacksPlan(l, c) {
+		l.Plan = strings.Clone(c.Terms.Plan)
+	}
+}
+
+// noteRefusal queues an item if a refusal for lack of units may cause a notice. w is the node's view of the window.
+func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally) {
+	// A cost above a quota's whole limit says nothing about what is left.
+	if (r.Total <= r.Charge.Rule.Limit || quota.IsBalance(e.id)) && e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
+		e.refused, e.refusalDue = min(r.Total, quota.MaxUnits), true
+		n.shardOf(e.id).note(t, e)
+	}
+}
+
+// reportTerms moves what the record lacks of the terms into an item.
+func (n *Node) reportTerms(e *entry, it *quota.Item) {
+	it.Running, it.Label, e.label = e.unsettled(), e.label, nil
+	if !e.refusalDue && !e.record.NoticesDue {
+		e.refused = 0
+	}
+	it.Refused, e.refusalDue = e.refused, false
+	if e.admittedUnder > it.Limit && n.keepsTerms() {
+		it.AdmittedUnder = e.admittedUnder
+	}
+	if e.carry == 0 {
+		e.admittedUnder = 0
 	}
 }
 
 // termsChanged reports whether the record lacks a label or a notice, or has an old count of the running charges.
 func (e *entry) termsChanged() bool {
-	return e.label != nil && e.record.Since != 0 || e.record.NoticesDue || e.unsettled() != e.mine.Running
+	return e.label != nil && e.record.Since != 0 || e.record.NoticesDue || e.refusalDue || e.unsettled() != e.mine.Running
 }
 
 // isRunning reports whether a charge counts in entry.running.

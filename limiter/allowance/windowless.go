@@ -72,6 +72,7 @@ func (n *Node) refuseWindowless(t rule.Instant, e *entry, r *Request, limit int6
 		}
 		r.Verdict = e.tooLittle(book, &w, limit)
 		n.refusals[r.Verdict.Reason].Add(1)
+		n.noteRefusal(t, e, r, &w)
 	case w.Load()+r.Charge.Cost > limit && t.Mono < e.refusedUntil:
 		n.refuseBusy(t, r, &w, limit)
 	default:
@@ -164,7 +165,7 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 		return part, rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, RetryAfter: 1}
 	}
 	e.noteBilling(c)
-	part.Item = quota.Item{Limit: c.Rule.Limit, Need: c.Cost, Label: quota.NewLabel(c, t.Millis)}
+	part.Item = quota.Item{Limit: c.Rule.Limit, Need: c.Cost, Label: n.newLabel(t, c)}
 	e.describe(&part.Item, at)
 	part.Item.Bucket = c.Bucket
 	w, limit := e.record.Tally(e.id, n.book.Load(), n.Off), e.record.LimitFor(e.id, c.Rule.Limit)

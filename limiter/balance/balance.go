@@ -13,8 +13,10 @@ import (
 const (
 	// MaxTotal is the most that a balance can be granted in all. JavaScript reads numbers up to it exactly.
 	MaxTotal = 1<<53 - 1
-	// MaxGrants is the most grants that can be open at once. A refill comes on top of them.
+	// MaxGrants is the number of open grants from which new grants are pooled; see [Account.AddToPool].
 	MaxGrants = 32
+	// MaxOpen bounds the open grants and pools together. A refill comes on top of them.
+	MaxOpen = 2 * MaxGrants
 	// maxKept bounds the open and the ended grants together. A silent node would otherwise keep every expired refill in the account.
 	maxKept = 2 * MaxGrants
 )
@@ -23,7 +25,7 @@ const (
 type Account struct {
 	// Grants are those that can still take a cost, the earliest expiry first.
 	Grants []Grant `cbor:"1,keyasint,omitempty"`
-	// Era counts the grants that have ended. Costs are reported late, so each names the era in which its units were set aside.
+	// Era rises whenever units are taken away. Costs are reported late, so each names the era in which its units were set aside.
 	Era     uint64 `cbor:"2,keyasint,omitempty"`
 	Granted int64  `cbor:"3,keyasint,omitempty"`
 	// Owed is what no grant has covered. The next grant pays it.
@@ -32,7 +34,10 @@ type Account struct {
 	InDoubt int64 `cbor:"6,keyasint,omitempty"`
 	// Expired and Withdrawn are what was left of the grants that are no longer in Grants.
 	Expired   int64 `cbor:"7,keyasint,omitempty"`
-	Withdrawn int64 `cbor:"8,keyasint,omitempty"`
+	Withdrawn int64 `cbor:"8,keyasint,omitempty"` // includes the amounts of Withdraw
+	// InOrder is true if a cost is booked on the grants in the order that they had in its era. Older entries of the log
+	// book it on the ended grants first.
+	InOrder bool `cbor:"90,keyasint,omitempty"`
 }
 
 // GrantID names a grant.
@@ -49,6 +54,10 @@ type Grant struct {
 	// Ended is the era that began when the grant expired or was revoked. It is 0 while the grant is open.
 	Ended   uint64 `cbor:"7,keyasint,omitempty"`
 	Revoked bool   `cbor:"8,keyasint,omitempty"`
+	// Added is the era in which the grant was added.
+	Added uint64 `cbor:"90,keyasint,omitempty"`
+	// Pool names the pool that has the grant's units. A pool names itself. It is zero for other grants.
+	Pool GrantID `cbor:"91,keyasint,omitzero"`
 }
 
 func (g *Grant) end() int64 { return cmp.Or(g.ExpiresAt, math.MaxInt64) }
@@ -85,15 +94,63 @@ func (a *Account) NextExpiry() int64 {
 	return math.MaxInt64
 }
 
+// Find returns the grant with this ID, or nil if it has ended.
+func (a *Account) Find(id GrantID) *Grant {
+	if i := slices.IndexFunc(a.Grants, func(g Grant) bool { return g.ID == id && g.Ended == 0 }); i >= 0 {
+		return &a.Grants[i]
+	}
+	return nil
+}
+
 // Add adds a grant, which first pays what is owed. It reports false, and changes nothing, if the total would exceed MaxTotal.
 func (a *Account) Add(g Grant) bool {
-	if g.Amount > MaxTotal-a.Granted {
+	units := g.Amount
+	if g.Amount, g.Left = 0, 0; !a.Raise(&g, units) {
 		return false
 	}
-	paid := min(a.Owed, g.Amount)
-	a.Granted, a.Owed, g.Left = a.Granted+g.Amount, a.Owed-paid, g.Amount-paid
+	if a.InOrder {
+		g.Added = a.Era
+	}
 	a.Grants = append(a.Grants, g)
+	a.sort()
+	return true
+}
+
+// Raise is like Add, for more units of one of the account's open grants.
+func (a *Account) Raise(g *Grant, units int64) bool {
+	if units > MaxTotal-a.Granted {
+		return false
+	}
+	paid := min(a.Owed, units)
+	a.Granted, a.Owed = a.Granted+units, a.Owed-paid
+	g.Amount, g.Left = g.Amount+units, g.Left+units-paid
+	return true
+}
+
+func (a *Account) sort() {
 	slices.SortStableFunc(a.Grants, func(x, y Grant) int { return cmp.Compare(x.end(), y.end()) })
+}
+
+// SetExpiry changes when one of the account's grants expires. g is invalid afterwards.
+func (a *Account) SetExpiry(g *Grant, at int64) {
+	g.ExpiresAt = at
+	a.sort()
+}
+
+// Withdraw takes units from the open grants, and what they lack is owed. It begins with the grant that is spent last, so it does not
+// matter which costs have been reported yet. It reports false, and changes nothing, if a total could exceed MaxTotal.
+func (a *Account) Withdraw(units int64) bool {
+	if units-a.Left() > MaxTotal-a.Granted-a.Owed {
+		return false
+	}
+	a.Era++
+	a.Withdrawn += units
+	for i := range slices.Backward(a.Grants) {
+		if g := &a.Grants[i]; g.Ended == 0 {
+			units -= g.take(units)
+		}
+	}
+	a.Owed += units
 	return true
 }
 
@@ -134,23 +191,33 @@ func (a *Account) charge(units int64, era uint64) int64 {
 	return covered + owed
 }
 
-// take removes up to units from the grants that had not ended in the era, and returns how many it has found. The grants that have
-// ended since then come first, because nothing else can use them.
+// take removes up to units from the grants that had not ended in the era, and returns how many it has found. The grants that were
+// added in later eras come last.
 func (a *Account) take(units int64, era uint64) (taken int64) {
-	for _, open := range [...]bool{false, true} {
+	for _, first := range [...]bool{true, false} {
 		for i := range a.Grants {
-			if g := &a.Grants[i]; open && g.Ended == 0 || !open && g.Ended > era {
-				part := min(units-taken, g.Left)
-				g.Left, taken = g.Left-part, taken+part
+			g := &a.Grants[i]
+			early := a.InOrder && g.Added <= era || !a.InOrder && g.Ended != 0
+			if early == first && (g.Ended == 0 || g.Ended > era) {
+				taken += g.take(units - taken)
 			}
 		}
 	}
 	return taken
 }
 
+func (g *Grant) take(units int64) (taken int64) {
+	taken = min(units, g.Left)
+	g.Left -= taken
+	return taken
+}
+
 // Finish removes and returns the grants that can take no further cost. oldest is the earliest era that a cost may still name.
 func (a *Account) Finish(oldest uint64) (finished []Grant) {
 	excess := len(a.Grants) - maxKept
+	if a.InOrder {
+		excess -= MaxOpen - MaxGrants // pools take no room from the ended grants
+	}
 	a.Grants = slices.DeleteFunc(a.Grants, func(g Grant) bool {
 		if g.Left > 0 && (g.Ended == 0 || g.Ended > oldest && excess <= 0) {
 			return false

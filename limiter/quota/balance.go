@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
-	"time"
 
 	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
@@ -50,65 +49,21 @@ type Balance struct {
 	First   uint64          `cbor:"3,keyasint,omitempty"`
 	Account balance.Account `cbor:"4,keyasint"`
 	Refill  Refill          `cbor:"5,keyasint,omitzero"`
-	// RefilledUntil is when the last refill expires. A changed Refill applies from then on, so that no period gets two.
+	// RefilledUntil is when the last refill expires. The next one is due then.
 	RefilledUntil int64 `cbor:"6,keyasint,omitempty"`
 	// LowAt is the amount at or below which the balance is low, or NeverLow. Above is true if it had more at its last change.
 	LowAt int64 `cbor:"7,keyasint,omitempty"`
 	Above bool  `cbor:"8,keyasint,omitempty"`
 	// Restored has Account.Granted and Account.Era as they were in the backup that the balance came from. It is nil without a restore.
 	Restored *balance.Claim `cbor:"9,keyasint,omitempty"`
+	// Last describes the last refill, if Refill and RefilledUntil no longer do.
+	Last LastRefill `cbor:"90,keyasint,omitzero"`
+	// Warned is Account.Granted at the last Low.
+	Warned int64 `cbor:"91,keyasint,omitempty"`
 }
 
 // NeverLow is the Balance.LowAt of a balance that causes no notices.
 const NeverLow = -1
-
-// Refill grants an amount for each period of a window, which expires with the period. The zero value grants nothing.
-type Refill struct {
-	Amount int64 `cbor:"1,keyasint,omitempty"`
-	Window int64 `cbor:"2,keyasint,omitempty"` // as in a rule: seconds, or a calendar.Window
-}
-
-// RefillDates are one period of a Refill's window. The proposer computes them, like Dates.
-type RefillDates struct {
-	Window int64 `cbor:"1,keyasint"`
-	From   int64 `cbor:"2,keyasint"`
-	Until  int64 `cbor:"3,keyasint"`
-}
-
-// Dates returns the period that contains a time, or nil if f is zero. The state machine must not call it.
-func (f Refill) Dates(at int64) *RefillDates {
-	if !rule.ValidWindow(f.Window) {
-		return nil
-	}
-	span := rule.SpanOf(f.Window)
-	return &RefillDates{f.Window, span.End(span.At(at) - 1), span.End(span.At(at))}
-}
-
-// RefillDue reports whether the period that contains a time still lacks its refill. b may be nil.
-func (b *Balance) RefillDue(at int64) bool {
-	return b != nil && b.Refill.Amount > 0 && at >= b.RefilledUntil
-}
-
-// takeRefill adds the refill if it is due, and d is its period.
-func (b *Balance) takeRefill(now int64, d *RefillDates) (g balance.Grant, added bool) {
-	if !b.RefillDue(now) || d == nil || d.Window != b.Refill.Window || now < d.From || now >= d.Until {
-		return g, false
-	}
-	b.RefilledUntil = d.Until
-	g = balance.Grant{Amount: b.Refill.Amount, CreatedAt: now, ExpiresAt: d.Until}
-	g.Reference = "refill until " + time.UnixMilli(d.Until).UTC().Format(time.RFC3339)
-	g.ID = GrantIDOf(b.Name.ID(), "\xff"+g.Reference) // users' references are valid UTF-8, so none has this ID
-	return g, b.Account.Add(g)
-}
-
-func (s *Rules) refill(id ID, b *Balance, d *RefillDates) {
-	if g, added := b.takeRefill(s.book.Time, d); added {
-		s.addEntry(id, Entry{Kind: EntryRefilled, Amount: g.Amount, Grant: g})
-	}
-	if s.off.Lacks(RefillOnce) {
-		b.RefilledUntil = min(b.RefilledUntil, s.book.Time+1)
-	}
-}
 
 // GrantIDOf returns the ID of a balance's grant with this reference.
 func GrantIDOf(id ID, reference string) balance.GrantID {
@@ -131,7 +86,7 @@ const (
 	EntryRefilled  = "refilled"
 	EntryUsedUp    = "used_up"   // Amount is the whole grant
 	EntryExpired   = "expired"   // Amount is what was left
-	EntryWithdrawn = "withdrawn" // Amount is what was left
+	EntryWithdrawn = "withdrawn" // Amount is what was left, or what a negative grant has taken
 	EntryInDoubt   = "in_doubt"  // Amount is the rest of a lost allowance
 )
 
@@ -161,7 +116,7 @@ func (b *Balance) Has(e *Entry) bool { return b != nil && e.Number > b.First }
 
 func (s *Rules) addEntry(id ID, e Entry) {
 	e.Number, e.At = s.book.next(), s.book.Time
-	if s.putCounted(EntryKey(id, e.Number), Encode(e)); e.Kind == EntryGranted {
+	if s.putCounted(EntryKey(id, e.Number), Encode(e)); e.Kind == EntryGranted || e.Grant.Amount < 0 {
 		s.putCounted(GrantKey(id, e.Grant.ID), Encode(e))
 	}
 }
@@ -183,39 +138,22 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 			kind = EntryUsedUp
 		} else if g.Revoked {
 			kind = EntryWithdrawn
+			s.noteWithdrawn(r.Balance, &g)
 		}
 		s.addEntry(id, Entry{Kind: kind, Amount: cmp.Or(g.Left, g.Amount), Grant: g})
 	}
 }
 
-// Low says that a balance has fallen to its LowAt or below.
-type Low struct {
-	Name             BalanceName
-	LowAt, Remaining int64
-}
-
-// Lows returns the balances that the command has made low.
-func (s *Rules) Lows() []Low { return s.lows }
-
-func (s *Rules) noteLow(b *Balance) {
-	left := b.Account.Left()
-	if b.RefillDue(s.book.Time) { // the last refill has expired, and the next is about to come
-		return
-	}
-	if b.Above && left <= b.LowAt {
-		s.lows = append(s.lows, Low{b.Name, b.LowAt, left})
-	}
-	b.Above = left > max(b.LowAt, 0)
-}
-
 // AccountAt returns a copy of the account, with the expiries and the refill that a command at this time would bring. The state
 // machine must not call it.
-func (b *Balance) AccountAt(now int64) *balance.Account {
+func (b *Balance) AccountAt(now int64) *balance.Account { return &b.at(now).Account }
+
+func (b *Balance) at(now int64) *Balance {
 	later := *b
 	later.Account = b.Account.Clone()
 	later.Account.Expire(now)
 	later.takeRefill(now, b.Refill.Dates(now))
-	return &later.Account
+	return &later
 }
 
 // BalanceStatement returns the figures of a balance at a time. views has the counts that nodes have not reported yet, and may be

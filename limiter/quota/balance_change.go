@@ -23,9 +23,11 @@ const (
 	NotFound        Outcome = "not_found"
 	ReferenceReused Outcome = "reference_reused" // the reference names a grant with another amount or expiry
 	AlreadyExpired  Outcome = "grant_expired"    // a new grant's expiry has passed
-	TooManyGrants   Outcome = "grant_limit"      // the balance has balance.MaxGrants open grants
+	TooManyGrants   Outcome = "grant_limit"      // the balance has no room for another open grant
 	TooMuch         Outcome = "grant_too_large"  // the total would exceed balance.MaxTotal
 	NoRoom          Outcome = "balance_limit"    // the tenant has as many balances, entries and holds as it may
+	Irrevocable     Outcome = "irrevocable"      // a negative grant cannot be revoked
+	Stale           Outcome = "stale"            // the refill is no longer what a RefillChange has assumed
 	HoldSettled     Outcome = "hold_settled"
 	HoldExpired     Outcome = "hold_expired"
 )
@@ -37,11 +39,13 @@ func (o Outcome) Refused() bool { return o != Done && o != Repeated && o != Shor
 // ends the grants that are due and brings the refill.
 type BalanceChange struct {
 	Name BalanceName `cbor:"1,keyasint"`
-	// Dates are the present period of the balance's Refill, or of the new one.
+	// Dates are the present period of the balance's refill, or of the field Refill if that is set.
 	Dates *RefillDates `cbor:"2,keyasint,omitempty"`
 	// Refill and LowAt replace the balance's settings, unless they are nil. Create leaves an existing balance as it is.
 	Refill *Refill `cbor:"3,keyasint,omitzero"`
 	LowAt  *int64  `cbor:"4,keyasint,omitzero"`
+	// NewRefill takes the place of Refill from TermsLevel on. Unlike Refill, it also changes the running period.
+	NewRefill *RefillChange `cbor:"90,keyasint,omitempty"`
 
 	Create bool             `cbor:"5,keyasint,omitempty"`
 	Grant  *NewGrant        `cbor:"6,keyasint,omitempty"`
@@ -50,23 +54,38 @@ type BalanceChange struct {
 	Delete bool             `cbor:"9,keyasint,omitempty"`
 }
 
-// NewGrant asks for a grant. A balance takes each Reference once.
+// NewGrant asks for a grant. A balance takes each Reference once. From TermsLevel on, a negative Amount withdraws units.
 type NewGrant struct {
 	Reference string `cbor:"1,keyasint"`
 	Amount    int64  `cbor:"2,keyasint"`
 	ExpiresAt int64  `cbor:"3,keyasint,omitempty"` // 0 means never
 }
 
+func (g *NewGrant) valid() bool {
+	withdraws := g.Amount < 0 && g.Amount >= -balance.MaxTotal && g.ExpiresAt == 0
+	return (g.Amount > 0 || withdraws) && g.Reference != "" && len(g.Reference) <= MaxReference
+}
+
+func (f Refill) valid() bool {
+	return f == Refill{} || f.Amount > 0 && rule.ValidWindow(f.Window) && f.Month >= 0 && f.Month <= 12
+}
+
 func (c *BalanceChange) valid() bool {
-	g, f := c.Grant, c.Refill
 	return c.Name.Organization != "" && c.Name.Policy != "" && (c.LowAt == nil || *c.LowAt >= NeverLow) &&
-		(g == nil || g.Amount > 0 && g.Reference != "" && len(g.Reference) <= MaxReference) &&
-		(f == nil || *f == Refill{} || f.Amount > 0 && rule.ValidWindow(f.Window))
+		(c.Grant == nil || c.Grant.valid()) && (c.Refill == nil || c.Refill.valid()) && (c.NewRefill == nil || c.NewRefill.New.valid())
+}
+
+// Level returns TermsLevel if the command needs it, and otherwise 0.
+func (c *BalanceChange) Level() uint64 {
+	if c.NewRefill != nil || c.Grant != nil && c.Grant.Amount < 0 {
+		return TermsLevel
+	}
+	return 0
 }
 
 // ChangeBalance applies a command. room is how many balances, entries and holds the organization may have together.
 func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
-	if !c.valid() {
+	if !c.valid() || c.Level() > s.level {
 		return Invalid
 	}
 	id, number := c.Name.ID(), s.book.next() // the counter also tells which of two nodes' views is newer
@@ -78,6 +97,7 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
 		return NoRoom
 	case r == nil:
 		r = &Record{Since: number, Balance: &Balance{Name: c.Name, CreatedAt: s.book.Time, First: number, LowAt: NeverLow}}
+		r.Balance.Account.InOrder = s.keepsTerms()
 		s.countRecords(id, 1)
 		s.putCounted(ListKey(id), Encode(c.Name))
 	case c.Create:
@@ -94,6 +114,9 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
 	case c.Delete:
 		r.Short, outcome = number, Short
 	}
+	if outcome == Done && c.NewRefill != nil {
+		outcome = s.changeRefill(id, r.Balance, c.NewRefill)
+	}
 	if outcome == Done && c.LowAt != nil {
 		r.Balance.LowAt = *c.LowAt
 	}
@@ -107,32 +130,55 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
 
 func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 	g := balance.Grant{ID: GrantIDOf(id, c.Reference), Reference: c.Reference, Amount: c.Amount, CreatedAt: s.book.Time, ExpiresAt: c.ExpiresAt}
+	a := &b.Account
+	pooled := g.Amount > 0 && len(a.Open()) >= balance.MaxGrants
 	switch first := read[Entry](s, GrantKey(id, g.ID)); {
-	case b.Has(first) && (first.Amount != g.Amount || first.Grant.ExpiresAt != g.ExpiresAt):
+	case b.Has(first) && !s.repeats(c, &first.Grant):
 		return ReferenceReused
 	case b.Has(first) && !s.off.Lacks(ReferenceOnce):
 		return Repeated
 	case g.ExpiresAt != 0 && g.ExpiresAt <= s.book.Time:
 		return AlreadyExpired
-	case len(b.Account.Open()) >= balance.MaxGrants:
+	case pooled && (!s.keepsTerms() || !a.CanPool(g.ExpiresAt)):
 		return TooManyGrants
 	case s.stored(id[:]) >= room:
 		return NoRoom
-	case !b.Account.Add(g):
+	}
+	var fits bool
+	e := Entry{Kind: EntryGranted, Amount: g.Amount, Grant: g}
+	switch {
+	case g.Amount < 0:
+		e.Kind, e.Amount, fits = EntryWithdrawn, -g.Amount, a.Withdraw(-g.Amount)
+	case pooled:
+		fits = a.AddToPool(&e.Grant)
+	default:
+		fits = a.Add(g)
+	}
+	if !fits {
 		return TooMuch
 	}
-	s.addEntry(id, Entry{Kind: EntryGranted, Amount: g.Amount, Grant: g})
+	s.addEntry(id, e)
 	return Done
 }
 
+// repeats reports whether c asks for the grant first again. A retry may have computed its expiry from a later time.
+func (s *Rules) repeats(c *NewGrant, first *balance.Grant) bool {
+	return c.Amount == first.Amount && (c.ExpiresAt == first.ExpiresAt || s.keepsTerms() && c.ExpiresAt != 0 && first.ExpiresAt != 0)
+}
+
 func (s *Rules) revoke(id ID, b *Balance, grant balance.GrantID) Outcome {
-	switch {
+	switch e := read[Entry](s, GrantKey(id, grant)); {
 	case b.Account.Revoke(grant):
 		return Done
-	case b.Has(read[Entry](s, GrantKey(id, grant))):
-		return Repeated
+	case !b.Has(e):
+		return NotFound
+	case e.Grant.Amount < 0:
+		return Irrevocable
+	case b.Account.RevokeInPool(&e.Grant):
+		s.put(GrantKey(id, grant), Encode(e))
+		return Done
 	}
-	return NotFound
+	return Repeated
 }
 
 // deleteBalance deletes a balance if it exists. Its entries may be many, so the leader deletes them later.

@@ -71,7 +71,9 @@ func (s *Rules) booking(h *Holder, at int64, it *Item) (done bool) {
 	period, earlier := Period{Served: b.Units}, int64(0)
 	if part < t.Part && HasPeriods(id) {
 		ended := read[Period](s, PeriodKey(id, part))
-		period.Limit, earlier = cmp.Or(ended.Limit, it.Limit), ended.Served
+		if earlier = ended.Served; ended.Limit == 0 {
+			period.Limit, period.Plan = it.Limit, it.Label.plan()
+		}
 	}
 	s.serve(id, r, part, period)
 	if !b.Precedes(r) {

@@ -159,6 +159,8 @@ func (c *coder) item(v *Item) {
 	if pointer(c, 80, &v.Booking) {
 		c.booking(v.Booking)
 	}
+	c.int(90, &v.Refused, omitZero)
+	c.int(91, &v.AdmittedUnder, omitZero)
 }
 
 func (c *coder) label(v *Label) {
@@ -171,6 +173,7 @@ func (c *coder) label(v *Label) {
 	}
 	c.int(3, &v.Limit, omitZero)
 	c.int(4, &v.At, omitZero)
+	c.text(90, &v.Plan, omitZero)
 }
 
 func (c *coder) period(v *Period) {
@@ -181,6 +184,7 @@ func (c *coder) period(v *Period) {
 	if c.field(55, v.Cycle != calendar.Cycle{}) {
 		c.cycle(&v.Cycle)
 	}
+	c.text(90, &v.Plan, omitZero)
 }
 
 func (c *coder) tenant(v *Tenant) {
@@ -263,6 +267,7 @@ func (c *coder) notified(v *Notified) {
 	defer c.end(c.begin())
 	c.int(1, &v.Percent, always)
 	c.int(2, &v.Part, always)
+	c.int(90, &v.Limit, omitZero)
 }
 
 func (c *coder) units(v *Units) {
@@ -296,6 +301,10 @@ func (c *coder) balance(v *Balance) {
 	if pointer(c, 9, &v.Restored) {
 		c.claim(v.Restored)
 	}
+	if c.field(90, v.Last != LastRefill{}) {
+		c.lastRefill(&v.Last)
+	}
+	c.int(91, &v.Warned, omitZero)
 }
 
 func (c *coder) dates(v *Dates) {
@@ -310,6 +319,7 @@ func (c *coder) refillDates(v *RefillDates) {
 	c.int(1, &v.Window, always)
 	c.int(2, &v.From, always)
 	c.int(3, &v.Until, always)
+	c.int(90, &v.Month, omitZero)
 }
 
 func (c *coder) booking(v *Booking) {
@@ -365,12 +375,15 @@ func (c *coder) account(v *balance.Account) {
 	c.int(6, &v.InDoubt, omitZero)
 	c.int(7, &v.Expired, omitZero)
 	c.int(8, &v.Withdrawn, omitZero)
+	c.flag(90, &v.InOrder)
 }
 
 func (c *coder) refill(v *Refill) {
 	defer c.end(c.begin())
 	c.int(1, &v.Amount, omitZero)
 	c.int(2, &v.Window, omitZero)
+	c.int(90, &v.Month, omitZero)
+	c.flag(91, &v.OfOwner)
 }
 
 func (c *coder) grant(v *balance.Grant) {
@@ -383,4 +396,17 @@ func (c *coder) grant(v *balance.Grant) {
 	c.int(6, &v.ExpiresAt, omitZero)
 	c.uint(7, &v.Ended, omitZero)
 	c.flag(8, &v.Revoked)
+	c.uint(90, &v.Added, omitZero)
+	if !c.writing || v.Pool != (balance.GrantID{}) {
+		c.id(91, v.Pool[:])
+	}
+}
+
+func (c *coder) lastRefill(v *LastRefill) {
+	defer c.end(c.begin())
+	if c.field(1, always) {
+		c.refill(&v.Refill)
+	}
+	c.id(2, v.Grant[:])
+	c.int(3, &v.Due, omitZero)
 }

@@ -203,10 +203,15 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64) {
 
 // settleQuota releases a hold's part of a quota. The cost counts in the present part, because the period of the hold may be closed.
 func (s *Rules) settleQuota(at int64, it Item, cost int64) {
+	admittedUnder := it.Limit
 	it.Limit, it.Label = read[Record](s, RecordKey(it.Quota)).Limit, nil // the hold's own may be out of date
 	r, t := s.begin(at, &it)
 	r.addHold(balance.Claim{Units: -it.Need})
 	t.Held, t.Owed = r.held(), min(t.Owed+cost, MaxUnits)
+	if s.keepsTerms() {
+		t.payUpTo(min(cost, it.Need), 2*MaxUnits) // what was set aside never becomes a debt
+		t.payUpTo(cost-it.Need, admittedUnder)
+	}
 	t.pay(it.Limit)
 	s.serve(it.Quota, r, t.Part, Period{Served: cost})
 	s.end(r, &t, &it)

@@ -15,6 +15,8 @@ type Label struct {
 	// limit that the node saw.
 	Limit int64 `cbor:"3,keyasint,omitempty"`
 	At    int64 `cbor:"4,keyasint,omitempty"`
+	// Plan is that request's plan. Nodes set it only from TermsLevel on.
+	Plan string `cbor:"90,keyasint,omitempty"`
 }
 
 // maxName bounds each text of a Label's subject, in bytes. No valid name is that long.
@@ -84,4 +86,12 @@ func (r *Record) lastLimit() int64 {
 		return r.Label.Limit
 	}
 	return r.Limit
+}
+
+// plan returns l.Plan, or "" if l is nil.
+func (l *Label) plan() string {
+	if l == nil {
+		return ""
+	}
+	return l.Plan
 }

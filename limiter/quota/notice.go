@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/limiter/internal/rule"
@@ -15,10 +16,33 @@ type Notice struct {
 	From, Until    int64 // the window
 }
 
-// Notified is a percentage that a quota reached in a part. It gets no further notice while that part is in the window.
+// Notified is a percentage that a quota reached in a part. Under the same limit, it gets no further notice while that part
+// is in the window.
 type Notified struct {
 	Percent int64 `cbor:"1,keyasint"`
 	Part    int64 `cbor:"2,keyasint"`
+	// Limit is -1 for a limit of 0. It is 0 for a notice from below TermsLevel, which counts for every limit.
+	Limit int64 `cbor:"90,keyasint,omitempty"`
+}
+
+// maxNotified bounds Record.Notified, however often the limit changes.
+const maxNotified = 128
+
+// notified reports whether a percentage of a limit has had its notice in the window t.
+func (r *Record) notified(t *Tally, percent, limit int64) bool {
+	return slices.ContainsFunc(r.Notified, func(n Notified) bool {
+		return n.Percent == percent && t.inView(n.Part) && (n.Limit == 0 || max(n.Limit, 0) == limit)
+	})
+}
+
+// AwaitsRefusal reports whether a refusal of the charge in the window t may cause a notice or a Low.
+func (r *Record) AwaitsRefusal(t *Tally, c *rule.Charge) bool {
+	if r.Balance != nil {
+		return r.Balance.unwarned()
+	}
+	return c.Terms.Policy != nil && slices.ContainsFunc(c.Terms.Policy.NotifyAt, func(percent int64) bool {
+		return percent <= 100 && !r.notified(t, percent, c.Rule.Limit)
+	})
 }
 
 // maxNotices bounds the notices of one command, so that their events fit into one transaction. The rest wait: see Record.NoticesDue.
@@ -27,29 +51,38 @@ const maxNotices = 256
 // Notices returns the notices that the command has caused, in their order.
 func (s *Rules) Notices() []Notice { return s.notices }
 
-// notify adds the notices that are due. t is the record's window, and dates are those of the item.
-func (s *Rules) notify(id ID, r *Record, t *Tally, dates Dates) {
+// notify adds the notices that are due after an item. t is the record's window.
+func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	if r.NoticesDue = false; r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
 		return
 	}
+	id, dates, limit := it.Quota, r.datesFor(it), r.Label.Limit
 	if g := GridOf(id); !HasPeriods(id) {
 		dates = Dates{Part: t.Part, Begin: g.Begin(g.First(t.Part)), End: g.End(t.Part)}
 	} else if dates.Part != t.Part || dates.End == rule.Forever {
+		r.NoticesDue = it.Refused > 0
 		return // the next item has the dates of this period
 	}
 	spent := t.Used()
 	for _, a := range r.Allowances {
 		spent -= a.Running.Units // these may still be refunded
 	}
+	reached := spent
+	if it.Refused > 0 && it.Refused <= limit && spent+it.Refused > limit {
+		reached = max(spent, limit)
+	}
 	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inView(n.Part) })
 	for _, percent := range slices.Sorted(slices.Values(r.Label.Policy.NotifyAt)) {
-		known := slices.ContainsFunc(r.Notified, func(n Notified) bool { return n.Percent == percent })
 		switch {
-		case known || spent < max(rule.CeilDiv(r.Label.Limit*percent, 100), 1):
+		case r.notified(t, percent, limit) || reached < max(rule.CeilDiv(limit*percent, 100), 1):
 		case len(s.notices) >= maxNotices:
 			r.NoticesDue = true
 		default:
-			r.Notified = append(r.Notified, Notified{percent, t.Part})
+			n := Notified{Percent: percent, Part: t.Part}
+			if s.keepsTerms() {
+				n.Limit, r.Notified = cmp.Or(limit, -1), r.Notified[max(len(r.Notified)+1-maxNotified, 0):]
+			}
+			r.Notified = append(r.Notified, n)
 			s.notices = append(s.notices, Notice{*r.Label, id, percent, spent, dates.Begin, dates.End})
 		}
 	}
@@ -58,4 +91,30 @@ func (s *Rules) notify(id ID, r *Record, t *Tally, dates Dates) {
 // remembers reports whether the record has a notice or an import in the window t. Without the record, either could be repeated.
 func (r *Record) remembers(t *Tally) bool {
 	return r.Imported.Units > 0 && t.inView(r.Imported.Part) || slices.ContainsFunc(r.Notified, func(n Notified) bool { return t.inView(n.Part) })
+}
+
+// Low says that a balance has fallen to its LowAt or below, or that it no longer covers a request.
+type Low struct {
+	Name             BalanceName
+	LowAt, Remaining int64
+}
+
+// Lows returns the balances that the command has made low.
+func (s *Rules) Lows() []Low { return s.lows }
+
+// unwarned reports whether the balance causes Lows, but has caused none since its last grant.
+func (b *Balance) unwarned() bool { return b.LowAt != NeverLow && b.Warned < b.Account.Granted }
+
+// noteLow adds a Low if one is due. refused means that the balance does not cover a request that a node has refused.
+func (s *Rules) noteLow(b *Balance, refused bool) {
+	left := b.Account.Left()
+	if b.RefillDue(s.book.Time) { // the last refill has expired, and the next is about to come
+		return
+	}
+	if b.Above && left <= b.LowAt || s.keepsTerms() && (refused || left == 0) && b.unwarned() {
+		if s.lows = append(s.lows, Low{b.Name, b.LowAt, left}); s.keepsTerms() {
+			b.Warned = b.Account.Granted
+		}
+	}
+	b.Above = left > max(b.LowAt, 0)
 }

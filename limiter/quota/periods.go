@@ -52,7 +52,7 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 		return stored
 	}
 	if r.Period != (Period{}) || len(r.Allowances) > 0 {
-		add(r.Part, Period{Limit: r.lastLimit(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
+		add(r.Part, Period{Limit: r.lastLimit(), Plan: r.Label.plan(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
 	}
 	for _, a := range r.Allowances {
 		if book.IsLost(a.Holder) && a.Out > 0 {

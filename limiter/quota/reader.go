@@ -56,5 +56,6 @@ func (b *Balance) Grant(r Reader, id balance.GrantID) (*balance.Grant, error) {
 	if err != nil || !b.Has(e) {
 		return nil, err
 	}
+	e.Grant.Left = b.Account.LeftInPool(e.Grant)
 	return &e.Grant, nil
 }

@@ -244,7 +244,10 @@ func (m *Merge) period(id PeriodID, values [2][]byte) error {
 		m.periods = m.periods[1:]
 	}
 	if m.related {
-		p = &Period{cmp.Or(p.Limit, from.Limit), max(p.Served, from.Served), max(p.InDoubt, from.InDoubt), p.Cycle.Newer(from.Cycle)}
+		p = &Period{
+			Limit: cmp.Or(p.Limit, from.Limit), Plan: cmp.Or(p.Plan, from.Plan), Cycle: p.Cycle.Newer(from.Cycle),
+			Served: max(p.Served, from.Served), InDoubt: max(p.InDoubt, from.InDoubt),
+		}
 	} else {
 		from.add(*p)
 		p = from

@@ -76,6 +76,10 @@ type Item struct {
 	Refill *RefillDates `cbor:"75,keyasint,omitempty"`
 	// If Booking is set, the item does not concern an allowance.
 	Booking *Booking `cbor:"80,keyasint,omitempty"`
+	// Refused is the cost of a request that the node has refused for lack of units. It may cause a notice.
+	Refused int64 `cbor:"90,keyasint,omitempty"`
+	// AdmittedUnder is set if Spent includes costs of requests that were admitted under a higher limit than Limit.
+	AdmittedUnder int64 `cbor:"91,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -99,7 +103,7 @@ func (it *Item) valid() bool {
 	if b := it.Booking; b != nil && (Windowless(it.Quota) || b.Units < -MaxUnits || b.Units > MaxUnits) {
 		return false
 	}
-	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units}
+	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
@@ -117,6 +121,7 @@ type Change struct{ Key, Value []byte }
 type Rules struct {
 	store Store
 	off   Safeguards
+	level uint64
 	book  *Book
 	err   error // the first value that could not be decoded
 
@@ -134,6 +139,15 @@ func Open(store Store, off Safeguards) *Rules {
 	s.book = read[Book](s, BookKey())
 	return s
 }
+
+// TermsLevel is the level from which a cost is booked under the terms that admitted its request. It also brings negative and pooled
+// grants, RefillChange, notices for refusals, and the plan of a period.
+const TermsLevel = 6
+
+// SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
+func (s *Rules) SetLevel(level uint64) { s.level = level }
+
+func (s *Rules) keepsTerms() bool { return s.level >= TermsLevel }
 
 // Close ends the command. An error means that the state is damaged, and that nothing may be committed.
 func (s *Rules) Close() error {
@@ -220,7 +234,7 @@ func (s *Rules) begin(at int64, it *Item) (*Record, Tally) {
 
 // end stores the record that begin has returned.
 func (s *Rules) end(r *Record, t *Tally, it *Item) {
-	s.notify(it.Quota, r, t, r.datesFor(it))
+	s.notify(r, t, it)
 	r.store(t)
 	s.store.Put(RecordKey(it.Quota), Encode(r))
 }
@@ -237,7 +251,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.AllowanceOf(holder)
 	}
-	before := a.Out
+	before, owed := a.Out, t.Owed
 	if a.ID != 0 && a.ID == it.Allowance {
 		s.report(r, &t, a, it)
 	} else {
@@ -260,6 +274,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		a.Part = t.Part
 	}
 	t.Allow(a.Part, a.Out)
+	t.payUpTo(t.Owed-owed, it.AdmittedUnder)
 	t.pay(it.Limit)
 	var left int64 // the free units after the draw
 	if free := max(it.Limit-t.Load(), 0); a.Part == t.Part && at <= s.book.Time {
@@ -366,7 +381,7 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 // closePeriod moves the record's period to its own key.
 func (s *Rules) closePeriod(id ID, r *Record) {
 	if r.Period != (Period{}) || HasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
-		r.Period.Limit, r.Period.Cycle = r.lastLimit(), r.Cycle
+		r.Period.Limit, r.Period.Plan, r.Period.Cycle = r.lastLimit(), r.Label.plan(), r.Cycle
 		s.addToPeriod(id, r, r.Part, r.Period)
 	}
 	r.Period = Period{}

@@ -30,11 +30,13 @@ var (
 // sim_balance_truth_test.go has its checks.
 type shop struct {
 	*world
-	slotLimit, mostSlots int64
-	refill               quota.Refill
-	watch                quota.LeaseWatch
-	calls                []*call
-	references           []string
+	slotLimit, mostSlots  int64
+	refill                quota.Refill
+	watch                 quota.LeaseWatch
+	calls                 []*call
+	references            []string
+	yearLimit, mostYearly int64
+	terms                 rule.Terms // of the quota
 
 	// The truth.
 	granted   map[string]int64   // by reference or period
@@ -61,11 +63,15 @@ type call struct {
 	validUntil int64 // the true time until which the client relies on its hold
 }
 
-func runShop(w *world) {
-	s := &shop{
+func newShop(w *world) *shop {
+	return &shop{
 		world: w, slotLimit: 1 + w.Int64N(4), granted: map[string]int64{}, spent: map[quota.ID]int64{}, covered: map[quota.ID]int64{},
-		refusedAt: map[*process]int64{},
+		refusedAt: map[*process]int64{}, yearLimit: yearLimit,
 	}
+}
+
+func runShop(w *world) {
+	s := newShop(w)
 	w.onPoll, w.onCommit = append(w.onPoll, s.poll), append(w.onCommit, s.checkEntry)
 	if w.one(3) {
 		s.refill = quota.Refill{Amount: 5 + w.Int64N(40), Window: 2}
@@ -175,10 +181,10 @@ func (s *shop) randomCall() *call {
 
 func (s *shop) newCall(hold int64, ids ...quota.ID) *call {
 	c := &call{hold: hold, cost: hold, wake: make(chan struct{}, 1), arrivedAt: s.log.last()}
-	s.mostSlots = max(s.mostSlots, s.slotLimit)
+	s.mostSlots, s.mostYearly = max(s.mostSlots, s.slotLimit), max(s.mostYearly, s.yearLimit)
 	for _, id := range ids {
-		limit := map[quota.ID]int64{slots: s.slotLimit, yearly: yearLimit}[id]
-		part := rule.Charge{Quota: id, Rule: id.Rule(limit), Cost: pick(id == slots, 1, hold)}
+		limit := map[quota.ID]int64{slots: s.slotLimit, yearly: s.yearLimit}[id]
+		part := rule.Charge{Quota: id, Rule: id.Rule(limit), Cost: pick(id == slots, 1, hold), Terms: s.terms}
 		c.parts = append(c.parts, &charge{Request: allowance.Request{Charge: part, Wake: c.wake}})
 	}
 	s.calls = append(s.calls, c)

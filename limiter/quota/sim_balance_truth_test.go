@@ -37,7 +37,7 @@ func (s *shop) begin(c *call) {
 	s.check(s.covered[credits]+s.inUse(credits) <= granted, "overspent: %d and %d held of %d", s.covered[credits], s.inUse(credits), granted)
 	if !s.config.Available {
 		s.check(s.inUse(slots) <= s.mostSlots, "too many slots: %d of %d", s.inUse(slots), s.mostSlots)
-		s.check(s.covered[yearly]+s.inUse(yearly) <= yearLimit, "over: %d and %d held of the quota", s.covered[yearly], s.inUse(yearly))
+		s.check(s.covered[yearly]+s.inUse(yearly) <= s.mostYearly, "over: %d and %d held of the quota", s.covered[yearly], s.inUse(yearly))
 	}
 }
 
@@ -50,8 +50,8 @@ func (s *shop) end(c *call, cost int64) {
 	c.state = ended
 }
 
-// checkEntry checks the balance after each entry of the log.
-func (s *shop) checkEntry() {
+// endExpiredHolds notes the costs of the holds that the leader has ended.
+func (s *shop) endExpiredHolds() {
 	for _, c := range s.calls {
 		if c.process == nil && c.state == running {
 			if h := decoded[quota.Hold](s.log, s.log.last(), quota.HoldKey(c.id)); h.End == quota.HoldExpired {
@@ -60,6 +60,11 @@ func (s *shop) checkEntry() {
 			}
 		}
 	}
+}
+
+// checkEntry checks the balance after each entry of the log.
+func (s *shop) checkEntry() {
+	s.endExpiredHolds()
 	r := s.record(s.log.last(), credits)
 	if s.logf != nil {
 		s.trace("    credits: %+v %+v %+v; slots: %+v", r.Balance.Account, r.Allowances, r.Holds, *s.record(s.log.last(), slots))

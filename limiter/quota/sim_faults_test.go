@@ -54,6 +54,10 @@ type world struct {
 	noMajorityUntil int
 	calm            bool
 	upgrading       bool // the ledgers have counted before, and not all records have their reports
+
+	// All that the log has written.
+	notices []quota.Notice
+	lows    []quota.Low
 }
 
 func pick[T any](first bool, a, b T) T {

@@ -135,8 +135,10 @@ func (w *world) commit(apply func(*quota.Rules)) {
 	}
 	h.changed = append(h.changed, nil)
 	rules := quota.Open(h, w.off)
+	rules.SetLevel(w.level)
 	rules.Advance(stamp, h.horizon)
 	apply(rules)
+	w.notices, w.lows = append(w.notices, rules.Notices()...), append(w.lows, rules.Lows()...)
 	succeed(rules.Close())
 	w.noteLosses()
 	w.traceEntry()

@@ -47,8 +47,8 @@ func (w *world) check(ok bool, format string, args ...any) {
 	}
 }
 
-// play runs one schedule, and returns the first promise that it breaks, or "". If shop is true, the schedule has balances and slots.
-func play(seed uint64, shop bool, off quota.Safeguards, logf func(string, ...any)) (broken violation) {
+// play runs one schedule, and returns the first promise that it breaks, or "". shop runs a schedule with balances, and is nil for others.
+func play(seed uint64, shop func(*world), off quota.Safeguards, logf func(string, ...any)) (broken violation) {
 	defer func() {
 		if p := recover(); p != nil {
 			var ok bool
@@ -57,8 +57,8 @@ func play(seed uint64, shop bool, off quota.Safeguards, logf func(string, ...any
 			}
 		}
 	}()
-	if w := newWorld(rand.New(rand.NewPCG(seed, 1)), shop, off, logf); shop {
-		runShop(w)
+	if w := newWorld(rand.New(rand.NewPCG(seed, 1)), shop != nil, off, logf); shop != nil {
+		shop(w)
 	} else {
 		w.runWithFaults()
 		w.runCalmly()
@@ -67,7 +67,7 @@ func play(seed uint64, shop bool, off quota.Safeguards, logf func(string, ...any
 }
 
 // search plays the seeds from 1 to last on all processors. It returns the lowest seed that breaks a promise, or 0.
-func search(last uint64, shop bool, off quota.Safeguards) (seed uint64, broken violation) {
+func search(last uint64, shop func(*world), off quota.Safeguards) (seed uint64, broken violation) {
 	var (
 		next    atomic.Uint64
 		mu      sync.Mutex
@@ -92,11 +92,12 @@ func search(last uint64, shop bool, off quota.Safeguards) (seed uint64, broken v
 }
 
 func TestSimulator_Schedules(t *testing.T) {
-	t.Run("quotas", func(t *testing.T) { playSchedules(t, false, *schedules) })
-	t.Run("balances", func(t *testing.T) { playSchedules(t, true, *schedules/4) }) // these are longer
+	t.Run("quotas", func(t *testing.T) { playSchedules(t, nil, *schedules) })
+	t.Run("balances", func(t *testing.T) { playSchedules(t, runShop, *schedules/4) }) // these are longer
+	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
 }
 
-func playSchedules(t *testing.T, shop bool, count uint64) {
+func playSchedules(t *testing.T, shop func(*world), count uint64) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // a schedule leaves nothing but garbage
 	var off quota.Safeguards
 	if *without >= 0 {
@@ -124,7 +125,7 @@ func TestSimulator_NeedsEverySafeguard(t *testing.T) {
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {
-		shop := quota.Safeguards(1)<<bit >= quota.ReferenceOnce
+		shop := pick(quota.Safeguards(1)<<bit >= quota.ReferenceOnce, runShop, nil)
 		seed, broken := search(20_000, shop, 1<<bit)
 		if t.Logf("-without %d -seed %d: %s", bit, seed, broken); broken == "" {
 			t.Errorf("no schedule needs the safeguard with the bit number %d", bit)

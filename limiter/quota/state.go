@@ -192,13 +192,15 @@ type Period struct {
 	InDoubt int64 `cbor:"3,keyasint,omitempty"` // not included in Served
 	// Cycle gives the period's bounds.
 	Cycle calendar.Cycle `cbor:"55,keyasint,omitzero"`
+	// Plan, like Limit, is that of the period's last request.
+	Plan string `cbor:"90,keyasint,omitempty"`
 }
 
-// add adds the counts of q. The limit is q's, if q has one.
+// add adds the counts of q. The limit and the plan are q's, if q has either.
 func (p *Period) add(q Period) {
 	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), MaxUnits), min(p.InDoubt+q.InDoubt, MaxUnits)
-	if p.Cycle = p.Cycle.Newer(q.Cycle); q.Limit != 0 {
-		p.Limit = q.Limit
+	if p.Cycle = p.Cycle.Newer(q.Cycle); q.Limit != 0 || q.Plan != "" {
+		p.Limit, p.Plan = q.Limit, q.Plan
 	}
 }
 

@@ -83,8 +83,11 @@ func (t *Tally) Load() int64 {
 }
 
 // pay moves as much of the debt into the present part as the limit allows.
-func (t *Tally) pay(limit int64) {
-	units := max(min(t.Owed, limit-t.Load()+t.Owed+t.Held), 0)
+func (t *Tally) pay(limit int64) { t.payUpTo(t.Owed, limit) }
+
+// payUpTo is like pay, for some units of the debt.
+func (t *Tally) payUpTo(units, limit int64) {
+	units = max(min(units, t.Owed, limit-t.Load()+t.Owed+t.Held), 0)
 	t.spent[0] += units
 	t.Owed -= units
 }

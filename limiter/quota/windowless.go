@@ -92,6 +92,7 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 		return ended
 	})
 	if r.Balance != nil {
+		r.Balance.Account.InOrder = s.keepsTerms()
 		r.Balance.Account.Expire(s.book.Time)
 		s.refill(id, r.Balance, refill)
 	}
@@ -105,7 +106,7 @@ func (s *Rules) saveWindowless(id ID, r *Record) {
 	}
 	if r.Balance != nil {
 		s.finishGrants(id, r)
-		s.noteLow(r.Balance)
+		s.noteLow(r.Balance, false)
 	}
 	s.put(RecordKey(id), Encode(r))
 }
@@ -156,6 +157,10 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	}
 	if r.Balance != nil {
 		s.book.countAllowance(holder, before, a.Out)
+	}
+	if r.Balance != nil && it.Refused > 0 {
+		others := r.TallyWithout(holder, id, s.book)
+		s.noteLow(r.Balance, others.Used()+it.Refused > r.Limit)
 	}
 	if it.Close && it.Keep == 0 && a.Out == 0 {
 		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })

@@ -23,6 +23,7 @@ func (s quotaStore) Delete(key []byte)     { s.Batch.Delete(record.QuotaKey(key)
 // that the change has caused to the audit log.
 func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 	rules := quota.Open(quotaStore{b}, 0)
+	rules.SetLevel(b.Level())
 	horizon := record.TimeOf(b.Get(record.AtHorizon))
 	if horizon == 0 {
 		horizon = batch.LoadOrZero[state.LimiterState](b, record.AtLimiter).Horizon

@@ -3,6 +3,7 @@ package systemtest
 import (
 	"encoding/json"
 	"strings"
+	"time"
 )
 
 const (
@@ -142,8 +143,8 @@ func (w sellerWalk) holds(balance string) {
 func (w sellerWalk) grantLimit() {
 	w.at.balance = w.newBalance("bolt")
 	k := call{op: opGrant, args: []string{w.at.balance}, key: w.at.keys["*"]}
-	for range 32 {
-		k.body = object{"amount": 1, "reference": unique("pay_")}
+	for i := range 64 { // grants with the same expiry have no bound
+		k.body = object{"amount": 1, "reference": unique("pay_"), "expires_at": time.Date(2099, 1, i, 0, 0, 0, 0, time.UTC)}
 		w.do(k, 201)
 	}
 	k.body, k.code = object{"amount": 1, "reference": unique("pay_")}, "grant_limit"

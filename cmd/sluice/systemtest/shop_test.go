@@ -211,7 +211,11 @@ func (s *weatherShop) checkOneNotice() {
 	key := s.signUp("last")
 	s.manage("PATCH", "/owners/last", `{"plan":"basic","overrides":[{"policy":"forecasts","limit":5}]}`, http.StatusOK)
 	s.forecasts(key, "rome", 4, http.StatusOK)
-	want := []string{"mail to mover: You have used 80 % of your 200 forecasts.", "mail to last: You have used 80 % of your 5 forecasts."}
+	want := []string{
+		"mail to mover: You have used 80 % of your 200 forecasts.",
+		"mail to mover: You have used 80 % of your 300 forecasts.",
+		"mail to last: You have used 80 % of your 5 forecasts.",
+	}
 	eventually(s.t, usagePatience, "each notice has come once", func() error {
 		if got := regexp.MustCompile(`mail to .*`).FindAllString(s.read(s.log), -1); !slices.Equal(got, want) {
 			return fmt.Errorf("got %q, want %q", got, want)

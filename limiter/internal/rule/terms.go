@@ -10,6 +10,8 @@ type Terms struct {
 	Subject
 	// Billing replaces the anchor day and time zone of a calendar window. It is "" unless the quota counts by an owner who has them.
 	Billing calendar.Billing
+	// Plan is the plan that has decided the limit, or "".
+	Plan string
 }
 
 // QuotaPolicy is the part of Terms that all subjects of a policy share.
