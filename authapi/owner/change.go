@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
@@ -65,12 +66,16 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 		return Detail{}, err
 	}
 	for {
-		cmd, _, err := s.Command(ctx, change)
+		cmd, old, err := s.Command(ctx, change)
 		if err != nil {
 			return Detail{}, err
 		}
-		cmd.Actor, cmd.IfMatch, cmd.Audit = by.Actor, by.IfMatch, by.audit("owner.updated", org.ID, id, change.detail...)
-		if _, err = s.Cluster.Propose(ctx, cmd); err == nil {
+		detail := slices.Concat(change.detail, s.endOutgrownOverrides(&cmd, org, old))
+		cmd.Actor, cmd.IfMatch, cmd.Audit = by.Actor, by.IfMatch, by.audit("owner.updated", org.ID, id, detail...)
+		if _, err = s.Cluster.Propose(ctx, cmd); err == nil && cmd.Billing != nil {
+			err = s.FollowOwner(ctx, org.ID, id)
+		}
+		if err == nil {
 			return s.Get(ctx, org, id)
 		}
 		// After a conflict, this node has the billing day that came first.

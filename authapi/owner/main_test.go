@@ -29,8 +29,10 @@ func sell(c *authapi.Config) {
 	c.Limit.Policies = []authapi.Policy{month, apitest.PolicyBy("all", apitest.Monthly(1000), policy.ByOrganization)}
 }
 
-func openShop(t *testing.T) *shop {
-	s := &shop{API: apitest.StartAccounts(t, sell)}
+func openShop(t *testing.T) *shop { return openShopWith(t, sell) }
+
+func openShopWith(t *testing.T, configure func(*authapi.Config)) *shop {
+	s := &shop{API: apitest.StartAccounts(t, configure)}
 	s.ada = s.Register()
 	s.backend = apitest.SecretOf(s.key(object{}))
 	s.setSeller(s.ada.Org, true)

@@ -76,3 +76,20 @@ func (o Override) read(set *policy.Set, ofOwner bool, now time.Time) (read state
 	}
 	return read, set.CheckOverride(o.Policy, *o.Limit, ofOwner)
 }
+
+// endOutgrownOverrides adds to a change of plan. It ends each override that has raised the old plan's limit, and would lower the new
+// plan's. It returns what the audit event must say about that.
+func (s *Service) endOutgrownOverrides(cmd *state.UpdateOwner, org *state.Organization, old *state.Owner) (detail []string) {
+	if cmd.Plan == nil || cmd.Overrides != nil {
+		return nil
+	}
+	set, now := s.Settings.Live(), s.Clock()
+	kept := state.NewOverrides(slices.DeleteFunc(old.Overrides.All(), func(o state.Override) bool {
+		return set.PlanLimit(org, old.Plan, o.Policy, now) < o.Limit && o.Limit < set.PlanLimit(org, *cmd.Plan, o.Policy, now)
+	})...)
+	if kept == old.Overrides {
+		return nil
+	}
+	cmd.Overrides = &kept
+	return []string{"overrides", DescribeOverrides(ShowOverrides(set.Names, kept, now))}
+}

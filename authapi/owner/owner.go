@@ -35,6 +35,8 @@ type Service struct {
 	Usage         *usage.Service
 	Clock         cluster.Clock
 	Retention     time.Duration // of usage; 0: the default
+	// FollowOwner gives an owner's refills its new billing day and time zone.
+	FollowOwner func(ctx context.Context, org, owner string) error
 }
 
 // Summary is an owner as lists and exports show it.

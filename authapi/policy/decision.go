@@ -127,6 +127,7 @@ func (d *Decision) counted() subjectOf {
 	if p := d.payer; p != nil {
 		s.key, s.self, s.user, s.organization, s.owner = p.key, p.self, p.user, p.organization, p.owner
 		s.userTenant, s.organizationTenant, s.billing = p.userTenant, p.organizationTenant, p.terms.billing
+		s.plan, s.organizationPlan = d.live.StoredPlan(p.terms.plan), d.live.StoredPlan(p.terms.organizationPlan)
 	}
 	return s
 }
@@ -194,6 +195,7 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 	if c := &d.charges[d.n-1]; p.key != "" && !c.Quota.IsZero() {
 		if _, ok := c.Rule.Calendar(); ok {
 			c.Terms = limiter.Terms{Policy: keyQuota, Subject: limiter.QuotaSubject{Organization: p.organization, Key: id}}
+			c.Terms.Plan = d.live.StoredPlan(p.terms.plan)
 		}
 	}
 }

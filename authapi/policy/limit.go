@@ -267,6 +267,7 @@ type subjectOf struct {
 	owner, route                   string
 	userTenant, organizationTenant limiter.Tenant   // as in Payer
 	billing                        calendar.Billing // of the owner
+	plan, organizationPlan         string           // as in terms, but as records name them
 	buf                            []byte           // the subject is built here
 }
 
@@ -310,7 +311,10 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 	c := NewCharge(limits, p.Space, p.Rule, b, tenant, cost)
 	if tenant.Account && !c.Quota.IsZero() && !p.isSlots() {
 		if c.Terms = of; p.ofOrganization() {
-			c.Terms.Organization = s.organization
+			c.Terms.Organization, c.Terms.Plan = s.organization, s.organizationPlan
+		}
+		if p.ofOwner() {
+			c.Terms.Plan = s.plan
 		}
 	}
 	return c

@@ -141,3 +141,15 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 	}
 	return ""
 }
+
+// PlanLimit returns a policy's limit for an owner of org who has this plan and no overrides. It returns 0 for an unknown policy.
+func (set *Set) PlanLimit(org *state.Organization, plan, policy string, now time.Time) int64 {
+	t, p := set.newTerms(org.Plan, org.Overrides, &state.OwnerTerms{Plan: plan}), set.Configured(policy)
+	if policy == policyAPIKey {
+		p = cmp.Or(set.policies.keyPlans[t.plan], set.policies.apiKey)
+	}
+	if p == nil {
+		return 0
+	}
+	return t.apply(p, now.UnixMilli(), new(packedLimit)).Rule.Limit
+}

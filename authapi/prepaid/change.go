@@ -30,10 +30,11 @@ func (c Caller) audit(event string, name quota.BalanceName, detail ...string) st
 
 // refusals are the answers to the state machine's refusals that only balances and holds have.
 var refusals = map[quota.Outcome]*web.Problem{
-	quota.ReferenceReused: web.Invalid("reference", "already names a grant with another amount or expires_at"),
+	quota.ReferenceReused: web.Invalid("reference", "already names a grant with another amount, or only one of the two has expires_at"),
 	quota.AlreadyExpired:  web.Invalid("expires_at", wantFuture),
-	quota.TooMuch:         web.Invalid("amount", "would bring the balance's granted to 2^53 or more"),
-	quota.TooManyGrants:   web.NewProblem(http.StatusConflict, "grant_limit", "the balance has 32 open grants; revoke one, or wait until one is used up"),
+	quota.TooMuch:         web.Invalid("amount", "would bring the balance's granted and owed to 2^53 or more"),
+	quota.TooManyGrants:   web.NewProblem(http.StatusConflict, "grant_limit", "the balance has too many open grants; give grants the same expires_at, or revoke one"),
+	quota.Irrevocable:     web.NewProblem(http.StatusConflict, state.CodeConflict, "a negative grant cannot be revoked; grant the amount again"),
 	quota.NoRoom:          web.NewProblem(http.StatusConflict, "balance_limit", "the organization has the maximum number of balances, entries and holds"),
 	quota.HoldSettled:     web.NewProblem(http.StatusConflict, "hold_settled", "the hold is settled already"),
 	quota.HoldExpired:     web.NewProblem(http.StatusConflict, "hold_expired", "the hold has expired"),
@@ -49,7 +50,7 @@ func problemOf(err error) error {
 }
 
 func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
-	if err := s.Cluster.NeedLevel(ctx, actor, s.State.Level(), state.LevelOf(state.TypeChangeBalance)); err != nil {
+	if err := s.Cluster.NeedLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level())); err != nil {
 		return "", err
 	}
 	c.Name, c.Dates = b.Name, cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
@@ -57,7 +58,7 @@ func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balan
 	return quota.Outcome(result.Outcome), problemOf(err)
 }
 
-// Create makes a balance. If the balance exists, it stays as it is.
+// Create makes a balance. If the balance exists, it gets the fields that are set.
 func (s *Service) Create(ctx context.Context, by Caller, name quota.BalanceName, fields *Fields) (b Balance, created bool, err error) {
 	c, detail, err := fields.read()
 	if err != nil {
@@ -67,7 +68,11 @@ func (s *Service) Create(ctx context.Context, by Caller, name quota.BalanceName,
 	if p := s.Settings.Live().Configured(name.Policy); c.LowAt == nil && p != nil && p.LowAt > 0 {
 		c.LowAt = new(p.LowAt)
 	}
-	outcome, err := s.propose(ctx, by.Actor, &quota.Balance{Name: name}, c, by.audit("balance.created", name, detail...))
+	outcome, err := s.configure(ctx, by.Actor, name, c, by.audit("balance.created", name, detail...))
+	if err == nil && outcome == quota.Repeated {
+		b, err = s.Update(ctx, by, &quota.Balance{Name: name}, fields)
+		return b, false, err
+	}
 	if name.By == quota.ByKey && cluster.RefusedWith(err, state.CodeNotFound) {
 		err = web.Invalid("key_id", wantKey)
 	}
@@ -81,7 +86,7 @@ func (s *Service) Create(ctx context.Context, by Caller, name quota.BalanceName,
 func (s *Service) Update(ctx context.Context, by Caller, b *quota.Balance, fields *Fields) (Balance, error) {
 	c, detail, err := fields.read()
 	if err == nil && len(detail) > 0 {
-		_, err = s.propose(ctx, by.Actor, b, c, by.audit("balance.updated", b.Name, detail...))
+		_, err = s.configure(ctx, by.Actor, b.Name, c, by.audit("balance.updated", b.Name, detail...))
 	}
 	if err != nil {
 		return Balance{}, err
@@ -89,7 +94,7 @@ func (s *Service) Update(ctx context.Context, by Caller, b *quota.Balance, field
 	return s.Get(ctx, b.Name)
 }
 
-// Grant adds an amount to a balance. If the reference is known, it returns the first grant.
+// Grant adds an amount to a balance, or withdraws a negative one. If the reference is known, it returns the first grant.
 func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *NewGrant) (g Grant, created bool, err error) {
 	grant, err := in.read()
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
@@ -12,7 +13,7 @@ import (
 	"sluice/limiter/quota"
 )
 
-// Amounts stay raw JSON until they are checked. So a fraction or an overflow gets the same 422 as a negative number.
+// Amounts stay raw JSON until they are checked. So a fraction or an overflow gets the same 422 as a number out of range.
 
 // Fields are the settings of a balance. An absent field is nil, and null removes a setting.
 type Fields struct {
@@ -73,7 +74,7 @@ func (f *Fields) read() (c quota.BalanceChange, detail []string, err error) {
 	switch {
 	case given(f.Refill):
 		if c.Refill = m.refill(f.Refill); len(m) == 0 {
-			detail = append(detail, "refill", fmt.Sprintf("%d a %s", c.Refill.Amount, calendar.Window(c.Refill.Window)))
+			detail = append(detail, "refill", describeRefill(*c.Refill))
 		}
 	case f.Refill != nil:
 		c.Refill, detail = new(quota.Refill), append(detail, "refill", "")
@@ -81,6 +82,12 @@ func (f *Fields) read() (c quota.BalanceChange, detail []string, err error) {
 	return c, detail, m.err()
 }
 
+func describeRefill(f quota.Refill) string {
+	w := calendar.Window(f.Window)
+	return fmt.Sprintf("%d a %s%s", f.Amount, f.Period(), strings.TrimPrefix(w.String(), w.Period()))
+}
+
+// refill reads a refill as quota.Balance.PlanRefill takes it.
 func (m *mistakes) refill(raw json.RawMessage) *quota.Refill {
 	var in struct {
 		Amount    json.RawMessage `json:"amount"`
@@ -96,22 +103,32 @@ func (m *mistakes) refill(raw json.RawMessage) *quota.Refill {
 	if given(in.AnchorDay) {
 		day = m.number("refill.anchor_day", in.AnchorDay, 1, 31)
 	}
+	f := &quota.Refill{Amount: amount, OfOwner: day == 0 && in.TimeZone == ""}
+	if in.Window == "year" && day != 0 {
+		in.Window, f.Month = "month", 1
+	}
 	window, wrong := calendar.New(in.Window, in.TimeZone, day)
 	if wrong != nil && len(*m) == 0 {
 		m.add("refill."+wrong.Field, wrong.Problem)
 	}
-	return &quota.Refill{Amount: amount, Window: int64(window)}
+	f.Window = int64(window)
+	return f
 }
 
 const wantFuture = "must be null or a future time in RFC 3339"
 
 func (in *NewGrant) read() (*quota.NewGrant, error) {
 	var m mistakes
-	g := &quota.NewGrant{Reference: in.Reference, Amount: m.number("amount", in.Amount, 1, balance.MaxTotal)}
+	g := &quota.NewGrant{Reference: in.Reference, Amount: m.number("amount", in.Amount, -balance.MaxTotal, balance.MaxTotal)}
+	if g.Amount == 0 && len(m) == 0 {
+		m.add("amount", "must be above 0 to add units, or below 0 to withdraw them")
+	}
 	if web.Trimmed(in.Reference) == "" || len(in.Reference) > quota.MaxReference {
 		m.add("reference", "must have 1 to 255 bytes, such as the id of the payment")
 	}
-	if in.ExpiresAt != nil { // the state machine compares it with the time, because a repeated grant may have expired
+	if in.ExpiresAt != nil && g.Amount < 0 {
+		m.add("expires_at", "must be left out if amount is negative")
+	} else if in.ExpiresAt != nil { // the state machine compares it with the time, because a repeated grant may have expired
 		var ok bool
 		if g.ExpiresAt, ok = web.ParseTime(*in.ExpiresAt); !ok || g.ExpiresAt <= 0 {
 			m.add("expires_at", wantFuture)

@@ -118,9 +118,11 @@ func TestBadFields_ChangeNothing(t *testing.T) {
 			t.Errorf("%s: the answer names %v, want %s", apitest.Encode(body), got, field)
 		}
 	}
-	for _, text := range []string{"-1", "1.5", "1e-3", "9007199254740992", "18446744073709551617", "1e30", `"5"`, "true", "[]"} {
+	for _, text := range []string{"-1", "-9007199254740992", "1.5", "1e-3", "9007199254740992", "18446744073709551617", "1e30", `"5"`, "true", "[]"} {
 		n := json.RawMessage(text)
-		refused("POST", b+"/grants", "amount", object{"amount": n, "reference": "r"})
+		if text != "-1" {
+			refused("POST", b+"/grants", "amount", object{"amount": n, "reference": "r"})
+		}
 		refused("POST", b+"/holds", "amount", object{"amount": n})
 		refused("POST", hold+"/settle", "cost", object{"cost": n})
 		refused("POST", hold+"/renew", "ttl_seconds", object{"ttl_seconds": n})
@@ -130,6 +132,8 @@ func TestBadFields_ChangeNothing(t *testing.T) {
 	refused("POST", b+"/grants", "amount", object{"amount": 1<<53 - 100, "reference": "r"})
 	refused("POST", b+"/grants", "reference", object{"amount": 99, "reference": "first"})
 	refused("POST", b+"/grants", "reference", object{"amount": 1})
+	refused("POST", b+"/grants", "amount", object{"amount": 0, "reference": "r"})
+	refused("POST", b+"/grants", "expires_at", object{"amount": -1, "reference": "r", "expires_at": "2099-01-01T00:00:00Z"})
 	refused("POST", b+"/grants", "expires_at", object{"amount": 1, "reference": "r", "expires_at": "2020-01-01T00:00:00Z"})
 	refused("POST", b+"/holds", "on_expiry", object{"amount": 1, "on_expiry": "keep"})
 	refused("POST", hold+"/settle", "cost", object{})

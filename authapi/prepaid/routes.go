@@ -163,6 +163,9 @@ func (s *Service) handleUpdate(ctx context.Context, c *edge.Call, b *quota.Balan
 }
 
 func (s *Service) handleDelete(ctx context.Context, c *edge.Call, b *quota.Balance) error {
+	if err := c.DecodeOptional(&struct{}{}); err != nil {
+		return err
+	}
 	if err := s.Delete(ctx, callerOf(c), b); err != nil {
 		return err
 	}
@@ -191,6 +194,9 @@ func (s *Service) handleGrant(ctx context.Context, c *edge.Call, b *quota.Balanc
 }
 
 func (s *Service) handleRevoke(ctx context.Context, c *edge.Call, b *quota.Balance) error {
+	if err := c.DecodeOptional(&struct{}{}); err != nil { // a caller that sends an amount does not mean the whole grant
+		return err
+	}
 	if err := s.Revoke(ctx, callerOf(c), b, c.Param(1)); err != nil {
 		return err
 	}

@@ -95,9 +95,13 @@ func showRefill(f quota.Refill) *Refill {
 	if !w.Valid() {
 		return nil
 	}
-	r := &Refill{Amount: f.Amount, Window: w.Period(), TimeZone: web.TextOrNull(w.TimeZone())}
-	if day := w.AnchorDay(); day != 0 {
-		r.AnchorDay = &day
+	r := &Refill{Amount: f.Amount, Window: f.Period()}
+	if f.OfOwner {
+		return r
+	}
+	r.TimeZone = web.TextOrNull(w.TimeZone())
+	if day := w.AnchorDay(); day != 0 || f.Month != 0 {
+		r.AnchorDay = new(max(day, 1))
 	}
 	return r
 }

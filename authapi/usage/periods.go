@@ -69,9 +69,6 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 	}
 	for i := range page.Rows {
 		page.Rows[i].Policy = s.cfg.InForce.Live().PolicyName(page.Rows[i].Policy)
-		if err := s.updateLimit(&page.Rows[i], q.Now); err != nil {
-			return nil, err
-		}
 	}
 	gaps, err := s.periodGaps(&q, page)
 	return &Periods{Data: page.Rows, NextCursor: cursors.Cursor(page.Next), Gaps: gaps}, err
@@ -103,28 +100,6 @@ func (s *Service) readPeriodsQuery(r Request, cursors web.Cursors) (q period.Que
 	}
 	q.After, err = cursors.After(r.Query("cursor"), period.MaxPosition)
 	return q, err
-}
-
-// updateLimit gives an owner's running period the limit that is in force. The quota knows only the limit of its last request.
-func (s *Service) updateLimit(row *period.Row, now time.Time) error {
-	if row.Owner == nil || row.Until <= web.FormatTime(now.UnixMilli()) {
-		return nil
-	}
-	org, err := s.cfg.State.Organization(row.OrganizationID)
-	if org == nil {
-		return err
-	}
-	account, err := organization.AccountOf(s.cfg.State, org, *row.Owner, now)
-	if err != nil || account.Owner != nil && account.Owner.Deleted() {
-		return err
-	}
-	subject, err := s.cfg.InForce.Live().ExplainOwner(s.cfg.Limits, policy.Subject{}, account, *row.Owner)
-	for _, b := range subject.Buckets {
-		if b.Quota == row.Quota {
-			row.Limit = b.Rule.Limit
-		}
-	}
-	return err
 }
 
 // periodGaps returns the gaps since the first period of a page began. For an empty page it returns all that are kept.

@@ -2,9 +2,12 @@ package quotas
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
+	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
 	"sluice/node/wait"
 	"sluice/raftfsm/state"
@@ -74,7 +77,7 @@ func (p *Pruner) Sweep(ctx context.Context, lapses []quota.Lapse) (more bool, er
 }
 
 // BalancePage is like Page, for the list of balances and for their entries. It deletes a balance if its key or organization has been
-// gone for the retention, and an entry if its balance is gone.
+// gone for the retention, and an entry if its balance is gone. It also brings idle balances up to date.
 func (p *Pruner) BalancePage(ctx context.Context, prefix byte, from []byte) (next []byte, err error) {
 	var page []quota.Change
 	err = p.View.EachQuota([]byte{prefix}, from, func(key, value []byte) (bool, error) {
@@ -88,7 +91,7 @@ func (p *Pruner) BalancePage(ctx context.Context, prefix byte, from []byte) (nex
 	var c quota.Sweep
 	for i := 0; err == nil && i < len(page); i++ {
 		if prefix == quota.ListPrefix {
-			err = p.considerBalance(&c, page[i].Value)
+			err = p.considerBalance(ctx, &c, page[i].Value)
 		} else {
 			err = p.considerEntry(&c, page[i].Key, page[i].Value)
 		}
@@ -99,14 +102,40 @@ func (p *Pruner) BalancePage(ctx context.Context, prefix byte, from []byte) (nex
 	return next, err
 }
 
-func (p *Pruner) considerBalance(c *quota.Sweep, value []byte) error {
+func (p *Pruner) considerBalance(ctx context.Context, c *quota.Sweep, value []byte) error {
 	name, err := quota.Decode[quota.BalanceName](value)
 	if err != nil {
 		return err
 	}
 	goneAt, err := p.goneAt(name)
-	if err == nil && goneAt != 0 && goneAt < p.Clock().Add(-p.Retention).UnixMilli() {
+	if err == nil && goneAt == 0 {
+		return p.keepUp(ctx, name)
+	}
+	if err == nil && goneAt < p.Clock().Add(-p.Retention).UnixMilli() {
 		c.Balances = append(c.Balances, name.ID())
+	}
+	return err
+}
+
+// keepUp proposes a balance's quota.Balance.Upkeep. An import or a restore changes billing days, but no refills.
+func (p *Pruner) keepUp(ctx context.Context, name *quota.BalanceName) error {
+	r, err := quota.Read[quota.Record](p.View, quota.RecordKey(name.ID()))
+	if err != nil || r.Balance == nil {
+		return err
+	}
+	var owner *state.Owner
+	if r.Balance.Refill.OfOwner {
+		if owner, err = p.View.Owner(name.Organization, name.Subject); err != nil {
+			return err
+		}
+	}
+	c := r.Balance.Upkeep(calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing), p.Clock().UnixMilli())
+	if c == nil {
+		return nil
+	}
+	err = p.commit(ctx, state.ChangeBalance{Actor: state.Actor{Operator: true}, Change: quota.Encode(c)})
+	if errors.As(err, new(*state.Refusal)) {
+		return nil // the balance has just changed, and the next pass sees that
 	}
 	return err
 }

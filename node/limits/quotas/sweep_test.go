@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
 	"sluice/node/limits/quotas"
 	"sluice/raftfsm/fsmtest"
@@ -71,5 +72,37 @@ func TestPruner_EndsTheLeaseOfASilentNode(t *testing.T) {
 	book := fsmtest.Get[*quota.Book](t)(quota.Read[quota.Book](f.View, quota.BookKey()))
 	if took := time.Since(start); !book.Holder("node_a").Lapsed || book.Holder("node_b").Lapsed || took < 1500*time.Millisecond {
 		t.Errorf("after %v: %+v", took, book.Holders)
+	}
+}
+
+func TestPruner_KeepsIdleBalancesUpToDate(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: quota.TermsLevel})
+	f.Must(state.Horizon{Until: f.Now + 600_000})
+	f.Register("a")
+	expiring := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	f.ChangeBalance(quota.BalanceChange{Name: expiring, Create: true, LowAt: new(int64)})
+	f.ChangeBalance(quota.BalanceChange{Name: expiring, Grant: &quota.NewGrant{Reference: "trial", Amount: 100, ExpiresAt: f.Now + 60_000}})
+	// As after a restore, the owner no longer has the refill's billing day.
+	refilled, monthly := expiring, quota.Refill{Amount: 5, Window: int64(calendar.Month), OfOwner: true}
+	refilled.Subject = "bolt"
+	billing, _ := calendar.NewBilling(20, "")
+	f.ChangeBalance(quota.BalanceChange{Name: refilled, Create: true, NewRefill: new(quota.Balance).PlanRefill(monthly, billing, f.Now)})
+
+	f.Now += 120_000
+	commands := 0
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) },
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
+			commands++
+			return f.Must(c), nil
+		},
+	}
+	for range 2 {
+		fsmtest.Get[[]byte](t)(p.BalancePage(t.Context(), quota.ListPrefix, nil))
+	}
+	if a, b := f.Quota(expiring.ID()).Balance, f.Quota(refilled.ID()).Balance; commands != 2 || a.Warned != 100 || b.Refill != monthly {
+		t.Errorf("after %d commands: %+v and %+v", commands, a, b)
 	}
 }

@@ -86,6 +86,9 @@ func writeBalance(w io.Writer, b prepaid.Balance) error {
 }
 
 func grantLine(g prepaid.Grant) string {
+	if g.Amount < 0 {
+		return fmt.Sprintf("%s: %d withdrawn, reference %q", g.ID, -g.Amount, g.Reference)
+	}
 	line := fmt.Sprintf("%s: %d of %d left, reference %q", g.ID, g.Remaining, g.Amount, g.Reference)
 	if g.ExpiresAt != nil {
 		line += ", expires " + *g.ExpiresAt
@@ -100,7 +103,7 @@ type balanceCreateCommand struct {
 	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: the policy's low_at)."`
 	Refill    *int64  `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it."`
 	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month)."`
-	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's month or week begins."`
+	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's)."`
 	TimeZone  *string `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
@@ -187,6 +190,7 @@ func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
 type balanceGrantCommand struct {
 	balanceArgument
 	Amount    int64   `arg:"" help:"Units to add."`
+	Withdraw  bool    `help:"Take the units away instead, as for a refund or a chargeback."`
 	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. The same reference again adds nothing."`
 	Expires   *string `placeholder:"TIME" help:"When the rest expires: RFC 3339, a date, or a duration such as 90d (default: never)."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
@@ -196,6 +200,9 @@ type balanceGrantCommand struct {
 // Run adds the grant and prints it.
 func (c *balanceGrantCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	var in adminapi.GrantRequest
+	if c.Withdraw && c.Amount > 0 {
+		c.Amount = -c.Amount
+	}
 	in.Amount, in.Reference, in.Note = jsonIf(true, c.Amount), c.Reference, c.Note
 	if in.ExpiresAt, err = shell.Expiry("--expires", c.Expires, time.Now()); err != nil {
 		return err

@@ -1,0 +1,103 @@
+package prepaid
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+	"sluice/limiter/calendar"
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// stalePause is the wait before a refill is planned again. At the end of a period, the log's time and this node's may disagree.
+const stalePause = 20 * time.Millisecond
+
+// configure proposes a change of a balance's settings, unless the balance has them already.
+func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.BalanceName, c quota.BalanceChange,
+	audit state.AuditEvent,
+) (outcome quota.Outcome, err error) {
+	if err := s.Cluster.CatchUpToWrite(); err != nil {
+		return "", err
+	}
+	err = s.withBalance(ctx, name, func(b *quota.Balance, billing calendar.Billing) (again bool, err error) {
+		if c.Create {
+			b = &quota.Balance{Name: name}
+		} else if b == nil {
+			return false, web.NotFound()
+		}
+		planned, refill := s.plan(b, billing, c)
+		if c.Create || refill != b.Refill || c.LowAt != nil && *c.LowAt != b.LowAt {
+			outcome, err = s.propose(ctx, actor, b, planned, audit)
+		}
+		return false, err
+	})
+	if err == nil && c.Refill != nil { // the owner's billing day may have changed meanwhile
+		err = s.followOwner(ctx, name)
+	}
+	return outcome, err
+}
+
+// plan returns c as the cluster's level takes it, and the refill that b has afterwards.
+func (s *Service) plan(b *quota.Balance, billing calendar.Billing, c quota.BalanceChange) (quota.BalanceChange, quota.Refill) {
+	if c.Refill == nil {
+		return c, b.Refill
+	}
+	f := *c.Refill
+	if s.State.Level() < quota.TermsLevel && f.Month == 0 {
+		f.OfOwner, c.Refill = false, &f
+		return c, f
+	}
+	f.OfOwner = f.OfOwner && b.Name.By == quota.ByOwner
+	c.Refill, c.NewRefill = nil, b.PlanRefill(f, billing, s.Clock().UnixMilli())
+	return c, c.NewRefill.New
+}
+
+// FollowOwner gives an owner's refills the owner's present billing day and time zone. Call it after these have changed. If it fails,
+// the leader does the same within minutes.
+func (s *Service) FollowOwner(ctx context.Context, org, owner string) error {
+	for _, name := range s.namesOfSubject(quota.BalanceName{Organization: org, By: quota.ByOwner, Subject: owner}, "") {
+		if err := s.followOwner(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// followOwner reads again after each change. So if a balance and its owner change at once, the later call sees both.
+func (s *Service) followOwner(ctx context.Context, name quota.BalanceName) error {
+	return s.withBalance(ctx, name, func(b *quota.Balance, billing calendar.Billing) (again bool, err error) {
+		if b == nil {
+			return false, nil
+		}
+		c := b.Upkeep(billing, s.Clock().UnixMilli())
+		if again = c != nil && c.NewRefill != nil; again {
+			_, err = s.propose(ctx, state.Actor{Operator: true}, b, *c)
+		}
+		return again, err
+	})
+}
+
+// withBalance calls change with a balance, which may be nil, and its owner's billing. It repeats that if change asks for it, or if the
+// log has found the plan for a refill out of date.
+func (s *Service) withBalance(ctx context.Context, name quota.BalanceName, change func(*quota.Balance, calendar.Billing) (again bool, err error)) error {
+	for ctx.Err() == nil {
+		var owner *state.Owner
+		r, err := quota.Read[quota.Record](s.records(), quota.RecordKey(name.ID()))
+		if err == nil && name.By == quota.ByOwner {
+			owner, err = cluster.OwnerOf(s.State, name.Organization, name.Subject)
+		}
+		if err != nil {
+			return err
+		}
+		again, err := change(r.Balance, calendar.Billing(cmp.Or(owner, new(state.Owner)).Billing))
+		if cluster.RefusedWith(err, string(quota.Stale)) {
+			time.Sleep(stalePause)
+		} else if err != nil || !again {
+			return err
+		}
+	}
+	return state.ErrUnavailable
+}
