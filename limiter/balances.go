@@ -84,7 +84,8 @@ func (q *QuotaLog) watchLease(cancel context.CancelCauseFunc) {
 // holdPoll is how often a hold that waits looks at the state.
 const holdPoll = 10 * time.Millisecond
 
-// OpenHold proposes a quota.HoldChange that opens h, and returns when this node has applied it. It may set h's ExpiryCost and Note.
+// OpenHold proposes a quota.HoldChange that opens h, and returns when this node has applied it. It may set h's ExpiryCost and Note,
+// and the Least of its parts.
 // Each call must use the same ID for the hold. ok is false for the outcome quota.Short, and any refusal is an error.
 type OpenHold func(h *quota.Hold) (ok bool, err error)
 

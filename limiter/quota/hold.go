@@ -46,6 +46,16 @@ type HoldPart struct {
 	Item Item `cbor:"1,keyasint"`
 	// Era is the balance's era when the units were set aside.
 	Era uint64 `cbor:"2,keyasint,omitempty"`
+	// Least is a fixed price, which a settlement can raise but not lower. It is at most Item.Need, and requires level 6.
+	Least int64 `cbor:"9,keyasint,omitempty"`
+}
+
+// SettledCost returns what a settlement with this cost charges a part with this Least. A cost of 0 releases the hold.
+func SettledCost(cost, least int64) int64 {
+	if cost == 0 {
+		return 0
+	}
+	return max(cost, least)
 }
 
 // HoldKey returns the key of a Hold.
@@ -95,7 +105,8 @@ func (c *HoldChange) valid() bool {
 	if h := c.Open; h != nil {
 		for i := range h.Parts {
 			it := &h.Parts[i].Item
-			if !it.valid() || it.Need < 1 || slices.ContainsFunc(h.Parts[:i], func(p HoldPart) bool { return p.Item.Quota == it.Quota }) {
+			if !it.valid() || it.Need < max(h.Parts[i].Least, 1) ||
+				slices.ContainsFunc(h.Parts[:i], func(p HoldPart) bool { return p.Item.Quota == it.Quota }) {
 				return false
 			}
 		}
@@ -187,7 +198,7 @@ func (s *Rules) openForHold(at int64, it *Item) (r *Record, free int64) {
 // endHold releases the units of an open hold, and charges its cost.
 func (s *Rules) endHold(h *Hold, end Outcome, cost int64) {
 	for _, p := range h.Parts {
-		id := p.Item.Quota
+		id, cost := p.Item.Quota, SettledCost(cost, p.Least)
 		if !Windowless(id) {
 			s.settleQuota(h.At, p.Item, cost)
 		} else if r := s.openWindowless(id, nil); r != nil {

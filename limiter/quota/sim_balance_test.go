@@ -60,6 +60,7 @@ type call struct {
 	runFor, since int // ticks
 
 	id         quota.HoldID
+	price      int64 // fixed, of the first part
 	validUntil int64 // the true time until which the client relies on its hold
 }
 
@@ -203,6 +204,10 @@ func (s *shop) openHold(c *call) {
 			it.Dates = quota.DatesOf(yearly, h.At)
 		}
 		h.Parts = append(h.Parts, quota.HoldPart{Item: it})
+	}
+	if s.ticks%3 == 0 && len(h.Parts) > 0 {
+		c.price = h.Parts[0].Item.Need
+		h.Parts[0].Least = c.price
 	}
 	c.id = quota.NewHoldID("seller", [16]byte{byte(s.ticks)})
 	s.changeHold(c, &quota.HoldChange{Open: h, TTL: 200 + s.Int64N(1000)})

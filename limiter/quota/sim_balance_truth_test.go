@@ -44,6 +44,7 @@ func (s *shop) begin(c *call) {
 // end notes a call's cost, unless it has been charged already.
 func (s *shop) end(c *call, cost int64) {
 	for i := 0; c.state == running && i < len(c.parts); i++ {
+		cost := pick(i == 0 && cost > 0 && cost < c.price, c.price, cost)
 		s.spent[c.parts[i].Charge.Quota] += cost
 		s.covered[c.parts[i].Charge.Quota] += min(cost, c.hold)
 	}

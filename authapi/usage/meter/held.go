@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -16,6 +17,8 @@ type Held struct {
 	Environment string   `json:",omitempty"` // of the key
 	Route, Tag  string   `json:",omitempty"`
 	Policies    []string `json:",omitempty"` // that the settlement charges
+	// Least has the fixed prices by policy; see [quota.HoldPart].
+	Least map[string]int64 `json:",omitempty"`
 	// Priced means that the request has counted its route's cost as its units. Otherwise they are the settled cost.
 	Priced bool `json:",omitempty"`
 }
@@ -49,8 +52,9 @@ func (m *Meter) SettledRows(note []byte, cost int64, now time.Time) []byte {
 	hour := m.zone.HourStart(secondsOf(now))
 	l := labelsOf(h.Route, h.Tag, hour)
 	cells := map[string]state.UsageCells{}
-	cell := state.UsageCells{}.Append(uint8(hour/3600%24), state.UsageCounts{uint64(cost)})
 	for _, policy := range h.charged() {
+		units := quota.SettledCost(cost, h.Least[policy])
+		cell := state.UsageCells{}.Append(uint8(hour/3600%24), state.UsageCounts{uint64(units)})
 		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
 		name := string(appendName(nil, hour, &h.Who, &l))
 		if len(name) > state.MaxLabeledUsageName {
@@ -73,7 +77,7 @@ func (m *Meter) RecordSettled(note []byte, cost int64, now time.Time) {
 	}
 	r := Request{Who: h.Who, Route: h.Route, Tag: h.Tag, onlyUnits: true}
 	for _, policy := range h.charged() {
-		r.Charges = append(r.Charges, Charge{Policy: policy, Units: cost})
+		r.Charges = append(r.Charges, Charge{Policy: policy, Units: quota.SettledCost(cost, h.Least[policy])})
 	}
 	s, hash := m.shardOf(maphash.String(m.seed, r.Subject))
 	s.mu.Lock()
