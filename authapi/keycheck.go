@@ -5,6 +5,7 @@ import "sluice/authapi/keycheck"
 func (s *Server) keyChecks() *keycheck.Service {
 	return &keycheck.Service{
 		State: s.cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Logger: s.cfg.Logger, Auth: s.cfg.Auth,
+		Idempotency: s.idempotency,
 	}
 }
 

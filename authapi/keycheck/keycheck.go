@@ -19,6 +19,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/policy"
 )
 
@@ -35,6 +36,7 @@ type Service struct {
 	Cluster     *cluster.Client
 	Credentials *credential.Store
 	Settings    policy.InForce
+	Idempotency *idempotency.Store
 	Logger      *slog.Logger
 	Auth        apiconfig.Auth
 }

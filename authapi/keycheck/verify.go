@@ -33,7 +33,7 @@ type Request struct {
 	IP         string  `json:"ip,omitempty"`    // of the service's client
 	Route      string  `json:"route,omitempty"` // the name of the route whose rules, cost and policies apply
 	Method     string  `json:"method,omitempty"`
-	Tag        string  `json:"tag,omitempty"` // for usage reports
+	Tag        string  `json:"tag,omitempty"` // for usage reports and prices
 	// Hold is set aside in place of Cost, until the hold is settled or TTLSeconds have passed.
 	Hold       *int64 `json:"hold,omitempty" web:"amount"`
 	TTLSeconds *int64 `json:"ttl_seconds,omitempty" web:"amount"`
@@ -185,16 +185,18 @@ func (s *Service) handleVerify(c *edge.Call) error {
 	if !s.remembered(c, q) {
 		s.lookUp(c, q)
 	}
+	return s.answerOnce(c, x, (*Service).answerOne)
+}
+
+func (s *Service) answerOne(c *edge.Call, x *exchange) (valid bool, err error) {
+	q := &x.checks[0]
 	v, err := s.decide(c, q)
 	if err != nil {
-		return err
-	}
-	if v.code != codeValid {
-		c.Refund()
+		return false, err
 	}
 	x.out = v.append(x.out, q)
 	c.WriteBody(http.StatusOK, x.out)
-	return nil
+	return v.code == codeValid, nil
 }
 
 // VerifyForOperator is a dry run for a credential of any organization. c comes from [edge.Edge.Detached].
@@ -234,19 +236,20 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	if missed != nil {
 		cluster.Concurrently(missed, func(i int) { s.lookUp(c, &x.checks[i]) })
 	}
+	return s.answerOnce(c, x, (*Service).answerMany)
+}
+
+func (s *Service) answerMany(c *edge.Call, x *exchange) (anyValid bool, err error) {
 	s.decideAll(c, x.checks)
-	before, anyValid := `{"checks":[`, false
+	before := `{"checks":[`
 	for i := range x.checks {
 		q := &x.checks[i]
 		x.out, before = q.verdict.append(append(x.out, before...), q), ","
 		anyValid = anyValid || q.verdict.code == codeValid
 	}
-	if !anyValid {
-		c.Refund()
-	}
 	x.out = append(x.out, "]}"...)
 	c.WriteBody(http.StatusOK, x.out)
-	return nil
+	return anyValid, nil
 }
 
 // decideAll sets the verdicts of a batch in order. Checks that must wait for a quota's units come last and wait together, so that

@@ -57,6 +57,8 @@ const goHeaders = {
   KeyCreation: once("the call"),
   KeyRotation: once("the call"),
   HoldRequest: once("the call"),
+  KeyCheck: once("a check with a hold"),
+  KeyChecks: once("a batch with a hold"),
   LimitCheck: once("a charge after the answer"),
   LimitChecks: once("a batch with a charge after the answer"),
   KeyUpdate: ifMatch,

@@ -26,7 +26,9 @@ func TestBalances(t *testing.T) {
 	equal(t, "held", visit()[:3], list{429, "1", ""})
 	equal(t, "renewed", must(c.RenewHold(ctx, hold.ID, HoldRenewal{TTLSeconds: 900})).ExpiresAt.After(hold.ExpiresAt), true)
 	must(c.SettleHold(ctx, hold.ID, HoldSettlement{}))
-	verdict := must(c.Verify(ctx, KeyCheck{Credential: key, Route: "render", Method: "GET", Hold: 5}))
+	check := KeyCheck{Credential: key, Route: "render", Method: "GET", Hold: 5, IdempotencyKey: hold.ID}
+	verdict := must(c.Verify(ctx, check))
+	equal(t, "the hold of a retry", must(c.Verify(ctx, check)).HoldID, verdict.HoldID)
 	must(c.SettleHold(ctx, verdict.HoldID, HoldSettlement{Cost: 3}))
 	equal(t, "remaining", must(c.GetBalance(ctx, id)).Remaining, 6)
 

@@ -13,15 +13,21 @@ import (
 
 const maxCheckKeyBytes = 256
 
+var errKeyInBatch = errors.New("sluice: set IdempotencyKey for the whole batch, not for one of its checks")
+
 // Verify says who holds an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
-// With Hold, pass the verdict's HoldID to [Client.SettleHold]. If an answer is lost, its hold lasts until it expires.
+// With Hold, pass the verdict's HoldID to [Client.SettleHold]. Without an IdempotencyKey, the hold of a lost answer
+// lasts until it expires.
 func (c *Client) Verify(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
-	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check})
+	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check, idempotencyKey: check.IdempotencyKey})
 }
 
 // VerifyMany is [Client.Verify] for up to 100 credentials. The verdicts have the same order.
 func (c *Client) VerifyMany(ctx context.Context, checks KeyChecks) (KeyVerdicts, error) {
-	return call[KeyVerdicts](ctx, c, request{method: http.MethodPost, path: "/keys/verify-many", body: checks})
+	if slices.ContainsFunc(checks.Checks, func(k KeyCheck) bool { return k.IdempotencyKey != "" }) {
+		return KeyVerdicts{}, errKeyInBatch
+	}
+	return call[KeyVerdicts](ctx, c, request{method: http.MethodPost, path: "/keys/verify-many", body: checks, idempotencyKey: checks.IdempotencyKey})
 }
 
 // Check spends from a limit on a key of your choice. It needs the scope limits:check.
@@ -34,7 +40,7 @@ func (c *Client) Check(ctx context.Context, check LimitCheck) (LimitAnswer, erro
 // CheckMany is [Client.Check] for up to 100 limits. The answers have the same order.
 func (c *Client) CheckMany(ctx context.Context, checks LimitChecks) (LimitAnswers, error) {
 	if slices.ContainsFunc(checks.Checks, func(l LimitCheck) bool { return l.IdempotencyKey != "" }) {
-		return LimitAnswers{}, errors.New("sluice: set IdempotencyKey for the whole batch, not for one of its checks")
+		return LimitAnswers{}, errKeyInBatch
 	}
 	after := slices.ContainsFunc(checks.Checks, LimitCheck.chargesAfter)
 	return call[LimitAnswers](ctx, c, request{

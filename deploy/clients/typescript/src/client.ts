@@ -22,12 +22,12 @@ export class Sluice {
   }
 
   /** Says who holds an API key or access token, and spends from its limit. Needs the scope `tokens:introspect`. */
-  async verify(check: api.KeyCheck, options?: CallOptions): Promise<api.KeyVerdict> {
+  async verify(check: api.KeyCheck, options?: IdempotentOptions): Promise<api.KeyVerdict> {
     return this.#transport.send("POST", "/keys/verify", { ...options, body: check });
   }
 
   /** `verify` for up to 100 credentials. The verdicts have the same order. */
-  async verifyMany(checks: api.KeyChecks, options?: CallOptions): Promise<api.KeyVerdicts> {
+  async verifyMany(checks: api.KeyChecks, options?: IdempotentOptions): Promise<api.KeyVerdicts> {
     return this.#transport.send("POST", "/keys/verify-many", { ...options, body: checks });
   }
 

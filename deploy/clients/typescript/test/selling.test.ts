@@ -129,7 +129,9 @@ test("a balance is granted, held and spent", async (t) => {
   assert.deepEqual((await visit()).slice(0, 3), [429, "1", null]);
   assert.ok((await sluice.renewHold(hold.id, { ttl_seconds: 900 })).expires_at > hold.expires_at);
   await sluice.settleHold(hold.id, { cost: 0 });
-  const { hold_id } = await sluice.verify({ credential: key, route: "render", method: "GET", hold: 5 });
+  const verify = () => sluice.verify({ credential: key, route: "render", method: "GET", hold: 5 }, { idempotencyKey: hold.id });
+  const { hold_id } = await verify();
+  assert.equal((await verify()).hold_id, hold_id);
   await sluice.settleHold(hold_id ?? "", { cost: 3 });
   assert.equal((await sluice.getBalance(id)).remaining, 6);
 
