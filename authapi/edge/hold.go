@@ -13,14 +13,20 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// fixedPriceLevel is the cluster's level from which every node knows quota.HoldPart.Least.
+const fixedPriceLevel = 6
+
 // hold returns the hold for the described call c. It belongs to the service's organization, because the customer must not settle it.
 func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	var random [16]byte
 	rand.Read(random[:])
 	organization := service.Principal.OrganizationID
 	id := quota.NewHoldID(organization, random)
-	return &policy.Hold{ID: id, Units: q.Hold, Open: func(h *quota.Hold, policies []string, priced bool) (bool, error) {
-		held := meter.Held{Who: whoIs(c.Principal), Environment: c.Principal.Environment, Tag: c.tag, Policies: policies, Priced: priced}
+	return &policy.Hold{ID: id, Units: q.Hold, Open: func(h *quota.Hold, held meter.Held) (bool, error) {
+		if len(held.Least) > 0 && c.Level() < fixedPriceLevel {
+			return false, web.Invalid("hold", "cannot be used with a fixed price until all nodes are upgraded and the cluster's level is 6")
+		}
+		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.tag
 		if c.target != nil {
 			held.Route = c.target.Name
 		}

@@ -59,6 +59,7 @@ func (e *Edge) verify(c *Call) error {
 		args = c.HTTP.QueryArgs()
 		if asked, err := fasthttp.ParseUint(args.Peek("cost")); err == nil && int64(asked) > cost {
 			cost = min(int64(asked), policy.MaxCost)
+			c.stated = cost // it raises fixed prices too
 		}
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))

@@ -34,6 +34,7 @@ type till struct {
 	hold         string                  // the id of the last hold
 	journal      string                  // the meter's directory
 	script       chan []http.HandlerFunc // the upstream's steps for each request
+	live         authapi.LiveConfig      // at the start
 	resumed      chan struct{}
 	resume       func() // ends pause
 }
@@ -68,6 +69,7 @@ func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
 		apitest.UseLog(t, c, change...)
 		c.Usage.Meter, c.Limit.APIKey = openMeter(t, s.journal), apitest.Rule(1e9)
 		c.Routes, c.Limit.Policies = tillRoutes(t, up.URL), tillPolicies()
+		s.live = c.Live()
 	})
 	t.Cleanup(s.resume)
 	s.key, s.service = s.PutKey(func(k *state.APIKey) { k.Owner = "acme" }, "events:read"), s.PutKey(nil, "*")

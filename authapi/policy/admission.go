@@ -65,7 +65,7 @@ func (a *Admission) keep() { a.kept, a.charges = true, slices.Clone(a.charges) }
 // AwaitUpstream prepares for a request that the gateway passes on. If the request has money, slots or a tag at stake,
 // the Admission is kept, and row counts even if the process is killed. Its organization is empty if no customer is billed.
 func (a *Admission) AwaitUpstream(m *meter.Meter, row *meter.Request, tagged bool, clock func() time.Time) {
-	atStake := func(it item) bool { return it.open && (it.sold || it.slots || it.finder != nil) }
+	atStake := func(it item) bool { return it.open && (it.sold || it.slots || it.prices != nil) }
 	if !tagged && !slices.ContainsFunc(a.items, atStake) {
 		return
 	}
@@ -88,8 +88,8 @@ func (a *Admission) Finders() (finders []*price.Finder) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range a.items {
-		if it := &a.items[i]; it.open && it.finder != nil {
-			finders = append(finders, it.finder)
+		if it := &a.items[i]; it.open && it.prices != nil {
+			finders = append(finders, it.prices.AllFields)
 		}
 	}
 	return finders
@@ -234,7 +234,11 @@ func (d *Decision) addItem() *item {
 	}
 	it.open, it.advance, it.route, it.held = true, charge.Cost, charge.Cost, d.holds(p, charge)
 	if d.readsAnswer(p) {
-		it.finder, it.route = p.finder, d.cost
+		it.prices, it.route = d.pricesOf(p), d.cost
+		it.byTag = d.awaitsTag(it.prices)
+	}
+	if it.held {
+		it.least = d.fixedPrice(p, 0)
 	}
 	configured := p.by != nil
 	it.reported = (configured || !charge.Quota.IsZero()) && !it.shadow && !it.slots && !it.held
@@ -268,7 +272,7 @@ func (d *Decision) End(m *meter.Meter, row *meter.Request, now time.Time) {
 // showPaid updates the limit headers of the i-th policy.
 func (d *Decision) showPaid(i int, it *item) {
 	shown := &d.verdicts[i]
-	if it.finder == nil {
+	if it.prices == nil {
 		shown.Remaining += it.advance - it.paid
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/price"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -21,6 +22,7 @@ func wantNoAllocations(t *testing.T, basic limiter.Rule) {
 	s := newShop(t, func(c *authapi.Config, month *authapi.Policy) {
 		planned := *month
 		planned.Name, planned.PlanLimits, planned.Methods = "planned", map[string]int64{"pro": 1e9}, []string{"GET"}
+		planned.Prices = []price.Row{{Tags: []string{"s*"}, Cost: new(int64(2))}, {Routes: []string{"geo"}, Cost: new(int64(3))}}
 		c.Limit.APIKey, c.Limit.Policies = basic, []authapi.Policy{planned}
 	})
 	s.setOwner(object{"plan": "pro", "anchor_day": 15, "time_zone": "Europe/Berlin", "overrides": []object{

@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -97,22 +96,17 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case p.Rule.Algorithm == limiter.Slots && (m != nil || p.Hold != 0 || p.HoldPerKiB != 0 || len(p.Refund) > 0):
 		return errors.New("a request takes one slot whatever it costs, so slots have no cost, hold or refund")
 	case m != nil && len(p.Routes) == 0:
-		return errors.New("a cost from the answer needs routes: name those whose answers state it")
+		return errNeedsRoutes
 	case p.Hold < 0 || p.Hold > MaxCost:
 		return fmt.Errorf("want a hold of 0 to %d, not %d", MaxCost, p.Hold)
-	case p.Hold > 0 && m == nil:
-		return errors.New("hold is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+	case p.Hold > 0 && !p.awaitsAnswers():
+		return errNeedlessHold
 	case p.HoldPerKiB < 0 || p.HoldPerKiB > MaxCost:
 		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d", MaxCost, p.HoldPerKiB)
-	case p.HoldPerKiB > 0 && m == nil:
+	case p.HoldPerKiB > 0 && !p.awaitsAnswers():
 		return errors.New("hold_per_kib is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
 		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, (&Limit{Rule: p.Rule}).most())
 	}
-	for _, r := range routes {
-		if name := cmp.Or(r.Name, r.PathPrefix); m != nil && r.Upstream == "" && len(r.Upstreams) == 0 && slices.Contains(p.Routes, name) {
-			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the answers that state the cost", name)
-		}
-	}
-	return nil
+	return p.checkUpstreams(routes)
 }

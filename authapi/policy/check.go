@@ -29,7 +29,7 @@ func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError
 			wrong = append(wrong, field)
 		}
 	}
-	return wrong
+	return append(wrong, p.priceMistakes()...)
 }
 
 // windowlessMistake returns the first mistake that concerns balances or slots. Its Detail is "" if there is none.

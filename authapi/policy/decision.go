@@ -43,6 +43,8 @@ type Request struct {
 	BodyBytes int64
 	// Stated is the cost that a service states, or 0. The policies with a price charge it. If there are none, all do.
 	Stated int64
+	// Tag is the tag that a service states, or "".
+	Tag string
 	// Hold is nil unless a service will state the cost later. A request that is Denied has none.
 	Hold *Hold
 }
@@ -142,7 +144,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 // The result is valid for the next free position.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
-	case !d.selects(p), d.skips(p):
+	case !d.selects(p), d.skips(p), d.costsNothing(p):
 		return nil
 	case d.payer == nil:
 		return p

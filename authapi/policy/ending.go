@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/policy/price"
+	"sluice/limiter/quota"
 )
 
 // This file decides what a request pays. "What a request pays" in docs/sell/charges.md says the same to users.
@@ -52,11 +53,13 @@ type Ending struct {
 
 // tariff is how one policy charges one request.
 type tariff struct {
-	advance int64         // what the policy takes at admission
-	route   int64         // what it charges without a stated cost: usually the route's cost
-	finder  *price.Finder // nil unless the answer states the cost
+	advance int64       // what the policy takes at admission
+	route   int64       // what it charges without a stated cost: usually the route's cost
+	least   int64       // see quota.HoldPart.Least
+	prices  *price.List // nil unless the answer decides the cost
 	refund  statuses
 
+	byTag   bool // the answer's tag chooses among the prices
 	held    bool // the settlement of a hold states the cost
 	sold    bool // a customer's quota or balance
 	balance bool
@@ -76,7 +79,7 @@ const (
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
 func (t *tariff) pays(e *Ending) (int64, basis) {
 	switch {
-	case e.Kind == Passed && (t.finder != nil || t.held || t.slots):
+	case e.Kind == Passed && (t.prices != nil || t.held || t.slots):
 		return 0, notYet
 	case t.slots, e.Kind == Undone, e.Kind == Cut && e.Status == 0, t.refund.has(e.Status):
 		return 0, known
@@ -94,10 +97,10 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 		return t.advance, known
 	case Settled:
 		if t.held {
-			return e.Cost, known
+			return quota.SettledCost(e.Cost, t.least), known
 		}
 	case Unanswered, Answering, Answered, Cut:
-		if t.finder != nil {
+		if t.prices != nil {
 			return t.paysForAnswer(e)
 		}
 	}
@@ -106,17 +109,26 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 
 // paysForAnswer is pays for a policy that reads its cost from the answer.
 func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
-	defaultCost := max(t.finder.Default(), t.advance, t.route)
+	row := t.prices.For(e.Tag)
+	switch {
+	case t.byTag && e.Kind == Answering:
+		return 0, notYet
+	case t.byTag && e.Kind == Cut && e.Tag == "": // the price for an unknown tag is usually the highest
+		return 0, known
+	case row.Finder == nil:
+		return row.CostOr(t.route), known
+	}
+	defaultCost := max(row.DefaultCost(t.advance), t.route)
 	switch e.Kind {
 	case Unanswered:
 		return defaultCost, byDefault
 	case Answering:
-		if cost, ok := t.finder.Early(e.Answer); ok {
+		if cost, ok := row.Finder.Early(e.Answer); ok {
 			return cost, known
 		}
 		return 0, notYet
 	}
-	stated, outcome := t.finder.Judge(e.Answer)
+	stated, outcome := row.Finder.Judge(e.Answer)
 	switch {
 	case outcome == price.Stated, e.Kind == Cut: // a client cannot cause a cut, so it cannot save money by one
 		return stated, known

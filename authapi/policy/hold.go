@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"sluice/authapi/usage/meter"
 	"sluice/limiter"
 	"sluice/limiter/quota"
 )
@@ -12,9 +13,8 @@ import (
 type Hold struct {
 	ID    quota.HoldID
 	Units int64
-	// Open is like [limiter.OpenHold]. policies are those that the settlement will charge. priced means that the others
-	// have charged the route's cost.
-	Open func(h *quota.Hold, policies []string, priced bool) (ok bool, err error)
+	// Open is like [limiter.OpenHold]. held says which policies the settlement will charge, but not who pays.
+	Open func(h *quota.Hold, held meter.Held) (ok bool, err error)
 }
 
 // holds reports whether the settlement of the request's hold states the cost under p. If the request has no policy with
@@ -65,12 +65,8 @@ func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
 	if d.NoDraw {
 		return 0, ErrWouldWait
 	}
-	var names []string
 	var quotas, rest subset // quotas are those that charge the route's cost
-	for i, p := range d.policies[:d.n] {
-		if d.holds(p, &d.charges[i]) {
-			names = append(names, p.Stored)
-		}
+	for i := range d.n {
 		if d.charges[i].Quota.IsZero() || d.inLog(i) {
 			rest.add(d, i)
 			continue
@@ -90,7 +86,7 @@ func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
 		case settings.Live() != d.live: // as in Take, but before the step that no refund undoes
 			return false, ErrMoved
 		}
-		return d.Hold.Open(h, names, d.priced)
+		return d.openHold(h)
 	})
 	rest.copyTo(d)
 	if taken == limiter.Admitted && outcome != limiter.Admitted {
@@ -102,6 +98,27 @@ func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
 		return taken, nil
 	}
 	return outcome, err
+}
+
+// openHold opens h with the request's fixed prices. Its settlement then needs no settings.
+func (d *Decision) openHold(h *quota.Hold) (ok bool, err error) {
+	held := meter.Held{Priced: d.priced, Least: map[string]int64{}}
+	for i, p := range d.policies[:d.n] {
+		if !d.holds(p, &d.charges[i]) {
+			continue
+		}
+		name, least := p.Stored, d.fixedPrice(p, 0)
+		held.Policies = append(held.Policies, name)
+		if least > 0 {
+			held.Least[name] = least
+		}
+		for j := range h.Parts {
+			if h.Parts[j].Item.Quota == d.charges[i].Quota {
+				h.Parts[j].Least = least
+			}
+		}
+	}
+	return d.Hold.Open(h, held)
 }
 
 // awaitSettlement keeps the Admission until its hold ends, if the hold covers rates or shadow policies. The log does

@@ -85,6 +85,8 @@ type Policy struct {
 	Shadow   bool // evaluated, counted and logged, never enforced
 	// Cost makes the policy charge what the answers of its gateway routes state. An advance is paid at admission.
 	Cost price.Source
+	// Prices replace Cost and Hold for some routes and tags. The first row that matches applies.
+	Prices []price.Row
 	// Hold is the advance of a policy with a Cost, in units. If it is 0, the advance is the route's cost.
 	Hold int64
 	// HoldPerKiB is added to the advance for each KiB of the request's body, rounded up.
@@ -123,8 +125,8 @@ type Limit struct {
 	quota         *limiter.QuotaPolicy
 	Shadow        bool
 	Charge        string
-	finder        *price.Finder // nil unless answers state the cost
-	advance       int64         // see Policy.Hold
+	prices        *price.Table // nil if every request pays its route's cost
+	advance       int64        // see Policy.Hold
 	advancePerKiB int64
 	LowAt         int64 // see Policy.LowAt
 }
@@ -211,7 +213,7 @@ func newConfigured(from Policy, index int) *Limit {
 	if !p.Shadow {
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
 	}
-	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
+	p.prices = price.NewTable(from.Cost, from.Prices) // newPolicies reports mistakes
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + p.Stored
 	for _, d := range dimensions {

@@ -117,7 +117,14 @@ func (set *Set) Seq() uint64 { return set.seq }
 func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 
 // Match returns the route of a request and the rule that the request has to meet.
-func (set *Set) Match(q *route.Request) route.Requirement { return set.matcher.Match(q) }
+func (set *Set) Match(q *route.Request) route.Requirement {
+	n := set.matcher.Match(q)
+	// If the path can be read as two routes, the client could get the expensive one at the other's price.
+	if n.Rule != nil && n.Rule.Other != nil && (set.pricedByRoute(n.Route) || set.pricedByRoute(n.Counted)) {
+		return route.Requirement{Bad: route.AmbiguousPath(q.Names)}
+	}
+	return n
+}
 
 // Route returns the configured route with this name, or nil.
 func (set *Set) Route(name []byte) *route.CompiledRoute { return set.matcher.Named(name) }

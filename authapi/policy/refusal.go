@@ -170,8 +170,11 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 					if limit, ok := p.PlanLimits[cmp.Or(plan, PlanNone)]; ok {
 						p.Rule = withLimit(p.Rule, limit)
 					}
-					if !p.Shadow && !windowless(p.Rule) && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) && newConfigured(p, 0).counts(layer, environment, plan, at) {
-						check(p.Name, "", p.Rule)
+					if !p.Shadow && !windowless(p.Rule) && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) {
+						l := newConfigured(p, 0)
+						if l.counts(layer, environment, plan, at) && (l.prices == nil || l.prices.At(at.Name).Untagged.Cost == nil) {
+							check(p.Name, "", p.Rule)
+						}
 					}
 				}
 			}

@@ -66,26 +66,3 @@ func (d *Decision) takeRates() limiter.Outcome {
 	d.rates.copyTo(d)
 	return outcome
 }
-
-// hasPrice reports whether p counts what a request's work costs, such as tokens or credits, and not requests.
-func (p *Limit) hasPrice() bool { return p.finder != nil || p.IsBalance() }
-
-// readsAnswer reports whether the request's answer will state its cost under p.
-func (d *Decision) readsAnswer(p *Limit) bool {
-	return p.finder != nil && d.Proxied && !d.Denied && !d.free()
-}
-
-// advance returns what p takes at admission. c has the route's cost.
-func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
-	switch {
-	case d.holds(p, c):
-		return d.Hold.Units
-	case d.readsAnswer(p):
-		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.advancePerKiB, 1)+1)
-		return min(cmp.Or(p.advance, c.Cost)+kib*p.advancePerKiB, MaxCost)
-	case d.priced && p.hasPrice() && !d.Denied:
-		return max(c.Cost, d.Stated)
-	default:
-		return c.Cost
-	}
-}

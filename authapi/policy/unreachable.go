@@ -25,7 +25,7 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 	for i, from := range limits.Policies {
 		p := newConfigured(from, i)
 		switch {
-		case p.Shadow || windowless(p.Rule) || p.hasPrice(): // a price has other units
+		case p.Shadow || windowless(p.Rule) || p.prices != nil: // a price has other units
 		case slices.Contains(p.by, ByKey):
 			list = append(list, p.unreachableInPlans(policyAPIKey, limits.APIKey, limits.Plans)...)
 		case slices.Contains(p.by, ByUser):

@@ -28,7 +28,7 @@ limits.api_key.window = "month"
 limits.user.window = "month"
 limits.documents.window = "month"
 limits.sign_in.window = "month"
-limits.policies = [{ window = "month" }]
+limits.policies = [{ window = "month", prices = [{}] }]
 limits.descriptors = [{ entries = [{}] }]
 plans.x.window = "month"
 auth.issuers = [{ introspection.client_secret_file = %q }]
@@ -88,6 +88,10 @@ var renamed = map[string]string{
 	".OAuth.Providers.x":             ".API.OAuth.Providers.2",
 	".Routes.0.Path":                 ".API.Routes.0.PathPrefix",
 	".Routes.0.WebSocketIdle":        ".API.Routes.0.WebSocketIdleTimeout",
+
+	".Limits.Policies.0.Prices.0.CostFields":     ".API.Limit.Policies.0.Prices.0.Fields",
+	".Limits.Policies.0.Prices.0.CostPerMillion": ".API.Limit.Policies.0.Prices.0.PerMillion",
+	".Limits.Policies.0.Prices.0.CostDefault":    ".API.Limit.Policies.0.Prices.0.Default",
 }
 
 // translation is everything that a node copies out of its Config for other packages.

@@ -53,7 +53,8 @@ func (v *validator) costs() {
 			field, capacity = ".burst", u.Limit.Burst
 		}
 		v.fail(fmt.Sprintf("routes[%d].rules[%d].cost", u.Route, u.Rule),
-			"is %d and %s is %d, so such a request never passes: change one of them, or keep those callers out of the rule",
+			"is %d and %s is %d, so such a request never passes: change one of them, or keep those callers out of the rule; "+
+				"to charge only one policy, put the cost into its prices",
 			v.c.Routes[u.Route].Rules[u.Rule].Cost, v.also(key+field), capacity)
 	}
 }

@@ -64,7 +64,7 @@ window = "1s"
 		"routes = ['llm']\ncost_header = 'X'\nhold = 21":                 "no request could pass",
 		"routes = ['llm']\ncost_header = 'X'\nhold = -1":                 "want a hold of 0 to",
 		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [3]":  "",
-		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [-3]": "prices of 0 or more",
+		"routes = ['llm']\ncost_fields = ['a']\ncost_per_million = [-3]": "",
 		"cost_per_million = [3]":                                         "one price for each of cost_fields",
 		"hold = 5":                                                       "needs cost_header or cost_fields",
 		"cost_header = 'X'":                                              "needs routes",

@@ -69,6 +69,9 @@ func (c *Config) LimitsLevel() uint64 {
 	newer := func(p PolicyConfig) bool {
 		return slices.Contains(p.By, string(authapi.ByOwner)) || p.Charge != "" || p.CostHeader != "" || len(p.CostFields) > 0
 	}
+	if c.setsPrices() {
+		return pricesLevel
+	}
 	if c.setsSelling() {
 		return sellingLevel
 	}

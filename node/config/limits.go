@@ -225,6 +225,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 			Environments: append([]string(nil), p.Environments...), Hold: p.Hold, HoldPerKiB: p.HoldPerKiB, LowAt: p.LowAt,
 			Methods: slices.Clone(p.Methods), PlanLimits: maps.Clone(p.PlanLimits), Refund: slices.Clone(p.Refund), NotifyAt: slices.Clone(p.NotifyAt),
 			Charge: p.Charge, Cost: authapi.CostSource{Header: p.CostHeader, Fields: slices.Clone(p.CostFields), Default: p.CostDefault, PerMillion: slices.Clone(p.CostPerMillion)},
+			Prices: apiPrices(p.Prices),
 		}
 		policy.OriginalName = p.OriginalName
 		for _, by := range p.By {

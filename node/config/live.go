@@ -296,7 +296,7 @@ func policyValues(p PolicyConfig) []tomlfile.Value {
 	priced := p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0
 	l.If(priced, "cost_header", "cost_fields", "cost_per_million", "cost_default")
 	l.IfSet("hold", "hold_per_kib", "low_at", "charge")
-	return l.Values()
+	return append(l.Values(), priceValues(p)...)
 }
 
 // LiveChanges returns the live settings that differ in next: changed and removed ones in c's order, then new ones.

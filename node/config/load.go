@@ -196,6 +196,7 @@ func (c *Config) fillEntries() {
 				*list = []string{}
 			}
 		}
+		p.Prices = copyPrices(p.Prices)
 		p.CostPerMillion = append([]int64(nil), p.CostPerMillion...)
 		p.CostFields, p.Environments = append([]string(nil), p.CostFields...), append([]string(nil), p.Environments...) // empty is nil
 		p.Methods, p.Refund, p.NotifyAt = append([]string(nil), p.Methods...), append([]string(nil), p.Refund...), append([]int64(nil), p.NotifyAt...)

@@ -41,6 +41,8 @@ type PolicyConfig struct {
 	Hold           int64   `toml:"hold"`         // the advance on such a cost; 0: the route's cost
 	HoldPerKiB     int64   `toml:"hold_per_kib"` // added to the advance for each KiB of the body
 	Charge         string  `toml:"charge"`       // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
+
+	Prices []PriceConfig `toml:"prices"` // by route and tag; the first row that matches applies
 }
 
 // namedPolicy is a limit of the configuration, with its key.
@@ -109,6 +111,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.unreachableNotes()...)
+	notes = append(notes, c.priceNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
 	notes = append(notes, webhook.Notes(c.Webhooks)...)
 	notes = append(notes, c.failureNotes()...)
@@ -240,6 +243,9 @@ func (v *validator) policy(i int) {
 		routes = append(routes, cmp.Or(r.Name, r.Path)) // as authapi names it
 	}
 	v.words(key+".routes", p.Routes, routes)
+	for j, row := range p.Prices {
+		v.words(fmt.Sprintf("%s.prices[%d].routes", key, j), row.Routes, routes)
+	}
 	v.policyReach(key, p, len(routes) > 0)
 }
 

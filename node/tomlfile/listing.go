@@ -90,6 +90,10 @@ func Text(value any) string { return valueText(reflect.ValueOf(value)) }
 
 func valueText(v reflect.Value) string {
 	switch {
+	case v.Kind() == reflect.Pointer && v.IsNil():
+		return ""
+	case v.Kind() == reflect.Pointer:
+		return valueText(v.Elem())
 	case v.Kind() == reflect.Slice:
 		texts := make([]string, v.Len())
 		for i := range texts {

@@ -128,6 +128,9 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 		default:
 			s.Fail(key, "want a number, not %s", describe(value))
 		}
+	case reflect.Pointer: // a setting for which 0 differs from no value
+		v.Set(reflect.New(v.Type().Elem()))
+		s.set(v.Elem(), key, value)
 	case reflect.Struct:
 		table, ok := value.(map[string]any)
 		if !ok {

@@ -1,7 +1,7 @@
 // Package price reads what a request has cost from the upstream's answer.
 //
 // [Compile] prepares a [Source]. A [Body] watches an answer go by, with constant memory and without holding it back. [Finder.Judge]
-// returns the result, and [Tagger.Tag] the answer's tag. Nothing here charges a limit.
+// returns the result, and [Tagger.Tag] the answer's tag. A [Table] chooses a price by route and tag. Nothing here charges a limit.
 package price
 
 import (
@@ -34,6 +34,7 @@ type Source struct {
 	// Default is the cost of a successful answer that states none, and the least cost of one that breaks off.
 	Default int64
 	// PerMillion has the price of a million for each of Fields. The sum is rounded up once. nil: the fields are the cost.
+	// A negative price is a discount for units that another field includes. The sum is at least 0.
 	PerMillion []int64
 }
 
@@ -50,8 +51,6 @@ func Compile(s Source) (*Finder, error) {
 	switch {
 	case len(s.PerMillion) > 0 && len(s.PerMillion) != len(s.Fields):
 		return nil, fmt.Errorf("cost_per_million needs one price for each of cost_fields: want %d, not %d", len(s.Fields), len(s.PerMillion))
-	case len(s.PerMillion) > 0 && slices.Min(s.PerMillion) < 0:
-		return nil, fmt.Errorf("cost_per_million needs prices of 0 or more, not %d", slices.Min(s.PerMillion))
 	case s.Header == "" && len(s.Fields) == 0 && s.Default == 0:
 		return nil, nil
 	case s.Header == "" && len(s.Fields) == 0:
@@ -152,9 +151,6 @@ func wholeUnits(millionths *big.Rat) int64 {
 	}
 	return whole
 }
-
-// Default returns Source.Default.
-func (m *Finder) Default() int64 { return m.fallback }
 
 // parseValue reads a number that is not negative.
 func parseValue(text string) (float64, bool) {

@@ -1,0 +1,175 @@
+package price
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Row is the price of some of a policy's requests. What it leaves out comes from the policy.
+type Row struct {
+	Routes []string // names; empty for all
+	Tags   []string // a * at the end makes a prefix; empty for all requests, also those without a tag
+	// Cost is a fixed price, or nil. It takes the place of the route's cost, and of any cost that the answer states.
+	Cost *int64
+	// Fields, PerMillion and Default are as in [Source].
+	Fields     []string
+	PerMillion []int64
+	Default    int64
+	// Hold is the advance. In a row with Tags it has no effect, because the tag comes with the answer.
+	Hold int64
+}
+
+// HasRoute reports whether the row is for the route with this name.
+func (r *Row) HasRoute(name string) bool {
+	return len(r.Routes) == 0 || slices.Contains(r.Routes, name)
+}
+
+// HasTag reports whether the row is for this tag, which is "" if the request has none.
+func (r *Row) HasTag(tag string) bool {
+	for _, pattern := range r.Tags {
+		if prefix, ok := strings.CutSuffix(pattern, "*"); tag == pattern || ok && tag != "" && strings.HasPrefix(tag, prefix) {
+			return true
+		}
+	}
+	return len(r.Tags) == 0
+}
+
+// Price is a compiled Row. It is immutable. If it has neither a Cost nor a Finder, a request pays its route's cost.
+type Price struct {
+	Row
+	Finder *Finder // nil unless the answer states the cost
+}
+
+// Compile returns the row's Price under a policy that reads costs from s.
+func (r *Row) Compile(s Source) (*Price, error) {
+	for _, tag := range r.Tags {
+		if tag == "" || strings.Contains(strings.TrimSuffix(tag, "*"), "*") {
+			return nil, fmt.Errorf(`tags: want a whole tag, or its beginning and a *, as in "small-*", not %.80q`, tag)
+		}
+	}
+	switch {
+	case r.Hold < 0 || r.Hold > maxCost:
+		return nil, fmt.Errorf("want a hold of 0 to %d, not %d", maxCost, r.Hold)
+	case r.Cost == nil:
+	case *r.Cost < 0 || *r.Cost > maxCost:
+		return nil, fmt.Errorf("want a cost of 0 to %d, not %d", maxCost, *r.Cost)
+	case len(r.Fields) > 0 || len(r.PerMillion) > 0 || r.Default != 0:
+		return nil, errors.New("cost is a fixed price, so leave out cost_fields, cost_per_million and cost_default")
+	default:
+		return &Price{Row: *r}, nil
+	}
+	if len(r.Fields) > 0 {
+		s.Fields = r.Fields
+	}
+	if len(r.PerMillion) > 0 {
+		s.PerMillion = r.PerMillion
+	}
+	s.Default = cmp.Or(r.Default, s.Default)
+	finder, err := Compile(s)
+	return &Price{Row: *r, Finder: finder}, err
+}
+
+// CostOr returns the fixed price, or routeCost if there is none.
+func (p *Price) CostOr(routeCost int64) int64 {
+	if p.Cost == nil {
+		return routeCost
+	}
+	return *p.Cost
+}
+
+// DefaultCost returns the cost of an answer that should have stated one. It is at least the advance, unless a row with
+// tags sets it: the advance was meant for the most expensive tag.
+func (p *Price) DefaultCost(advance int64) int64 {
+	if len(p.Tags) > 0 && p.Default > 0 {
+		return p.Default
+	}
+	return max(p.Finder.fallback, advance)
+}
+
+// List holds a policy's prices at one route. It is immutable.
+type List struct {
+	Tagged   []*Price // the rows that come before Untagged
+	Untagged *Price   // the first row without tags, or else the policy's own price
+	// AllFields finds the fields of all these prices, because the tag may come after them.
+	AllFields *Finder
+}
+
+// For returns the price for a tag.
+func (l *List) For(tag string) *Price {
+	for _, p := range l.Tagged {
+		if p.HasTag(tag) {
+			return p
+		}
+	}
+	return l.Untagged
+}
+
+// Table holds all prices of a policy. It is immutable.
+type Table struct {
+	// ReadsAnswers is true if some price has a Finder.
+	ReadsAnswers bool
+
+	byRoute map[string]*List // for the routes that rows name
+	others  *List
+}
+
+// NewTable returns the Table of a policy that reads costs from s, and has these rows. It returns nil if the policy has
+// neither, or if [Row.Compile] fails.
+func NewTable(s Source, rows []Row) *Table {
+	t := &Table{byRoute: map[string]*List{}}
+	var prices []*Price
+	for _, row := range append(slices.Clone(rows), Row{}) {
+		p, err := row.Compile(s)
+		if err != nil {
+			return nil
+		}
+		prices = append(prices, p)
+		t.ReadsAnswers = t.ReadsAnswers || p.Finder != nil
+	}
+	if len(rows) == 0 && !t.ReadsAnswers {
+		return nil
+	}
+	t.others = newList(prices, "")
+	for _, row := range rows {
+		for _, name := range row.Routes {
+			if t.byRoute[name] == nil {
+				t.byRoute[name] = newList(prices, name)
+			}
+		}
+	}
+	return t
+}
+
+// newList returns the List of a route. The last of prices matches every request.
+func newList(prices []*Price, route string) *List {
+	l := &List{AllFields: new(Finder)}
+	seen := map[string]bool{}
+	for _, p := range prices {
+		if !p.HasRoute(route) {
+			continue
+		}
+		if p.Finder != nil {
+			for _, path := range slices.Concat(p.Finder.fields...) {
+				if !seen[path] {
+					seen[path] = true
+					l.AllFields.fields = append(l.AllFields.fields, []string{path})
+				}
+			}
+		}
+		if len(p.Tags) == 0 {
+			l.Untagged = p
+			break
+		}
+		l.Tagged = append(l.Tagged, p)
+	}
+	return l
+}
+
+// At returns the prices at a route. The name is "" for a request without a route.
+func (t *Table) At(route string) *List { return cmp.Or(t.byRoute[route], t.others) }
+
+// DiffersByRoute reports whether a row names a route. t may be nil.
+func (t *Table) DiffersByRoute() bool { return t != nil && len(t.byRoute) > 0 }

@@ -1,0 +1,146 @@
+package policy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
+	"sluice/limiter"
+)
+
+// maxPrices bounds the rows that a tag is compared with.
+const maxPrices = 1000
+
+// priceMistakes returns what is wrong with the policy's Prices.
+func (p *Policy) priceMistakes() (wrong []web.FieldError) {
+	switch _, err := price.Compile(p.Cost); {
+	case len(p.Prices) == 0, err != nil: // CheckCharge reports err, and each row would repeat it
+		return nil
+	case len(p.Prices) > maxPrices:
+		return []web.FieldError{{Field: "prices", Detail: fmt.Sprintf("has %d rows and may have %d", len(p.Prices), maxPrices)}}
+	case p.countsBy(ByCheck, ByDescriptor):
+		return []web.FieldError{{Field: "prices", Detail: countsNoRequests}}
+	case p.Rule.Algorithm == limiter.Slots:
+		return []web.FieldError{{Field: "prices", Detail: "must be left out: a request takes one slot whatever it costs"}}
+	}
+	for i := range p.Prices {
+		if err := p.checkPrice(&p.Prices[i]); err != nil {
+			wrong = append(wrong, web.FieldError{Field: fmt.Sprintf("prices[%d]", i), Detail: err.Error()})
+		}
+	}
+	return wrong
+}
+
+func (p *Policy) checkPrice(row *price.Row) error {
+	compiled, err := row.Compile(p.Cost)
+	switch {
+	case err != nil:
+		return err
+	case compiled.Finder != nil && len(row.Routes)+len(p.Routes) == 0:
+		return errNeedsRoutes
+	case row.Hold > 0 && row.Cost == nil && !p.awaitsAnswers():
+		return errNeedlessHold
+	}
+	for _, name := range row.Routes {
+		if len(p.Routes) > 0 && !slices.Contains(p.Routes, name) {
+			return fmt.Errorf("the policy does not count the route %.80q: add it to the policy's routes", name)
+		}
+	}
+	// A price may be out of reach for a small plan, but not for all plans.
+	highest := slices.Max(append(slices.Collect(maps.Values(p.PlanLimits)), p.Rule.Limit))
+	rule, needed := withLimit(p.Rule, highest), max(row.Hold, compiled.CostOr(0))
+	if len(row.Tags) == 0 && highest > 0 && Never(rule, needed) {
+		return fmt.Errorf("needs %d units and the policy admits at most %d at once, so no request could pass", needed, (&Limit{Rule: rule}).most())
+	}
+	return nil
+}
+
+var (
+	errNeedsRoutes  = errors.New("a cost from the answer needs routes: name those whose answers state it")
+	errNeedlessHold = errors.New("hold is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+)
+
+// awaitsAnswers reports whether an answer can decide what a request costs.
+func (p *Policy) awaitsAnswers() bool {
+	return p.Cost.Header != "" || len(p.Cost.Fields) > 0 ||
+		slices.ContainsFunc(p.Prices, func(r price.Row) bool { return len(r.Fields) > 0 || len(r.Tags) > 0 })
+}
+
+// checkUpstreams returns an error if the policy reads a cost from the answers of a route that has no upstream.
+func (p *Policy) checkUpstreams(routes []route.Route) error {
+	table := price.NewTable(p.Cost, p.Prices)
+	for i := range routes {
+		name := nameOf(&routes[i])
+		if table != nil && p.hasRoute(name) && !hasUpstream(&routes[i]) && table.At(name).Untagged.Finder != nil {
+			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the answers that state the cost", name)
+		}
+	}
+	return nil
+}
+
+func (p *Policy) hasRoute(name string) bool {
+	return len(p.Routes) == 0 || slices.Contains(p.Routes, name)
+}
+
+func nameOf(r *route.Route) string { return cmp.Or(r.Name, r.PathPrefix) }
+
+func hasUpstream(r *route.Route) bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
+
+// PriceNotes returns warnings about valid settings that do not charge what they seem to.
+func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
+	table := price.NewTable(p.Cost, p.Prices)
+	if table == nil {
+		return nil
+	}
+	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !p.hasRoute(nameOf(&r)) })
+	for i := range p.Prices {
+		if note := p.rowNote(i, routes); note != "" {
+			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
+		}
+	}
+	for _, r := range routes {
+		row := table.At(nameOf(&r)).Untagged
+		if row.Finder == nil || len(row.Routes) > 0 {
+			continue
+		}
+		pays := row.DefaultCost(cmp.Or(row.Hold, p.Hold))
+		ignored := func(rule route.RouteRule) bool { return rule.Cost > 1 && rule.Cost < pays && rule.Overlaps(p.Methods) }
+		if i := slices.IndexFunc(r.Rules, ignored); i >= 0 {
+			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its answer states no cost: "+
+				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
+		}
+	}
+	return notes
+}
+
+// rowNote returns a warning about the i-th price, or "". routes are the policy's.
+func (p *Policy) rowNote(i int, routes []route.Route) string {
+	row := &p.Prices[i]
+	mayHaveTag := func(r route.Route) bool {
+		return row.HasRoute(nameOf(&r)) && (r.TagField != "" || r.TagHeader != "" || !hasUpstream(&r))
+	}
+	switch first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) }); {
+	case first >= 0:
+		return fmt.Sprintf("never applies, because prices[%d] matches first: put it before that row", first)
+	case len(row.Tags) == 0:
+	case len(routes) > 0 && !slices.ContainsFunc(routes, mayHaveTag):
+		return "has tags, but the gateway reads no tag at its routes: set tag_field or tag_header there"
+	case row.Hold > 0:
+		return "has a hold without effect, because the tag is not known at admission: set hold in the policy, or in a row without tags"
+	}
+	return ""
+}
+
+// hides reports whether earlier matches every request that row matches.
+func (p *Policy) hides(earlier, row *price.Row) bool {
+	all := func(names []string, has func(string) bool) bool {
+		return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !has(name) })
+	}
+	return (len(earlier.Routes) == 0 || all(row.Routes, earlier.HasRoute) || all(p.Routes, earlier.HasRoute)) &&
+		(len(earlier.Tags) == 0 || all(row.Tags, earlier.HasTag))
+}

@@ -1,0 +1,82 @@
+package policy
+
+import (
+	"cmp"
+	"slices"
+
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
+	"sluice/limiter"
+)
+
+// This file finds a request's prices at its admission. The request keeps them, even if the settings change while it runs.
+
+// hasPrice reports whether p counts what a request's work costs, such as tokens or credits, and not requests. Fixed
+// prices alone do not make it so: like a route's cost, they only give requests a weight.
+func (p *Limit) hasPrice() bool { return p.prices != nil && p.prices.ReadsAnswers || p.IsBalance() }
+
+// pricesOf returns p's prices at the request's route. It returns nil if p has none, or if the request buys nothing.
+func (d *Decision) pricesOf(p *Limit) *price.List {
+	switch {
+	case p.prices == nil || !d.Serves || !d.sold || d.Denied || d.free():
+		return nil
+	case d.Route == nil:
+		return p.prices.At("")
+	}
+	return p.prices.At(d.Route.Name)
+}
+
+// awaitsTag reports whether the tag of the request's answer will choose among the prices.
+func (d *Decision) awaitsTag(prices *price.List) bool {
+	return len(prices.Tagged) > 0 && d.Proxied && d.Sent != nil && d.Sent.Tagger != nil
+}
+
+// readsAnswer reports whether the request's answer will decide its cost under p.
+func (d *Decision) readsAnswer(p *Limit) bool {
+	prices := d.pricesOf(p)
+	return prices != nil && d.Proxied && (prices.Untagged.Finder != nil || d.awaitsTag(prices))
+}
+
+// fixedPrice returns the request's fixed price under p as far as its tag is known, or otherwise if it has none.
+func (d *Decision) fixedPrice(p *Limit, otherwise int64) int64 {
+	if prices := d.pricesOf(p); prices != nil {
+		return prices.For(d.Tag).CostOr(otherwise)
+	}
+	return otherwise
+}
+
+// takesStated reports whether a service states the request's cost under p, now or when it settles a hold.
+func (d *Decision) takesStated(p *Limit) bool {
+	return (d.Stated > 0 || d.Hold != nil) && !d.Denied && (!d.priced || p.hasPrice())
+}
+
+// costsNothing reports whether the request has a fixed price of 0 under p, which nothing can raise.
+func (d *Decision) costsNothing(p *Limit) bool {
+	return p.prices != nil && d.fixedPrice(p, 1) == 0 && !d.readsAnswer(p) && !d.takesStated(p)
+}
+
+// advance returns what p takes at admission. c has the route's cost.
+func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
+	switch {
+	case d.holds(p, c):
+		return max(d.Hold.Units, d.fixedPrice(p, 0))
+	case p.prices == nil && !p.IsBalance():
+		return c.Cost
+	case d.readsAnswer(p):
+		row := d.pricesOf(p).Untagged
+		hold := max(cmp.Or(row.Hold, p.advance, row.CostOr(c.Cost)), row.CostOr(0), 1)
+		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.advancePerKiB, 1)+1)
+		return min(hold+kib*p.advancePerKiB, MaxCost)
+	case d.takesStated(p):
+		return max(d.fixedPrice(p, c.Cost), d.Stated, 1)
+	default:
+		return d.fixedPrice(p, c.Cost)
+	}
+}
+
+// pricedByRoute reports whether r belongs to a policy whose prices differ by route. r may be nil.
+func (set *Set) pricedByRoute(r *route.CompiledRoute) bool {
+	return r != nil && slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
+		return !p.Shadow && p.prices.DiffersByRoute() && (len(p.routes) == 0 || slices.Contains(p.routes, r.Name))
+	})
+}

@@ -1,0 +1,83 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+
+	"sluice/authapi/policy/price"
+	"sluice/node/config/routes"
+	"sluice/node/tomlfile"
+)
+
+// PriceConfig is one row of a policy's prices. What it leaves out comes from the policy.
+type PriceConfig struct {
+	Routes         []string `toml:"routes"` // names of [[routes]]; empty: all of the policy's
+	Tags           []string `toml:"tags"`   // a * at the end makes a prefix; empty: all requests
+	Cost           *int64   `toml:"cost"`   // a fixed price, which may be 0; nil: none
+	CostFields     []string `toml:"cost_fields"`
+	CostPerMillion []int64  `toml:"cost_per_million"`
+	CostDefault    int64    `toml:"cost_default"`
+	Hold           int64    `toml:"hold"`
+}
+
+// pricesLevel is the cluster's level from which every member accepts the settings that setsPrices looks for.
+const pricesLevel = 6
+
+// setsPrices reports whether a policy has a negative price or the setting prices. An empty list counts too, because
+// older members do not know the name.
+func (c *Config) setsPrices() bool {
+	for i, p := range c.Limits.Policies {
+		named := c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].prices", i))
+		if named || len(p.Prices) > 0 || slices.ContainsFunc(p.CostPerMillion, func(n int64) bool { return n < 0 }) {
+			return true
+		}
+	}
+	return false
+}
+
+// copyPrices returns a deep copy, in which empty lists are nil.
+func copyPrices(rows []PriceConfig) (copied []PriceConfig) {
+	for _, r := range rows {
+		for _, list := range []*[]string{&r.Routes, &r.Tags, &r.CostFields} {
+			*list = append([]string(nil), *list...)
+		}
+		r.CostPerMillion = append([]int64(nil), r.CostPerMillion...)
+		if r.Cost != nil {
+			r.Cost = new(*r.Cost)
+		}
+		copied = append(copied, r)
+	}
+	return copied
+}
+
+func apiPrices(rows []PriceConfig) (list []price.Row) {
+	for _, r := range copyPrices(rows) {
+		list = append(list, price.Row{
+			Routes: r.Routes, Tags: r.Tags, Cost: r.Cost, Fields: r.CostFields, PerMillion: r.CostPerMillion, Default: r.CostDefault, Hold: r.Hold,
+		})
+	}
+	return list
+}
+
+// priceValues lists the prices of a policy.
+func priceValues(p PolicyConfig) (list []tomlfile.Value) {
+	for i, row := range p.Prices {
+		list = append(list, tomlfile.NewListing(fmt.Sprintf("limits.policies.%s.prices[%d].", p.Name, i), row).Values()...)
+	}
+	return list
+}
+
+// priceNotes names the settings that do not charge what they seem to.
+func (c *Config) priceNotes() (notes []string) {
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil
+	}
+	list := routes.API(c.Routes)
+	for i, p := range limits.Policies {
+		for _, note := range p.PriceNotes(list) {
+			notes = append(notes, fmt.Sprintf("limits.policies[%d] (%s): %s", i, p.Name, note))
+		}
+	}
+	return notes
+}

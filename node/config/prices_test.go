@@ -1,0 +1,102 @@
+package config
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+const (
+	pricedRoutes = `routes = [
+{name = "llm", path = "/llm", upstream = "http://127.0.0.1:1", tag_field = "model", rules = [{methods = ["*"]}]},
+{name = "draw", path = "/draw", upstream = "http://127.0.0.1:1", rules = [{methods = ["*"], cost = 50}]},
+{name = "asked", path = "/asked", rules = [{methods = ["*"]}]}]
+[plans.pro]
+limit = 100
+[[limits.policies]]
+name = "p"
+by = ["owner"]
+`
+	anyCredits   = pricedRoutes + "algorithm = 'balance'\n"
+	tokenCredits = anyCredits + "cost_fields = ['a', 'b']\ncost_default = 900\n"
+	llmCredits   = tokenCredits + "routes = ['llm']\n"
+	smallQuota   = pricedRoutes + "limit = 20\nwindow = 'month'\n"
+)
+
+func TestPrices_Check(t *testing.T) {
+	t.Parallel()
+	for _, tt := range [][2]string{
+		{llmCredits + "prices = []", ""},
+		{llmCredits + "cost_per_million = [3, -2]", ""},
+		{llmCredits + "prices = [{ tags = ['a*'], cost_per_million = [1, -1] }, { hold = 5 }]", ""},
+		{tokenCredits + "routes = ['llm', 'asked']\nprices = [{ routes = ['asked'], cost = 40000 }]", ""},
+		{anyCredits + "hold = 9\nprices = [{ routes = ['llm'], cost_fields = ['a'] }]", ""},
+		{smallQuota + "prices = [{ cost = 20 }]", ""},
+		{smallQuota + "prices = [{ cost = 21 }]\nplan_limits = { pro = 21 }", ""},
+		{smallQuota + "prices = [{ cost = 21 }]", "prices[0]: needs 21 units"},
+		{llmCredits + "prices = [{}, { cost_per_million = [1] }]", "prices[1]: cost_per_million needs one price for each"},
+		{llmCredits + "prices = [{ routes = ['lm'] }]", "did you mean llm"},
+		{llmCredits + "prices = [{ routes = ['draw'] }]", "add it to the policy's routes"},
+		{llmCredits + "prices = [{ tags = ['*-mini'] }]", "tags: want a whole tag"},
+		{llmCredits + "prices = [{ tags = [''] }]", "tags: want a whole tag"},
+		{llmCredits + "prices = [{ cost = -1 }]", "want a cost of 0 to"},
+		{llmCredits + "prices = [{ cost = 0.5 }]", "prices[0].cost: want a whole number"},
+		{llmCredits + "prices = [{ hold = -1 }]", "want a hold of 0 to"},
+		{llmCredits + "prices = [{ cost = 0, cost_default = 1 }]", "cost is a fixed price"},
+		{llmCredits + "prices = [" + strings.Repeat("{},", 1001) + "]", "may have 1000"},
+		{anyCredits + "prices = [{ hold = 1 }]", "needs cost_header or cost_fields"},
+		{anyCredits + "prices = [{ cost_fields = ['a'] }]", "needs routes"},
+		{anyCredits + "prices = [{ routes = ['asked'], cost_fields = ['a'] }]", "has no upstream"},
+		{pricedRoutes + "algorithm = 'slots'\nlimit = 1\nprices = [{ cost = 1 }]", "prices: must be left out"},
+		{strings.Replace(anyCredits, "owner", "check", 1) + "prices = [{ cost = 1 }]", "prices: means nothing"},
+	} {
+		text, problem := tt[0], tt[1]
+		switch live, err := Default().WithSettings("settings", text); {
+		case problem == "" && (err != nil || live.Level() != 6):
+			t.Errorf("%q: level %d, %v; want level 6", text, live.Level(), err)
+		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
+			t.Errorf("%q: %v, want %s", text, err, problem)
+		}
+	}
+}
+
+func withPrices(t *testing.T, rows string) LiveSettings {
+	t.Helper()
+	live, err := Default().WithSettings("settings", tokenCredits+"routes = ['llm', 'draw']\nprices = ["+rows+"]")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return live
+}
+
+func TestPrices_Notes(t *testing.T) {
+	t.Parallel()
+	const draw = "{ routes = ['draw'], cost = 50 },"
+	for _, tt := range [][2]string{
+		{draw + "{ tags = ['ab'] }, { tags = ['ab*'] }, { tags = ['a*'] }, {}", "[]"},
+		{"", "the route draw has a cost of 50, but pays 900"},
+		{draw + "{ tags = ['a*'] }, { tags = ['ab*', 'a'] }", "prices[2] never applies, because prices[1]"},
+		{draw + draw, "prices[1] never applies"},
+		{"{ routes = ['draw'], tags = ['a'] }", "set tag_field"},
+		{"{ tags = ['a'], hold = 5 }", "has a hold without effect"},
+	} {
+		live := withPrices(t, tt[0])
+		if got := fmt.Sprint(live.Config.priceNotes()); !strings.Contains(got, tt[1]) {
+			t.Errorf("%s: got %s, want %s", tt[0], got, tt[1])
+		}
+	}
+}
+
+func TestPrices_ACostOfZeroDiffersFromNone(t *testing.T) {
+	t.Parallel()
+	before, after := withPrices(t, "{ tags = ['a'] }, { hold = 5 }"), withPrices(t, "{ tags = ['a'], cost = 0 }, { hold = 5 }")
+	if got := before.Config.LiveChanges(&after.Config); len(got) != 1 || got[0].Key != "limits.policies.p.prices[0].cost" {
+		t.Errorf("the changes are %+v", got)
+	}
+	w, sections := after.writer()
+	read, err := Default().WithSettings("shown", w.Document(sections))
+	if err != nil || !reflect.DeepEqual(read.Config.Limits.Policies, after.Config.Limits.Policies) {
+		t.Errorf("the prices do not survive as %s: %v", w.Document(sections), err)
+	}
+}
