@@ -1,4 +1,4 @@
-// Shop is the example of docs/sell/tutorial.md: it sells weather forecasts and a model's answers.
+// Shop is the example of docs/sell/tutorial.md: it sells weather forecasts and two models' answers.
 //
 // It has no database and checks no key. It trusts the X-Auth headers, so customers must reach it only through Sluice.
 package main
@@ -25,7 +25,8 @@ func main() {
 
 	// Sluice passes these paths on.
 	http.HandleFunc("GET /forecast", forecast)
-	http.HandleFunc("POST /v1/chat/completions", chat)
+	http.HandleFunc("POST /v1/chat/completions", model(chat))
+	http.HandleFunc("POST /v1/messages", model(messages))
 
 	// Sluice has no route to these paths, so they are private.
 	b := &billing{sluice: client, webhookSecret: read("webhook.secret")}
