@@ -13,7 +13,7 @@ import (
 func TestKeyVerify_ARetryHoldsOnce(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{"verify", "verify-many"} {
-		e := apitest.Start(t, func(c *authapi.Config) {
+		e := apitest.StartAccounts(t, func(c *authapi.Config) {
 			apitest.UseLog(t, c)
 			c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
 		})
