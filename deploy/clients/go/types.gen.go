@@ -392,6 +392,9 @@ type HoldSettlement struct {
 
 // KeyCheck defines model for KeyCheck.
 type KeyCheck struct {
+	// IdempotencyKey makes a check with a hold safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the answer, only those charge it.
 	Cost int64 `json:"cost,omitzero"`
 
@@ -410,13 +413,13 @@ type KeyCheck struct {
 	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.
 	Method string `json:"method,omitzero"`
 
-	// Route The name of a configured route. Its rules, cost and policies then apply. Without it, policies with `routes` count nothing.
+	// Route The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing.
 	Route string `json:"route,omitzero"`
 
 	// Scope Required scopes, separated by spaces.
 	Scope string `json:"scope,omitzero"`
 
-	// Tag A label for usage reports, such as a model's name, of up to 100 bytes.
+	// Tag A label for usage reports, such as a model's name, of up to 100 bytes. With `route`, it also chooses among a policy's `prices`.
 	Tag string `json:"tag,omitzero"`
 
 	// TTLSeconds How long the hold lasts unless it is renewed; 300 if left out. A hold that expires costs nothing.
@@ -425,6 +428,9 @@ type KeyCheck struct {
 
 // KeyChecks defines model for KeyChecks.
 type KeyChecks struct {
+	// IdempotencyKey makes a batch with a hold safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
+	IdempotencyKey string `json:"-"`
+
 	// Checks Up to 100 checks.
 	Checks []KeyCheck `json:"checks"`
 }

@@ -381,11 +381,11 @@ export interface components {
             dry_run?: boolean;
             /** @description The client's address. Required for keys with `allowed_networks`. */
             ip?: string;
-            /** @description The name of a configured route. Its rules, cost and policies then apply. Without it, policies with `routes` count nothing. */
+            /** @description The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
             route?: string;
             /** @description The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count. */
             method?: string;
-            /** @description A label for usage reports, such as a model's name, of up to 100 bytes. */
+            /** @description A label for usage reports, such as a model's name, of up to 100 bytes. With `route`, it also chooses among a policy's `prices`. */
             tag?: string;
             /**
              * Format: int64
