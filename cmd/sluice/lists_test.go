@@ -153,18 +153,79 @@ func commandTree(t *testing.T) *kong.Node {
 	return parser.Model.Node
 }
 
-func TestCommands_AsDocumented(t *testing.T) {
-	t.Parallel()
-	var list strings.Builder
-	for _, command := range commandTree(t).Children {
-		if command.Hidden {
+// argumentRows describes the arguments and flags of a command.
+func argumentRows(command *kong.Node) (rows []string) {
+	for _, argument := range command.Positional {
+		rows = append(rows, docstest.Row("`"+argument.Summary()+"`", "", argument.Help))
+	}
+	for _, flag := range slices.Concat(command.AllFlags(true)...) {
+		if flag.Name == "help" {
 			continue
 		}
-		var below []string
-		for _, leaf := range command.Leaves(true) {
-			below = append(below, "`"+strings.TrimPrefix(leaf.Path(), command.Name+" ")+"`")
+		var value []string
+		if !flag.IsBool() && (flag.PlaceHolder != "" || flag.Default == "") {
+			value = append(value, "`"+flag.FormatPlaceHolder()+"`")
 		}
-		fmt.Fprintf(&list, "- **`%s`**%s: %s\n", command.Name, strings.TrimSuffix(" ("+strings.Join(below, ", ")+")", " ()"), command.Help)
+		if flag.Default != "" {
+			value = append(value, "default `"+flag.Default+"`")
+		}
+		if flag.Required {
+			value = append(value, "required")
+		}
+		rows = append(rows, docstest.Row("`--"+flag.Name+"`", strings.Join(value, ", "), flag.Help))
 	}
-	docstest.Check(t, "../../docs/reference/commands.md", "commands", list.String())
+	return rows
+}
+
+func TestCommands_AsDocumented(t *testing.T) {
+	t.Parallel()
+	root := commandTree(t)
+	var flags []string
+	for _, command := range root.Leaves(true) {
+		flags = append(flags, argumentRows(command)[len(command.Positional):]...)
+	}
+	common := docstest.CommonRows(flags, 3)
+	var contents, sections strings.Builder
+	for _, group := range root.Children {
+		if group.Hidden {
+			continue
+		}
+		fmt.Fprintf(&contents, "- %s: %s\n", docstest.Link("`"+group.Name+"`", "", group.FullPath()), docstest.Prose(group.Help))
+		fmt.Fprintf(&sections, "## %s\n\n%s", group.FullPath(), commandGroup(group, common))
+	}
+	docstest.Check(t, "../../docs/reference/commands.md", "commands",
+		contents.String()+"\n"+sections.String()+"## Common flags\n\n"+argumentTable(strings.Join(common, "")))
+}
+
+// commandGroup describes the commands below a group, or a command that stands alone. What all of them take comes first.
+func commandGroup(group *kong.Node, common docstest.Common) string {
+	describe := func(text string, rows []string) string {
+		own, names := common.Split(rows)
+		if names != "" {
+			text += " [Common flags](#common-flags): " + names + "."
+		}
+		return docstest.Prose(text) + "\n\n" + argumentTable(own)
+	}
+	commands := group.Leaves(true)
+	if len(commands) == 0 {
+		return describe(group.Help, argumentRows(group))
+	}
+	var flags []string
+	for _, command := range commands {
+		flags = append(flags, argumentRows(command)[len(command.Positional):]...)
+	}
+	var text string
+	shared := docstest.CommonRows(flags, max(2, len(commands)))
+	if len(shared) > 0 {
+		text = describe("Every `"+group.Name+"` command takes these flags.", shared)
+	}
+	for _, command := range commands {
+		rows := slices.DeleteFunc(argumentRows(command), func(row string) bool { return slices.Contains(shared, row) })
+		text += "### " + command.FullPath() + "\n\n" + describe(command.Help, rows)
+	}
+	return text
+}
+
+func argumentTable(rows string) string {
+	return docstest.Table(rows, "argument or flag", "value", "description")
 }

@@ -49,7 +49,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 		t.Errorf("reference/calls.json describes calls that do not exist: %q", calls.Names())
 	}
 	docstest.CheckFile(t, "openapi.json", docstest.JSON(t, doc))
-	docstest.Check(t, "../../docs/reference/admin-api/README.md", "calls", docstest.APIPage(t, doc))
+	docstest.CheckAPI(t, "../../docs/reference/admin-api", doc)
 }
 
 func (s *schemas) operation(call typedCall, text object) object {
@@ -59,7 +59,7 @@ func (s *schemas) operation(call typedCall, text object) object {
 	}
 	request, answer := call.types()
 	answers := errorAnswers(e, text.At("errors"))
-	answers["200"] = object{"description": "The call succeeded.", "content": s.content(e, text, "answer", answer)}
+	answers["200"] = object{"description": docstest.PlainSuccess, "content": s.content(e, text, "answer", answer)}
 	who, security := "anyone who reaches the listener", []any{}
 	if e.Role != Open {
 		who = "an operator with the role `" + e.Role.String() + "`, or a token that lists this call"
