@@ -38,6 +38,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
 		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
+		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),
 		adminhttp.Get(adminapi.ListSettingsVersions, a.settingsVersions),

@@ -8,7 +8,9 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
 	"sluice/node/adminapi"
+	"sluice/node/membership"
 )
 
 // dropShown is how long the status warns about events that a webhook has missed.
@@ -22,6 +24,22 @@ func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webh
 func (a *Server) testWebhooks(r *http.Request, in adminapi.WebhookTest) (page operator.Page[adminapi.WebhookTested], err error) {
 	page.Data, err = a.webhooks.Test(r.Context(), in.Webhook)
 	return page, err
+}
+
+func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adminapi.WebhookSkipped, error) {
+	if in.Webhook == "" || in.EventID == "" {
+		return adminapi.WebhookSkipped{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
+			"webhook and event_id are required; `sluice webhook list` shows both")
+	}
+	skipped, err := a.webhooks.Skip(r.Context(), in.Webhook, in.EventID)
+	if err != nil {
+		return adminapi.WebhookSkipped{}, err
+	}
+	by := adminhttp.Operator(r)
+	e := membership.OperatorEvent("webhook.event_skipped", in.Webhook, a.clock(), "event_id", skipped.ID, "event", skipped.Event)
+	e.SubjectType, e.ActorID, e.IP, e.UserAgent = "webhook", by.Name, by.Address, web.Printable(by.UserAgent)
+	a.membership.Record(r.Context(), e)
+	return adminapi.WebhookSkipped{Webhook: in.Webhook, EventID: skipped.ID, Event: skipped.Event}, nil
 }
 
 func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (err error) {

@@ -136,10 +136,29 @@ func TestDelivery(t *testing.T) {
 		t.Errorf("the test of an address that is not configured: %v", err)
 	}
 
+	// Only the first event can be skipped, and only once.
+	if w := status.Webhooks[1]; w.NextEventID != ids[0] || w.NextEvent != "quota.reached" {
+		t.Errorf("b waits for %q (%s), want %s", w.NextEventID, w.NextEvent, ids[0])
+	}
+	for _, skip := range []struct{ webhook, event, code string }{
+		{"b", "", "invalid_input"}, {"d", ids[0], "not_found"}, {"c", ids[0], "conflict"}, {"b", ids[1], "conflict"},
+		{"b", ids[0], ""}, {"b", ids[0], "conflict"},
+	} {
+		in := adminapi.WebhookSkip{Webhook: skip.webhook, EventID: skip.event}
+		if p := nodetest.AdminCall(t, m, "/v1/webhooks/skip", in, new(any)); p.Code != skip.code {
+			t.Errorf("skip %v: %q, %s", skip, p.Code, p.Detail)
+		}
+	}
+	var skips operator.AuditPage
+	nodetest.AdminCall(t, m, "/v1/audit?event=webhook.event_skipped", nil, &skips)
+	if len(skips.Data) != 1 || skips.Data[0].Detail["event_id"] != ids[0] {
+		t.Errorf("the audit log has these skips: %+v", skips.Data)
+	}
+
 	// A queue survives a new URL, and stays while any node has its webhook.
 	reload(c.Members[c.Leader()])
 	waitStatus(t, m, "a 3 the leader's configuration lacks it", "b 0", "c 0")
-	got.want(ids...)
+	got.want(ids[1:]...)
 	for _, other := range c.Members {
 		reload(other)
 	}

@@ -56,10 +56,26 @@ func (s *Service) deliver(ctx context.Context, r *receiver) {
 			if refused, ok := errors.AsType[*refusal](err); ok {
 				pause = max(pause, refused.wait)
 			}
-			wait.Pause(ctx, pause)
-			pause = min(2*pause, longestPause)
+			if s.awaitRetry(ctx, r, event, pause) {
+				pause = min(2*pause, longestPause)
+			} else {
+				pause = firstPause
+			}
 		}
 	}
+}
+
+// awaitRetry waits for the pause to end. It returns false as soon as the event has left the queue, as after a skip.
+func (s *Service) awaitRetry(ctx context.Context, r *receiver, event *state.AuditEvent, pause time.Duration) (retry bool) {
+	ctx, cancel := context.WithTimeout(ctx, pause)
+	defer cancel()
+	for ctx.Err() == nil {
+		wait.Pause(ctx, pollInterval)
+		if _, first, err := s.cfg.FSM.View().WebhookQueue(r.name()); err == nil && (first == nil || first.ID != event.ID) {
+			return false
+		}
+	}
+	return true
 }
 
 // next returns the event that this node must send now, or nil.

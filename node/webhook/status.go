@@ -116,6 +116,7 @@ func show(w state.Webhook, url string, queue state.WebhookQueue, first *state.Au
 	}
 	if first != nil {
 		shown.PendingSince = web.TimeOrNull(first.At)
+		shown.NextEventID, shown.NextEvent = first.ID, first.Event
 	}
 	return shown
 }

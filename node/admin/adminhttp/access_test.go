@@ -110,6 +110,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/blocks/remove-many":                       adminapi.Operate,
 	"POST /v1/blocks/remove":                            adminapi.Operate,
 	"GET /v1/webhooks":                                  adminapi.Read,
+	"POST /v1/webhooks/skip":                            adminapi.Operate,
 	"POST /v1/webhooks/test":                            adminapi.Operate,
 	"POST /v1/users/{user}/disable":                     adminapi.Operate,
 	"POST /v1/users/{user}/enable":                      adminapi.Operate,

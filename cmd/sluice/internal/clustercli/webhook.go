@@ -18,6 +18,7 @@ import (
 type WebhookCommand struct {
 	List webhookListCommand `cmd:"" help:"List the webhooks, and how far their delivery has come."`
 	Test webhookTestCommand `cmd:"" help:"Send a signed test message from the node that answers."`
+	Skip webhookSkipCommand `cmd:"" help:"Skip an event that the receiver refuses, so that the later ones are delivered."`
 }
 
 type webhookListCommand struct{ adminclient.Flags }
@@ -33,7 +34,14 @@ func (c *webhookListCommand) Run(ctx context.Context, env shell.Env) error {
 				fmt.Sprint(h.Delivered), fmt.Sprint(h.Pending), fmt.Sprint(h.Dropped), cmp.Or(h.Problem, "ok"),
 			})
 		}
-		return shell.WriteRows(w, rows)
+		err := shell.WriteRows(w, rows)
+		for _, h := range page.Data {
+			if h.Problem != "" && h.NextEventID != "" {
+				fmt.Fprintf(w, "> %s waits for %s (%s); if the receiver refuses only this event, run `sluice webhook skip %[1]s %[2]s`\n",
+					h.Name, h.NextEventID, h.NextEvent)
+			}
+		}
+		return err
 	})
 }
 
@@ -58,4 +66,20 @@ func (c *webhookTestCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 	}
 	return cmp.Or(c.Print(env, page, func(w io.Writer) error { return shell.WriteRows(w, rows) }), failed)
+}
+
+type webhookSkipCommand struct {
+	Webhook string `arg:"" help:"The webhook's name."`
+	Event   string `arg:"" help:"The id of its first pending event, from 'sluice webhook list'."`
+	adminclient.Flags
+}
+
+// Run skips the event.
+func (c *webhookSkipCommand) Run(ctx context.Context, env shell.Env) error {
+	skip := adminapi.WebhookSkip{Webhook: c.Webhook, EventID: c.Event}
+	req := adminclient.NewRequest(adminapi.SkipWebhookEvent, skip, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, s adminapi.WebhookSkipped) error {
+		_, err := fmt.Fprintf(w, "%s has skipped %s (%s); the event stays in the audit log\n", s.Webhook, s.EventID, s.Event)
+		return err
+	})
 }
