@@ -146,7 +146,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
-		Nodes: cfg.Nodes, Clock: cfg.Clock,
+		Balances: s.balances, Nodes: cfg.Nodes, Clock: cfg.Clock,
 	}
 	if cfg.Nodes == nil {
 		s.explain.Nodes = explain.Alone(s.edge.Refusals())

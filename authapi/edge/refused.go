@@ -23,11 +23,11 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	}
 	note := c.RefusalNote()
 	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
-	if status == http.StatusTooManyRequests && p.Policy == "" {
+	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
 		for i := range c.decision.Len() {
 			if name, charge, outcome := c.decision.At(i); outcome == limiter.Refused {
-				note.Policy, note.Bucket, note.Quota = name, charge.Bucket, charge.Quota
+				note.Policy, note.Bucket, note.Quota, note.Cost = name, charge.Bucket, charge.Quota, charge.Cost
 				e.refused.Add(&note)
 			}
 		}

@@ -11,7 +11,6 @@ package explain
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -22,8 +21,8 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/prepaid"
 	"sluice/authapi/refusal"
-	"sluice/limiter"
 	"sluice/limiter/quota"
 )
 
@@ -42,6 +41,7 @@ type Answer struct {
 	Subject      Subject           `json:"subject"`
 	RequestID    string            `json:"request_id"` // if it is set, Subject sent this request
 	Limits       []Limit           `json:"limits"`
+	Balances     []Balance         `json:"balances"`
 	Refusals     []refusal.Refusal `json:"refusals"`
 	MissingNodes []string          `json:"missing_nodes"` // names
 	Matches      []Match           `json:"matches"`       // all that the question names; the first is Subject
@@ -86,6 +86,7 @@ type Limit struct {
 	Nodes         []Share    `json:"nodes"`
 	Debt          int64      `json:"debt"`
 	Hold          int64      `json:"hold"`
+	Cost          int64      `json:"cost"`  // of the request that NextPass is about
 	Quota         *Quota     `json:"quota"` // nil for a rate
 	Rate          *Rate      `json:"rate"`  // nil for a quota
 }
@@ -167,6 +168,7 @@ type Service struct {
 	Subjects      *operator.Service
 	Accounts      *account.Service
 	Organizations *organization.Service
+	Balances      *prepaid.Service
 	Nodes         Nodes
 	Clock         cluster.Clock
 }
@@ -249,7 +251,6 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
 	t := targets[0]
-	t.Note = cmp.Or(t.Note, s.emptyBalance(t))
 	if by.operator() {
 		t.Buckets = append(t.Buckets, s.currentGuards(t)...)
 	}
@@ -264,7 +265,10 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		out.Refusals = append(out.Refusals, checks...)
 	}
 	slices.SortStableFunc(out.Refusals, func(a, b refusal.Refusal) int { return cmp.Compare(b.Millis, a.Millis) })
-	if buckets := t.buckets(by, out.Refusals); len(buckets) > 0 {
+	buckets := t.buckets(by, out.Refusals)
+	out.Balances = s.balances(ctx, buckets)
+	buckets = slices.DeleteFunc(buckets, func(b policy.SubjectBucket) bool { return quota.Windowless(b.Quota) })
+	if len(buckets) > 0 {
 		out.Limits = s.Nodes.Limits(ctx, buckets)
 	}
 	if t.Rejected {
@@ -277,22 +281,6 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	return out, nil
 }
 
-// emptyBalance returns a note about the subject's first balance that has nothing left, as far as this node knows, or "".
-func (s *Service) emptyBalance(t *target) string {
-	for _, b := range t.Windowless {
-		if !t.counters || !quota.IsBalance(b.Quota) {
-			continue
-		}
-		switch v := s.Limits.Peek(limiter.BalanceCharge(b.Quota, 1)); {
-		case v.Reason == limiter.ReasonBalance:
-			return fmt.Sprintf("the balance of the policy %s is empty or does not exist, so requests that spend it are refused", b.Policy)
-		case v.Outcome == limiter.Admitted && v.Remaining == 0:
-			return fmt.Sprintf("the whole balance of the policy %s is held, so requests that spend it are refused", b.Policy)
-		}
-	}
-	return ""
-}
-
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.
 func (s *Service) checks(ctx context.Context, by asker, q Question) (found []refusal.Refusal, missing []string) {
 	if by.onlyOwn || q.Subject == "" || q.Kind == kindRequest {
@@ -302,22 +290,25 @@ func (s *Service) checks(ctx context.Context, by asker, q Question) (found []ref
 }
 
 // buckets returns the buckets that the asker may see, first those that have refused. The subject alone does not name the bucket of
-// a check, or of a policy that counts by several things, but a refusal does.
+// a check, or of a policy that counts by several things, but a refusal does. refusals must begin with the newest.
 func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectBucket {
 	var list []policy.SubjectBucket
 	add := func(b policy.SubjectBucket) {
 		if !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+			if i := slices.IndexFunc(refusals, func(r refusal.Refusal) bool { return r.Bucket == b.Bucket }); i >= 0 {
+				b.RefusedCost = refusals[i].Cost
+			}
 			list = append(list, b)
 		}
 	}
+	own := slices.Concat(t.Buckets, t.Windowless)
 	for _, r := range refusals {
-		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
-		case quota.Windowless(r.Quota): // a balance has no window to show
+		switch i := slices.IndexFunc(own, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
 		case r.IsCheck():
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
 		case !t.counters || r.Policy == "":
 		case i >= 0:
-			add(t.Buckets[i])
+			add(own[i])
 		case byGuard(r): // it no longer applies, or the asker may not see it
 		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
 		case t.Kind == kindOwner:
@@ -328,7 +319,7 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota})
 		}
 	}
-	for _, b := range t.Buckets {
+	for _, b := range own {
 		if t.counters && (by.operator() || !b.Shadow && !b.Common) {
 			add(b)
 		}

@@ -12,13 +12,13 @@ import (
 	"sluice/limiter/quota"
 )
 
-func TestBuckets_LeaveBalancesOut(t *testing.T) {
+func TestBuckets_BalancesAreShownButNotReset(t *testing.T) {
 	checks := []refusal.Refusal{
 		{Status: 200, Policy: "credits", Bucket: limiter.BucketID{1}, Quota: quota.BalanceName{Policy: "credits", By: quota.ByCheck}.ID()},
 		{Status: 200, Policy: "rate", Bucket: limiter.BucketID{2}},
 	}
-	if shown, found := new(target).buckets(asker{}, checks), refusingBuckets(checks); len(shown) != 1 || shown[0].Policy != "rate" || len(found) != 1 {
-		t.Errorf("got %+v and %+v, want only the rate", shown, found)
+	if shown, found := new(target).buckets(asker{}, checks), refusingBuckets(checks); len(shown) != 2 || len(found) != 1 {
+		t.Errorf("got %+v and %+v, want both, and then only the rate", shown, found)
 	}
 }
 

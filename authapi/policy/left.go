@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/limiter"
@@ -10,6 +11,9 @@ import (
 func (b *SubjectBucket) Charge() limiter.Charge {
 	return limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Tenant: b.Tenant, Terms: b.Terms, Cost: 1, ResumeIfLost: OfSignIn(b.Policy)}
 }
+
+// NextCost returns the cost with which explanations predict whether the next request passes.
+func (b *SubjectBucket) NextCost() int64 { return cmp.Or(b.RefusedCost, b.Hold, 1) }
 
 // Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.
 func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) {

@@ -43,6 +43,8 @@ type SubjectBucket struct {
 	Common bool // other organizations spend from the bucket too
 	// Managing means that only calls that manage keys, sessions and accounts spend from the bucket.
 	Managing bool
+	// RefusedCost is what the last refused request would have spent, or 0 if that is not known.
+	RefusedCost int64
 }
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {

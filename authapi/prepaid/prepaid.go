@@ -80,7 +80,12 @@ func (s *Service) Find(text string) (*quota.Balance, error) {
 
 // Get returns a balance with the counts of all nodes that answer.
 func (s *Service) Get(ctx context.Context, name quota.BalanceName) (Balance, error) {
-	views, all := s.views(ctx, name.ID())
+	return s.GetByID(ctx, name.ID())
+}
+
+// GetByID is Get for a balance of which only the ID is known.
+func (s *Service) GetByID(ctx context.Context, id quota.ID) (Balance, error) {
+	views, all := s.views(ctx, id)
 	if len(views) == 0 {
 		return Balance{}, state.ErrUnavailable
 	}

@@ -3,7 +3,6 @@ package prepaid_test
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -41,22 +40,22 @@ func TestWhy_NamesAnEmptyBalance(t *testing.T) {
 	t.Parallel()
 	s := openShop(t, policy.ByOwner)
 	s.key(object{"owner": "acme", "name": "customer"})
-	wantNote := func(want string) {
+	wantRefusing := func(want string) {
 		t.Helper()
 		for _, subject := range []string{"acme", "customer"} {
 			answer := s.as(s.ada.Token, "POST", "/organizations/"+s.ada.Org+"/why", object{"subject": subject}, 200)
-			if note := answer["subject"].(object)["note"].(string); !strings.Contains(note, want) || want == "" && note != "" {
-				t.Errorf("the note about %s is %q, want %q", subject, note, want)
+			if b := answer["balances"].([]any)[0].(object); b["policy"] != "credits" || b["refusing"] != want {
+				t.Errorf("the balance of %s is %v, want the refusal %q", subject, b, want)
 			}
 		}
 	}
-	wantNote("credits is empty")
+	wantRefusing("insufficient_balance")
 	b, _ := s.funded("owner", "acme")
-	wantNote("")
+	wantRefusing("")
 	s.hold(b, 100)
-	wantNote("credits is held")
+	wantRefusing("balance_held")
 	s.call("POST", b+"/clear", nil, 200)
-	wantNote("credits is empty")
+	wantRefusing("insufficient_balance")
 }
 
 func TestLists(t *testing.T) {

@@ -20,7 +20,7 @@ func (s *Service) noteOf(c *edge.Call, name string, charge *limiter.Charge) (n r
 	} else {
 		n.At, n.Principal = s.clock().UnixMilli(), *credential.Anonymous
 	}
-	n.Policy, n.Bucket, n.Quota = name, charge.Bucket, charge.Quota
+	n.Policy, n.Bucket, n.Quota, n.Cost = name, charge.Bucket, charge.Quota, charge.Cost
 	return n
 }
 
@@ -49,6 +49,7 @@ func (s *Service) rememberDescriptors(domain string, list []Descriptor, statuses
 		if st, entries := &statuses[i], list[i].Entries; st.Over() {
 			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, &st.unit)
 			n.Method, n.Pattern, n.Detail = "domain", domain, policy.Trouble(&st.Verdict)
+			n.Cost = st.cost
 			var keys refusedKeys
 			for j, e := range entries[max(len(entries)-len(keys), 0):] {
 				keys[j] = m.KeyOf(e.Value)

@@ -49,6 +49,7 @@ type Note struct {
 	Policy          string           // that refused; "" if no limit did
 	Bucket          limiter.BucketID // of Policy
 	Quota           limiter.QuotaID  // of Policy; zero if it is a rate
+	Cost            int64            // under Policy
 	Address         netip.Addr
 	Principal       credential.Principal
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
@@ -241,6 +242,7 @@ type Refusal struct {
 	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
 	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
 	Quota  limiter.QuotaID  `json:"-" cbor:"quota,omitzero"` // of Policy; zero if it is a rate
+	Cost   int64            `json:"-" cbor:"cost,omitempty"` // under Policy; older releases omit it
 
 	ForeignOrganization string `json:"-" cbor:"foreign_organization,omitempty"` // as in Filter
 }
@@ -251,7 +253,8 @@ func (m *Memory) Find(f Filter) []Refusal {
 	for _, n := range m.newest(f) {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
-			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, ForeignOrganization: n.foreignOrganization(),
+			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, Cost: n.Cost,
+			ForeignOrganization: n.foreignOrganization(),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {

@@ -80,7 +80,9 @@ func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) [
 	list, names, account := []explain.Limit{}, a.membership.NodeNames(), a.rates.Account()
 	for i, b := range s.Buckets {
 		if b.Rule.Window != 0 {
-			list = append(list, summary(explainBucket(b, i, answers, account, names)))
+			l := summary(explainBucket(b, i, answers, account, names))
+			l.Cost = b.NextCost()
+			list = append(list, l)
 		}
 	}
 	return list

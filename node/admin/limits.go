@@ -202,10 +202,10 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
 	if isQuota {
 		explainBilling(&p, b.Charge(), &views[0])
-		explainQuota(&p, quota.Sum(views, max(b.Hold, 1)), names)
+		explainQuota(&p, quota.Sum(views, b.NextCost()), names)
 		noteNoRoom(&p, *unixMillis(views[0].At))
 	} else {
-		explainRate(&p, ids, parts, account, names)
+		explainRate(&p, b.NextCost(), ids, parts, account, names)
 		noteNoBucket(&p, *unixMillis(parts[0].AtMillis))
 	}
 	return p

@@ -78,8 +78,8 @@ func missingShare(f limiter.Shortfall, rule limiter.Rule, names map[string]strin
 }
 
 // explainRate puts the sum of the nodes' explanations into p, which already lists the nodes. ids[i] is the node of parts[i].
-func explainRate(p *adminapi.PolicyExplained, ids []string, parts []limiter.Explanation, account *rates.Account, names map[string]string) {
-	rule, cost := parts[0].Rule, max(p.Hold, 1)
+func explainRate(p *adminapi.PolicyExplained, cost int64, ids []string, parts []limiter.Explanation, account *rates.Account, names map[string]string) {
+	rule := parts[0].Rule
 	account.Silent = func(id string, unheard bool) bool { return unheard || !slices.Contains(ids, id) }
 	missing := account.Of(rule)
 	if p.Generation != 0 { // a reset ends the losses that came before it
@@ -108,7 +108,7 @@ func explainRate(p *adminapi.PolicyExplained, ids []string, parts []limiter.Expl
 	p.Used, p.UsedBefore, p.Remaining, p.Debt = adminapi.Units(sum.Used), adminapi.Units(sum.UsedBefore), sum.Remaining, sum.Debt
 	now := slices.MaxFunc(parts, func(x, y limiter.Explanation) int { return cmp.Compare(x.AtMillis, y.AtMillis) }).AtMillis
 	if sum.NextMillis == 0 || sum.NextMillis > now {
-		why := whyRefusing(p, parts, ids, details)
+		why := whyRefusing(p, cost, parts, ids, details)
 		p.Rate.Refusing = why.String()
 		switch {
 		case why == limiter.ReasonUsedUp && len(details[limiter.ReasonSilent]) > 0:
@@ -137,8 +137,8 @@ func addDoubt(e *limiter.Explanation) {
 }
 
 // whyRefusing returns why the next request does not pass. missing has an element for each reason for which a share is missing.
-func whyRefusing(p *adminapi.PolicyExplained, parts []limiter.Explanation, ids []string, missing map[limiter.Reason][]string) limiter.Reason {
-	first, cost := &parts[0], max(p.Hold, 1)
+func whyRefusing(p *adminapi.PolicyExplained, cost int64, parts []limiter.Explanation, ids []string, missing map[limiter.Reason][]string) limiter.Reason {
+	first := &parts[0]
 	used := limiter.Milli(p.Used)
 	for _, k := range first.Peers {
 		if !slices.Contains(ids, k.Peer) && k.Window == first.Window {

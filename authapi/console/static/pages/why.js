@@ -106,7 +106,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
     return [
       verdict(e, wait),
       otherMatches(first.current?.matches ?? [], question.subject),
-      e.refusals.some((r) => r.code.includes('balance')) && balancesOf(e.subject),
+      (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
       e.limits.map((limit) => limitCard(limit, e, wait)),
       card(e.request_id ? 'This request' : 'Last refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
@@ -171,10 +171,16 @@ function silence({ policy, limit, quota }) {
 }
 
 /** Says why a limit has too little left, after its name. @param {Limit} l */
-function exhaustion({ debt, hold, remaining, quota }) {
+function exhaustion({ debt, hold, cost, remaining, quota }) {
   if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the answer`;
-  if (hold && remaining) return `has ${count(remaining, 'unit')} left, but a request needs an advance of ${number(hold)}`;
+  if (remaining && cost > remaining) return `has ${count(remaining, 'unit')} left, but a request needs ${hold ? 'an advance of ' : ''}${number(cost)}`;
   return quota?.in_doubt ? `is used up, but for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
+}
+
+/** Says why a balance refuses. @param {Explanation['balances'][0]} b */
+function shortfall({ id, policy, remaining, held, cost }) {
+  if (!id) return `There is no balance “${policy}”, so requests that spend it are refused.`;
+  return `The balance “${policy}” has ${count(remaining, 'unit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
 }
 
 /** @param {Explanation} e @param {(at: number) => string} wait */
@@ -182,10 +188,14 @@ function verdict(e, wait) {
   const remark = e.subject.note;
   const [worst] = e.limits.filter((l) => !l.shadow && passesAt(l, e)).sort((a, b) => passesAt(b, e) - passesAt(a, e));
   const [last] = e.refusals;
+  const short = e.balances.filter((b) => b.refusing);
+  const blamed = short.find((b) => b.policy === last?.policy);
   /** @returns {[string, Tone?]} */
   function headline() {
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
+    if (blamed) return [shortfall(blamed), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
+    if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
     if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
     if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
@@ -222,7 +232,7 @@ function limitCard(l, e, wait) {
       ['Remaining', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
-        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.hold, 'unit')}` : 'if it costs one unit'],
+        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.cost, 'unit')}` : `if it costs ${count(l.cost, 'unit')}`],
     ]),
     isOperator() ? [
       l.quota ? allowances(l, l.quota) : shares(l),

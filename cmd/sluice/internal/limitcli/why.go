@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
 	"sluice/authapi/explain"
+	"sluice/authapi/refusal"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -45,9 +47,11 @@ func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
 func writeWhy(w io.Writer, a explain.Answer) error {
 	writeMatches(w, a.Matches)
 	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
+	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
 		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), l.Used, l.Limit, l.Remaining, outlook(&a, &l))
 	}
+	writeBalances(w, &a, false)
 	if len(a.MissingNodes) > 0 {
 		fmt.Fprintf(w, "! no answer from %s: counts and refusals may be missing\n", strings.Join(a.MissingNodes, ", "))
 	}
@@ -76,8 +80,46 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 		return "nodes that do not answer hold the last units"
 	case l.Quota != nil && l.Quota.Refusing == explain.NoRoom:
 		return l.Reason
-	case a.Subject.Note != "" && l.NextPass != nil && !l.NextPass.After(a.At): // something else may refuse, such as a balance
+	case passesNow(a, l) && mayBeRefused(a):
 		return "this limit has room"
+	case l.Cost > 1:
+		return fmt.Sprintf("at a cost of %d, %s", l.Cost, nextText(l.NextPass, a.At))
 	}
 	return nextText(l.NextPass, a.At)
+}
+
+func passesNow(a *explain.Answer, l *explain.Limit) bool {
+	return l.NextPass != nil && !l.NextPass.After(a.At)
+}
+
+// mayBeRefused reports whether anything in the answer can refuse the next request.
+func mayBeRefused(a *explain.Answer) bool {
+	return a.Subject.Note != "" || slices.ContainsFunc(a.Balances, func(b explain.Balance) bool { return b.Refusing != "" }) ||
+		slices.ContainsFunc(a.Limits, func(l explain.Limit) bool { return !l.Shadow && !passesNow(a, &l) })
+}
+
+// writeBalances prints the balances that have refused a request, or else the others. The subject may never use those.
+func writeBalances(w io.Writer, a *explain.Answer, refused bool) {
+	for _, b := range a.Balances {
+		if slices.ContainsFunc(a.Refusals, func(r refusal.Refusal) bool { return r.Policy == b.Policy }) == refused {
+			fmt.Fprintf(w, "policy %s: %s\n", b.Policy, balanceText(b))
+		}
+	}
+}
+
+func balanceText(b explain.Balance) string {
+	if b.ID == "" {
+		return "no balance exists; requests that spend it are refused"
+	}
+	text := fmt.Sprintf("a balance with %d left", b.Remaining)
+	if b.Held > 0 {
+		text += fmt.Sprintf(", %d held", b.Held)
+	}
+	if b.InDoubt > 0 {
+		text += fmt.Sprintf(", %d in doubt", b.InDoubt)
+	}
+	if b.Refusing == "" {
+		return fmt.Sprintf("%s; it covers a cost of %d", text, b.Cost)
+	}
+	return fmt.Sprintf("%s; at a cost of %d, the next request is refused", text, b.Cost)
 }
