@@ -55,9 +55,11 @@ func (s *Service) balance(ctx context.Context, b *policy.SubjectBucket) *Balance
 		Cost: b.NextCost(), Complete: read.Complete,
 	}
 	switch {
-	case out.Remaining+out.Held < out.Cost:
+	case out.Remaining >= out.Cost:
+	case out.Remaining+out.Held < out.Cost,
+		s.Limits.Peek(limiter.BalanceCharge(b.Quota, out.Cost)).Reason == limiter.ReasonBalance: // held units may be of ended grants
 		out.Refusing = limiter.ReasonBalance.String()
-	case out.Remaining < out.Cost:
+	default:
 		out.Refusing = limiter.ReasonHeld.String()
 	}
 	return out
