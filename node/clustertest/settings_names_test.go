@@ -46,7 +46,11 @@ func newSeller(t *testing.T) *seller {
 	type object = map[string]any
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(upstream.Close)
-	s := &seller{t: t, m: nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0], keys: map[string]string{}}
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.Console.Public = false // or each change would have a note about it
+	}))
+	s := &seller{t: t, m: c.Members[0], keys: map[string]string{}}
 	anna := nodetest.SignUp(t, s.m, "anna")
 	s.org, s.text = anna.Org, fmt.Sprintf(offer, time.Now().AddDate(0, 0, 14).Day(), upstream.URL)
 	s.apply()
@@ -187,7 +191,7 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		{[]string{"credits", "money"}, []string{"no longer spend", "refuses each request", "credits is removed: 1 balance loses its policy"}},
 		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"at the route chat, no quota or balance counts test keys."}},
 		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "counts any requests."}},
-		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"callers on the plan trial"}},
+		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"counts callers on the plan trial."}},
 	} {
 		var plan node.SettingsApplied
 		text := strings.NewReplacer(test.replace...).Replace(s.text)

@@ -140,10 +140,8 @@ func (c *Change) uncountedNotes(routes []routeChange) (notes []string) {
 // operatorsChoice reports whether a caller passes a route that is sold to owners only if an operator gives its organization a plan.
 // No setting can keep such a caller out, so a warning would never end.
 func operatorsChoice(caller policy.Caller, v coverage) bool {
-	owned := caller
-	owned.Kind = policy.OwnersKeys
-	ownerless := caller
-	ownerless.Kind = policy.OwnerlessKeys
+	owned, ownerless := caller, caller
+	owned.Kind, ownerless.Kind = policy.OwnersKeys, policy.OwnerlessKeys
 	return (caller.Kind == policy.OwnerlessKeys || caller.Kind == policy.Users) && caller.Plan != policy.PlanNone &&
 		v[owned] == policy.Counted && v[ownerless] != policy.Counted
 }
@@ -156,7 +154,7 @@ func groupsOf(c policy.Caller) []policy.Caller {
 	}
 }
 
-// describe names each caller by the widest group in which no caller is counted.
+// describe names each caller by a group in which no caller is counted. It prefers the group that has most of the callers.
 func (c *Change) describe(callers []policy.Caller, v coverage) (texts []string) {
 	counted := map[policy.Caller]bool{}
 	for caller, payment := range v {
@@ -164,10 +162,17 @@ func (c *Change) describe(callers []policy.Caller, v coverage) (texts []string) 
 			counted[group] = counted[group] || payment == policy.Counted
 		}
 	}
+	size := map[policy.Caller]int{}
 	for _, caller := range callers {
-		groups := groupsOf(caller)
-		widest := slices.IndexFunc(groups, func(group policy.Caller) bool { return !counted[group] })
-		texts = append(texts, c.groupText(groups[widest]))
+		for _, group := range groupsOf(caller) {
+			if !counted[group] {
+				size[group]++
+			}
+		}
+	}
+	for _, caller := range callers {
+		best := slices.MaxFunc(groupsOf(caller), func(a, b policy.Caller) int { return size[a] - size[b] })
+		texts = append(texts, c.groupText(best))
 	}
 	slices.Sort(texts)
 	return slices.Compact(texts)
