@@ -32,7 +32,7 @@ func readByDraws[K string | []byte](key K) bool {
 	if record.KindOf(key) == record.Quota {
 		return key[1] == quota.RecordPrefix || key[1] == quota.BookPrefix || key[1] == quota.TenantPrefix
 	}
-	return record.KindOf(key) == record.Node || string(key) == string(record.AtHorizon)
+	return record.KindOf(key) == record.Node || record.KindOf(key) == record.Storage || string(key) == string(record.AtHorizon)
 }
 
 // get returns the value of a key. latest must see the last commit.

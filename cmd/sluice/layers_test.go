@@ -93,7 +93,7 @@ var layers = []area{
 			"fsmtest",
 			". recordtest",
 			"rules",
-			"rules/usage",
+			"rules/storage rules/usage",
 			"batch",
 			"record shares",
 			"logstore state state/flatgen",

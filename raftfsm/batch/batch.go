@@ -7,6 +7,7 @@ package batch
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -103,11 +104,19 @@ func (b *Batch) Fail(err error) {
 
 // Get returns nil if the key is missing. The value must not be changed.
 func (b *Batch) Get(key []byte) []byte {
+	if value, ok := b.cmd[string(key)]; ok && b.err == nil {
+		return value
+	}
+	return b.Before(key)
+}
+
+// Edits returns the changes of the current entry, in no order. A nil value deletes the key.
+func (b *Batch) Edits() iter.Seq2[string, []byte] { return maps.All(b.cmd) }
+
+// Before is Get without the changes of the current entry.
+func (b *Batch) Before(key []byte) []byte {
 	if b.err != nil {
 		return nil
-	}
-	if value, ok := b.cmd[string(key)]; ok {
-		return value
 	}
 	if value, ok := b.done[string(key)]; ok {
 		return value

@@ -84,6 +84,8 @@ func Check(key, value []byte) error {
 		if len(key) < 2 || !state.ValidKeyUses(value) {
 			err = errors.New("not a page of uses of keys")
 		}
+	case Storage:
+		err = checkStorage(key, value)
 	case UsageMark:
 		err = state.Unmarshal(value, new(state.UsageMark))
 	case UsageExtent:

@@ -78,9 +78,10 @@ const (
 	Gone           Kind = 'X' // X<node>; nodes that were removed and of which nothing else is kept
 	Horizon        Kind = 'H' // H -> time: the horizon, if it is later than the one in LimiterState
 	Issuers        Kind = 'j' // j -> ProviderIssuers
+	Storage        Kind = '1' // what tenants have stored; see storage.go. From level 6 on
 	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 4 on
 	UsageMark      Kind = 'J' // J<run> -> UsageMark; J<run> 0 keys for the run's uses of keys
-	UsageExtent    Kind = 'L' // L -> UsageExtent. From level 5 on: Lc -> UsageCoverage; Lr<day><org> -> UsageRoom
+	UsageExtent    Kind = 'L' // L -> UsageExtent. From level 5 on: Lc -> UsageCoverage; Lr<day><org or tenant> -> UsageRoom
 )
 
 // The keys of the records that exist only once. Callers must not change them.

@@ -99,6 +99,18 @@ func (s *Store) Delete(key []byte) {
 	s.commitLocked(map[string][]byte{string(key): nil}, state.OnEverything)
 }
 
+// Size returns the bytes of all keys and values, except those of some kinds.
+func (s *Store) Size(except ...record.Kind) (size int) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for key, value := range s.values {
+		if !slices.Contains(except, record.KindOf(key)) {
+			size += len(key) + len(value)
+		}
+	}
+	return size
+}
+
 // Keys returns the keys of a kind in order.
 func (s *Store) Keys(kind record.Kind) (keys [][]byte) {
 	s.mu.RLock()

@@ -5,6 +5,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
@@ -15,9 +16,18 @@ import (
 // A refusal is a Result. An error means that the store failed or that the command is unknown: nothing of the batch may be committed.
 func Apply(b *batch.Batch, at *record.Applied, e state.Envelope) (state.Result, error) {
 	b.At = *at
-	result := b.Run(e, dispatch)
+	result := b.Run(e, withinBounds)
 	*at = b.At
 	return result, b.Err()
+}
+
+// withinBounds applies a command, unless a tenant has no room for what it stores.
+func withinBounds(b *batch.Batch, command state.Command) state.Result {
+	result := dispatch(b, command)
+	if result.Refused == "" && result.Replay == nil && !storage.Settle(b, command) {
+		return batch.Refuse(state.CodeStorageLimit)
+	}
+	return result
 }
 
 func dispatch(b *batch.Batch, command state.Command) state.Result {
@@ -62,6 +72,8 @@ return useCode(b, c)
 		return putSigningKey(b, c)
 	case state.Prune:
 		return prune(b, c)
+	case state.PruneEnded:
+		return pruneEnded(b, c)
 	case state.Horizon:
 		return horizon(b, c)
 	case state.SetRoster:

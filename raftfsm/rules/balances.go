@@ -6,22 +6,24 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
 )
 
-// How many balances, entries and holds an organization may have together. Whoever registers owns an organization, so only sellers
+// How many balances, entries and holds a tenant may have together. Anybody can register, so only sellers
 // and operators get much room.
 const (
 	smallRoom = 200_000
 	largeRoom = 200_000_000
 )
 
-func balanceRoom(trusted bool) int64 {
-	if trusted {
+// balanceRoom returns how many of them one organization may have.
+func balanceRoom(b *batch.Batch, org *state.Organization, byOperator bool) int64 {
+	if org.Seller || byOperator {
 		return largeRoom
 	}
-	return smallRoom
+	return smallRoom - storage.OtherLedger(b, org)
 }
 
 // changeBalance applies the command of that name.
@@ -40,7 +42,7 @@ func changeBalance(b *batch.Batch, c state.ChangeBalance) (result state.Result) 
 		return batch.Refuse(state.CodeNotFound)
 	}
 	withQuotas(b, func(rules *quota.Rules) {
-		outcome := rules.ChangeBalance(change, balanceRoom(org.Seller || c.Actor.Operator))
+		outcome := rules.ChangeBalance(change, balanceRoom(b, org, c.Actor.Operator))
 		if result = resultOf(outcome); outcome == quota.Done {
 			batch.Audit(b, c.Audit)
 		}
@@ -78,7 +80,7 @@ func changeHold(b *batch.Batch, c state.ChangeHold) (result state.Result) {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	withQuotas(b, func(rules *quota.Rules) {
-		outcome, expiresAt := rules.ChangeHold(change, balanceRoom(org.Seller))
+		outcome, expiresAt := rules.ChangeHold(change, balanceRoom(b, org, false))
 		result = resultOf(outcome)
 		result.ExpiresAt = expiresAt
 	})

@@ -343,7 +343,7 @@ func recordKeyUse(b *batch.Batch, c state.RecordKeyUse) state.Result {
 		}
 		at := record.KeyUsage.Key(use.KeyID)
 		usage := batch.Load[state.KeyUsage](b, at)
-		if usage == nil { // otherwise the key exists, because no rule deletes a key's record
+		if usage == nil { // otherwise the key exists, because both records are deleted together
 			if !b.Has(record.APIKey.Key(use.KeyID)) {
 				continue
 			}

@@ -14,7 +14,7 @@ type AddUsage struct {
 	Run   string `cbor:"1,keyasint"` // names one life of a process; later ones sort later
 	Batch uint64 `cbor:"2,keyasint"`
 	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them
-	// MaxRows bounds the rows of each organization and day. Further rows are summed up under [UsageOther]. 0: no bound.
+	// MaxRows bounds the rows of each seller and day; tenants get fewer. Further rows are summed up under [UsageOther]. 0: no bound.
 	MaxRows uint64 `cbor:"60,keyasint,omitempty" level:"5"`
 }
 

@@ -61,8 +61,10 @@ const (
 	TypeClaimRequest uint16 = 201
 	TypeEndClaim     uint16 = 202
 
-TypeSetSecondFactor uint16 = 230
-TypeUseCode uint16 = 231
+	TypeSetSecondFactor uint16 = 230
+	TypeUseCode         uint16 = 231
+
+	TypePruneEnded uint16 = 280
 
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
@@ -123,8 +125,8 @@ var commands = table(
 	define[RegisterUser](1, 0),
 	define[SetPassword](1, narrows|essential),
 	define[ReplacePassword](1, 0),
-define[SetSecondFactor](6, narrows|essential),
-define[UseCode](6, 0),
+	define[SetSecondFactor](6, narrows|essential),
+	define[UseCode](6, 0),
 	define[SecureAccount](3, narrows|essential),
 	define[SetUserDisabled](1, narrows|essential),
 	define[DeleteUser](1, narrows|essential),
@@ -205,6 +207,7 @@ define[UseCode](6, 0),
 	define[RecoverCluster](2, 0),
 	define[AppendAudit](1, 0),
 	define[Prune](1, essential),
+	define[PruneEnded](6, essential),
 	define[Barrier](1, essential),
 	define[SetBlock](5, narrows|essential),
 	define[SetBlocks](6, narrows), // essential unless it adds a long list

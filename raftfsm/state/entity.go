@@ -259,6 +259,8 @@ type Idempotency struct {
 	Status      int    `cbor:"3,keyasint"`
 	SealedBody  []byte `cbor:"4,keyasint"`
 	CreatedAt   int64  `cbor:"5,keyasint"`
+	// OrganizationID is the caller's, or "". The record takes room of its tenant.
+	OrganizationID string `cbor:"80,keyasint,omitempty" level:"6"`
 }
 
 // NodeInfo is what the cluster knows of a node beside its Raft address. Members find each other through it.

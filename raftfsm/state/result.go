@@ -25,6 +25,8 @@ const (
 	CodePreconditionFailed = "precondition_failed"
 	// CodeOwnerLimit means that the organization has the maximum number of owners' records.
 	CodeOwnerLimit = "owner_limit"
+	// CodeStorageLimit means that the tenant, or the owner of the acting key, has stored as much as it may.
+	CodeStorageLimit = "storage_limit"
 	// CodeNotASeller means that only a seller may make this change to an owner.
 	CodeNotASeller = "not_a_seller"
 	// CodeIdentityTaken means that the identity at a provider belongs to another user.

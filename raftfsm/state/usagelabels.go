@@ -59,7 +59,7 @@ func (n UsageName) Labels() (l UsageLabels[[]byte]) {
 	return UsageLabels[[]byte]{route, tag, rest[0] & 3, UsageMeasure(rest[1] - '0'), rest[2:]}
 }
 
-// UsageRoom says how many rows an organization has made on one day.
+// UsageRoom says how many rows an organization or a tenant has made on one day.
 type UsageRoom struct {
 	Rows   uint64 `cbor:"1,keyasint"` // a row with a long name counts as several
 	Tagged uint64 `cbor:"2,keyasint"` // those of Rows that have a tag

@@ -12,12 +12,16 @@ import (
 
 // These numbers are part of the rules.
 const (
-	maxRooms  = 256 // records of rooms that one entry reads
+	maxRooms  = 256 // organizations whose rooms one entry reads
 	rowBytes  = 48  // a row counts once more for each of these that it does not share with the previous name
 	roomBytes = 8   // what the value of a room adds to the extent
+
+	// A tenant's organizations that are not sellers share 1/tenantPart of a seller's rows, but no fewer than leastRows.
+	tenantPart = 20
+	leastRows  = 1000
 )
 
-// bound keeps each organization within its rows for a day. A row that has no room is added to a coarser one:
+// bound keeps each seller and each tenant within its rows for a day. A row that has no room is added to a coarser one:
 //
 //   - A quarter of the rows may have a tag. Further rows lose their tags.
 //   - If the rows are used up, further rows lose key and route too. These sums of owners have room for half as many rows again.
@@ -31,9 +35,16 @@ type bound struct {
 	coarser []row                       // in any order; the table does not have these yet
 
 	// Rows are sorted, so most have the same room as the previous one. Their names begin with roomPrefix.
-	lastRoom   *state.UsageRoom
+	lastRoom   room
 	roomPrefix []byte
 	name       state.UsageName // a buffer
+}
+
+// room is where an organization's rows of one day count.
+type room struct {
+	*state.UsageRoom                  // the tenant's, or the same as own
+	own              *state.UsageRoom // tells the organization's reports whether rows were summed
+	most             uint64
 }
 
 type row struct {
@@ -54,6 +65,9 @@ func addBounded(b *batch.Batch, in *arrivingRows, most uint64) (grown int64) {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(d.rooms)) {
+		if *d.rooms[key] == (state.UsageRoom{}) && b.Level() >= state.TenantLevel {
+			continue
+		}
 		if !b.Has([]byte(key)) {
 			grown += int64(len(key) + roomBytes)
 		}
@@ -85,15 +99,17 @@ func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bo
 	room, labels, other := d.room(name, organization), name.Labels(), []byte(state.UsageOther)
 	tagged, summed := len(labels.Tag) > 0 && !bytes.Equal(labels.Tag, other), bytes.Equal(subject, other)
 	switch {
-	case tagged && room.Tagged >= d.most/4:
+	case tagged && room.Tagged >= room.most/4:
 		labels.Tag = other
-	case !summed && room.Rows >= d.most:
+	case !summed && room.Rows >= room.most:
 		subject, labels.Route, labels.Tag = other, other, other
-	case !bytes.Equal(owner, other) && room.Rows >= d.most+d.most/2:
+	case !bytes.Equal(owner, other) && room.Rows >= room.most+room.most/2:
 		owner = other
 	default:
 		n := weight(name, previous)
-		if room.Rows, room.Summed = room.Rows+n, room.Summed || summed; tagged {
+		room.Rows += n
+		room.own.Summed = room.own.Summed || summed
+		if tagged {
 			room.Tagged += n
 		}
 		return true
@@ -124,15 +140,29 @@ func (d *bound) takeCoarser() []byte {
 }
 
 // room returns the room of a row of this organization.
-func (d *bound) room(name state.UsageName, organization []byte) *state.UsageRoom {
-	if prefix := name[:3+len(organization)]; !bytes.Equal(prefix, d.roomPrefix) {
-		key := record.UsageRoomKey(name.Day(), string(organization))
-		if d.rooms[string(key)] == nil {
-			d.rooms[string(key)] = batch.LoadOrZero[state.UsageRoom](d.b, key)
+func (d *bound) room(name state.UsageName, organization []byte) room {
+	prefix := name[:3+len(organization)]
+	if bytes.Equal(prefix, d.roomPrefix) {
+		return d.lastRoom
+	}
+	own := d.load(name.Day(), string(organization))
+	d.lastRoom, d.roomPrefix = room{own, own, d.most}, append(d.roomPrefix[:0], prefix...)
+	if d.b.Level() >= state.TenantLevel {
+		// An issuer has no record. Only operators add issuers, so each has the room of a seller.
+		if org := batch.Load[state.Organization](d.b, record.Org.Key(string(organization))); org != nil && !org.Seller {
+			d.lastRoom = room{d.load(name.Day(), org.Tenant()), own, max(d.most/tenantPart, min(d.most, leastRows))}
 		}
-		d.lastRoom, d.roomPrefix = d.rooms[string(key)], append(d.roomPrefix[:0], prefix...)
 	}
 	return d.lastRoom
+}
+
+// load returns the record of an organization's or a tenant's room.
+func (d *bound) load(day uint16, id string) *state.UsageRoom {
+	key := record.UsageRoomKey(day, id)
+	if d.rooms[string(key)] == nil {
+		d.rooms[string(key)] = batch.LoadOrZero[state.UsageRoom](d.b, key)
+	}
+	return d.rooms[string(key)]
 }
 
 // weight returns how many rows a name counts for.

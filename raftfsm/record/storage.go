@@ -1,0 +1,57 @@
+package record
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// The keys and prefixes of the kind Storage. Callers must not change them.
+var (
+	AtMaxTenantBytes = Storage.Key("m") // -> int64
+	OwnerBudgets     = Storage.Key("b")
+)
+
+// OrgStoredKey returns the key of a state.OrgStored. It takes quota.TenantOf the organization, because quotas know only that hash.
+func OrgStoredKey(hash uint64) []byte { return binary.BigEndian.AppendUint64(Storage.Key("o"), hash) }
+
+// TenantStoredKey returns the key of a tenant's state.Stored.
+func TenantStoredKey(tenant string) []byte { return Storage.Key("t" + tenant) }
+
+// OwnerBudgetKey returns the key of the time, an int64, at which an owner has its whole budget again.
+func OwnerBudgetKey(org, owner string) []byte { return Storage.Key("b" + OwnerID(org, owner)) }
+
+// PruneCursorKey returns where state.PruneEnded notes the next key that it reads among those with this prefix.
+func PruneCursorKey(prefix []byte) []byte { return Storage.Key("c" + string(prefix)) }
+
+// checkStorage decodes a record of the kind Storage.
+func checkStorage(key, value []byte) error {
+	switch string(key[1:min(len(key), 2)]) {
+	case "o":
+		return state.Unmarshal(value, new(state.OrgStored))
+	case "t":
+		return state.Unmarshal(value, new(state.Stored))
+	case "b", "m":
+		return state.Unmarshal(value, new(int64))
+	case "c":
+		return nil
+	}
+	return errors.New("unknown kind")
+}
+
+// OtherQuotas returns how many records of quotas the tenant of a quota has in its other organizations.
+func (v *View) OtherQuotas(id quota.ID) (records int64, err error) {
+	err = v.read(func(r Reading) error {
+		org, err := find[state.OrgStored](r, OrgStoredKey(id.Tenant()))
+		if org == nil || err != nil {
+			return err
+		}
+		var all state.Stored
+		_, err = r.Decode(TenantStoredKey(org.Tenant), &all)
+		records = all.Quotas - org.Stored.Quotas
+		return err
+	})
+	return records, err
+}

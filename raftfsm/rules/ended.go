@@ -1,0 +1,157 @@
+package rules
+
+import (
+	"slices"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
+	"sluice/raftfsm/rules/usage"
+	"sluice/raftfsm/state"
+)
+
+// This file erases what revoked keys and deleted organizations have left.
+//
+// It reads all records in turn and has no queue, because a key that ends with its maker or its organization is not written to.
+
+// These bounds are part of the rules.
+const (
+	endedStep  = 256       // records of each kind that one entry reads
+	endedBytes = 512 << 10 // an entry that has written this much reads no more
+	maxHeirs   = 32        // keys of an owner that are searched for one that inherits metadata
+)
+
+// eraser applies one state.PruneEnded.
+type eraser struct {
+	b      *batch.Batch
+	before int64
+	more   bool // records were changed, and others of their kind are unread
+}
+
+func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
+	storage.SetMaxBytes(b, c.MaxTenantBytes)
+	e := eraser{b: b, before: c.Before}
+	// This finds the organizations from imports and earlier releases, and the counts that a restore has changed.
+	e.walk(record.Org.Prefix(), func(at []byte) { storage.Count(b, string(at[1:]), 0) })
+	e.walk(record.OwnerBudgets, e.budget)
+	e.walk(record.QuotaKey([]byte{quota.RecordPrefix}), e.quota)
+	e.walk(record.EarlierSecret.Prefix(), e.earlierSecret)
+	e.walk(record.APIKey.Prefix(), e.key)
+	if e.more {
+		result.Outcome = state.OutcomeMore
+	}
+	return result
+}
+
+// walk visits the next records with a prefix. After the last record, the next walk begins with the first.
+func (e *eraser) walk(prefix []byte, visit func(at []byte)) {
+	b, cursor := e.b, record.PruneCursorKey(prefix)
+	from, written := b.Get(cursor), b.Written()
+	for i, r := range b.Scan(prefix, from, endedStep+1) {
+		if i == endedStep || i%8 == 0 && b.Written() > endedBytes {
+			e.more = e.more || b.Written() > written
+			b.Put(cursor, r.Key)
+			return
+		}
+		visit(r.Key)
+	}
+	if from != nil {
+		b.Delete(cursor)
+	}
+}
+
+// due reports whether something that has ended at this time may be erased. 0 means that it has not ended.
+func (e *eraser) due(endedAt int64) bool { return endedAt != 0 && endedAt < e.before }
+
+func (e *eraser) deletedAt(org string) int64 {
+	return batch.LoadOrZero[state.Organization](e.b, record.Org.Key(org)).DeletedAt
+}
+
+func (e *eraser) budget(at []byte) {
+	if *batch.LoadOrZero[int64](e.b, at) < e.b.At.Time {
+		e.b.Delete(at)
+	}
+}
+
+func (e *eraser) quota(at []byte) {
+	if org := storage.OrganizationOf(e.b, at[2:]); org != "" && e.due(e.deletedAt(org)) {
+		withQuotas(e.b, func(rules *quota.Rules) { rules.Abandon(quota.ID(at[2:])) })
+	}
+}
+
+// earlierSecret does not wait if the organization is deleted. The record must go before its key, which says whose room it frees.
+func (e *eraser) earlierSecret(at []byte) {
+	key, _ := boundKey(e.b, batch.LoadOrZero[record.SecretSeries](e.b, at).KeyID)
+	if key == nil || e.due(key.RevokedAt) || e.deletedAt(key.OrganizationID) != 0 {
+		e.b.Delete(at)
+	}
+}
+
+// key erases an ended key. In an organization that exists, the record and the hashes stay: descendants depend on the record, and
+// an import must not bring the secret back.
+func (e *eraser) key(at []byte) {
+	b := e.b
+	key := batch.Load[state.APIKey](b, at)
+	if key == nil {
+		return
+	}
+	deletedAt, hasTexts := e.deletedAt(key.OrganizationID), key.Name != "" || key.HasMetadata || key.Networks != ""
+	switch {
+	case e.due(deletedAt) && !usage.MayName(b, key.ID, deletedAt):
+		deleteKey(b, key)
+	case e.due(deletedAt) && (hasTexts || len(key.Scopes) > 0):
+		key.Scopes, key.OwnScopes = nil, ""
+		eraseTexts(b, key, true)
+	case hasTexts:
+		if bound, _ := boundKey(b, key.ID); bound != nil && e.due(bound.RevokedAt) {
+			if metadata := !mayPassOnMetadata(b, key); metadata || key.Name != "" {
+				eraseTexts(b, key, metadata)
+			}
+		}
+	}
+}
+
+// mayPassOnMetadata reports whether a key that has not ended may show the metadata of this one.
+func mayPassOnMetadata(b *batch.Batch, key *state.APIKey) bool {
+	if key.Owner == "" || !key.HasMetadata || key.Made == 0 && key.Binds&state.BindsSuspension == 0 {
+		return false
+	}
+	ids := ownerKeys(b, &state.Owner{OrganizationID: key.OrganizationID, ID: key.Owner}, maxHeirs+1)
+	return len(ids) > maxHeirs || slices.ContainsFunc(ids, func(id string) bool {
+		heir, _ := boundKey(b, id)
+		return heir != nil && heir.RevokedAt == 0 && heir.MetadataID() == key.ID
+	})
+}
+
+// eraseTexts erases a key's name, networks and last address, and its metadata if asked.
+func eraseTexts(b *batch.Batch, key *state.APIKey, metadata bool) {
+	key.Name, key.Networks = "", ""
+	if metadata {
+		key.HasMetadata = false
+		putMetadata(b, key.ID, "")
+	}
+	saveKey(b, key)
+	if used := batch.Load[state.KeyUsage](b, record.KeyUsage.Key(key.ID)); used != nil {
+		used.LastIP = ""
+		b.Store(record.KeyUsage.Key(key.ID), used)
+	}
+	usage.EraseAddress(b, key.ID)
+}
+
+// deleteKey deletes a key of a deleted organization with all its index entries.
+func deleteKey(b *batch.Batch, key *state.APIKey) {
+	for _, kind := range []record.Kind{record.APIKey, record.Metadata, record.KeyUse, record.KeyUsage} {
+		if b.Has(kind.Key(key.ID)) {
+			b.Delete(kind.Key(key.ID))
+		}
+	}
+	for _, hash := range [][]byte{key.Hash, key.PreviousHash} {
+		if at := record.KeyHash.Key(string(hash)); string(b.Get(at)) == key.ID {
+			b.Delete(at)
+		}
+	}
+	b.Delete(record.OrgKey.Pair(key.OrganizationID, key.ID))
+	unindexOwner(b, key)
+	usage.DeleteKeyUses(b, key.ID)
+}

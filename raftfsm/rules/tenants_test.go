@@ -1,0 +1,137 @@
+package rules_test
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/fsmtest"
+	"sluice/raftfsm/state"
+)
+
+// tenants is a state with a room of 1 MiB, the users a and b, and a's second organization org_2.
+type tenants struct {
+	*fsmtest.Fixture
+	keys int
+}
+
+func newTenants(t *testing.T, level uint64) *tenants {
+	t.Parallel()
+	f := &tenants{Fixture: fsmtest.Fresh(t)}
+	f.Must(state.RaiseLevel{Level: level})
+	f.Must(state.PruneEnded{MaxTenantBytes: 1 << 20})
+	f.Register("a")
+	f.Register("b")
+	f.CreateOrg("org_2", "a")
+	return f
+}
+
+var longMetadata = state.Metadata(`{"a":"` + strings.Repeat("x", 20<<10) + `"}`)
+
+// key returns a command that creates a key of about 20 KiB.
+func (f *tenants) key(org, owner string, by state.Actor) state.CreateKey {
+	f.keys++
+	key := fsmtest.NewKey(fmt.Sprintf("key_%03d", f.keys), org, f.Now, "*")
+	key.Owner, key.Metadata, key.CreatedBy = owner, longMetadata, by.UserID+by.KeyID
+	return state.CreateKey{Key: key, Actor: by}
+}
+
+// wantRoom creates up to 60 keys, and checks how many fit.
+func (f *tenants) wantRoom(want int, org, owner string, by state.Actor) {
+	f.T.Helper()
+	got, code := 0, state.CodeStorageLimit
+	for ; got < 60; got++ {
+		if refused := f.Do(f.key(org, owner, by)).Refused; refused != "" {
+			code = refused
+			break
+		}
+	}
+	if got != want || code != state.CodeStorageLimit {
+		f.T.Errorf("%d keys fit into %s, then %s; want %d", got, org, code, want)
+	}
+}
+
+func TestTenant_OrganizationsShareOneRoom(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.CreateKey("key_thief", "a", "*")
+	f.wantRoom(25, "org_a", "", fsmtest.KeyActor("key_thief"))
+	f.wantRoom(25, "org_2", "", fsmtest.Owner("a"))
+	f.wantRoom(0, "org_a", "", fsmtest.Owner("a"))
+	f.wantRoom(50, "org_b", "", fsmtest.Owner("b"))
+	f.wantRoom(60, "org_a", "", state.Actor{Operator: true})
+
+	f.Must(state.RevokeKey{KeyID: "key_thief", Actor: fsmtest.Owner("a"), At: f.Now})
+	f.Must(state.PruneEnded{Before: f.Now - 1000})
+	f.wantRoom(0, "org_a", "", fsmtest.Owner("a"))
+	f.Must(state.PruneEnded{Before: f.Now + 1})
+	f.wantRoom(24, "org_a", "", fsmtest.Owner("a"))
+
+	f.Must(state.SetOrgTerms{OrganizationID: "org_2", Seller: new(true)})
+	f.wantRoom(60, "org_2", "", fsmtest.Owner("a"))
+	f.wantRoom(25, "org_a", "", fsmtest.Owner("a"))
+	f.Must(state.PruneEnded{MaxTenantBytes: 2 << 20})
+	f.wantRoom(50, "org_b", "", fsmtest.Owner("b"))
+}
+
+func TestTenant_EarlierDataTakesNoRoom(t *testing.T) {
+	f := newTenants(t, state.TenantLevel-1)
+	f.wantRoom(60, "org_a", "", fsmtest.Owner("a"))
+	f.Must(state.RaiseLevel{Level: state.TenantLevel})
+	f.wantRoom(50, "org_a", "", fsmtest.Owner("a"))
+}
+
+func TestTenant_CustomersDoNotGetTheSellersRoom(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.Must(state.SetOrgTerms{OrganizationID: "org_a", Seller: new(true)})
+	for _, owner := range []string{"acme", "acme", "globex"} {
+		f.Must(f.key("org_a", owner, fsmtest.Owner("a")))
+	}
+	f.wantRoom(3, "org_a", "acme", fsmtest.KeyActor("key_001"))
+	f.wantRoom(0, "org_a", "acme", fsmtest.KeyActor("key_002"))
+	f.wantRoom(3, "org_a", "globex", fsmtest.KeyActor("key_003"))
+	f.Now += 10 * 86_400_000
+	f.wantRoom(1, "org_a", "acme", fsmtest.KeyActor("key_002"))
+}
+
+func TestTenant_CountsQuotasOfAllOrganizations(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.SpendQuota(7, fsmtest.Month(1), 1)
+	f.SpendQuota(7, fsmtest.Month(2), 1)
+	for org, want := range map[string]int64{"org_a": 0, "org_2": 2, "org_b": 0} {
+		if got, err := f.View.OtherQuotas(quota.BalanceName{Organization: org}.ID()); got != want || err != nil {
+			t.Errorf("%s: %d other quotas, %v; want %d", org, got, err, want)
+		}
+	}
+}
+
+func TestPruneEnded_ErasesTextsThatNoKeyNeeds(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.Must(f.key("org_a", "acme", fsmtest.Owner("a")))
+	f.Must(f.key("org_a", "acme", fsmtest.KeyActor("key_001")))
+	var uses state.UsageWriter
+	for _, id := range []string{"key_001", "key_002"} {
+		uses.Add([]byte(id), state.UsageCells{}.AppendTally(state.UseTally{Count: 1, LastAt: f.Now, Address: netip.IPv6Loopback()}))
+	}
+	f.Must(state.AddKeyUses{Run: "a", Batch: 1, Rows: uses.Rows})
+	want := func(id, want string) {
+		t.Helper()
+		f.Must(state.PruneEnded{Before: f.Now + 1})
+		key := fsmtest.Get[*state.APIKey](t)(f.View.Key(id))
+		used, _, err := f.View.KeyUsageWith(nil, f.Now, []string{id})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprintf("name=%s from=%s uses=%d metadata=%t", key.Name, used[0].LastIP, used[0].Count, key.Metadata != "")
+		if got != want {
+			t.Errorf("%s has %s, want %s", id, got, want)
+		}
+	}
+	f.Must(state.RevokeKeyAndSuspend{KeyID: "key_001", Actor: fsmtest.Owner("a"), At: f.Now})
+	want("key_001", "name= from= uses=1 metadata=true")
+	want("key_002", "name=key_002 from=::1 uses=1 metadata=true")
+	f.Must(state.DeleteOwner{OrganizationID: "org_a", Owner: "acme", Actor: fsmtest.Owner("a")})
+	want("key_001", "name= from= uses=1 metadata=false")
+	want("key_002", "name= from= uses=1 metadata=false")
+}
