@@ -69,7 +69,7 @@ func (s *Server) buildEdge() (err error) {
 	})
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
-	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
+	s.incidents = cluster.NewIncidents(s.cluster, cfg.State, cfg.Clock, cfg.Logger)
 	if cfg.Usage.Meter == nil {
 		cfg.Usage = usage.Settings{Meter: meter.ForUses(cfg.Clock())}
 	}

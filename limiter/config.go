@@ -65,6 +65,8 @@ type Config struct {
 	// ReadQuotas returns the value of a key of package quota in the replicated state, or nil. If ReadQuotas is set, the cluster's log
 	// keeps the quotas from State.Quotas on. The caller must then call [QuotaLog.Applied] and run [QuotaLog.Sync] and [QuotaLog.ReportLedger].
 	ReadQuotas func(key []byte) ([]byte, error)
+	// OtherQuotas is as in allowance.Config.
+	OtherQuotas func(QuotaID) (int64, error)
 	// Leaderless reports whether the node knows that the cluster has no leader. Requests then do not wait for the log. Level returns
 	// the cluster's level. Both must not block, and may be nil.
 	Leaderless func() bool

@@ -27,7 +27,7 @@ const syncPause = 5 * time.Millisecond
 // QuotaOf returns the value for Charge.Quota, if Rule.IsQuota is true. policy and subject are the same as for [Limiter.Bucket].
 //
 // tenant is the organization or user that the subject belongs to, or the policy if clients can invent subjects. It must always
-// be the same for one subject. The number of quotas and of draws is bounded for each tenant.
+// be the same for one subject. The number of quotas and of draws is bounded for each Charge.Tenant, or without one for each tenant.
 func QuotaOf(tenant, policy string, rl Rule, subject []byte) QuotaID {
 	return rule.NewQuotaID(tenant, policy, rl, subject)
 }
@@ -69,7 +69,7 @@ func (q *QuotaLog) open(l *Limiter) (err error) {
 	q.node = allowance.NewNode(q.limiter.instant(), allowance.Config{
 		Node: c.NodeID, Incarnation: q.limiter.ledger.Inc, File: q.file.counts(), Read: c.ReadQuotas, Wake: q.wakeSync,
 		DrawWait: c.DrawWait, Allowance: c.Allowance, MaxAllowances: c.MaxAllowances, MaxQuotas: c.MaxQuotas, Available: c.Isolation == Available,
-		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, Level: c.Level,
+		Lease: c.SlotLease, Journal: journal, Leaderless: c.Leaderless, Level: c.Level, OtherQuotas: c.OtherQuotas,
 	})
 	return nil
 }

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"sluice/limiter/internal/rule"
@@ -19,18 +20,23 @@ type TenantRoom struct {
 	Tenant  Tenant
 	Buckets int
 	Debts   int
+	Quotas  int // 0 unless they fill the tenant's room
 }
 
 // Crowding returns the few tenants that hold most on this node, starting with the largest. It names only tenants that have filled
-// their room for buckets, or nearly so, or that hold a large part of the room for debts. The result is normally empty.
+// their room for buckets or quotas, or nearly so, or that hold a large part of the room for debts. The result is normally empty.
 func (l *Limiter) Crowding() []TenantRoom {
 	debts, crowding := l.collector.Debts.ByTenant()
+	var quotas map[Tenant]int
+	if l.quotas.node != nil {
+		quotas = l.quotas.node.Crowding()
+	}
 	var list []TenantRoom
-	for _, tenant := range slices.Concat(l.ledger.Room.Crowding(crowdingTenants), crowding) {
-		list = append(list, TenantRoom{Tenant: tenant, Buckets: l.ledger.Room.Buckets(tenant), Debts: debts[tenant]})
+	for _, tenant := range slices.Concat(l.ledger.Room.Crowding(crowdingTenants), crowding, slices.Collect(maps.Keys(quotas))) {
+		list = append(list, TenantRoom{Tenant: tenant, Buckets: l.ledger.Room.Buckets(tenant), Debts: debts[tenant], Quotas: quotas[tenant]})
 	}
 	slices.SortFunc(list, func(a, b TenantRoom) int {
-		return cmp.Or(cmp.Compare(b.Buckets+b.Debts, a.Buckets+a.Debts), cmp.Compare(a.Tenant, b.Tenant))
+		return cmp.Or(cmp.Compare(b.Buckets+b.Debts+b.Quotas, a.Buckets+a.Debts+a.Quotas), cmp.Compare(a.Tenant, b.Tenant))
 	})
 	list = slices.CompactFunc(list, func(a, b TenantRoom) bool { return a.Tenant == b.Tenant })
 	return list[:min(len(list), crowdingTenants)]

@@ -277,6 +277,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.Clock, c.Transport, c.Pledges, c.Logger = n.opts.given, n.gossip, true, n.log.With("component", "limiter")
 	c.CallDebit = n.rates.CallDebit
 	c.ReadQuotas, c.Leaderless, c.Level = n.fsm.View().Quota, n.replica.Leaderless, n.fsm.Level
+	c.OtherQuotas = n.fsm.View().OtherQuotas
 	l, err := limiter.Open(c)
 	if errors.Is(err, limiter.ErrDamaged) {
 		return nil, fmt.Errorf("%w: empty %s and start the node again; it then loses its counts of limits, as after a power cut", err, dir)

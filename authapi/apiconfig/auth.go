@@ -20,6 +20,7 @@ type Auth struct {
 	MaxSessions       int           // live sessions per user; 0: DefaultMaxSessions
 	Argon2            password.Argon2Config
 	AuditRetention    time.Duration // how long audit events are kept; 0: for ever
+	MaxAccountBytes   int64         // what one account may store; 0: state.DefaultMaxTenantBytes
 	// KeyPrefix is how new API keys begin; "" means "sk". Keys with other prefixes stay valid.
 	KeyPrefix string
 	// KeepLeakedKeys makes a report of a leaked key a warning. Otherwise the key is revoked.

@@ -18,7 +18,7 @@ import (
 
 // An incident is a refusal that an attacker can cause at will: a wrong credential, a failed sign-in, a denied request. The
 // first incident of a source is audited at once, and those that follow as one count a minute later. A node writes a bounded
-// number of events a minute, so an attack cannot fill the disks. Organizations share that number, so one cannot hide another's
+// number of events a minute, so an attack cannot fill the disks. Tenants share that number, so one cannot hide another's
 // incidents. Whatever exceeds the bounds becomes one sum in each organization's log.
 const (
 	// IncidentTick is the interval between calls of [Incidents.Flush].
@@ -30,7 +30,7 @@ const (
 	// Sources of each kind that a shard remembers. Incidents from further sources only go into the sums.
 	incidentsHeldKnown   = 64
 	incidentsHeldUnknown = 16
-	incidentSums         = 64 // organizations that a shard keeps sums for, of each kind
+	incidentSums         = 64 // tenants that a shard keeps sums for, of each kind
 	incidentShards       = 16
 	incidentBatch        = 32 // events in a proposal
 )
@@ -93,15 +93,16 @@ func (id *incidentID) class() int {
 	return 0
 }
 
-// part returns the customer in queue.FairShare: the organization if there is one, otherwise the source.
-func (id *incidentID) part() string {
+// part returns the customer in queue.FairShare: the tenant if there is an organization, otherwise the source.
+func (id *incidentID) part(from State) string {
 	if id.organization != "" {
-		return id.organization
+		return TenantOf(from, id.organization)
 	}
 	return string(id.source[:id.sourceLen])
 }
 
 type incident struct {
+	part   string           // see incidentID.part
 	event  state.AuditEvent // of the first since the last event
 	latest int64            // Unix milliseconds
 	count  int              // since the last event
@@ -111,6 +112,7 @@ type incident struct {
 // Incidents collects refusals until Flush writes them to the audit log. It is safe for concurrent use.
 type Incidents struct {
 	cluster *Client
+	state   State
 	clock   Clock
 	log     *slog.Logger
 
@@ -129,12 +131,18 @@ type incidentShard struct {
 	mu      sync.Mutex
 	pending [2][incidentKinds]map[incidentID]*incident // without an organization, with one
 	held    [2][incidentKinds]queue.FairShare          // how many these are
-	beyond  [incidentKinds]map[string]int64            // incidents over the bounds, by organization
+	beyond  [incidentKinds]map[string]incidentSum      // by tenant
+}
+
+// incidentSum counts a tenant's incidents over the bounds, in the first of its organizations that had one.
+type incidentSum struct {
+	organization string
+	count        int64
 }
 
 // NewIncidents returns an empty collection. The caller calls Flush every [IncidentTick].
-func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
-	in := &Incidents{cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
+func NewIncidents(c *Client, view State, clock Clock, log *slog.Logger) *Incidents {
+	in := &Incidents{cluster: c, state: view, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range in.shards {
 		for class := range in.shards[i].pending {
 			for kind := range in.shards[i].pending[class] {
@@ -143,7 +151,7 @@ func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
 		}
 		for kind := range incidentKinds {
 			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = queue.NewFairShare(incidentsHeldUnknown, 0), queue.NewFairShare(incidentsHeldKnown, 0)
-			in.shards[i].beyond[kind] = map[string]int64{}
+			in.shards[i].beyond[kind] = map[string]incidentSum{}
 		}
 	}
 	for kind := range incidentKinds {
@@ -153,13 +161,14 @@ func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
 }
 
 // sum counts n incidents that get no separate event. The caller holds the shard's lock.
-func (in *Incidents) sum(shard *incidentShard, kind IncidentKind, organization string, n int64) {
+func (in *Incidents) sum(shard *incidentShard, kind IncidentKind, tenant, organization string, n int64) {
 	sums := shard.beyond[kind]
-	if _, known := sums[organization]; organization == "" || !known && len(sums) >= incidentSums {
+	sum, known := sums[tenant]
+	if organization == "" || known && sum.organization != organization || !known && len(sums) >= incidentSums {
 		in.beyond[kind].Add(n)
 		return
 	}
-	sums[organization] += n
+	sums[tenant] = incidentSum{organization, sum.count + n}
 }
 
 // due takes the events whose time has come, and forgets what has been quiet.
@@ -201,10 +210,10 @@ func (in *Incidents) take(shard *incidentShard, class int, kind IncidentKind, no
 			continue
 		case p.count == 0:
 			delete(pending, id)
-			shard.held[class][kind].GiveBack(id.part())
+			shard.held[class][kind].GiveBack(p.part)
 			continue
-		case !in.events[class][kind].Take(id.part()):
-			in.sum(shard, kind, id.organization, int64(p.count))
+		case !in.events[class][kind].Take(p.part):
+			in.sum(shard, kind, p.part, id.organization, int64(p.count))
 		default:
 			events = append(events, p.take(now))
 		}
@@ -232,8 +241,8 @@ func (in *Incidents) sums(now int64) (events []state.AuditEvent) {
 		for i := range in.shards {
 			shard := &in.shards[i]
 			shard.mu.Lock()
-			for organization, n := range shard.beyond[kind] {
-				sums[organization] += n
+			for _, sum := range shard.beyond[kind] {
+				sums[sum.organization] += sum.count
 			}
 			clear(shard.beyond[kind])
 			shard.mu.Unlock()
@@ -295,11 +304,12 @@ func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, 
 	pending := shard.pending[id.class()][kind]
 	p := pending[id]
 	if p == nil {
-		if !shard.held[id.class()][kind].Take(id.part()) {
-			in.sum(shard, kind, id.organization, 1)
+		part := id.part(in.state)
+		if !shard.held[id.class()][kind].Take(part) {
+			in.sum(shard, kind, part, id.organization, 1)
 			return
 		}
-		p = &incident{}
+		p = &incident{part: part}
 		pending[id] = p
 	}
 	p.latest = now.UnixMilli()

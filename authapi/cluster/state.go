@@ -167,3 +167,14 @@ func (c HealthCheck) Fails(noleader, fresh bool) bool {
 
 // Clock returns the current time. It is time.Now except in tests.
 type Clock func() time.Time
+
+// TenantOf returns the [state.Organization.Tenant] of an organization. If the organization cannot be read, it counts for itself.
+func TenantOf(from State, organization string) string {
+	if organization == "" {
+		return ""
+	}
+	if org, err := from.Organization(organization); org != nil && err == nil {
+		return org.Tenant()
+	}
+	return organization
+}

@@ -135,7 +135,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if err != nil {
 		return nil, err
 	}
-	tenant := policy.TenantOf(s.limits, policy.CustomerOf(org))
+	tenant := policy.TenantOf(s.limits, org.Tenant())
 	return packKey(auth, &hash, validTo, tenant, fields).unpack(new(Buffer), set), nil
 }
 

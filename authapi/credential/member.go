@@ -25,5 +25,5 @@ func (s *Store) sessionPayer(set *policy.Set, cl *Claims, auth *state.TokenAuth)
 	if org == nil {
 		return policy.Payer{}, ErrUnknown
 	}
-	return set.MemberPayer(cl.UserID, org).WithCustomer(s.limits, policy.CustomerOf(org)), nil
+	return set.MemberPayer(cl.UserID, org).WithCustomer(s.limits, org.Tenant()), nil
 }

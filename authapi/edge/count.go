@@ -60,6 +60,8 @@ func (c *Call) describeUsage(row *meter.Request) {
 	row.Who, row.Tag = whoIs(c.Principal), c.tag
 	if k := c.failedKey; k != nil {
 		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
+	} else if c.Credential != nil && c.Principal.Foreign == nil {
+		row.Tenant = uint32(c.Credential.Payer.OrganizationTenant().Customer)
 	}
 	if c.usedKey && row.Subject == c.Principal.KeyID {
 		row.Use = meter.Use{At: c.Now, From: c.Client.Addr}

@@ -56,6 +56,8 @@ type Route struct {
 	Auth    Auth
 	Scope   string // what a key needs; "" for nothing. A JWT's role is looked at by the handler.
 	Layer   Layer
+	// Creates marks a call that adds a lasting record; see [policy.Payer.SpendCreating]. It needs a credential.
+	Creates bool
 	// Query are the names of the query parameters that the route takes. Others are refused, unless it is AnyQuery.
 	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.

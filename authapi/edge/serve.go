@@ -250,6 +250,11 @@ func (e *Edge) dispatch(c *Call) error {
 	if err := c.route.checkQuery(c.HTTP.URI()); err != nil {
 		return err
 	}
+	if c.route.Creates {
+		if err := c.Credential.Payer.SpendCreating(e.limits, c.Now); err != nil {
+			return err
+		}
+	}
 	if c.route.Lean {
 		return c.route.Handle(c)
 	}

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -28,6 +29,8 @@ const (
 
 	// idempotencyLife is how long an answer is kept for repetitions (the contract: 24 h).
 	idempotencyLife = 24 * time.Hour
+	// endedKeep is how long a revoked key keeps its name and last address, so that a leak can be investigated.
+	endedKeep = 7 * 24 * time.Hour
 	// requestLife is how long a change's request id is known: much longer than any proposal is retried.
 	requestLife = time.Hour
 	// sessionKeep is how long an ended session stays on record: longer than its last access token may live.
@@ -42,8 +45,9 @@ const (
 
 // upkeep is what the leader's maintenance remembers between rounds.
 type upkeep struct {
-	mu    sync.Mutex // one round at a time
-	prune time.Time  // when the next one is due
+	mu         sync.Mutex // one round at a time
+	prune      time.Time  // when the next one is due
+	pruneEnded time.Time  // likewise
 }
 
 // Maintain does one round of the leader's upkeep. It creates the cluster's secrets and first signing key, rotates the signing
@@ -76,6 +80,9 @@ func (s *Service) Maintain(ctx context.Context) error {
 		if !more {
 			u.prune = now.Add(pruneEvery)
 		}
+	}
+	if err := s.pruneEnded(ctx, s.clock()); err != nil {
+		return fmt.Errorf("erase ended keys: %w", err)
 	}
 	if err := s.cfg.RecordIssuers(ctx); err != nil {
 		return fmt.Errorf("note the issuers of identities: %w", err)
@@ -219,6 +226,21 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 	}
 	res, err := s.cluster.Propose(ctx, cmd)
 	return res.Count >= pruneMax, err
+}
+
+// pruneEnded proposes a state.PruneEnded if one is due. The caller holds upkeep.mu.
+func (s *Service) pruneEnded(ctx context.Context, now time.Time) error {
+	if now.Before(s.upkeep.pruneEnded) || s.state.Level() < state.TenantLevel || !s.cfg.ClockConfirmed() {
+		return nil
+	}
+	res, err := s.cluster.Propose(ctx, state.PruneEnded{
+		Before:         now.Add(-endedKeep).UnixMilli(),
+		MaxTenantBytes: cmp.Or(s.cfg.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes),
+	})
+	if err == nil && res.Outcome != state.OutcomeMore {
+		s.upkeep.pruneEnded = now.Add(pruneEvery)
+	}
+	return err
 }
 
 // errSigningKeys: a rotation was asked for while too many keys still verify.

@@ -22,7 +22,7 @@ import (
 
 const (
 	typeNDJSON = "application/x-ndjson"
-	// maxExports bounds the audit logs that a node writes to clients at the same time, maxExportsOf those of one organization.
+	// maxExports bounds the audit logs that a node writes to clients at the same time, maxExportsOf those of one tenant.
 	// Each holds a page of events.
 	maxExports   = 64
 	maxExportsOf = 2
@@ -60,11 +60,12 @@ func (s *Service) exportAudit(c *edge.Call, log *auditLog, before string) error 
 		c.HTTP.Response.SkipBody = true
 		return nil
 	}
-	if !s.exports.Begin(log.filter.OrganizationID) {
+	tenant := cluster.TenantOf(s.state, log.filter.OrganizationID)
+	if !s.exports.Begin(tenant) {
 		return state.ErrOverloaded
 	}
 	c.HTTP.SetBodyStream(&auditExport{
-		service: s, ctx: c.HTTP, log: log, before: before, allowed: s.Watch(c, opReadAudit, log.filter.OrganizationID),
+		service: s, tenant: tenant, ctx: c.HTTP, log: log, before: before, allowed: s.Watch(c, opReadAudit, log.filter.OrganizationID),
 	}, -1)
 	return nil
 }
@@ -73,6 +74,7 @@ func (s *Service) exportAudit(c *edge.Call, log *auditLog, before string) error 
 // call.
 type auditExport struct {
 	service *Service
+	tenant  string               // whose place the export takes
 	ctx     *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
 	log     *auditLog
 	before  string
@@ -128,7 +130,7 @@ func (x *auditExport) next() error {
 func (x *auditExport) Close() error {
 	if !x.closed {
 		x.closed = true
-		x.service.exports.End(x.log.filter.OrganizationID)
+		x.service.exports.End(x.tenant)
 	}
 	return nil
 }
@@ -190,7 +192,7 @@ func orEnded(holds bool, err error) error {
 	return err
 }
 
-// NewExports returns the slots that bound concurrent audit exports. Organizations share them.
+// NewExports returns the slots that bound concurrent audit exports. Tenants share them.
 func NewExports() *queue.Semaphore {
 	return queue.NewSemaphore("audit_exports", maxExports, maxExportsOf)
 }

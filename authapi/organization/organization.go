@@ -90,14 +90,14 @@ func New(cfg Config) *Service {
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Creates: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Layer: edge.LayerManaging, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].Scope, Query: organizationListQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}", Handle: s.handleGetOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}", Handle: s.handleUpdateOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}", Handle: s.handleDeleteOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "POST", Pattern: "/api/v1/organizations/{id}/transfer", Handle: s.handleTransferOrganization, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members", Handle: s.handleListMembers, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: edge.PageQuery},
-		{Method: "POST", Pattern: "/api/v1/organizations/{id}/members", Handle: s.handleAddMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "POST", Pattern: "/api/v1/organizations/{id}/members", Handle: s.handleAddMember, Creates: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleGetMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleUpdateMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleRemoveMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
@@ -106,7 +106,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "GET", Pattern: "/api/v1/auth/me/invitations", Handle: s.handleOwnInvitations, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: "/api/v1/auth/me/invitations/{id}/accept", Handle: s.handleAcceptInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me/invitations/{id}", Handle: s.handleRefuseInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-		{Method: "POST", Pattern: "/api/v1/api-keys", Handle: s.handleCreateKey, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "POST", Pattern: "/api/v1/api-keys", Handle: s.handleCreateKey, Creates: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/api-keys", Handle: s.handleListKeys, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: keyListQuery},
 		{Method: "POST", Pattern: "/api/v1/api-keys/restore", Handle: s.handleRestoreKeys, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: edge.PageQuery},
 		{Method: "GET", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleGetKey, Layer: edge.LayerManaging, Auth: edge.AuthAny},

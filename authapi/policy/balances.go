@@ -53,7 +53,7 @@ func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
 
 // CheckBalance returns the charge for the balance of a check's key.
 func (p *Limit) CheckBalance(of Tenant, key []byte, cost int64) limiter.Charge {
-	return limiter.BalanceCharge(quota.BalanceName{Organization: of.ID, Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}.ID(), cost)
+	return BalanceCharge(quota.BalanceName{Organization: of.ID, Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}, of.Customer, cost)
 }
 
 // Balances returns the balances that the payer's requests spend on any route. They need not exist.

@@ -5,10 +5,11 @@ import (
 	"slices"
 
 	"sluice/limiter"
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
-// Tenant says whose subject a bucket counts. The cluster bounds the quotas of each tenant, and the tenant is part of a quota's ID.
+// Tenant says whose subject a bucket counts. Bounds count by Customer, and ID is part of a quota's name.
 // So a subject must always have the same Tenant. The zero value is for subjects without an account, such as addresses.
 type Tenant struct {
 	// ID names an organization or a user. If it is "", the policy is the tenant.
@@ -24,12 +25,21 @@ type Tenant struct {
 // NewCharge allocates nothing.
 func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, of Tenant, cost int64) limiter.Charge {
 	if rule.Algorithm == limiter.Slots {
-		return limiter.SlotsCharge(limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject), rule.Limit)
+		c := limiter.SlotsCharge(limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject), rule.Limit)
+		c.Tenant = of.Customer
+		return c
 	}
 	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer, ResumeIfLost: OfSignIn(space)}
 	if rule.IsQuota(of.Account) {
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)
 	}
+	return c
+}
+
+// BalanceCharge returns a charge for a balance of this customer.
+func BalanceCharge(name quota.BalanceName, customer limiter.Tenant, cost int64) limiter.Charge {
+	c := limiter.BalanceCharge(name.ID(), cost)
+	c.Tenant = customer
 	return c
 }
 

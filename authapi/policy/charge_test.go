@@ -112,11 +112,11 @@ func TestCharge_NamesItsCustomer(t *testing.T) {
 		g := newGathering(t, policy.LimitConfig{Policies: []policy.Policy{p}})
 		org := &state.Organization{ID: "org_1", CreatedBy: "usr_maker"}
 		key := policy.KeyOf(keyOne, policy.Account{Organization: org})
-		key.Tenant = policy.TenantOf(g.limits, policy.CustomerOf(org))
+		key.Tenant = policy.TenantOf(g.limits, org.Tenant())
 		payer, own := g.set.KeyPayer(key), key.Tenant
 		explained, _ := g.set.ExplainKey(g.limits, policy.Subject{}, keyOne, policy.Account{Organization: org})
 		if slices.Contains(p.By, policy.ByUser) { // the user's own limit must not suffer from what the user's keys do
-			payer, own = g.set.MemberPayer("usr_1", org).WithCustomer(g.limits, policy.CustomerOf(org)), 0
+			payer, own = g.set.MemberPayer("usr_1", org).WithCustomer(g.limits, org.Tenant()), 0
 		}
 		var want limiter.Tenant
 		if tt.customer != "" {

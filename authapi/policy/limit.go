@@ -276,7 +276,7 @@ type subjectOf struct {
 // charge returns p's charge for a subject. A subject of several parts has each part's length before it.
 func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 	if p.IsBalance() {
-		return limiter.BalanceCharge(p.balanceOf(s).ID(), cost)
+		return BalanceCharge(p.balanceOf(s), s.organizationTenant, cost)
 	}
 	b, of := s.buf[:0], limiter.Terms{Policy: p.quota}
 	for _, d := range p.by {

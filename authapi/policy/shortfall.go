@@ -34,7 +34,7 @@ func ShortfallProblem(policy string, needed int64, v *limiter.Verdict) error {
 	code, why := v.Reason.String(), Shortfall(v)
 	switch {
 	case v.Outcome == limiter.Refused && (v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue):
-		code, why = "rate_limit_exceeded", "the organization has too many limits in use, or too many requests that wait for them"
+		code, why = "rate_limit_exceeded", "the account has too many limits in use, or too many requests that wait for them"
 	case why == "":
 		return state.ErrUnavailable
 	}

@@ -127,7 +127,7 @@ func (s Subject) named() (Subject, error) {
 func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Account) (Subject, error) {
 	var made keyLimits
 	key := KeyOf(k, a)
-	key.Tenant = TenantOf(limits, CustomerOf(a.Organization))
+	key.Tenant = TenantOf(limits, a.Organization.Tenant())
 	payer := set.KeyPayer(key)
 	p, ceiling := made.of(&payer, a.Now.UnixMilli())
 	group := payer.group
@@ -173,7 +173,7 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOwner, ByOrganization)
+	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -203,7 +203,7 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, CustomerOf(org))}, ByOrganization)
+	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}, ByOrganization)
 	return out.named()
 }
 

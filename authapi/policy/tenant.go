@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -12,12 +11,8 @@ import (
 // All customers share the limiter's memory, and the one that holds most is refused first. The limiter knows a customer by a number,
 // which is the same on all nodes. A credential gets its numbers when it is looked up, so that a request computes no further hash.
 
-// CustomerOf returns the id of the customer for whom an organization's buckets count: the user who made it. So making more
-// organizations gains nothing. The owner is not used, because a user can transfer an organization to another user without asking.
-// An organization that no user made counts for itself.
-func CustomerOf(org *state.Organization) string { return cmp.Or(org.CreatedBy, org.ID) }
-
-// TenantOf returns the number by which the limiter knows a customer. The hash is keyed, so a user cannot choose an id that has
+// TenantOf returns the number by which the limiter knows a [state.Organization.Tenant].
+// The hash is keyed, so a user cannot choose an id that has
 // another customer's number. The result is 0 only if the limiter has not started.
 func TenantOf(limits Limits, customer string) limiter.Tenant {
 	id := limits.Bucket("tenant", limiter.Rule{}, []byte(customer))
@@ -79,5 +74,5 @@ func ReadTenant(limits Limits, from OrganizationState, organization string) (Ten
 	if org == nil {
 		org = &state.Organization{ID: organization}
 	}
-	return Tenant{ID: organization, Customer: TenantOf(limits, CustomerOf(org))}, err
+	return Tenant{ID: organization, Customer: TenantOf(limits, org.Tenant())}, err
 }

@@ -67,13 +67,17 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	if l == nil {
 		return Hold{}, state.ErrUnavailable
 	}
+	of, err := policy.ReadTenant(s.Limits, s.State, name.Organization)
+	if err != nil {
+		return Hold{}, err
+	}
 	var random [16]byte
 	rand.Read(random[:])
 	change := quota.HoldChange{ID: quota.NewHoldID(name.Organization, random), Organization: name.Organization, TTL: ttl}
 	var result state.Result
 	var failure error
 	verdicts := make([]limiter.Verdict, 1)
-	outcome, err := l.QuotaLog().TakeHold([]limiter.Charge{limiter.BalanceCharge(name.ID(), amount)}, verdicts, func(h *quota.Hold) (bool, error) {
+	outcome, err := l.QuotaLog().TakeHold([]limiter.Charge{policy.BalanceCharge(name, of.Customer, amount)}, verdicts, func(h *quota.Hold) (bool, error) {
 		h.ExpiryCost, change.Open = expiryCost, h
 		result, failure = s.proposeHold(ctx, change)
 		return result.Outcome != string(quota.Short), failure

@@ -17,7 +17,7 @@ func (s *Service) Routes() []edge.Route {
 	const all, one = "/api/v1/balances", "/api/v1/balances/{id}"
 	const read, manage, spend = organization.OpReadBalances, organization.OpManageBalances, organization.OpSpendBalances
 	routes := []edge.Route{
-		{Method: "POST", Pattern: all, Handle: s.handleCreate},
+		{Method: "POST", Pattern: all, Handle: s.handleCreate, Creates: true},
 		{Method: "GET", Pattern: all, Handle: s.handleList, Query: ListQuery},
 		{Method: "GET", Pattern: one, Handle: s.onBalance(read, s.handleGet)},
 		{Method: "PATCH", Pattern: one, Handle: s.onBalance(manage, s.handleUpdate)},

@@ -216,7 +216,9 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
-	s.resetRateLimits(ctx, cmp.Or(of.ID, noOrganization), resets)
+	if len(resets) > 0 {
+		s.resetRateLimits(ctx, cmp.Or(cluster.TenantOf(s.state, of.ID), noOrganization), resets)
+	}
 	return out, nil
 }
 

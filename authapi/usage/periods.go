@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
@@ -52,10 +53,11 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 	if _, _, err := s.find(r.Organization, ""); err != nil {
 		return nil, err
 	}
-	if !s.reports.Begin(r.Organization) {
+	tenant := cluster.TenantOf(s.cfg.State, r.Organization)
+	if !s.reports.Begin(tenant) {
 		return nil, state.ErrOverloaded
 	}
-	defer s.reports.End(r.Organization)
+	defer s.reports.End(tenant)
 	if err := s.cfg.Cluster.CatchUp(); err != nil {
 		return nil, err
 	}

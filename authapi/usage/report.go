@@ -53,9 +53,8 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		return nil, nil, web.NotFound()
 	}
 	if org != nil {
-		q.organization = org.ID
+		q.organization, q.tenant = org.ID, org.Tenant()
 	}
-	q.tenant = q.organization
 	if r.self != nil {
 		if err := q.confine(r.self, key); err != nil {
 			return nil, nil, err

@@ -113,7 +113,9 @@ var refusals = map[string]struct {
 		"the maximum number of members or memberships is reached; remove a member or leave an organization first"},
 	state.CodeKeyLimit:      {http.StatusConflict, "the organization has the maximum number of API keys; revoke some first"},
 	state.CodeIdentityTaken: {http.StatusConflict, "this identity belongs to another account"},
-	state.CodeOwnerLimit:    {http.StatusConflict, "the organization has the maximum number of owners; delete some first"},
+	state.CodeStorageLimit: {http.StatusConflict, "the account, or the owner of this key, has stored as much as it may; " +
+		"ask the operator to make the organization a seller, or to raise auth.max_account_bytes"},
+	state.CodeOwnerLimit: {http.StatusConflict, "the organization has the maximum number of owners; delete some first"},
 	state.CodeNotASeller: {http.StatusForbidden,
 		"only a seller can set plan, overrides, anchor_day and time_zone; an operator makes the organization one with `sluice org set-seller`"},
 	state.CodeLastSignIn: {http.StatusConflict,

@@ -39,6 +39,8 @@ type Config struct {
 	Level      func() uint64
 	// Read returns the value of a key as of the last entry that this node has applied, or nil.
 	Read func(key []byte) ([]byte, error)
+	// OtherQuotas returns how many records a quota's tenant has in its other organizations. It may be nil.
+	OtherQuotas func(quota.ID) (int64, error)
 	// Wake is called when [Node.Next] has work that it did not have before. It must not block.
 	Wake func()
 
@@ -107,7 +109,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.book.Store(new(quota.Book))
 	n.epoch.Store(1)
 	n.sentAt.Store(rule.Forever)
-	n.tidiedAt, n.tenants.byID = t.Mono, map[uint64]*tenant{}
+	n.tidiedAt, n.tenants.byID = t.Mono, map[tenantID]*tenant{}
 	var refunds []*fileRecord
 	for _, page := range c.File.Pages {
 		for _, s := range page.fileRecords() {
@@ -117,7 +119,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 				refunds = append(refunds, s)
 			} else {
 				n.shardOf(id).add(&entry{
-					id: id, tenant: n.tenants.join(t, id), fileRecord: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
+					id: id, tenant: n.tenants.join(t, 0, id), fileRecord: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
 				})
 			}
 		}
@@ -188,24 +190,26 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 	case e == nil:
 		epoch := n.epoch.Load()
 		r, err := lookUp[quota.Record](n, quota.RecordKey(c.Quota))
-		owner := new(quota.Tenant)
+		var records int64
 		if err == nil && r.Since == 0 {
-			owner, err = lookUp[quota.Tenant](n, quota.TenantKey(c.Quota.Tenant()))
+			records, err = n.tenantRecords(c.Quota)
 		}
 		if err != nil {
 			return nil, rule.Undecided, rule.ReasonClosed
 		}
 		admitted := rule.TicketOf(c).Charged != 0
-		if owner.Records >= int64(n.MaxQuotas) && !admitted {
+		if records >= int64(n.MaxQuotas) && !admitted {
 			return nil, rule.Refused, rule.ReasonRoom
 		}
 		n.makeRoom(t, sh)
 		e = &entry{id: c.Quota, record: noRecord}
-		if outcome, reason := n.admit(t, e, r.Since == 0, admitted); reason != 0 {
+		if outcome, reason := n.admit(t, e, c.Tenant, r.Since == 0, admitted); reason != 0 {
 			return nil, outcome, reason
 		}
 		sh.add(e)
 		n.follow(t, e, r, epoch)
+	case e.limit < 0 && c.Tenant != 0:
+		n.tenants.claim(t, e, c.Tenant)
 	}
 	e.bucket, e.limit, e.usedAt, e.evicted = c.Bucket, c.Rule.Limit, t.Mono, false
 	n.noteTerms(t, sh, e, c)

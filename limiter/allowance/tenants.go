@@ -39,14 +39,29 @@ type tenants struct {
 	windowless atomic.Int64 // the entries for balances and slots
 
 	mu      sync.Mutex
-	byID    map[uint64]*tenant
+	byID    map[tenantID]*tenant
 	free    []*fileRecord
 	turns   [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
 	removed int                   // the entries that were removed while they were queued, since the last dropRemoved
 }
 
+// tenantID is the Tenant of a charge, which all organizations of an account share. If the charge has none, or no request has used
+// the entry yet, the hash in the quota's ID takes its place.
+type tenantID struct {
+	account rule.Tenant
+	hash    uint64
+}
+
+func tenantOf(account rule.Tenant, id quota.ID) tenantID {
+	if account != 0 {
+		return tenantID{account: account}
+	}
+	return tenantID{hash: id.Tenant()}
+}
+
 // tenant is one tenant on this node. It changes only under tenants.mu.
 type tenant struct {
+	id      tenantID
 	entries atomic.Int64
 	queues  [priorities][]*entry
 	// paidUntil is the time up to which the tenant's items have used up itemsPerSecond, in monotonic nanoseconds.
@@ -54,30 +69,64 @@ type tenant struct {
 }
 
 // join counts a new entry for the quota's tenant. The caller holds ts.mu, unless the node is not shared yet.
-func (ts *tenants) join(t rule.Instant, id quota.ID) *tenant {
-	owner := ts.byID[id.Tenant()]
-	if owner == nil {
-		owner = &tenant{paidUntil: t.Mono - savedSeconds*int64(time.Second)}
-		ts.byID[id.Tenant()] = owner
-	}
-	owner.entries.Add(1)
+func (ts *tenants) join(t rule.Instant, account rule.Tenant, id quota.ID) *tenant {
 	ts.entries.Add(1)
 	if quota.Windowless(id) {
 		ts.windowless.Add(1)
 	}
+	return ts.countIn(t, tenantOf(account, id))
+}
+
+func (ts *tenants) countIn(t rule.Instant, id tenantID) *tenant {
+	owner := ts.byID[id]
+	if owner == nil {
+		owner = &tenant{id: id, paidUntil: t.Mono - savedSeconds*int64(time.Second)}
+		ts.byID[id] = owner
+	}
+	owner.entries.Add(1)
 	return owner
+}
+
+func (ts *tenants) countOut(owner *tenant) {
+	if owner.entries.Add(-1) == 0 {
+		delete(ts.byID, owner.id)
+	}
+}
+
+// claim moves an entry from the file or from an offer to the account of its first request. The caller holds the shard's lock.
+func (ts *tenants) claim(t rule.Instant, e *entry, account rule.Tenant) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	ts.countOut(e.tenant)
+	e.tenant = ts.countIn(t, tenantOf(account, e.id))
+}
+
+// Crowding returns how many entries each account has that has filled its room, or nearly so.
+func (n *Node) Crowding() map[rule.Tenant]int {
+	crowding, room := map[rule.Tenant]int{}, int64(n.MaxAllowances-n.Len())
+	if !n.crowded(int64(n.Len())) {
+		return crowding
+	}
+	n.tenants.mu.Lock()
+	defer n.tenants.mu.Unlock()
+	for id, owner := range n.tenants.byID {
+		if entries := owner.entries.Load(); id.account != 0 && entries >= (fairShare-1)*room {
+			crowding[id.account] = int(entries)
+		}
+	}
+	return crowding
 }
 
 // admit gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
 // means that the entry is for a request that has passed already or for an offer, so no bound applies.
 //
 // A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
-func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outcome, rule.Reason) {
+func (n *Node) admit(t rule.Instant, e *entry, account rule.Tenant, isNew, admitted bool) (rule.Outcome, rule.Reason) {
 	ts := &n.tenants
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	room := int64(n.MaxAllowances) - ts.entries.Load()
-	switch owner := ts.byID[e.id.Tenant()]; {
+	switch owner := ts.byID[tenantOf(account, e.id)]; {
 	case admitted:
 	case room <= 0 || owner != nil && owner.entries.Load() >= fairShare*room:
 		return rule.Refused, rule.ReasonRoom
@@ -93,7 +142,7 @@ func (n *Node) admit(t rule.Instant, e *entry, isNew, admitted bool) (rule.Outco
 		return rule.Undecided, rule.ReasonRoom
 	}
 	e.fileRecord.assign(e.id, [RecordWords]uint64{})
-	e.tenant = ts.join(t, e.id)
+	e.tenant = ts.join(t, account, e.id)
 	if e.tenant.pay(t); ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
 	}
@@ -124,9 +173,7 @@ func (ts *tenants) leave(e *entry) {
 	if quota.Windowless(e.id) {
 		ts.windowless.Add(-1)
 	}
-	if e.tenant.entries.Add(-1) == 0 {
-		delete(ts.byID, e.id.Tenant())
-	}
+	ts.countOut(e.tenant)
 	if e.removed = true; e.queued[routine] {
 		ts.removed++
 	}
@@ -186,4 +233,17 @@ func (ts *tenants) waiting(p priority) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return len(ts.turns[p]) > 0
+}
+
+// tenantRecords returns how many records the tenant of a quota has in the replicated state.
+func (n *Node) tenantRecords(id quota.ID) (int64, error) {
+	own, err := lookUp[quota.Tenant](n, quota.TenantKey(id.Tenant()))
+	if err != nil {
+		return 0, err
+	}
+	var others int64
+	if n.OtherQuotas != nil {
+		others, err = n.OtherQuotas(id)
+	}
+	return own.Records + others, err
 }

@@ -51,7 +51,7 @@ type ClusterStatus struct {
 	IdleShares []IdleShare `json:"idle_shares"`
 	// LostAllowances lists the losses of the last 24 hours, the newest first. Nothing can undo them, so they are not among Problems.
 	LostAllowances []LostAllowances `json:"lost_allowances"`
-	// Crowding lists the customers who have no more room for buckets or debts, the largest first. Each is among Problems.
+	// Crowding lists the customers who have no more room for buckets, debts or quotas, the largest first. Each is among Problems.
 	Crowding []Crowding `json:"crowding"`
 	// Webhooks lists all webhooks. Those that fail are among Problems.
 	Webhooks []Webhook `json:"webhooks"`

@@ -30,13 +30,14 @@ type NodeFreed struct {
 	Error string `json:"error,omitempty"` // why the node did not answer; it may still have the customer's buckets and debts
 }
 
-// Crowding is a customer who has no more room for buckets or debts.
+// Crowding is a customer who has no more room for buckets, debts or quotas.
 type Crowding struct {
 	Customer Customer `json:"customer"`
 	// Buckets and Debts are the most that the customer holds on one of Nodes.
 	Buckets int      `json:"buckets"`
 	Debts   int      `json:"debts"`
-	Nodes   []string `json:"nodes"` // ids of the nodes on which it has no more room
+	Quotas  int      `json:"quotas,omitempty"` // likewise, but only if they fill its room
+	Nodes   []string `json:"nodes"`            // ids of the nodes on which it has no more room
 }
 
 // Customer is a user with all organizations that the user has made, or an organization that counts for itself.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"sluice/node/issuers"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
 )
 
 // AuthConfig configures tokens, sessions and passwords.
@@ -26,7 +28,8 @@ type AuthConfig struct {
 	SigningAlgorithm  string            `toml:"signing_algorithm"`
 	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
 	MaxSessions       int               `toml:"max_sessions"`
-	Registration      string            `toml:"registration"` // "open" (default) or "closed"
+	MaxAccountBytes   int64             `toml:"max_account_bytes"` // 0: the default
+	Registration      string            `toml:"registration"`      // "open" (default) or "closed"
 	Invitations       bool              `toml:"invitations"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
@@ -65,6 +68,7 @@ func defaultAuth() AuthConfig {
 		SigningAlgorithm:     apiconfig.DefaultSigningAlgorithm,
 		SigningRotation:      tomlfile.Duration(apiconfig.DefaultSigningRotation),
 		MaxSessions:          apiconfig.DefaultMaxSessions,
+		MaxAccountBytes:      state.DefaultMaxTenantBytes,
 		Registration:         "open",
 Passwords: true,
 		AuditRetention:       tomlfile.Duration(apiconfig.DefaultAuditRetention),
@@ -116,6 +120,7 @@ func (v *validator) auth() {
 	}
 	v.count("auth.credential_cache_bytes", a.CredentialCacheBytes, 4<<20, 1<<40)
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
+	v.count("auth.max_account_bytes", cmp.Or(a.MaxAccountBytes, state.DefaultMaxTenantBytes), 1<<20, 1<<40)
 	v.registration()
 if !a.Passwords && len(v.c.OAuth.Enabled()) == 0 && !v.kept {
 v.fail("auth.passwords", "false needs a sign-in provider: configure one in [oauth], or no user can sign in")
@@ -144,6 +149,7 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		SigningAlgorithm:     c.SigningAlgorithm,
 		SigningRotation:      c.SigningRotation.D(),
 		MaxSessions:          c.MaxSessions,
+		MaxAccountBytes:      c.MaxAccountBytes,
 		RegistrationClosed:   c.Registration == "closed",
 		Invitations:          c.Invitations,
 NoPasswords: !c.Passwords,

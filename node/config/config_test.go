@@ -314,6 +314,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"allowance that is not a number", "[limits]\nallowance = nan\n", 2, "limits.allowance: want 0.000001 to 0.1, not NaN"},
 		{"allowance as a text", "[limits]\nallowance = \"1%\"\n", 2, "limits.allowance: want a number, not"},
 		{"max_allowances", "[limits]\nmax_allowances = 0\n", 2, "limits.max_allowances: want 1024 to"},
+		{"max_account_bytes", "[auth]\nmax_account_bytes = 64\n", 2, "auth.max_account_bytes: want 1048576 to"},
 		{"max_quotas", "[limits]\nmax_quotas = 0\n", 2, "limits.max_quotas: want 1 to"},
 		{"token_ttl", "[auth]\ntoken_ttl = \"-1s\"\n", 2, "auth.token_ttl: want 1s to"},
 		{"refresh before token", "[auth]\ntoken_ttl = \"2h\"\nrefresh_ttl = \"1h\"\n", 3, "auth.refresh_ttl: 1h is not longer than auth.token_ttl"},

@@ -40,7 +40,7 @@ type LimitsConfig struct {
 	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // how long a request waits for other nodes to return units of a quota
 	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
 	MaxAllowances int               `toml:"max_allowances"` // for each node
-	MaxQuotas     int               `toml:"max_quotas"`     // records for each organization
+	MaxQuotas     int               `toml:"max_quotas"`     // records for each account or seller
 }
 
 // RuleConfig is one limit.

@@ -241,7 +241,7 @@ var metrics = []metric{
 	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
 	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in an overflow cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
 	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that found no room for a bucket: the customer had filled its part, or the overflow cells were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
-	{"sluice_limit_crowding_customers", kindGauge, "Customers who have no more room for buckets or debts on this node. sluice cluster status names them.", func(s *scrape, out *samples) {
+	{"sluice_limit_crowding_customers", kindGauge, "Customers who have no more room for buckets, debts or quotas on this node. sluice cluster status names them.", func(s *scrape, out *samples) {
 		if s.limit != nil {
 			out.add("", "", float64(len(s.limit.Crowding())))
 		}

@@ -120,7 +120,7 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 	}
 	c.index++
 	switch cmd.(type) {
-	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.AddKeyUses, state.PruneUsage, state.SyncQuotas:
+	case state.AppendAudit, state.RecordKeyUse, state.AddUsage, state.AddKeyUses, state.PruneUsage, state.PruneEnded, state.SyncQuotas:
 	default:
 		c.changes++
 	}
@@ -170,6 +170,9 @@ func (c *Cluster) Prunes() []state.Prune {
 	defer c.mu.Unlock()
 	return slices.Clone(c.prunes)
 }
+
+// Size returns the bytes of all records, except those of some kinds.
+func (c *Cluster) Size(except ...record.Kind) int { return c.store.Size(except...) }
 
 // Index returns the number of log entries, retries included.
 func (c *Cluster) Index() uint64 {

@@ -170,9 +170,13 @@ func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &state.Idempotency{
+	record := &state.Idempotency{
 		Scope: o.scope[:], Fingerprint: o.fingerprint, Status: status, SealedBody: sealed, CreatedAt: o.call.Now.UnixMilli(),
-	}, nil
+	}
+	if o.store.state.Level() >= state.TenantLevel {
+		record.OrganizationID = o.call.Principal.OrganizationID
+	}
+	return record, nil
 }
 
 func (o *Once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }

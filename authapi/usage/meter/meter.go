@@ -51,8 +51,8 @@ type Use struct {
 // shards is high enough that a shard's index grows in a fraction of a millisecond, with a million keys in use.
 const shards = 64
 
-// If the journal has CrowdedJournal bytes, an organization with more than fairShare bytes in the open batch gets no new entries.
-// Its requests are summed up under state.UsageOther. So one organization cannot fill the journal for the others.
+// If the journal has CrowdedJournal bytes, a tenant with more than fairShare bytes in the open batch gets no new entries.
+// Its requests are summed up under state.UsageOther. So one tenant cannot fill the journal for the others.
 const (
 	CrowdedJournal = MaxJournal / 4 * 3
 	fairShare      = 1 << 20

@@ -25,6 +25,7 @@ type Request struct {
 	Who
 	Outcome    int // an index of state.UsageCounts
 	Use        Use
+	Tenant     uint32 // the limiter's number for the account; if it is 0, the organization counts for itself
 	Route, Tag string
 	Units      int64 // the route's cost, if the request spent quotas
 	Charges    []Charge
@@ -92,9 +93,10 @@ type writer struct {
 	index         *index
 	buffer        []byte
 	hash          uint32 // of the subject
-	seconds, hour int64  // of the request, and the beginning of its hour
-	labeled       bool   // the cluster's level allows labels
-	summed        bool   // an entry is that of state.UsageOther
+	tenant        uint32
+	seconds, hour int64 // of the request, and the beginning of its hour
+	labeled       bool  // the cluster's level allows labels
+	summed        bool  // an entry is that of state.UsageOther
 }
 
 type labels = state.UsageLabels[string]
@@ -113,7 +115,7 @@ func appendName(b []byte, hour int64, who *Who, l *labels) []byte {
 
 // write counts a request in a batch, and reports whether all of it had room. The caller holds s.mu.
 func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now time.Time) bool {
-	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, seconds: secondsOf(now), labeled: m.labeled()}
+	w := writer{meter: m, tail: t, index: x, buffer: s.name[:0], hash: hash, tenant: r.Tenant, seconds: secondsOf(now), labeled: m.labeled()}
 	w.hour = w.seconds - w.seconds%3600
 	var l labels
 	if w.labeled {
@@ -179,7 +181,7 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 			return j.guarded(at)
 		}
 	}
-	share := w.meter.share(who.Organization)
+	share := w.meter.share(w.tenant, who.Organization)
 	tooLong := len(name) > state.MaxLabeledUsageName || !w.labeled && len(name) > state.MaxUsageName
 	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= CrowdedJournal && share.Load() >= fairShare) {
 		w.summed = true
@@ -204,8 +206,11 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 	return e
 }
 
-// share returns the bytes that an organization has in the open batch.
-func (m *Meter) share(organization string) *atomic.Int64 {
+// share returns the bytes that a tenant has in the open batch.
+func (m *Meter) share(tenant uint32, organization string) *atomic.Int64 {
+	if tenant != 0 {
+		return &m.shares[tenant%uint32(len(m.shares))]
+	}
 	return &m.shares[maphash.String(m.seed, organization)%uint64(len(m.shares))]
 }
 

@@ -105,7 +105,7 @@ func TestDraft_CountsOnce(t *testing.T) {
 func TestRecord_OneOrganizationCannotFillTheJournal(t *testing.T) {
 	t.Parallel()
 	m, flood, quiet := atLevel(t, 5), Who{"org_flood", strings.Repeat("x", 800), "key_a"}, sender(1)
-	for m.share(quiet.Organization) == m.share(flood.Organization) {
+	for m.share(0, quiet.Organization) == m.share(0, flood.Organization) {
 		quiet.Organization += "x"
 	}
 	send := func(from int) {

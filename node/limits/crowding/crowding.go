@@ -77,6 +77,7 @@ type room struct {
 	Tenant  limiter.Tenant `cbor:"1,keyasint"`
 	Buckets int            `cbor:"2,keyasint"`
 	Debts   int            `cbor:"3,keyasint"`
+	Quotas  int            `cbor:"6,keyasint,omitempty"`
 	// Issuer and Name are set if the customer belongs to another issuer, and the node has one of its tokens in its cache.
 	Issuer string `cbor:"4,keyasint,omitempty"`
 	Name   string `cbor:"5,keyasint,omitempty"`
@@ -90,7 +91,7 @@ func (s *Service) serveRooms(context.Context, string, struct{}) (rooms []room, e
 	}
 	list := l.Crowding()
 	for _, c := range list[:min(len(list), maxCustomers)] {
-		r := room{Tenant: c.Tenant, Buckets: c.Buckets, Debts: c.Debts}
+		r := room{Tenant: c.Tenant, Buckets: c.Buckets, Debts: c.Debts, Quotas: c.Quotas}
 		r.Issuer, r.Name = s.cfg.API().ForeignCustomer(c.Tenant)
 		rooms = append(rooms, r)
 	}
@@ -109,12 +110,13 @@ func (s *Service) Survey(ctx context.Context, members []datadir.Member) []admina
 				rooms = append(rooms, r)
 			} else {
 				o := &rooms[i]
+				o.Quotas = max(o.Quotas, r.Quotas)
 				o.Buckets, o.Debts, o.Issuer, o.Name = max(o.Buckets, r.Buckets), max(o.Debts, r.Debts), cmp.Or(o.Issuer, r.Issuer), cmp.Or(o.Name, r.Name)
 			}
 		}
 	}
 	slices.SortFunc(rooms, func(a, b room) int {
-		return cmp.Or(cmp.Compare(b.Buckets+b.Debts, a.Buckets+a.Debts), cmp.Compare(a.Tenant, b.Tenant))
+		return cmp.Or(cmp.Compare(b.Buckets+b.Debts+b.Quotas, a.Buckets+a.Debts+a.Quotas), cmp.Compare(a.Tenant, b.Tenant))
 	})
 	rooms = rooms[:min(len(rooms), maxCustomers)]
 	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
@@ -122,7 +124,9 @@ func (s *Service) Survey(ctx context.Context, members []datadir.Member) []admina
 	list := []adminapi.Crowding{}
 	for i, customer := range s.customers(ctx, rooms) {
 		r := rooms[i]
-		list = append(list, adminapi.Crowding{Customer: customer, Buckets: r.Buckets, Debts: r.Debts, Nodes: slices.Sorted(slices.Values(nodes[r.Tenant]))})
+		list = append(list, adminapi.Crowding{
+			Customer: customer, Buckets: r.Buckets, Debts: r.Debts, Quotas: r.Quotas, Nodes: slices.Sorted(slices.Values(nodes[r.Tenant])),
+		})
 	}
 	return list
 }
@@ -149,12 +153,12 @@ func (s *Service) warn(ctx context.Context, lastSeen map[limiter.Tenant]time.Tim
 	list := s.cfg.Limits.Limiter().Crowding()
 	for _, c := range list[:min(len(list), maxCustomers)] {
 		if lastSeen[c.Tenant].IsZero() {
-			fresh = append(fresh, room{Tenant: c.Tenant, Buckets: c.Buckets, Debts: c.Debts})
+			fresh = append(fresh, room{Tenant: c.Tenant, Buckets: c.Buckets, Debts: c.Debts, Quotas: c.Quotas})
 		}
 		lastSeen[c.Tenant] = now
 	}
 	for i, customer := range s.customers(ctx, fresh) {
-		s.cfg.Log.Warn("a customer has filled its room for buckets or debts; see sluice cluster status",
-			"customer", customer.ID, "buckets", fresh[i].Buckets, "debts", fresh[i].Debts)
+		s.cfg.Log.Warn("a customer has filled its room for buckets, debts or quotas; see sluice cluster status",
+			"customer", customer.ID, "buckets", fresh[i].Buckets, "debts", fresh[i].Debts, "quotas", fresh[i].Quotas)
 	}
 }

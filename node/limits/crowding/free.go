@@ -98,7 +98,7 @@ func (s *Service) resolve(subject string) (target, error) {
 	t, id := target{kind: cluster.KindUser}, user.ID
 	switch {
 	case org != nil:
-		if id = policy.CustomerOf(org); id == org.ID {
+		if id = org.Tenant(); id == org.ID {
 			t.kind, t.organization = cluster.KindOrganization, org.ID
 		}
 	case isNotFound(userErr):

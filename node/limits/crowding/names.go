@@ -65,7 +65,7 @@ func (s *Service) search(tenants []limiter.Tenant) found {
 			return nil
 		}
 		for i := range page {
-			id := policy.CustomerOf(&page[i])
+			id := page[i].Tenant()
 			t := policy.TenantOf(s.cfg.Limits, id)
 			if c, wanted := result[t]; wanted {
 				if c.ID == "" {
