@@ -207,6 +207,9 @@ func startConfigured(ctx context.Context, p *plan, dir string, cfg local.Cluster
 		return nil, err
 	}
 	cfg.Program, cfg.Dir, cfg.Variables = program, filepath.Join(dir, "dev"), append(os.Environ(), cfg.Variables...)
+	if p.scenario == createKey { // a round creates more keys than an account has room for
+		cfg.Variables = append(cfg.Variables, "SLUICE_AUTH__MAX_ACCOUNT_BYTES=1000000000000")
+	}
 	c, err := local.StartCluster(ctx, cfg)
 	if err != nil {
 		return nil, err
