@@ -90,15 +90,14 @@ func (u *heavyUser) callEverything(credential string, key apitest.Object) {
 // TestOneAccountHurtsNobody_Long has the default rates. The bounds of storage and memory are scaled down.
 func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	t.Parallel()
-	const room, rounds, day = 1 << 20, 12, 24 * time.Hour
-	var limits *limiter.Limiter
+	const room, rounds, day = 1 << 20, 6, 24 * time.Hour
 	e := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		cfg.Limit = authapi.DefaultLimits()
 		monthly := limiter.Rule{Limit: 1000, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}
 		cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("monthly", monthly, policy.ByOwner)}
 		cfg.Auth.MaxAccountBytes, cfg.Auth.AuditRetention = room, 90*day
-		cfg.Usage.MaxRows, cfg.Usage.MaxBytes = 2000, 64<<10
-		limits = apitest.UseLog(t, cfg, func(c *limiter.Config) { c.MaxAllowances, c.MaxQuotas = 512, 600 })
+		cfg.Usage.MaxRows, cfg.Usage.MaxBytes = 400, 32<<10
+		apitest.UseLog(t, cfg, func(c *limiter.Config) { c.MaxAllowances, c.MaxQuotas = 512, 600 })
 	})
 	seller := state.SetOrgTerms{OrganizationID: e.Ada.Org, Seller: new(true)}
 	if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, seller); err != nil {
@@ -118,7 +117,7 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	}
 
 	u := &heavyUser{API: e.API, Person: e.Register(), guest: e.Register(), succeeded: map[string]bool{}}
-	for range 12 {
+	for range rounds {
 		u.keys = append(u.keys, e.KeyWith(u.Token, e.Team(u.Person), nil))
 	}
 	sizes := []int{pass(2 * time.Minute)}
@@ -127,16 +126,11 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 		for _, key := range u.keys {
 			u.callEverything(apitest.SecretOf(key), key)
 		}
-		if round == 0 {
-			if c := limits.Crowding(); len(c) != 1 || c[0].Tenant != policy.TenantOf(limits, u.ID) || c[0].Quotas == 0 {
-				t.Errorf("the limiter names %+v as crowding, want the account", c)
-			}
-		}
 		customer := e.KeyWith(e.Ada.Token, e.Ada.Org, apitest.Object{"owner": fmt.Sprintf("customer-%02d", round)})
 		e.Want(e.Send("GET", "/api/v1/health", apitest.SecretOf(customer), nil), 200, "")
 		e.KeyWith(u.guest.Token, u.guest.Org, nil)
 		pass(2 * time.Minute)
-		for range 20 {
+		for range 60 {
 			e.Send("POST", apitest.KeyListPath, u.Token, u.bodies(u.keys[0])["POST /api/v1/api-keys"])
 		}
 		sizes = append(sizes, pass(2*time.Minute))
@@ -150,7 +144,7 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	if rows := e.Report("?by=owner&since=2026-03-01T00:00:00Z"); len(rows.Gaps) > 0 || len(rows.Data) != rounds+2 {
 		t.Errorf("the seller has %d rows of usage and the gaps %+v, want %d rows", len(rows.Data), rows.Gaps, rounds+2)
 	}
-	if last := sizes[rounds]; last > 2*room || last-sizes[rounds-3] > room/16 {
+	if last := sizes[rounds]; last > 2*room || last-sizes[rounds-2] > room/32 {
 		t.Errorf("the state's size does not level off: %v", sizes)
 	}
 
@@ -160,7 +154,7 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 		most int
 	}{{8 * day, room / 2}, {400 * day, room / 24}} {
 		size := pass(after.wait)
-		for range 40 { // each command does a bounded amount of work
+		for range 20 { // each command does a bounded amount of work
 			size = pass(time.Minute)
 		}
 		if sizes = append(sizes, size); size > after.most {

@@ -29,7 +29,7 @@ func (l *Limiter) Crowding() []TenantRoom {
 	debts, crowding := l.collector.Debts.ByTenant()
 	var quotas map[Tenant]int
 	if l.quotas.node != nil {
-		quotas = l.quotas.node.Crowding()
+		quotas = l.quotas.node.Crowding(l.instant())
 	}
 	var list []TenantRoom
 	for _, tenant := range slices.Concat(l.ledger.Room.Crowding(crowdingTenants), crowding, slices.Collect(maps.Keys(quotas))) {

@@ -110,6 +110,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.epoch.Store(1)
 	n.sentAt.Store(rule.Forever)
 	n.tidiedAt, n.tenants.byID = t.Mono, map[tenantID]*tenant{}
+	n.tenants.refusedAt = map[rule.Tenant]int64{}
 	var refunds []*fileRecord
 	for _, page := range c.File.Pages {
 		for _, s := range page.fileRecords() {

@@ -43,6 +43,8 @@ type tenants struct {
 	free    []*fileRecord
 	turns   [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
 	removed int                   // the entries that were removed while they were queued, since the last dropRemoved
+	// refusedAt says when an account last lacked room, in monotonic nanoseconds.
+	refusedAt map[rule.Tenant]int64
 }
 
 // tenantID is the Tenant of a charge, which all organizations of an account share. If the charge has none, or no request has used
@@ -101,17 +103,17 @@ func (ts *tenants) claim(t rule.Instant, e *entry, account rule.Tenant) {
 	e.tenant = ts.countIn(t, tenantOf(account, e.id))
 }
 
-// Crowding returns how many entries each account has that has filled its room, or nearly so.
-func (n *Node) Crowding() map[rule.Tenant]int {
-	crowding, room := map[rule.Tenant]int{}, int64(n.MaxAllowances-n.Len())
-	if !n.crowded(int64(n.Len())) {
-		return crowding
-	}
-	n.tenants.mu.Lock()
-	defer n.tenants.mu.Unlock()
-	for id, owner := range n.tenants.byID {
-		if entries := owner.entries.Load(); id.account != 0 && entries >= (fairShare-1)*room {
-			crowding[id.account] = int(entries)
+// Crowding returns the entries of each account that has just been refused because it has filled its room. An account whose entries
+// are only evicted is not listed, because its requests pass.
+func (n *Node) Crowding(t rule.Instant) map[rule.Tenant]int {
+	ts, crowding := &n.tenants, map[rule.Tenant]int{}
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	for account, refusedAt := range ts.refusedAt {
+		if owner := ts.byID[tenantID{account: account}]; owner != nil && t.Mono-refusedAt < int64(time.Minute) {
+			crowding[account] = int(owner.entries.Load())
+		} else {
+			delete(ts.refusedAt, account)
 		}
 	}
 	return crowding
@@ -129,6 +131,9 @@ func (n *Node) admit(t rule.Instant, e *entry, account rule.Tenant, isNew, admit
 	switch owner := ts.byID[tenantOf(account, e.id)]; {
 	case admitted:
 	case room <= 0 || owner != nil && owner.entries.Load() >= fairShare*room:
+		if owner != nil && account != 0 {
+			ts.refusedAt[account] = t.Mono
+		}
 		return rule.Refused, rule.ReasonRoom
 	case owner == nil || !isNew:
 	case n.isolated(t) && owner.paidUntil <= t.Mono: // the request needs no item

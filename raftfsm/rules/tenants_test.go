@@ -135,3 +135,28 @@ func TestPruneEnded_ErasesTextsThatNoKeyNeeds(t *testing.T) {
 	want("key_001", "name= from= uses=1 metadata=false")
 	want("key_002", "name= from= uses=1 metadata=false")
 }
+
+func TestTenant_OrganizationsShareRowsOfUsage(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.CreateOrg("org_seller", "a")
+	f.Must(state.SetOrgTerms{OrganizationID: "org_seller", Seller: new(true)})
+	for batch, test := range []struct {
+		org  string
+		rows int // with one for the sum of those that have no room
+	}{{"org_a", 1200}, {"org_2", 301}, {"org_b", 1200}, {"org_seller", 1200}} {
+		prefix := append(state.UsageDay(9), test.org+"\x00"...)
+		var w state.UsageWriter
+		for i := range 1200 {
+			w.Add(fmt.Appendf(nil, "%s\x00key_%04d", prefix, i), state.UsageCells{}.Append(0, state.UsageCounts{1}))
+		}
+		f.Must(state.AddUsage{Run: "a", Batch: uint64(batch + 1), Rows: w.Rows, MaxRows: 30_000})
+		rows, requests := 0, uint64(0)
+		err := f.View.EachUsage(prefix, func(_ state.UsageName, cells state.UsageCells) {
+			rows, requests = rows+1, requests+cells.Total()[0]
+		})
+		summed := fsmtest.Get[state.UsageRoom](t)(f.View.UsageRoom(9, test.org)).Summed
+		if err != nil || rows != test.rows || requests != 1200 || summed != (rows < 1200) {
+			t.Errorf("%s has %d requests in %d rows, summed = %t, %v; want %d rows", test.org, requests, rows, summed, err, test.rows)
+		}
+	}
+}

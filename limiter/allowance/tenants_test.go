@@ -1,0 +1,38 @@
+package allowance
+
+import (
+	"maps"
+	"strconv"
+	"testing"
+	"time"
+
+	"sluice/limiter/internal/rule"
+)
+
+func TestTenants_OrganizationsOfAnAccountShareItsRoom(t *testing.T) {
+	const heavy, other = 1, 2
+	c := newCrowd(t, 100, 128)
+	n := c.nodes[0]
+	passes := func(account rule.Tenant, organization int) bool {
+		id := rule.NewQuotaID(strconv.Itoa(organization), "day", c.rule, nil)
+		r := &Request{Charge: rule.Charge{Quota: id, Tenant: account, Rule: c.rule, Cost: 1}, Wake: make(chan struct{}, 1)}
+		n.Hold(c.now, r, true)
+		c.pass(time.Millisecond)
+		return r.Verdict.Outcome == rule.Admitted && n.Commit(c.now, r)
+	}
+	for organization := range 200 {
+		if got := passes(heavy, organization); got != (organization < 96) {
+			t.Fatalf("organization %d: admitted = %t; the account must get three quarters of the room", organization, got)
+		}
+	}
+	if !passes(other, 1000) {
+		t.Error("another account is refused")
+	}
+	if got := n.Crowding(c.now); !maps.Equal(got, map[rule.Tenant]int{heavy: 96}) {
+		t.Errorf("crowding: %v", got)
+	}
+	c.pass(time.Minute)
+	if got := n.Crowding(c.now); len(got) > 0 {
+		t.Errorf("crowding a minute after the last refusal: %v", got)
+	}
+}
