@@ -79,6 +79,8 @@ type attempt struct {
 	hold *policy.Hold
 	// stated is the cost that a service states, or 0.
 	stated int64
+	// trust says which limits take stated and hold.
+	trust policy.Trust
 	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
 	// failedKey is the key that was sent, if it is known but was not accepted.

@@ -114,6 +114,9 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 		return outside
 	}
 	c.Credential, c.Principal, c.noDraw, c.stated = cred, cred.Principal, q.NoDraw, q.Stated
+	if !q.Trusted {
+		c.trust = service.Payer.Trust()
+	}
 	if c.denial = q.permit(c); c.denial == nil && q.Hold > 0 {
 		c.hold = q.hold(c, service)
 	}

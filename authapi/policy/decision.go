@@ -24,14 +24,14 @@ type Request struct {
 	Route *route.CompiledRoute // nil if no configured route covers the request
 	Sent  *route.CompiledRoute // of the path as it came; Route may be that of another reading
 	From  netip.Addr
-	// Claimed means that the address is only the word of the payer's organization. A policy by address alone then has a separate
+	// Claimed means that the address is only the word of the payer's organization. A policy by address then has a separate
 	// bucket for it, or anybody could use up the limit of any address.
 	Claimed bool
 	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait.
 	NoDraw bool
 	// Proxied means that the gateway will see the answer. Only then does a policy take its advance.
 	Proxied bool
-	// Denied means that the request lacks a permission, so that it spends no quota.
+	// Denied means that the request lacks a permission, so that it spends no quota and no limit that others share.
 	Denied bool
 	// Serves means that the request is for an application, and not for Sluice's own API. Only then does it take slots and spend
 	// balances.
@@ -47,6 +47,8 @@ type Request struct {
 	Tag string
 	// Hold is nil unless a service will state the cost later. A request that is Denied has none.
 	Hold *Hold
+	// Trust says which buckets take Stated and Hold.
+	Trust Trust
 }
 
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
@@ -73,6 +75,8 @@ type Decision struct {
 	guard  int   // the position of the limit of guardUnpaid, or 0
 	// waived is a limit that the request does not spend even if it is in policies, or nil; see GatherService and addAddress.
 	waived *Limit
+	// routeCost is the cost before a service has raised it. Only GatherPayer sets it.
+	routeCost int64
 
 	set        *policySet  // nil: the layer's policy is alone
 	made       packedLimit // a limit that exists only for this request
@@ -144,7 +148,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 // The result is valid for the next free position.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
-	case !d.selects(p), d.skips(p), d.costsNothing(p):
+	case !d.selects(p), d.skips(p), d.costsNothing(p), d.protects(p):
 		return nil
 	case d.payer == nil:
 		return p
@@ -204,6 +208,7 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 
 // GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
+	d.routeCost = cost
 	set := p.group.routes[d.Route.Slot()]
 	if d.Stated > 0 || d.Hold != nil {
 		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.selects(l) })

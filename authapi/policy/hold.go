@@ -20,7 +20,7 @@ type Hold struct {
 // holds reports whether the settlement of the request's hold states the cost under p. If the request has no policy with
 // a price, its quotas take the hold.
 func (d *Decision) holds(p *Limit, c *limiter.Charge) bool {
-	return d.Hold != nil && (p.hasPrice() || !d.priced && !c.Quota.IsZero() && !p.isSlots())
+	return d.Hold != nil && !d.distrusts(p) && (p.hasPrice() || !d.priced && !c.Quota.IsZero() && !p.isSlots())
 }
 
 // inLog reports whether the i-th charge is a part of the hold in the log. The log then ends it, and not the Admission.

@@ -287,7 +287,7 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 		from := len(b)
 		switch d {
 		case ByAddress:
-			if s.claimed && len(p.by) == 1 {
+			if s.claimed && p.ofNoAccount() {
 				b = append(b, s.organization...)
 			}
 			b = append(b, s.address...)

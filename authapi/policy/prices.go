@@ -47,7 +47,7 @@ func (d *Decision) fixedPrice(p *Limit, otherwise int64) int64 {
 
 // takesStated reports whether a service states the request's cost under p, now or when it settles a hold.
 func (d *Decision) takesStated(p *Limit) bool {
-	return (d.Stated > 0 || d.Hold != nil) && !d.Denied && (!d.priced || p.hasPrice())
+	return (d.Stated > 0 || d.Hold != nil) && !d.Denied && (!d.priced || p.hasPrice()) && !d.distrusts(p)
 }
 
 // costsNothing reports whether the request has a fixed price of 0 under p, which nothing can raise.
@@ -58,6 +58,8 @@ func (d *Decision) costsNothing(p *Limit) bool {
 // advance returns what p takes at admission. c has the route's cost.
 func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 	switch {
+	case d.distrusts(p):
+		return d.fixedPrice(p, d.routeCost)
 	case d.holds(p, c):
 		return max(d.Hold.Units, d.fixedPrice(p, 0))
 	case p.prices == nil && !p.IsBalance():

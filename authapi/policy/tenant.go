@@ -53,7 +53,7 @@ func (p *Payer) tenant() Tenant {
 func (p *Limit) tenant(s *subjectOf) Tenant {
 	var t Tenant
 	switch first := p.by[0]; { // they are in the order of dimensions
-	case first == ByOrganization, first == ByOwner, first == ByKey, first == ByAddress && s.claimed:
+	case first == ByOrganization, first == ByOwner, first == ByKey, s.claimed && p.ofNoAccount() && !p.common():
 		t.ID, t.Customer = s.organization, s.organizationTenant
 	case first == ByUser:
 		t.ID, t.Customer = s.user, s.userTenant

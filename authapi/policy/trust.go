@@ -1,0 +1,57 @@
+package policy
+
+import "slices"
+
+// Anybody can register, and then send forbidden requests or state costs for their own keys. This file keeps both away from the
+// buckets that other callers need.
+
+// Trust says which buckets take the cost or the hold that a service states. The others charge the route's cost, as if the
+// request had come directly.
+type Trust uint8
+
+const (
+	// TrustAll is for sellers and introspectors, whom an operator has chosen.
+	TrustAll Trust = iota
+	// TrustOrganization covers the buckets of the service's organization.
+	TrustOrganization
+	// TrustOwner covers the buckets of one owner and its keys.
+	TrustOwner
+)
+
+// Trust returns how far p is trusted as a service, unless it is an introspector.
+func (p *Payer) Trust() Trust {
+	switch {
+	case p.owner != "":
+		return TrustOwner
+	case p.seller:
+		return TrustAll
+	}
+	return TrustOrganization
+}
+
+// ofNoAccount reports whether p is a configured policy that counts only by route, address or both.
+func (p *Limit) ofNoAccount() bool {
+	return len(p.by) > 0 && (p.by[0] == ByRoute || p.by[0] == ByAddress) // they are in the order of dimensions
+}
+
+// ofAllOwners reports whether the owners of an organization share the buckets of p.
+func (p *Limit) ofAllOwners() bool { return p.ofOrganization() && !p.ofOwner() }
+
+// distrusts reports whether p ignores the cost or the hold that the service states.
+func (d *Decision) distrusts(p *Limit) bool {
+	switch {
+	case d.Trust == TrustAll, d.Stated == 0 && d.Hold == nil:
+		return false
+	case d.Trust == TrustOwner:
+		return p.ofNoAccount() || p.ofAllOwners()
+	}
+	return p.ofNoAccount() && (p.common() || !d.Claimed) // a claimed address has a bucket for each organization
+}
+
+// protects reports whether the request spends nothing under the configured policy p, because others share the bucket.
+func (d *Decision) protects(p *Limit) bool {
+	if !d.Denied {
+		return d.distrusts(p) && (p.isSlots() || d.routeCost == 0)
+	}
+	return p.common() || d.payer != nil && d.payer.owner != "" && p.ofAllOwners() && !slices.Contains(p.by, ByAddress)
+}
