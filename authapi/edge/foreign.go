@@ -21,10 +21,7 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 // Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the
 // service does not name it.
 func (c *Call) Asker(client netip.Addr) policy.Asker {
-	if client.IsValid() {
-		return policy.Asker{Addr: c.edge.acceptor.Untranslated(client)}
-	}
-	return policy.Asker{Addr: c.Client.Addr, Service: true}
+	return policy.Asker{Addr: c.edge.acceptor.Untranslated(client)}
 }
 
 // ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds

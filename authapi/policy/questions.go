@@ -12,29 +12,21 @@ import (
 // policyQuestions counts the tokens that an issuer was asked about and that were invalid. No configured policy can have this name.
 const policyQuestions = "issuer.invalid_tokens"
 
-// The lowest limits for invalid tokens. A service passes on the tokens of many clients, so its limit is larger.
-var (
-	clientQuestions  = limiter.Rule{Limit: 30, Window: 60, Algorithm: limiter.SlidingWindow}
-	serviceQuestions = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow}
-)
+// clientQuestions is the lowest limit for invalid tokens.
+var clientQuestions = limiter.Rule{Limit: 30, Window: 60, Algorithm: limiter.SlidingWindow}
 
-// Asker is who makes this node ask another issuer about a token. The zero value is an operator, who has no limit.
-type Asker struct {
-	Addr    netip.Addr
-	Service bool // Addr belongs to a service that does not say which of its clients sent the token
-}
+// Asker is who makes this node ask another issuer about a token. The zero value has no limit. It stands for an operator, and for a
+// service that does not name its client: one client's made-up tokens would otherwise shut out all its new users.
+type Asker struct{ Addr netip.Addr }
 
 // questionCharge returns one unit of an asker's limit. The limit is at least as generous as the anonymous limit.
 func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
-	rule, space := clientQuestions, policyQuestions
-	if by.Service {
-		rule, space = serviceQuestions, policyQuestions+".service"
-	}
+	rule := clientQuestions
 	if anonymous := set.policies.anonymous.Rule; moreGenerous(anonymous, rule) {
 		rule = anonymous
 	}
 	var buf [16]byte
-	return NewCharge(limits, space, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
+	return NewCharge(limits, policyQuestions, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
 
 // MayAskIssuer returns a 429 if the asker has used up its limit for invalid tokens. It spends nothing, so any number of valid
