@@ -24,7 +24,7 @@ func (s *Store) ForeignToken(set *policy.Set, raw []byte, hash [32]byte, by poli
 		}
 	}
 	t, err := s.issuers.Ask(raw, hash, now)
-	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked || errors.Is(err, issuer.ErrDeclined) {
+	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked && !refusal.Expired || errors.Is(err, issuer.ErrDeclined) {
 		set.CountInvalidToken(s.limits, by)
 	}
 	return t, err

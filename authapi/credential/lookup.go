@@ -43,6 +43,13 @@ func Invalid(detail string) *web.Problem {
 	return p
 }
 
+// ExpiredToken reports whether p refuses a genuine token because it has expired. That is no guess, so it spends no limit: clients
+// refresh a token only after a 401.
+func ExpiredToken(p *web.Problem) bool {
+	about := p.Concern()
+	return about != nil && about.Why == cluster.WhyExpired && about.Kind != cluster.KindKey
+}
+
 // failedKey is Invalid for a key that is known; why is for the audit log of its organization.
 func failedKey(k *state.APIKey, detail, why string) *web.Problem {
 	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(k.Owner, k.Env())

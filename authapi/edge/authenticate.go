@@ -58,11 +58,24 @@ if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 	if cred == nil {
 		c.denial = permit()
 		a.gatherAnonymous(c, c.target == nil || c.open, cost)
-		return cmp.Or(c.take(), c.denial)
+		if err = c.take(); errors.Is(err, policy.ErrRefused) && a.needsChallenge(c) {
+			return c.denial
+		}
+		return cmp.Or(err, c.denial)
 	}
 	c.Credential, c.Principal = cred, cred.Principal
 	c.denial = permit()
 	return cmp.Or(a.admit(c, cost), c.denial)
+}
+
+// needsChallenge reports whether a request without a credential gets its 401 even if its address has used up its limit. An
+// application's clients sign in only after a 401. A page whose session cookie has expired refreshes only after one.
+func (a *authenticator) needsChallenge(c *Call) bool {
+	p, denied := errors.AsType[*web.Problem](c.denial)
+	if !denied || p.Status != http.StatusUnauthorized {
+		return false
+	}
+	return c.route.Auth == AuthRule || a.sessionOf(c.Browser().RefreshCookie()) != ""
 }
 
 // admit spends cost from the limits of the request's credential.
@@ -127,10 +140,12 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 
 // refuse is the answer for a request whose credential findCredential did not accept.
 func (c *Call) refuse(err error) error {
-	var bad *web.Problem
-	if errors.As(err, &bad) && bad.Status == http.StatusTooManyRequests { // its issuer was not asked, so the token may be valid
+	switch bad, refused := errors.AsType[*web.Problem](err); {
+	case !refused:
+	case bad.Status == http.StatusTooManyRequests, // its issuer was not asked, so the token may be valid
+		credential.ExpiredToken(bad):
 		c.peekAddress()
-	} else if bad != nil {
+	default:
 		return c.reject(bad)
 	}
 	return err

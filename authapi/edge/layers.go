@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"crypto/sha256"
 	"slices"
 
 	"sluice/authapi/credential"
@@ -44,6 +45,11 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 		case LayerSignIn:
 			c.decide().GatherSignIn(open, cost)
 			return
+		case LayerManaging:
+			if id := a.revokedID(c); id != "" {
+				c.decide().GatherRenewal("revoke " + id) // a thief's refreshes must not use this bucket up
+				return
+			}
 		case LayerRenewal:
 			if session := a.renewedSession(c); session != "" {
 				c.decide().GatherRenewal(session)
@@ -66,10 +72,6 @@ func (c *Call) gatherAddress(open bool, cost int64) {
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the
 // token. Mistakes are the handler's to find.
 func (a *authenticator) renewedSession(c *Call) string {
-	keys, err := a.credentials.Secrets()
-	if err != nil {
-		return ""
-	}
 	var req RefreshRequest
 	if c.DecodeOptional(&req) != nil {
 		return ""
@@ -77,11 +79,43 @@ func (a *authenticator) renewedSession(c *Call) string {
 	if req.RefreshToken == "" {
 		req.RefreshToken = c.Browser().RefreshCookie()
 	}
-	token, ok := keys.Parse(req.RefreshToken)
+	return a.sessionOf(req.RefreshToken)
+}
+
+// sessionOf returns the session of a refresh token, "" if this cluster did not make the token.
+func (a *authenticator) sessionOf(refreshToken string) string {
+	keys, err := a.credentials.Secrets()
+	if err != nil {
+		return ""
+	}
+	token, ok := keys.Parse(refreshToken)
 	if !ok {
 		return ""
 	}
 	return token.SessionID()
+}
+
+// revokedID returns the session or the key whose genuine token a request to /oauth2/revoke names. Otherwise it returns "".
+func (a *authenticator) revokedID(c *Call) string {
+	if !c.route.OAuth || c.route.Auth != AuthNone {
+		return ""
+	}
+	form, err := c.DecodeForm()
+	if err != nil {
+		return ""
+	}
+	token := []byte(form["token"])
+	switch id, err := a.credentials.Identify(token, sha256.Sum256(token), c.Now); {
+	case err != nil:
+	case id.Kind == credential.KindRefresh:
+		return id.Refresh.SessionID()
+	case id.Kind == credential.KindKey && id.Key.Key.RevokedAt == 0:
+		return id.Key.Key.ID
+	case id.Kind == credential.KindAccess:
+		claims, _ := a.credentials.Tokens().Verify(token, c.Now) // a token that is not genuine has no claims
+		return claims.SessionID
+	}
+	return ""
 }
 
 // RefreshRequest is the body of a renewal. The edge reads it too, because a renewal counts against its session.

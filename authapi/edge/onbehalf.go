@@ -88,7 +88,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 // reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil {
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || credential.ExpiredToken(bad) {
 		return q.Failure
 	}
 	c.noteFailedKey(bad)

@@ -344,7 +344,7 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 		return true
 	case caller.IsTest() && q.environment() == credential.EnvLive:
 		return true
-	case q.Trusted:
+	case q.Trusted, refused && credential.ExpiredToken(bad): // a token shows its expiry to whoever holds it
 		return false
 	case q.Credential != nil:
 		p := q.Credential.Principal
