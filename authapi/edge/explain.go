@@ -2,6 +2,7 @@ package edge
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -31,6 +32,11 @@ type CredentialReport struct {
 	Limit         int64          `json:"limit,omitempty"`
 	WindowSeconds int64          `json:"window_seconds,omitempty"`
 	Rules         []RuleReport   `json:"rules,omitempty"`
+	Plan          string         `json:"plan,omitempty"`
+
+	// Only a token of another issuer has these.
+	Headers map[string]string `json:"headers,omitempty"`
+	LeftOut []string          `json:"left_out,omitempty"`
 }
 
 // RuleReport is the result of checking a credential against one rule of a route.
@@ -64,10 +70,17 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
 		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
-		Owner: p.Owner, Networks: slices.Clone(cred.Networks()),
+		Owner: p.Owner, Networks: slices.Clone(cred.Networks()), Plan: cred.Payer.PlanName(),
 	}
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID
+		report.Headers, report.LeftOut = map[string]string{}, slices.Compact(slices.Sorted(slices.Values(t.LeftOut)))
+		for _, h := range t.Headers() {
+			report.Headers[h.Name] = h.Value
+		}
+		if len(t.Plans) > 0 && report.Plan == "" {
+			report.LeftOut = append(report.LeftOut, fmt.Sprintf("no configured plan is among %q", t.Plans))
+		}
 	} else if cred.Role != "" {
 		report.Scopes = set.ScopesOfRole(cred.Role)
 	}

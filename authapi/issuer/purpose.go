@@ -89,13 +89,6 @@ func (s *Settings) meets(name string, claim value) bool {
 	if text, ok := claim.text(); ok && (name == "scope" || name == "scp") {
 		return fits(text) || slices.ContainsFunc(strings.Split(text, " "), fits)
 	}
-	if o, ok := readObject(nil, string(claim)); ok {
-		return slices.ContainsFunc(o, func(m member) bool { return fits(m.name) })
-	}
-	for item := range claim.items {
-		if text, ok := item.scalar(); ok && fits(text) {
-			return true
-		}
-	}
-	return false
+	list, _ := claim.values()
+	return slices.ContainsFunc(list, fits)
 }

@@ -14,8 +14,6 @@ import (
 const (
 	// MaxName is the longest issuer, subject, organization or token id, in bytes.
 	MaxName = 512
-	// maxHeaderValue is the longest claim that is passed on in a header, in bytes.
-	maxHeaderValue = 8 << 10
 	// maxAhead is how far nbf and iat may be in the future, because clocks differ. exp has no leeway.
 	maxAhead = time.Minute
 	// maxSeconds is the end of the year 9999.
@@ -33,6 +31,7 @@ type Token struct {
 	Plans           []string // the values of the plan claim
 	ExpiresAt       int64    // Unix milliseconds; 0 for an opaque token without exp
 	ValidTo         int64    // until when the result may be cached, in Unix milliseconds, exclusive
+	LeftOut         []string // says which claims could not be used in full, and why
 
 	headers []web.HeaderPair
 	hash    [32]byte
@@ -45,6 +44,9 @@ func (t *Token) Withdrawn() bool { return t.entry.replaced.Load() || t.key != ni
 
 // Opaque reports whether the token was checked by introspection.
 func (t *Token) Opaque() bool { return t.key == nil }
+
+// Headers returns the headers that the token's claims fill. The caller must not change them.
+func (t *Token) Headers() []web.HeaderPair { return t.headers }
 
 // Header returns the claim for a header with a canonical name, or "".
 func (t *Token) Header(name string) string {
@@ -70,13 +72,11 @@ func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) 
 		return nil, err
 	}
 	t.readScopes(claims)
-	for item := range claims.find(e.Claims.Plan).items {
-		if plan, ok := item.scalar(); ok {
-			t.Plans = append(t.Plans, strings.Clone(plan))
-		}
+	for _, plan := range t.valuesOf(e.Claims.Plan, claims.find(e.Claims.Plan)) {
+		t.Plans = append(t.Plans, strings.Clone(plan))
 	}
 	for name, claim := range e.Headers {
-		t.headers = append(t.headers, web.HeaderPair{Name: name, Value: headerValue(claims.find(claim))})
+		t.headers = append(t.headers, web.HeaderPair{Name: name, Value: t.headerValue(claims, claim)})
 	}
 	return t, nil
 }
@@ -115,7 +115,7 @@ func (t *Token) readNames(claims object) error {
 	}
 	user := claims.find(userClaim)
 	subject, ok := user.scalar()
-	organization := onlyName(claims.find(names.Organization))
+	organization := t.onlyValue(claims, names.Organization)
 	switch {
 	case user.absent():
 		return refuse("the token has no %s claim, which names the user (claims.user), and does not name a machine (claims.machine)", names.User)
@@ -129,7 +129,7 @@ func (t *Token) readNames(claims object) error {
 	case len(organization) == ownIDLen && ownID(strings.ToLower(organization)):
 		return refuse("the token's %s claim has the form of this server's own ids", names.Organization)
 	}
-	t.Subject, t.Organization = strings.Clone(subject), strings.Clone(organization)
+	t.Subject, t.Organization = strings.Clone(subject), organization
 	if id, ok := claims.get("jti").scalar(); ok && PlainName(id) {
 		t.ID = strings.Clone(id)
 	}
@@ -140,24 +140,6 @@ func (t *Token) readNames(claims object) error {
 func (c *Claims) isMachine(claims object) bool {
 	machine, subject := claims.find(c.Machine), claims.get("sub")
 	return !machine.absent() && claims.find(c.User).absent() && claims.get("username").absent() && (subject.absent() || subject == machine)
-}
-
-// onlyName returns a text, or the only name in a list or an object, as Keycloak writes organizations. Several names yield "".
-func onlyName(v value) (name string) {
-	if v != "" && v[0] == '{' {
-		if o, ok := readObject(nil, string(v)); ok && len(o) == 1 {
-			return o[0].name
-		}
-	}
-	count := 0
-	for item := range v.items {
-		name, _ = item.scalar()
-		count++
-	}
-	if count != 1 {
-		return ""
-	}
-	return name
 }
 
 const ownIDLen = len("usr_") + 26
@@ -184,48 +166,4 @@ func printable(text string) bool {
 		}
 	}
 	return true
-}
-
-// readScopes splits a text at its spaces. An element of a list is never split: the group "not admin" must not grant "admin".
-func (t *Token) readScopes(claims object) {
-	scopes, seen := make([]string, 0, 32), map[string]bool{}
-	add := func(scope string) {
-		if web.ScopeToken(scope) && !seen[scope] {
-			scopes, seen[scope] = append(scopes, scope), true
-		}
-	}
-	for _, name := range t.entry.Claims.Scopes {
-		claim := claims.find(name)
-		if text, ok := claim.text(); ok {
-			for scope := range strings.SplitSeq(text, " ") {
-				add(scope)
-			}
-			continue
-		}
-		for item := range claim.items {
-			scope, _ := item.text()
-			add(scope)
-		}
-	}
-	if len(scopes) == 0 {
-		return
-	}
-	if t.ScopeText = strings.Join(scopes, " "); len(scopes) == 1 {
-		t.ScopeText = strings.Clone(t.ScopeText)
-	}
-	t.Scopes = strings.Split(t.ScopeText, " ")
-}
-
-// headerValue joins the elements of a list with commas. It leaves out what a header cannot carry, and elements that would be read as two.
-func headerValue(v value) string {
-	var parts []string
-	for item := range v.items {
-		if text, ok := item.scalar(); ok && printable(text) && (v[0] != '[' || !strings.Contains(text, ",")) {
-			parts = append(parts, text)
-		}
-	}
-	if text := strings.Join(parts, ","); len(text) <= maxHeaderValue {
-		return strings.Clone(text)
-	}
-	return ""
 }

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -60,11 +62,17 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 	for _, row := range [][2]string{
 		{"valid", r.Method}, {"issuer", cmp.Or(r.Issuer, "this cluster")}, {"user", r.User}, {"key", r.KeyID}, {"organization", r.Organization},
 		{"role", r.Role}, {"token id", r.TokenID}, {"scopes", shell.OrDash(strings.Join(r.Scopes, " "))}, {"expires", shell.OrDash(shell.TextOf(r.ExpiresAt))},
-		{"limit", fmt.Sprintf("%d in %d s", r.Limit, r.WindowSeconds)},
+		{"owner", r.Owner}, {"plan", r.Plan}, {"limit", fmt.Sprintf("%d in %d s", r.Limit, r.WindowSeconds)},
 	} {
 		if row[1] != "" {
 			fmt.Fprintf(table, "%s\t%s\n", row[0], row[1])
 		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
+		fmt.Fprintf(table, "header\t%s: %s\n", name, r.Headers[name])
+	}
+	for _, why := range r.LeftOut {
+		fmt.Fprintf(table, "left out\t%s\n", why)
 	}
 	if len(r.Rules) > 0 {
 		fmt.Fprint(table, "\nROUTE\tMETHODS\tPASSES\n")
