@@ -44,21 +44,29 @@ type Keys []*key
 // ReadKeys returns the signature keys of a JWKS. It skips other keys, as section 5 requires. A set without a usable key is not an
 // error: its issuer has withdrawn all keys.
 func ReadKeys(document []byte) (Keys, error) {
+	keys, _, err := readKeys(document)
+	return keys, err
+}
+
+// readKeys is ReadKeys, and also returns why each other key was skipped, by the key's id.
+func readKeys(document []byte) (keys Keys, skipped map[string]string, err error) {
 	var set struct{ Keys json.RawMessage }
 	if err := json.Unmarshal(document, &set); err != nil {
-		return nil, fmt.Errorf("decode key set: %w", err)
+		return nil, nil, fmt.Errorf("decode key set: %w", err)
 	}
 	var list []json.RawMessage // null is a list without keys: issuers in Go write that
 	if json.Unmarshal(set.Keys, &list) != nil {
-		return nil, errors.New(`the key set has no list named "keys"`)
+		return nil, nil, errors.New(`the key set has no list named "keys"`)
 	}
-	var keys Keys
+	skipped = map[string]string{}
 	for _, raw := range list {
-		if k := readKey(raw); k != nil {
+		if k, flaw := readKey(raw); flaw == "" {
 			keys = append(keys, k)
+		} else {
+			skipped[k.id] = flaw
 		}
 	}
-	return keys, nil
+	return keys, skipped, nil
 }
 
 // Verify checks only the signature of a JWT. It returns the algorithm and the undecoded claims. The error is ErrMustAsk if the token
@@ -100,33 +108,44 @@ func (keys Keys) try(s *signed) (*key, error) {
 	return nil, refuse("the token's signature is not valid")
 }
 
-// readKey returns nil for a key that must not verify tokens.
-func readKey(raw []byte) *key {
+// toBase64URL accepts the standard alphabet and padding, which some issuers use although RFC 7518 does not allow them.
+var toBase64URL = strings.NewReplacer("+", "-", "/", "_", "=", "")
+
+// readKey decodes one key of a set. If flaw is not empty, it says why the key must not verify tokens.
+func readKey(raw []byte) (k *key, flaw string) {
 	var in struct {
 		Kid, Use, Alg, Kty, Crv, N, E, X, Y, D string
 		Operations                             []string `json:"key_ops"`
 	}
-	if json.Unmarshal(raw, &in) != nil || in.D != "" || in.Use != "" && in.Use != "sig" || len(in.Operations) > 0 && !slices.Contains(in.Operations, "verify") {
-		return nil
+	err := json.Unmarshal(raw, &in)
+	k = &key{id: in.Kid}
+	switch {
+	case err != nil:
+		return k, "one of its members has the wrong type"
+	case in.D != "":
+		return k, "its private part is published"
+	case in.Use != "" && in.Use != "sig", len(in.Operations) > 0 && !slices.Contains(in.Operations, "verify"):
+		return k, "its use or key_ops does not allow signatures"
 	}
 	// The library gets only the public parameters. It would refuse a key for a flaw in its certificate, which is not used.
 	parameters := map[string]string{}
 	for name, text := range map[string]string{"kty": in.Kty, "crv": in.Crv, "n": in.N, "e": in.E, "x": in.X, "y": in.Y} {
 		if text != "" {
-			parameters[name] = strings.TrimRight(text, "=")
+			parameters[name] = toBase64URL.Replace(text)
 		}
 	}
 	material, err := json.Marshal(parameters)
 	var decoded jose.JSONWebKey
 	if err != nil || decoded.UnmarshalJSON(material) != nil {
-		return nil
+		return k, "its type is not supported, or its parameters are malformed"
 	}
-	k := &key{id: in.Kid, material: string(material), public: decoded.Key}
+	k.material, k.public = string(material), decoded.Key
 	switch public := decoded.Key.(type) {
 	case *rsa.PublicKey:
-		if bits := public.N.BitLen(); bits >= minRSABits && bits <= maxRSABits {
-			k.algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}
+		if bits := public.N.BitLen(); bits < minRSABits || bits > maxRSABits {
+			return k, fmt.Sprintf("it has %d bits, and needs %d to %d", bits, minRSABits, maxRSABits)
 		}
+		k.algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}
 	case *ecdsa.PublicKey:
 		k.algorithms = map[string][]string{"P-256": {"ES256"}, "P-384": {"ES384"}, "P-521": {"ES512"}}[in.Crv]
 	case ed25519.PublicKey:
@@ -135,7 +154,7 @@ func readKey(raw []byte) *key {
 		}
 	}
 	if k.algorithms = slices.DeleteFunc(k.algorithms, func(name string) bool { return in.Alg != "" && methods[name] != methods[in.Alg] }); len(k.algorithms) == 0 {
-		return nil
+		return k, "it fits no supported algorithm"
 	}
-	return k
+	return k, ""
 }

@@ -46,6 +46,7 @@ type keySet struct {
 	stop      context.CancelFunc
 
 	keys                    atomic.Pointer[Keys]
+	skipped                 atomic.Pointer[map[string]string] // see readKeys
 	fetchedAt               atomic.Int64
 	waiting                 atomic.Int64
 	fetches, introspections outcomes
@@ -82,6 +83,7 @@ func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1),
 	}
 	ks.keys.Store(new(Keys))
+	ks.skipped.Store(new(map[string]string))
 	ks.beginLocked()
 	if cfg.Dir != "" {
 		ks.file = filepath.Join(cfg.Dir, fmt.Sprintf("%x.json", sha256.Sum256([]byte(s.Issuer+"\n"+s.JWKSURL))))
@@ -116,6 +118,9 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	refusal := refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
 	if s.keyID == "" {
 		refusal = refuse("the token names no key (kid), and its signature fits no key of its issuer")
+	}
+	if flaw := (*ks.skipped.Load())[s.keyID]; flaw != "" {
+		refusal = refuse("the issuer lists the key %.100q, but it cannot be used: %s", s.keyID, flaw)
 	}
 	refusal.Unasked = !asked
 	return nil, refusal
@@ -303,7 +308,7 @@ func (ks *keySet) send(req *http.Request) ([]byte, error) {
 
 // use puts the keys of a JWKS into force. Cached tokens of the keys that remain stay valid.
 func (ks *keySet) use(document []byte, fetched time.Time) error {
-	next, err := ReadKeys(document)
+	next, skipped, err := readKeys(document)
 	if err != nil {
 		return err
 	}
@@ -320,6 +325,7 @@ func (ks *keySet) use(document []byte, fetched time.Time) error {
 			next[i], kept[old] = old, true
 		}
 	}
+	ks.skipped.Store(&skipped)
 	ks.keys.Store(&next)
 	for _, k := range last {
 		k.gone.Store(!kept[k])

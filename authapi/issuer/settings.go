@@ -31,6 +31,7 @@ type Settings struct {
 	Audience        []string       // a token must be meant for one of these
 	JWKSURL         string         // "": by discovery
 	JWKSTokenFile   string         // holds a bearer token for JWKSURL, and is read for each fetch; "": none
+	JWKSAllowHTTP   bool           // JWKSURL may have the scheme http on any host
 	Algorithms      []string       // empty: all that are supported
 	CA              *x509.CertPool // nil: the system's
 	RefreshInterval time.Duration  // between two fetches of the keys
@@ -98,9 +99,10 @@ type Mistake struct {
 
 func (m Mistake) Error() string { return fmt.Sprintf("issuer %d: %s: %s", m.Index, m.Field, m.Problem) }
 
+const wantURL = "want an https URL without a user name or a fragment; http is allowed only for loopback"
+
 // Check returns all mistakes in a list of issuers. It does not check the names of headers.
 func Check(list []Settings) (mistakes []Mistake) {
-	const wantURL = "want an https URL without a user name or a fragment; http is allowed only for loopback"
 	for i, s := range list {
 		fail := func(field, format string, args ...any) {
 			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, args...)})
@@ -122,12 +124,7 @@ func Check(list []Settings) (mistakes []Mistake) {
 		if len(s.Audience) == 0 || slices.Contains(s.Audience, "") {
 			fail("audience", "is missing or empty: name your API as in the aud claim; if the issuer serves others too, also set require")
 		}
-		if s.JWKSURL != "" && !secureURL(s.JWKSURL) {
-			fail("jwks_url", wantURL)
-		}
-		if s.JWKSTokenFile != "" && s.JWKSURL == "" {
-			fail("jwks_token_file", "needs jwks_url, so that the token is sent to no other address")
-		}
+		s.checkKeySet(fail)
 		for _, name := range slices.Sorted(maps.Keys(s.Require)) {
 			if values := s.Require[name]; name == "" || len(values) == 0 || slices.Contains(values, "") {
 				fail("require", `want a claim's name with at least one value, and no empty one, not %q = %q; "*" accepts any value`, name, values)
@@ -158,6 +155,22 @@ func Check(list []Settings) (mistakes []Mistake) {
 		}
 	}
 	return mistakes
+}
+
+// checkKeySet checks the settings that say where the keys are.
+func (s *Settings) checkKeySet(fail func(field, format string, args ...any)) {
+	rest, plain := strings.CutPrefix(s.JWKSURL, "http:")
+	switch {
+	case s.JWKSURL == "" && s.JWKSTokenFile != "":
+		fail("jwks_token_file", "needs jwks_url, so that the token is sent to no other address")
+	case s.JWKSURL == "" && s.JWKSAllowHTTP:
+		fail("jwks_allow_http", "needs jwks_url: discovery always uses https")
+	case s.JWKSURL == "", secureURL(s.JWKSURL):
+	case !s.JWKSAllowHTTP, !plain, !secureURL("https:" + rest):
+		fail("jwks_url", "%s, or with jwks_allow_http = true", wantURL)
+	case s.JWKSTokenFile != "":
+		fail("jwks_token_file", "needs a jwks_url with https, so that the token is not sent unencrypted")
+	}
 }
 
 func secureURL(text string) bool {

@@ -31,6 +31,7 @@ type Entry struct {
 	Audience        tomlfile.Texts              `toml:"audience"`
 	JWKSURL         string                      `toml:"jwks_url"`
 	JWKSTokenFile   string                      `toml:"jwks_token_file"`
+	JWKSAllowHTTP   bool                        `toml:"jwks_allow_http"`
 	Algorithms      []string                    `toml:"algorithms"`
 	CAFile          string                      `toml:"ca_file"`
 	RefreshInterval tomlfile.Duration           `toml:"refresh_interval"`
@@ -86,7 +87,7 @@ func (e *Entry) Settings() issuer.Settings {
 	}
 	return issuer.Settings{
 		Issuer: e.Issuer, Audience: e.Audience, JWKSURL: e.JWKSURL, JWKSTokenFile: e.JWKSTokenFile, Algorithms: e.Algorithms,
-		RefreshInterval: e.RefreshInterval.D(), Headers: headers, Require: require,
+		RefreshInterval: e.RefreshInterval.D(), Headers: headers, Require: require, JWKSAllowHTTP: e.JWKSAllowHTTP,
 		Claims: issuer.Claims{
 			User: e.Claims.User, Machine: e.Claims.Machine, Audience: e.Claims.Audience,
 			Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan,
@@ -138,7 +139,7 @@ func (e *Entry) Values() map[string]string {
 	l := tomlfile.NewListing("", merged)
 	l.Skip("issuer", "claims.headers")
 	l.If(e.Introspection.URL != "", "introspection.cache_time")
-	l.IfSet("introspection.assume_access_token")
+	l.IfSet("introspection.assume_access_token", "jwks_allow_http")
 	l.Always(l.Rest()...)
 	values := map[string]string{}
 	for _, v := range l.Values() {
@@ -185,6 +186,9 @@ func (e *Entry) UnpairedFile(own []Entry) string {
 // Level returns the cluster's level from which every member can read the entry. written reports whether the entry has a key, such as
 // "claims.user". An older node refuses a key that it does not know, even with an empty value.
 func (e *Entry) Level(written func(key string) bool) uint64 {
+	if slices.ContainsFunc([]string{"jwks_allow_http"}, written) {
+		return 6
+	}
 	newer := []string{"require", "jwks_token_file", "claims.audience", "claims.machine", "introspection.assume_access_token"}
 	if slices.ContainsFunc(newer, written) || slices.Contains(e.Algorithms, "Ed25519") {
 		return 5
