@@ -145,8 +145,8 @@ func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, e
 		return s.introspectAccess(c, token, org)
 	case id.Kind == credential.KindUnknown:
 		return nil, id.Failure
-	case org == anyOrganization:
-		return s.introspectForeign(c, token)
+	case org == anyOrganization, c.Principal.Owner == "" && s.credentials.Issuers().HasSeller(org):
+		return s.introspectForeign(c, token, org)
 	}
 	return nil, nil
 }
@@ -237,15 +237,16 @@ return nil, nil
 	return &introspection{Username: user.Username, Subject: user.ID, OrganizationID: org, Role: member.Role}, nil
 }
 
-// introspectForeign describes a valid token of another issuer, and returns nil for anything else. It names no organization, because
-// organization_id always means one of this cluster's.
-func (s *Service) introspectForeign(c *edge.Call, token string) (*introspection, error) {
+// introspectForeign describes a valid token of another issuer, and returns nil for anything else. Its organization is the seller
+// or none, because organization_id always means one of this cluster's.
+func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspection, error) {
 	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
-	if err != nil || cred.Principal.Foreign == nil {
+	if err != nil || cred.Principal.Foreign == nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckOwner() != nil {
 		return nil, err
 	}
 	t := cred.Principal.Foreign
 	return &introspection{
 		Active: true, TokenType: "Bearer", Issuer: t.Issuer, Subject: t.Subject, Audience: t.Audience, ID: t.ID, Scope: t.ScopeText, Expires: t.ExpiresAt / 1000,
+		OrganizationID: t.Seller, Owner: t.Owner, Environment: cred.Principal.Environment,
 	}, nil
 }

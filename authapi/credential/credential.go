@@ -129,6 +129,7 @@ type Principal struct {
 	ExpiresAt      int64    // Unix milliseconds; 0: never
 	TokenID        string   // jti of a user's or a key's token
 	// Foreign is set for a token of another issuer. Then all ids above are empty, so that no handler can take it for an account.
+	// Only if the token names a seller's owner, it has OrganizationID, Owner and Environment like a key.
 	Foreign *issuer.Token
 }
 

@@ -10,7 +10,7 @@ import (
 // customers of other issuers, so ForeignCustomer searches the cached tokens. Both results are "" if it finds none.
 func (s *Store) ForeignCustomer(tenant limiter.Tenant) (issuer, name string) {
 	e, ok := s.tokenEntries.find(func(e *Entry) bool {
-		return e.Principal.Foreign != nil && e.Payer.OrganizationTenant().Customer == tenant
+		return e.Principal.Foreign != nil && e.Principal.Owner == "" && e.Payer.OrganizationTenant().Customer == tenant
 	})
 	if !ok {
 		return "", ""

@@ -93,6 +93,12 @@ func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, no
 	made.principal = Principal{Method: MethodJWT, ExpiresAt: t.ExpiresAt, Foreign: t}
 	cred := &made.credential
 	cred.Principal, cred.ValidTo, cred.Scopes = &made.principal, t.ValidTo, t.ScopeText
+	if t.Seller != "" {
+		if err := s.bindOwner(set, cred); err != nil {
+			return nil, err
+		}
+		return cred, nil
+	}
 	payer := set.ForeignPayer(t.Issuer, t.Subject, t.Organization, t.Plans)
 	cred.Payer = payer.WithCustomer(s.limits, payer.Organization())
 	return cred, nil

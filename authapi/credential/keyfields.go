@@ -105,8 +105,12 @@ func (e *Entry) CheckOwner() *web.Problem {
 		return nil
 	}
 	p := e.Principal
-	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this API key is suspended; ask the provider of this API").
-		Concerning(p.OrganizationID, cluster.KindKey, p.KeyID, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment)
+	name, kind, id := "API key", cluster.KindKey, p.KeyID
+	if p.Foreign != nil {
+		name, kind, id = "token", cluster.KindForeignUser, p.Foreign.Subject
+	}
+	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this "+name+" is suspended; ask the provider of this API").
+		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment)
 }
 
 // checkNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.

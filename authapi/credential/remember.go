@@ -80,7 +80,7 @@ func (s *Store) tokenChanged(e *Entry, since uint64) bool {
 	changed := func(d state.Dependency) bool { return s.changes.Changed(d, since) }
 	switch p := e.Principal; {
 	case p.Foreign != nil:
-		return changed(state.OnDenial(p.Foreign.Subject)) || changed(state.OnDenial(p.Foreign.ID))
+		return changed(state.OnDenial(p.Foreign.Subject)) || changed(state.OnDenial(p.Foreign.ID)) || s.ownerChanged(p.Foreign, since)
 	case p.Method == MethodAPIKey:
 		return changed(state.OnSigningKeys) || s.keyChanged(e.key, since)
 	default:

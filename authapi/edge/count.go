@@ -72,10 +72,10 @@ func (c *Call) describeUsage(row *meter.Request) {
 }
 
 // whoIs returns whose usage the requests of p are. The user of another issuer counts under that issuer in place of an organization,
-// so only operators see the row.
+// so only operators see the row, unless the token names a seller's owner.
 func whoIs(p *credential.Principal) meter.Who {
 	if t := p.Foreign; t != nil {
-		return meter.Who{Organization: t.Issuer, Owner: t.Organization, Subject: t.Subject}
+		return meter.Who{Organization: cmp.Or(t.Seller, t.Issuer), Owner: cmp.Or(t.Owner, t.Organization), Subject: t.Subject}
 	}
 	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 }
@@ -97,7 +97,7 @@ func (c *Call) endCheck(err error) {
 
 // noteFailedKey makes the call count for the key that p turns away, if p names one.
 func (c *Call) noteFailedKey(p *web.Problem) {
-	if k := p.Concern(); k != nil && k.Kind == cluster.KindKey {
+	if k := p.Concern(); k != nil && (k.Kind == cluster.KindKey || k.Why == cluster.WhyOwnerDisabled) {
 		c.failedKey = k
 	}
 }

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -57,10 +58,10 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	cred, err := e.credentials.Examine(set, []byte(text), policy.Asker{}, e.clock())
 	var bad *web.Problem
 	switch {
-	case errors.Is(err, credential.ErrUnknown):
-		return CredentialReport{Reason: "this cluster does not know the credential"}, nil
 	case errors.As(err, &bad) && bad.Status == http.StatusUnauthorized:
 		return CredentialReport{Reason: bad.Detail}, nil
+	case errors.Is(err, credential.ErrUnknown):
+		return CredentialReport{Reason: "this cluster does not know the credential"}, nil
 	case err != nil:
 		return CredentialReport{}, err
 	case cred.CheckOwner() != nil:
@@ -73,7 +74,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		Owner: p.Owner, Networks: slices.Clone(cred.Networks()), Plan: cred.Payer.PlanName(),
 	}
 	if t := p.Foreign; t != nil {
-		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID
+		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, cmp.Or(t.Seller, t.Organization), t.ID
 		report.Headers, report.LeftOut = map[string]string{}, slices.Compact(slices.Sorted(slices.Values(t.LeftOut)))
 		for _, h := range t.Headers() {
 			report.Headers[h.Name] = h.Value

@@ -35,6 +35,7 @@ func errForeignHere() *web.Problem {
 // permitForeign is permit for a token of another issuer.
 func (c *Call) permitForeign() error {
 	switch {
+	case c.route.Customers && c.Principal.Owner != "":
 	case !c.route.Foreign:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "a token of another issuer has no account here; use an API key or a token of this server")
 	case !c.has(c.route.Scope):
@@ -56,6 +57,9 @@ func (c *Call) setIssuer(h web.HeaderSetter) {
 		// Of the identity headers, a claim may fill only those for the user's name and address, the environment and the plan.
 		shared := t != nil && (name.Text == string(names.Username) || name.Text == string(names.Email) || name.Text == string(names.Environment) ||
 			name.Text == string(names.Plan))
+		if shared && t.Seller != "" && t.Header(name.Text) == "" { // another issuer's setting must not erase the owner's plan
+			continue
+		}
 		if !shared && slices.Contains(names.All, name.Text) {
 			continue
 		}

@@ -1,6 +1,8 @@
 package edge
 
 import (
+	"cmp"
+
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/web"
@@ -25,7 +27,7 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 	p, names := c.Principal, &c.edge.identity
 	user, organization := p.UserID, p.OrganizationID
 	if p.Foreign != nil {
-		user, organization = p.Foreign.Subject, p.Foreign.Organization
+		user, organization = p.Foreign.Subject, cmp.Or(organization, p.Foreign.Organization)
 	}
 	b := append(c.scratch[:0], p.Method...)
 	h.SetCanonical(names.Method, b)

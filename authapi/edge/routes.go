@@ -66,8 +66,10 @@ type Route struct {
 	OAuth bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
 	Lean bool
-	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
+	// Foreign also admits tokens of other issuers that have Scope.
 	Foreign bool
+	// Customers also admits tokens of other issuers that name a seller's owner.
+	Customers bool
 	// ConsoleRead counts a call of the console like a GET, so that it works when the user's limit is used up.
 	ConsoleRead bool
 	// EndsSession also admits a genuine token of a session that is not a valid credential; see signout.go.

@@ -196,6 +196,11 @@ func (f *inForce) find(issuer string) *entry {
 // Has reports whether an issuer is configured.
 func (r *Registry) Has(issuer string) bool { return r.now.Load().find(issuer) != nil }
 
+// HasSeller reports whether the tokens of an issuer name owners of this organization.
+func (r *Registry) HasSeller(organizationID string) bool {
+	return slices.ContainsFunc(r.now.Load().entries, func(e *entry) bool { return e.Seller != "" && e.Seller == organizationID })
+}
+
 // URLs returns the configured issuers whose names are URLs, in the order of the settings.
 func (r *Registry) URLs() (urls []string) {
 	for _, e := range r.now.Load().entries {

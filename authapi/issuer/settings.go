@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // Defaults of Settings.
@@ -41,6 +43,8 @@ type Settings struct {
 	// Require has the values of which each named claim must have one. A "*" at the end makes a value a prefix. Numbers and truth
 	// values are compared as they are written. The value "at+jwt" of "typ" is about the header.
 	Require map[string][]string
+	// Seller is the id of the organization whose owners Claims.Owner names, or "".
+	Seller string
 }
 
 // Claims names the claims to read. If no claim has exactly that name, dots lead into nested objects.
@@ -51,6 +55,7 @@ type Claims struct {
 	Organization string   // "": none
 	Scopes       []string // empty: scope, scp and permissions
 	Plan         string   // "": none
+	Owner        string   // "": none
 }
 
 // Introspection says where opaque tokens are checked. Without a URL the issuer has only JWTs.
@@ -125,6 +130,7 @@ func Check(list []Settings) (mistakes []Mistake) {
 			fail("audience", "is missing or empty: name your API as in the aud claim; if the issuer serves others too, also set require")
 		}
 		s.checkKeySet(fail)
+		s.checkSeller(fail)
 		for _, name := range slices.Sorted(maps.Keys(s.Require)) {
 			if values := s.Require[name]; name == "" || len(values) == 0 || slices.Contains(values, "") {
 				fail("require", `want a claim's name with at least one value, and no empty one, not %q = %q; "*" accepts any value`, name, values)
@@ -170,6 +176,21 @@ func (s *Settings) checkKeySet(fail func(field, format string, args ...any)) {
 		fail("jwks_url", "%s, or with jwks_allow_http = true", wantURL)
 	case s.JWKSTokenFile != "":
 		fail("jwks_token_file", "needs a jwks_url with https, so that the token is not sent unencrypted")
+	}
+}
+
+// checkSeller checks the settings that make tokens count for a seller's owners.
+func (s *Settings) checkSeller(fail func(field, format string, args ...any)) {
+	switch {
+	case s.Seller == "" && s.Claims.Owner == "":
+	case !strings.HasPrefix(s.Seller, web.IDOrganization+"_") || !web.PlainID(s.Seller):
+		fail("seller", "want the id (org_…) of the organization whose owners claims.owner names; `sluice org list` shows it")
+	case s.Claims.Owner == "":
+		fail("seller", "needs claims.owner: name the claim that holds the customer's id")
+	case s.Claims.Plan != "":
+		fail("claims.plan", "cannot be used with claims.owner: remove it, and give the owner its plan with `sluice owner set`")
+	case s.Claims.Organization != "":
+		fail("claims.organization", "cannot be used with claims.owner: remove it, because the organization is the seller")
 	}
 }
 

@@ -24,6 +24,7 @@ const (
 type Token struct {
 	Issuer, Subject string
 	Organization    string   // "": none
+	Seller, Owner   string   // an organization of this cluster, and its customer; both are "" without Settings.Seller
 	Audience        string   // the configured one that the token names
 	ID              string   // jti, or a digest if there is none
 	Scopes          []string // without repetitions
@@ -70,6 +71,12 @@ func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) 
 	}
 	if err := t.readNames(claims); err != nil {
 		return nil, err
+	}
+	if e.Seller != "" {
+		// Without an owner, the token would pass the seller's quotas uncounted.
+		if t.Seller, t.Owner = e.Seller, t.onlyValue(claims, e.Claims.Owner); !PlainName(t.Owner) {
+			return nil, refuse("the token's %s claim must name exactly one customer (claims.owner)", e.Claims.Owner)
+		}
 	}
 	t.readScopes(claims)
 	for _, plan := range t.valuesOf(e.Claims.Plan, claims.find(e.Claims.Plan)) {

@@ -316,7 +316,7 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 			cred, err = store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
 		}
 	}
-	if errors.Is(err, issuer.ErrMustAsk) && q.Trusted {
+	if errors.Is(err, issuer.ErrMustAsk) && (q.Trusted || c.Principal.Owner == "" && store.Issuers().HasSeller(c.Principal.OrganizationID)) {
 		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Asker(q.Client), c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {

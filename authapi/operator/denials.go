@@ -129,7 +129,7 @@ func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, 
 	switch {
 	case err == nil:
 		return cred.Principal, nil
-	case errors.Is(err, credential.ErrUnknown):
+	case errors.Is(err, credential.ErrUnknown) && !errors.As(err, &bad):
 		return nil, web.Invalid("token", "is not known to this cluster")
 	case !errors.As(err, &bad) || bad.Status != http.StatusUnauthorized:
 		return nil, err

@@ -152,6 +152,9 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 
 // WatchKey is [Service.Watch] for a key that reads what belongs to its owner, and so needs no scope.
 func (s *Service) WatchKey(c *edge.Call) func() error {
+	if t := c.Principal.Foreign; t != nil {
+		return s.credentials.WatchOwner(c.Settings, t, c.Now)
+	}
 	owner, keyHash, from := c.Principal.Owner, c.Credential.KeyHash(), c.Client.Addr
 	return func() error {
 		now, err := s.credentials.LookupKey(s.settings.Live(), keyHash, s.clock().UnixMilli())

@@ -36,7 +36,7 @@ func (s *Service) Routes() []edge.Route {
 		r.Layer, r.Auth, r.Yields = cmp.Or(r.Layer, edge.LayerManaging), edge.AuthAny, true
 	}
 	// This path does not yield, because the route for providers would get it.
-	return append(routes, edge.Route{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn, Yields: true, Layer: edge.LayerManaging, Auth: edge.AuthAny})
+	return append(routes, edge.Route{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn, Yields: true, Customers: true, Layer: edge.LayerManaging, Auth: edge.AuthAny})
 }
 
 // onBalance returns a handler that calls handle if the caller may do op with the balance in the path.

@@ -158,7 +158,7 @@ type Filter struct {
 func (n *Note) sender() (organization, key, user string) {
 	switch p := &n.Principal; {
 	case p.Foreign != nil:
-		return "", "", p.Foreign.Subject
+		return p.OrganizationID, "", p.Foreign.Subject
 	case p.Method != credential.MethodAnonymous || n.Failed == nil:
 		return p.OrganizationID, p.KeyID, p.UserID
 	case n.Failed.Kind == cluster.KindKey:

@@ -180,7 +180,7 @@ func (s *Service) Quotas(ctx context.Context, org *state.Organization, owner, en
 	set, limits := s.cfg.InForce.Live(), s.cfg.Limits
 	subject := policy.Subject{Environment: environment}
 	switch {
-	case key != nil:
+	case key != nil && key.ID != "": // a token of another issuer has only an owner
 		subject, err = set.ExplainKey(limits, subject, key, a)
 	case owner != "":
 		subject, err = set.ExplainOwner(limits, subject, a, owner)

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Routes returns the endpoints of this package.
@@ -15,7 +16,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/periods", Handle: s.handlePeriods, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PeriodsQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: TopQuery},
-		{Method: "GET", Pattern: "/api/v1/auth/usage", Handle: s.handleOwnReport, Yields: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
+		{Method: "GET", Pattern: "/api/v1/auth/usage", Handle: s.handleOwnReport, Yields: true, Customers: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
 	}
 }
 
@@ -40,13 +41,15 @@ func (s *Service) handleReport(c *edge.Call) error {
 	return s.writeReport(c, r, s.cfg.Organizations.Watch(c, organization.OpReadUsage, r.Organization))
 }
 
-// handleOwnReport shows a key the usage of its owner.
+// handleOwnReport shows a key, or a token of another issuer, the usage of its owner.
 func (s *Service) handleOwnReport(c *edge.Call) (err error) {
-	if c.Principal.KeyID == "" {
+	if c.Principal.KeyID == "" && c.Principal.Owner == "" {
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this call needs an API key; users call /api/v1/organizations/{id}/usage")
 	}
 	r := requestOf(c, c.Principal.OrganizationID)
-	if r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key); err != nil {
+	if c.Principal.Foreign != nil {
+		r.self = &state.APIKey{Owner: c.Principal.Owner}
+	} else if r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key); err != nil {
 		return err
 	}
 	return s.writeReport(c, r, s.cfg.Organizations.WatchKey(c))

@@ -37,6 +37,7 @@ type Entry struct {
 	RefreshInterval tomlfile.Duration           `toml:"refresh_interval"`
 	Headers         map[string]string           `toml:"headers"`
 	Require         map[string]tomlfile.Scalars `toml:"require"`
+	Seller          string                      `toml:"seller"`
 	Claims          Claims                      `toml:"claims"`
 	Introspection   Introspection               `toml:"introspection"`
 }
@@ -49,6 +50,7 @@ type Claims struct {
 	Organization string         `toml:"organization"`
 	Scopes       tomlfile.Texts `toml:"scopes"`
 	Plan         string         `toml:"plan"`
+	Owner        string         `toml:"owner"`
 	// Headers adds to Entry.Headers, so that the line works above and below the table's heading.
 	Headers map[string]string `toml:"headers"`
 }
@@ -87,10 +89,10 @@ func (e *Entry) Settings() issuer.Settings {
 	}
 	return issuer.Settings{
 		Issuer: e.Issuer, Audience: e.Audience, JWKSURL: e.JWKSURL, JWKSTokenFile: e.JWKSTokenFile, Algorithms: e.Algorithms,
-		RefreshInterval: e.RefreshInterval.D(), Headers: headers, Require: require, JWKSAllowHTTP: e.JWKSAllowHTTP,
+		RefreshInterval: e.RefreshInterval.D(), Headers: headers, Require: require, JWKSAllowHTTP: e.JWKSAllowHTTP, Seller: e.Seller,
 		Claims: issuer.Claims{
 			User: e.Claims.User, Machine: e.Claims.Machine, Audience: e.Claims.Audience,
-			Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan,
+			Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan, Owner: e.Claims.Owner,
 		},
 		Introspection: issuer.Introspection{
 			URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D(), AssumeAccessToken: in.AssumeAccessToken,
@@ -186,7 +188,7 @@ func (e *Entry) UnpairedFile(own []Entry) string {
 // Level returns the cluster's level from which every member can read the entry. written reports whether the entry has a key, such as
 // "claims.user". An older node refuses a key that it does not know, even with an empty value.
 func (e *Entry) Level(written func(key string) bool) uint64 {
-	if slices.ContainsFunc([]string{"jwks_allow_http"}, written) {
+	if slices.ContainsFunc([]string{"jwks_allow_http", "seller", "claims.owner"}, written) {
 		return 6
 	}
 	newer := []string{"require", "jwks_token_file", "claims.audience", "claims.machine", "introspection.assume_access_token"}
