@@ -3,6 +3,7 @@ package policy
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -22,11 +23,13 @@ const (
 )
 
 // DescriptorEntry is one key of a descriptor with its value. In a rule, the value "" matches any value, and a
-// star matches any text, also none. Each matching value gets a separate bucket.
+// star matches any text, also none. A network such as 10.0.0.0/8 matches the addresses and networks within it.
+// Each matching value gets a separate bucket.
 type DescriptorEntry struct{ Key, Value string }
 
 // DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
-// matched entry by entry: an exact value wins over a pattern, and a pattern over any value. Of several patterns, the one with
+// matched entry by entry: an exact value wins, then the smallest network, then a pattern, then any value.
+// Of several patterns, the one with
 // the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
 type DescriptorRule struct {
 	Domain  string
@@ -43,8 +46,25 @@ type Domains map[string]*descriptorNode
 type descriptorNode struct {
 	rule     *DescriptorRule // of descriptors that end here; nil for none
 	exact    map[DescriptorEntry]*descriptorNode
+	networks []entryNetwork // the smallest first; they are in exact too
 	patterns []entryPattern // in the order in which they are tried
 	any      map[string]*descriptorNode
+}
+
+// entryNetwork is an entry whose value is a network.
+type entryNetwork struct {
+	key     string
+	network netip.Prefix
+	node    *descriptorNode
+}
+
+// networkOf reads a network, or an address as the network of only that address. For any other text, the result is not valid.
+func networkOf(text string) netip.Prefix {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())
+	}
+	network, _ := netip.ParsePrefix(text)
+	return network
 }
 
 // entryPattern is an entry whose value has stars.
@@ -122,6 +142,10 @@ func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	}
 	if n.exact[e] == nil {
 		n.exact[e] = &descriptorNode{}
+		if network, err := netip.ParsePrefix(e.Value); err == nil {
+			n.networks = append(n.networks, entryNetwork{e.Key, network, n.exact[e]})
+			slices.SortStableFunc(n.networks, func(a, b entryNetwork) int { return b.network.Bits() - a.network.Bits() })
+		}
 	}
 	return n.exact[e]
 }
@@ -130,6 +154,14 @@ func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 	if found := n.exact[e]; found != nil {
 		return found
+	}
+	if slices.ContainsFunc(n.networks, func(r entryNetwork) bool { return r.key == e.Key }) {
+		sent := networkOf(e.Value)
+		for _, r := range n.networks {
+			if r.key == e.Key && r.network.Bits() <= sent.Bits() && r.network.Contains(sent.Addr()) {
+				return r.node
+			}
+		}
 	}
 	for i := range n.patterns {
 		if p := &n.patterns[i]; p.Key == e.Key && p.matches(e.Value) {
