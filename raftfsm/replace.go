@@ -21,6 +21,7 @@ type Replacement struct {
 	TakenAt int64
 	// UsageUntil and RestoredAt bound the gap in usage, in Unix milliseconds. If UsageUntil is 0, the gap begins at the progress that
 	// the backup's nodes had recorded. If RestoredAt is 0, or the cluster's level is too low, no gap is recorded.
+	// A cluster that restores its own backup keeps its usage, and has no gap.
 	UsageUntil, RestoredAt int64
 }
 
@@ -41,8 +42,9 @@ func keptKinds(r record.Reader) (string, error) {
 	return kept + string(record.Webhook) + string(record.WebhookEvent), nil
 }
 
-// joined are the kinds that are taken from both: what was used up once, here or there, stays used up.
-const joined = "fwW"
+// joined are the kinds that are taken from both: what was used up once, here or there, stays used up. The audit log
+// keeps its events too, because they show what the restore has undone.
+const joined = "fwWaAb"
 
 // merged are the kinds whose records are computed from both sides: the quotas, by quota.Merge.
 const merged = string(record.Quota)
@@ -83,10 +85,15 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err != nil {
 		return err
 	}
+	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
+	if has, err := m.hasUsageOf(r.header, how.TakenAt); err != nil {
+		return err
+	} else if has {
+		keep, gapDue = keep+usageKinds, false
+	}
 	ours := newOwnRecords(m.txn, keep, out, how.TakenAt)
 	defer ours.iterator.Close()
 	replaced := false
-	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
 	var time int64
 	for {
 		key, value, err := r.next()

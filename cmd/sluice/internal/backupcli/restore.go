@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"time"
 
 	"filippo.io/age"
 
@@ -87,6 +88,9 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		fmt.Fprintln(w, quotasNote(backupfile.HasQuotas(contents), header.ClusterID == restored.Cluster))
 		if header.ClusterID != restored.Cluster {
 			fmt.Fprintln(w, "! a backup has no counts or debts of rates, such as days by address or in the check API: in another cluster, they begin again")
+		} else {
+			fmt.Fprintf(w, "! later revocations, suspensions, removals, blocks and plans are undone; to list them: "+
+				"sluice audit --since %s --result success --limit 100000\n", header.CreatedAt.Format(time.RFC3339))
 		}
 		return writeSummary(w, restored.Holds)
 	})
