@@ -5,12 +5,33 @@ import (
 	"encoding/json"
 	"net/http"
 	"sync"
+	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/operator"
+	"sluice/node/admin/adminhttp"
+	"sluice/node/consensus"
 	"sluice/node/peer"
 	"sluice/node/settings"
+	"sluice/raftfsm/state"
 )
+
+// downloadAuditTimeout bounds how long a download waits for its audit event.
+const downloadAuditTimeout = 2 * time.Second
+
+// auditDownload records that an operator takes a copy of the cluster's data. Call it before the first byte, because a part is a
+// copy too. If the cluster cannot write, only the node's log has the event: a backup is needed most then.
+func (a *Server) auditDownload(r *http.Request, event state.AuditEvent) {
+	by := adminhttp.Operator(r)
+	event.ActorID, event.IP = by.Name, by.Address
+	log := a.log.With("component", "admin", "event", event.Event, "operator", by.Name, "address", by.Address)
+	log.Info("an operator downloads data")
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), downloadAuditTimeout)
+	defer cancel()
+	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: []state.AuditEvent{event}}); err != nil {
+		log.Warn("an operator's act is not in the audit log", "error", err)
+	}
+}
 
 // auditLog adds the refused requests that the nodes remember to the first page, if the query names a request.
 func (a *Server) auditLog(r *http.Request) (operator.AuditPage, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 
 	"filippo.io/age"
@@ -13,6 +14,7 @@ import (
 	"sluice/node/admin/adminhttp"
 	"sluice/node/backup"
 	"sluice/node/backupfile"
+	"sluice/node/membership"
 	"sluice/node/peer"
 )
 
@@ -52,6 +54,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) error {
 					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); use stale=true to back up its state anyway")
 			}
 		}
+		a.auditDownload(r, membership.OperatorEvent("cluster.backed_up", a.self, a.clock(), "encrypted", strconv.FormatBool(len(recipients) > 0)))
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -41,6 +41,7 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) error {
 		if err := a.replica.UpToDate(r.Context()); err != nil {
 			return err
 		}
+		a.auditDownload(r, membership.OperatorEvent("accounts.exported", a.self, a.clock()))
 		m, err := a.fsm.Moment()
 		if err != nil {
 			return err

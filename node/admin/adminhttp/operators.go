@@ -1,6 +1,7 @@
 package adminhttp
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"net"
@@ -27,7 +28,7 @@ func Operator(r *http.Request) operator.Operator {
 }
 
 // operator says who makes a call that was let in: by the name of the token, the client's certificate, the token's digest, or the user at the other end
-// of the Unix socket. The name is "" for a caller over loopback without a token.
+// of the Unix socket. A caller over loopback without a token is named "local".
 func (a *Access) operator(r *http.Request) operator.Operator {
 	o := operator.Operator{UserAgent: r.UserAgent()}
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
@@ -37,6 +38,7 @@ func (a *Access) operator(r *http.Request) operator.Operator {
 	if s, _, ok := a.session(r); ok && s.Name != "" {
 		o.Name = s.Name
 	}
+	o.Name = cmp.Or(o.Name, "local")
 	return o
 }
 

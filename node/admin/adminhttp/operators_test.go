@@ -74,7 +74,7 @@ func TestOperators_HaveNames(t *testing.T) {
 		{viewer, "POST /v1/users/x/disable", nil, 403, ""},
 		{nameless, "GET /v1/audit", certificate, 200, "grace"},
 		{nameless, "GET /v1/audit", nil, 200, "token-"},
-		{"", "GET /v1/audit", nil, 200, ""},
+		{"", "GET /v1/audit", nil, 200, "local"},
 	} {
 		method, path, _ := strings.Cut(c.call, " ")
 		r := httptest.NewRequest(method, path, nil)
