@@ -58,7 +58,7 @@ if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 	if cred == nil {
 		c.denial = permit()
 		a.gatherAnonymous(c, c.target == nil || c.open, cost)
-		if err = c.take(); errors.Is(err, policy.ErrRefused) && a.needsChallenge(c) {
+		if err = c.take(); errors.Is(err, policy.ErrRefused) && c.needsChallenge() {
 			return c.denial
 		}
 		return cmp.Or(err, c.denial)
@@ -70,12 +70,12 @@ if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 
 // needsChallenge reports whether a request without a credential gets its 401 even if its address has used up its limit. An
 // application's clients sign in only after a 401. A page whose session cookie has expired refreshes only after one.
-func (a *authenticator) needsChallenge(c *Call) bool {
+func (c *Call) needsChallenge() bool {
 	p, denied := errors.AsType[*web.Problem](c.denial)
 	if !denied || p.Status != http.StatusUnauthorized {
 		return false
 	}
-	return c.route.Auth == AuthRule || a.sessionOf(c.Browser().RefreshCookie()) != ""
+	return c.route.Auth == AuthRule || c.Browser().HasCSRFCookie()
 }
 
 // admit spends cost from the limits of the request's credential.

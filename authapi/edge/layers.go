@@ -72,6 +72,10 @@ func (c *Call) gatherAddress(open bool, cost int64) {
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the
 // token. Mistakes are the handler's to find.
 func (a *authenticator) renewedSession(c *Call) string {
+	keys, err := a.credentials.Secrets()
+	if err != nil {
+		return ""
+	}
 	var req RefreshRequest
 	if c.DecodeOptional(&req) != nil {
 		return ""
@@ -79,16 +83,7 @@ func (a *authenticator) renewedSession(c *Call) string {
 	if req.RefreshToken == "" {
 		req.RefreshToken = c.Browser().RefreshCookie()
 	}
-	return a.sessionOf(req.RefreshToken)
-}
-
-// sessionOf returns the session of a refresh token, "" if this cluster did not make the token.
-func (a *authenticator) sessionOf(refreshToken string) string {
-	keys, err := a.credentials.Secrets()
-	if err != nil {
-		return ""
-	}
-	token, ok := keys.Parse(refreshToken)
+	token, ok := keys.Parse(req.RefreshToken)
 	if !ok {
 		return ""
 	}

@@ -132,6 +132,12 @@ func (r Request) RefreshCookie() string {
 	return ""
 }
 
+// HasCSRFCookie reports whether the request has a session's CSRF cookie, which outlives the cookie with the access token.
+func (r Request) HasCSRFCookie() bool {
+	n := r.names()
+	return n != nil && len(r.HTTP.Request.Header.Cookie(n.csrf)) > 0
+}
+
 // ConsoleCSRFCookie returns the CSRF token in the console's cookie, "" for none.
 func (r Request) ConsoleCSRFCookie() string {
 	return string(r.HTTP.Request.Header.Cookie(r.Rules.console.csrf))
