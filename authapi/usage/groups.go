@@ -31,6 +31,15 @@ func (g *Group) add(more Group) {
 
 const maxGroupName = state.MaxLabeledUsageName + 5
 
+// rowEnvironment returns the environment of a row, given that of its key. A seller's owner may use another issuer's tokens in place of
+// keys. They count as live, so that an invoice with environment=live includes them.
+func rowEnvironment(organization, owner, subject []byte, ofKey string) string {
+	if ofKey == "" && len(owner) > 0 && !isKey(subject) && string(subject) != state.UsageOther && bytes.HasPrefix(organization, []byte(web.IDOrganization+"_")) {
+		return state.EnvLive
+	}
+	return ofKey
+}
+
 // groupEnvironments are the environments of groups. The indexes are on the wire between nodes.
 var groupEnvironments = []string{"", state.EnvLive, state.EnvTest}
 
@@ -202,6 +211,7 @@ func (q *query) addDay(table Table, day int64, sums *sums) error {
 	var name []byte
 	return table.EachUsageIn(q.prefix(day), q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
 		organization, owner, subject := row.Parts()
+		environment = rowEnvironment(organization, owner, subject, environment)
 		if !matches(q.key, subject) || !matches(q.owner, owner) || !matches(q.environment, environment) {
 			return
 		}

@@ -75,6 +75,7 @@ func (s *Service) topHere(q Question) []Group {
 		environment := ""
 		if q.Environment != "" || q.Top&byEnvironment != 0 {
 			environment, _ = known.Of([]byte(who.Subject), s.cfg.State.Key) // a key that cannot be read matches no filter
+			environment = rowEnvironment([]byte(who.Organization), []byte(who.Owner), []byte(who.Subject), environment)
 		}
 		if q.Environment == "" || q.Environment == environment {
 			name = q.Top.appendName(name[:0], []byte(who.Organization), []byte(who.Owner), []byte(who.Subject), environment)
