@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -150,11 +151,11 @@ func TestClaims(t *testing.T) {
 	s.Claims.Plan, s.Headers = "https://a.example/app.plan", map[string]string{"x-groups": "groups"}
 	f := open(t, "", s)
 	for want, change := range map[string]m{
-		"alice||a b c|[]|":        {"scope": " a  b", "scp": []any{"b", "not admin", 1}, "permissions": []string{"c"}},
-		"9007199254740993|7||[]|": {"scp": nil, "sub": 9007199254740993, "org_id": 7, "exp": 4e9 + 0.5},
-		"zoë<|||[]|a,true":        {"scp": nil, "sub": "zoë<", "org_id": []string{"a", "b"}, "groups": []any{"a", "b,admin", "c\n", true}},
-		"alice|||[nested]|":       {"scp": nil, "https://a.example/app": m{"plan": "nested"}},
-		"alice|||[exact]|":        {"scp": nil, "https://a.example/app": m{"plan": "nested"}, "https://a.example/app.plan": "exact"},
+		"alice||a b not%20admin 1 c|[]|":  {"scope": " a  b", "scp": []any{"b", "not admin", 1}, "permissions": []string{"c"}},
+		"9007199254740993|7||[]|":         {"scp": nil, "sub": 9007199254740993, "org_id": 7, "exp": 4e9 + 0.5},
+		"zoë<|||[]|a,b%2Cadmin,c%0A,true": {"scp": nil, "sub": "zoë<", "org_id": []string{"a", "b"}, "groups": []any{"a", "b,admin", "c\n", true}},
+		"alice|||[nested]|":               {"scp": nil, "https://a.example/app": m{"plan": "nested"}},
+		"alice|||[exact]|":                {"scp": nil, "https://a.example/app": m{"plan": "nested"}, "https://a.example/app.plan": "exact"},
 	} {
 		k := f.valid(i.Token(change))
 		if got := fmt.Sprintf("%s|%s|%s|%v|%s", k.Subject, k.Organization, k.ScopeText, k.Plans, k.Header("X-Groups")); got != want {
@@ -395,4 +396,38 @@ func FuzzReadObject(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestClaims_EverySettingReadsTheSameValues(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	s := settingsOf(i)
+	s.Claims.Scopes, s.Claims.Plan = []string{"roles"}, "roles"
+	s.Headers, s.Require = map[string]string{"X-Roles": "roles"}, map[string][]string{"roles": {"admin"}}
+	f := open(t, "", s)
+	for want, roles := range map[string]any{
+		"admin|admin|[admin]|false": m{"admin": m{"1": "a.example"}, "root": false},
+		"admin|admin|[admin]|true":  []any{"admin", m{"name": "root"}},
+		"admin B%C3%BCro CN=a,DC=b|admin,Büro,CN=a%2CDC=b|[admin Büro CN=a,DC=b]|false": []string{"admin", "Büro", "CN=a,DC=b"},
+	} {
+		k := f.valid(i.Token(m{"roles": roles}))
+		if got := fmt.Sprintf("%s|%s|%v|%v", k.ScopeText, k.Header("X-Roles"), k.Plans, k.LeftOut != nil); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	f.refused(i.Token(m{"roles": m{"admin": false}}), "does not accept")
+	many := "admin" + strings.Repeat(",0b6a1c2e-7f3d-4e5a-9b8c-1d2e3f4a5b6c", 230)
+	if got := f.valid(i.Token(m{"roles": strings.Split(many, ",")})).Header("X-Roles"); got != many {
+		t.Errorf("the header has %d of %d bytes", len(got), len(many))
+	}
+}
+
+func TestKeys_AreReadOrNamed(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	i.Publish("first", i.Key, m{"n": base64.StdEncoding.EncodeToString(i.Key.N.Bytes())})
+	i.Publish("second", i.Key, m{"use": "enc"})
+	f := open(t, "", settingsOf(i))
+	f.valid(i.Token(nil))
+	f.refused(i.Sign("RS256", i.Key, m{"kid": "second"}, i.JSON(i.Claims(nil))), "does not allow signatures")
 }

@@ -41,6 +41,19 @@ func TestIssuers_Problems(t *testing.T) {
 		entry + "ca_file = '" + file + "'":   "ca_file",
 		entry + "headers = { Host = 'a' }":   "begins with X-",
 
+		entry + "jwks_url = 'http://a/keys'\njwks_allow_http = true": "",
+		entry + "jwks_url = 'ftp://a/keys'\njwks_allow_http = true":  "jwks_url: want an https URL",
+		entry + "jwks_allow_http = true":                             "needs jwks_url",
+		guarded("http://a/k", token) + "\njwks_allow_http = true":    "not sent unencrypted",
+
+		entry + "seller = 'org_1'\nclaims.owner = 'c'":                   "",
+		entry + "seller = 'shop'\nclaims.owner = 'c'":                    "seller: want the id",
+		entry + "claims.owner = 'c'":                                     "seller: want the id",
+		entry + "seller = 'org_1'":                                       "needs claims.owner",
+		entry + "seller = 'org_1'\nclaims = { owner = 'c', plan = 'p' }": "claims.plan: cannot be used",
+
+		entry + "[[routes]]\npath = '/a'\nrules = [{ methods = ['*'], scopes = ['Site Admins'] }]": "Site%20Admins",
+
 		entry + "require = { a = [] }":        "require: want a claim's name with at least one value",
 		entry + "require = { a = '' }":        "no empty one",
 		entry + "require = { a.b = 'c' }":     "put a name with dots in quotes",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/node/config/netname"
@@ -239,6 +240,9 @@ func (v *Checker) routeRule(key string, rule Rule, taken map[string]string) {
 		}
 		resource, action, ok := strings.Cut(scope, ":")
 		switch {
+		case v.HasIssuers && scope != "":
+			v.Fail(at, "want a scope without spaces, quotes or characters beyond ASCII; for an issuer's group of this name, write %s",
+				logging.Quote(issuer.ScopeOf(scope)))
 		case !ok || action != "*" && !actionName.MatchString(action):
 			v.Fail(at, `want a scope as in "triggers:read", not %s`, logging.Quote(scope))
 		case !ResourceName.MatchString(resource):
