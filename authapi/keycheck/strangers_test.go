@@ -1,0 +1,111 @@
+package keycheck_test
+
+import (
+	"fmt"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/raftfsm/state"
+)
+
+// sharedRoute is a route that needs events:read, under one policy. org_1 is not a seller.
+type sharedRoute struct {
+	*apitest.API
+	stranger, seller string // keys with all scopes
+}
+
+func startSharedRoute(t *testing.T, p authapi.Policy) sharedRoute {
+	p.Routes = []string{"r"}
+	s := sharedRoute{API: apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		apitest.TrustLoopback(c)
+		c.Routes = []authapi.Route{{Name: "r", PathPrefix: "/r", Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{"events:read"}}}}}
+		c.Limit.Policies = []authapi.Policy{p}
+	})}
+	s.Cluster.PutOrganization(state.Organization{ID: "org_seller", Seller: true})
+	s.stranger, s.seller = s.PutKey(nil, "*"), s.customer("", "*")
+	return s
+}
+
+func (s sharedRoute) customer(owner, scope string) string {
+	return s.PutKey(func(k *state.APIKey) { k.OrganizationID, k.Owner = "org_seller", owner }, scope)
+}
+
+// verify makes a key verify itself at the route.
+func (s sharedRoute) verify(key string, check object, code string) object {
+	s.T.Helper()
+	check["credential"], check["route"] = key, "r"
+	answer := s.VerifyKey(key, check)
+	apitest.WantFields(s.T, answer, object{"code": code})
+	return answer
+}
+
+// wantPasses checks how many requests of another customer pass before the first 429.
+func (s sharedRoute) wantPasses(n int) {
+	s.T.Helper()
+	key := s.customer("paying", "*")
+	for range n {
+		s.Want(s.Described("GET", "/r", "X-API-Key", key), 200, "")
+	}
+	s.Want(s.Described("GET", "/r", "X-API-Key", key), 429, "")
+}
+
+func TestSharedLimits_IgnoreForbiddenRequests(t *testing.T) {
+	t.Parallel()
+	for _, by := range []authapi.Dimension{authapi.ByRoute, authapi.ByOrganization} {
+		s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Rule(5), by))
+		key := s.customer("idle", "tokens:introspect")
+		for range 6 {
+			s.Want(s.Described("GET", "/r", "X-API-Key", key), 403, "")
+			s.verify(key, object{"cost": 2}, "insufficient_scope")
+		}
+		s.wantPasses(5)
+	}
+}
+
+func TestSharedLimits_TakeOnlyASellersCost(t *testing.T) {
+	t.Parallel()
+	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(10), authapi.ByRoute))
+	s.verify(s.stranger, object{"cost": 9}, "valid")
+	hold := s.verify(s.stranger, object{"hold": 1}, "valid")["hold_id"]
+	s.Want(s.Send("POST", fmt.Sprintf("/api/v1/holds/%s/settle", hold), s.stranger, object{"cost": 1e12}), 200, "")
+	s.verify(s.seller, object{"cost": 5}, "valid")
+	s.wantPasses(3)
+
+	s = startSharedRoute(t, apitest.PolicyBy("shared", apitest.Monthly(4), authapi.ByOrganization))
+	s.verify(s.customer("greedy", "*"), object{"cost": 4}, "valid")
+	s.wantPasses(3)
+}
+
+func TestSharedLimits_GiveSlotsOnlyToASellersHold(t *testing.T) {
+	t.Parallel()
+	s := startSharedRoute(t, apitest.Slots("shared", 1, authapi.ByRoute))
+	s.verify(s.stranger, object{"hold": 1, "ttl_seconds": 86400}, "valid")
+	s.verify(s.seller, object{"hold": 1}, "valid")
+	s.verify(s.seller, object{"hold": 1}, "too_many_in_flight")
+}
+
+func TestSharedLimits_CountAClaimedAddressSeparately(t *testing.T) {
+	t.Parallel()
+	s := startSharedRoute(t, apitest.PolicyBy("shared", apitest.Rule(5), authapi.ByAddress, authapi.ByRoute))
+	s.verify(s.stranger, object{"ip": "127.0.0.1", "cost": 5}, "valid")
+	s.verify(s.stranger, object{"ip": "127.0.0.1"}, "rate_limit_exceeded")
+	s.wantPasses(5)
+}
+
+func TestKeyVerify_MadeUpTokensShutOutNoNewUser(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		c.Auth.Introspectors = []string{"org_1"}
+	})
+	service := e.PutKey(nil, "tokens:introspect")
+	for n := range 610 {
+		e.VerifyKey(service, object{"credential": fmt.Sprint("made-up-", n)})
+	}
+	apitest.WantFields(t, e.VerifyKey(service, object{"credential": i.Opaque(nil)}), object{"code": "valid"})
+	apitest.WantFields(t, e.Introspect(service, i.Opaque(nil)).Object(t), object{"active": true})
+}
