@@ -48,3 +48,28 @@ func TestSnapshot_GoldenBytesOfKeyUsePages(t *testing.T) {
 		t.Errorf("usage after the restore: %+v", got)
 	}
 }
+
+func TestWriteReplaced_KeepsUsageThatContinuesTheBackups(t *testing.T) {
+	t.Parallel()
+	f, other := fsmtest.Fresh(t), fsmtest.Fresh(t)
+	f.Must(fsmtest.InitCluster("cluster_own"))
+	f.Must(state.RaiseLevel{Level: state.UsageLabelsLevel})
+	other.Must(fsmtest.InitCluster("cluster_other"))
+	var rows state.UsageWriter
+	rows.Add([]byte("key_1"), state.UsageCells{}.AppendTally(state.UseTally{Count: 7, LastAt: 500}))
+	f.Must(state.AddKeyUses{Run: "a", Batch: 1, Rows: rows.Rows})
+	own := fsmtest.TakeSnapshot(t, f.FSM)
+	f.Must(state.AddKeyUses{Run: "a", Batch: 2, Rows: rows.Rows})
+	for i, step := range []struct {
+		backup []byte
+		want   int
+	}{{own, 14}, {fsmtest.TakeSnapshot(t, other.FSM), 0}, {own, 7}} {
+		how := raftfsm.Replacement{TakenAt: f.Now, RestoredAt: f.Now + 1000}
+		if err := f.FSM.Restore(fsmtest.Reader(replaced(t, f, step.backup, how))); err != nil {
+			t.Fatal(err)
+		}
+		if got := fsmtest.Get[[]state.KeyUsage](t)(f.View.KeyUsage("key_1"))[0].Count; int(got) != step.want {
+			t.Errorf("restore %d leaves %d uses, want %d", i, got, step.want)
+		}
+	}
+}

@@ -81,7 +81,15 @@ func TestRestore_KeepsQuotasDebtsAndUsage(t *testing.T) {
 
 	// The cluster's own backup does not take back what was spent since.
 	c.wantLeft(source.Members[1], "later", 300, 300)
+	wantUsage := func(when string) {
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(source.Members[0])+"/api/v1/organizations/"+anna.Org+"/usage?by=key&environment=live", anna.Token, nil, &report, 200)
+		if len(report.Data) != 1 || report.Data[0].Admitted != 15 || len(report.Gaps) != 0 {
+			t.Errorf("%s: got %+v, want 15 calls and no gap", when, report)
+		}
+	}
+	wantUsage("before the restore")
 	nodetest.SendBackup(t, source.Members[0], "?replace="+restored.From.ClusterID, backup, http.StatusOK)
+	wantUsage("after the restore")
 	c.wantLeft(source.Members[0], "later", 300, 0)
 
 	// A reset gives the whole limit, and cancels the debt.

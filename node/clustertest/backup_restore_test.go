@@ -91,6 +91,7 @@ func TestRestore_IntoTheSameCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodetest.SignUp(t, c.Members[2], "bert")
+	nodetest.Send(t, "GET", nodetest.AdminURL(c.Members[0])+"/export", "", nil)
 
 	if _, p := nodetest.SendBackup(t, c.Members[0], "", first, http.StatusConflict); !strings.Contains(p.Detail, "--yes-replace "+h.ClusterID) {
 		t.Errorf("without a word: %+v", p)
@@ -131,6 +132,13 @@ func TestRestore_IntoTheSameCluster(t *testing.T) {
 	nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[1])+"/audit?event=cluster.*", "", nil, &page, 200)
 	if len(page.Data) == 0 || page.Data[0].Event != "cluster.restored" {
 		t.Errorf("audit: %+v", page)
+	}
+	// The events since the backup are still there.
+	for query, want := range map[string]int{"user.registered": 2, "cluster.backed_up&actor=local": 1, "accounts.exported&actor=local": 1} {
+		nodetest.Exchange(t, "GET", nodetest.AdminURL(c.Members[1])+"/audit?event="+query, "", nil, &page, 200)
+		if len(page.Data) != want {
+			t.Errorf("%s: %d events, want %d", query, len(page.Data), want)
+		}
 	}
 }
 

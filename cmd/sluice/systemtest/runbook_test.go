@@ -369,14 +369,6 @@ func (r *runbook) backups() {
 	hash := r.first(`content hash (\w+)`, r.do("sluice backup verify nightly.backup", 0, "content hash"))
 	register(r.t, r.urls[2]) // after the backup
 	r.do("sluice backup before-restore.backup --config FILE", 0, "not encrypted")
-	r.do("sluice audit --event 'api_key.*' --since TIME --limit 100000 --config FILE >keys-since.txt", 0, "^$")
-	r.do("sluice audit --event 'user.*' --since TIME --limit 100000 --config FILE >users-since.txt", 0, "^$")
-	r.do("sluice token revoked --limit 100000 --config FILE >tokens.txt", 0, "")
-	for name, want := range map[string]string{"keys-since.txt": "api_key.revoked", "users-since.txt": "user.password_changed"} {
-		if text := read(r.t, filepath.Join(r.work, name)); !strings.Contains(string(text), want) {
-			r.t.Errorf("no %s in %s: %s", want, name, text)
-		}
-	}
 
 	restore := "sluice restore nightly.backup --config FILE"
 	r.do(restore, 1, "has users")
@@ -394,6 +386,8 @@ func (r *runbook) backups() {
 	if got := r.first(`content hash (\w+)`, r.do("sluice cluster contents --config FILE", 0, "")); got == hash {
 		r.t.Error("the content hash is the backup's though sessions were ended")
 	}
+	// The events of both backups, of which the second came after the restored one.
+	r.do("sluice audit --since TIME --result success --limit 100000 --config FILE", 0, "(?s)cluster.backed_up.*user.registered.*cluster.backed_up")
 	r.until(lookStatus, 0, "3 of 3 voters answer")
 }
 
