@@ -202,7 +202,7 @@ func TestIssuers_ValidTokensNeedNoAnonymousLimit(t *testing.T) {
 	}
 }
 
-func TestIssuers_ServicesHaveAnAllowanceToo(t *testing.T) {
+func TestIssuers_ServicesSpendOnlyTheirClientsAllowance(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
 	e := apitest.Start(t, func(c *authapi.Config) {
@@ -231,7 +231,8 @@ func TestIssuers_ServicesHaveAnAllowanceToo(t *testing.T) {
 	for n := range 600 {
 		e.Want(introspect(fmt.Sprint("unknown-", n)), 200, "")
 	}
-	e.Want(introspect(i.Opaque(nil)), 429, "rate_limit_exceeded")
+	apitest.WantFields(t, introspect(i.Opaque(nil)).Object(t), object{"active": true})
+	apitest.WantFields(t, e.VerifyKey(service, object{"credential": i.Opaque(nil)}), object{"code": "valid"})
 	e.Want(e.VerifyBearer(i.Opaque(nil)), 200, "")
 	before := i.Introspections.Load()
 	for n := range 40 {

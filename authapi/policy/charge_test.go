@@ -74,7 +74,7 @@ func TestCharge_WhichLimitsAreQuotas(t *testing.T) {
 		{"user", false, "usr_1", true}, {"user route", false, "usr_1", true}, {"user organization", false, "org_1", true},
 		{"key address", false, "org_1", false}, {"user address", false, "usr_1", false}, {"route", false, "policy/p/route", false},
 		{"address", false, "policy/p/address", false}, {"address", true, "org_1", false},
-		{"address route", true, "policy/p/route/address", false},
+		{"address route", true, "org_1", false},
 	} {
 		for name, rule := range rules {
 			p := policy.Policy{Name: "p", Rule: rule}
@@ -103,7 +103,7 @@ func TestCharge_NamesItsCustomer(t *testing.T) {
 	}{
 		{"key", false, "usr_maker"}, {"owner", false, "usr_maker"}, {"organization route", false, "usr_maker"}, {"key address", false, "usr_maker"},
 		{"user", false, "usr_1"}, {"user address", false, "usr_1"}, {"user organization", false, "usr_maker"}, {"address", true, "usr_maker"},
-		{"address", false, ""}, {"route", false, ""}, {"address route", true, ""},
+		{"address", false, ""}, {"route", false, ""}, {"address route", true, "usr_maker"},
 	} {
 		p := policy.Policy{Name: "p", Rule: apitest.Rule(9)}
 		for by := range strings.FieldsSeq(tt.by) {

@@ -10,9 +10,9 @@ import (
 // If it is known before the admission that a request gets nothing, its quotas are never spent. So a crash cannot lose a
 // refund.
 
-// spares reports whether the i-th charge is of a quota or a waived limit that the request does not spend.
+// spares reports whether the i-th charge is of a quota, a shared limit or a waived limit that the request does not spend.
 func (d *Decision) spares(i int) bool {
-	return d.policies[i] == d.waived || (d.Denied || d.free()) && d.isSold(i)
+	return d.policies[i] == d.waived || (d.Denied || d.free()) && d.isSold(i) || d.Denied && d.shared(d.policies[i])
 }
 
 // free reports whether the request's rule has a cost of 0.

@@ -48,10 +48,12 @@ func (d *Decision) distrusts(p *Limit) bool {
 	return p.ofNoAccount() && (p.common() || !d.Claimed) // a claimed address has a bucket for each organization
 }
 
-// protects reports whether the request spends nothing under the configured policy p, because others share the bucket.
+// protects reports whether the configured policy p does not count the request, because only a distrusted service asks for that.
 func (d *Decision) protects(p *Limit) bool {
-	if !d.Denied {
-		return d.distrusts(p) && (p.isSlots() || d.routeCost == 0)
-	}
-	return p.common() || d.payer != nil && d.payer.owner != "" && p.ofAllOwners() && !slices.Contains(p.by, ByAddress)
+	return d.distrusts(p) && (p.isSlots() || d.routeCost == 0)
+}
+
+// shared reports whether other customers than the caller spend from its bucket under p.
+func (d *Decision) shared(p *Limit) bool {
+	return (p.ofNoAccount() || p.ofAllOwners() && d.payer != nil && d.payer.owner != "") && !slices.Contains(p.by, ByAddress)
 }
