@@ -55,5 +55,6 @@ func (d *Decision) protects(p *Limit) bool {
 
 // shared reports whether other customers than the caller spend from its bucket under p.
 func (d *Decision) shared(p *Limit) bool {
-	return (p.ofNoAccount() || p.ofAllOwners() && d.payer != nil && d.payer.owner != "") && !slices.Contains(p.by, ByAddress)
+	ofSeller := d.payer != nil && d.payer.seller && d.payer.owner != "" // any other organization is one customer
+	return (p.ofNoAccount() || ofSeller && p.ofAllOwners()) && !slices.Contains(p.by, ByAddress)
 }
