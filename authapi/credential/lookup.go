@@ -114,11 +114,11 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 // keyEntry is LookupKey for a key that has been read.
 func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
 	k, org := &auth.Key, auth.Organization
-	validTo := Never
+	validTo, keyState := Never, auth.Resolve(nowMillis)
 	switch {
-	case k.RevokedAt != 0:
+	case keyState == state.KeyRevoked:
 		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
-	case k.ExpiresAt != 0 && k.ExpiresAt <= nowMillis:
+	case keyState == state.KeyExpired:
 		return nil, failedKey(k, "the API key has expired", cluster.WhyExpired)
 	case subtle.ConstantTimeCompare(hash[:], k.Hash) == 1:
 	case subtle.ConstantTimeCompare(hash[:], k.PreviousHash) == 1:
@@ -132,10 +132,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if k.ExpiresAt != 0 {
 		validTo = min(validTo, k.ExpiresAt)
 	}
-	switch {
-	case org == nil || org.DeletedAt != 0, auth.Owner != nil && auth.Owner.Revoking:
-		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
-	case auth.Disabled, k.DisabledBy != "":
+	if keyState == state.KeyDisabled && k.DisabledBy != state.ByOwner { // Entry.CheckUse refuses a disabled owner, with a 403
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
 	fields, err := s.fieldsOf(k)

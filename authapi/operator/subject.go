@@ -123,15 +123,19 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 		return policy.Subject{}, err
 	}
 	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
-	switch now := s.clock().UnixMilli(); {
-	case k.RevokedAt != 0, org.DeletedAt != 0:
+	if err := organization.NewKeyStates(s.state, a.Now).Apply(k); err != nil {
+		return policy.Subject{}, err
+	}
+	switch k.State(a.Now.UnixMilli()) {
+	case state.KeyRevoked:
 		out.Note = "the key is revoked, so every request with it gets a 401"
-	case k.DisabledBy != "":
-		out.Note = "the key is disabled, so every request with it gets a 401"
-	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
+	case state.KeyExpired:
 		out.Note = "the key has expired, so every request with it gets a 401"
-	case a.Owner != nil && a.Owner.Disabled:
-		out.Note = noteOwnerDisabled
+	case state.KeyDisabled:
+		out.Note = "the key is disabled, so every request with it gets a 401"
+		if k.DisabledBy == state.ByOwner {
+			out.Note = noteOwnerDisabled
+		}
 	}
 	out.Rejected = out.Note != ""
 	return s.settings.Live().ExplainKey(s.limits, out, k, a)

@@ -43,17 +43,20 @@ type KeyBody struct {
 	RotatedAt      *string        `json:"rotated_at"`
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
 	KeyFieldsBody
+	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
+	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 }
 
-// NewKeyBody returns a key as the API shows it, without its secret.
+// NewKeyBody returns a key as the API shows it, without its secret. k has been through [KeyStates.Apply].
 func NewKeyBody(set *policy.Set, k *state.APIKey, a policy.Account, usage *state.KeyUsage) *KeyBody {
 	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
 		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(set, k, a),
+		State: k.State(a.Now.UnixMilli()),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}

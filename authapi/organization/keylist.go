@@ -64,7 +64,7 @@ func (s *Service) keysAccount(key *state.APIKey, now time.Time) (policy.Account,
 var keyListQuery = slices.Concat([]string{"organization_id", "search"}, KeyFilterQuery, edge.PageQuery)
 
 func expiredAt(k *state.APIKey, now time.Time) bool {
-	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
+	return k.State(now.UnixMilli()) == state.KeyExpired
 }
 
 func (s *Service) handleListKeys(c *edge.Call) error {
@@ -195,7 +195,7 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 		visible.environment = credential.EnvTest
 	}
 	var ids []string
-	after := ""
+	after, states := "", NewKeyStates(s.state, c.Now)
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
 		keys, err := visible.Candidates(s.state, org, after, KeyPage)
 		if err != nil {
@@ -203,8 +203,11 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 		}
 		for i := range keys {
 			after = keys[i].ID
+			if err := states.Apply(&keys[i]); err != nil {
+				return err
+			}
 			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], c.Now) {
-				continue // it ended with the key that made it, or the caller does not see it
+				continue // it ended with its maker or its owner, or the caller does not see it
 			}
 			b.count(&keys[i], c.Now)
 			ids = append(ids, strings.Clone(keys[i].ID)) // the id may share its memory with the whole record

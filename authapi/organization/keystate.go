@@ -1,7 +1,6 @@
 package organization
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -9,23 +8,17 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The values of disabled_by that no key's record holds.
-const (
-	disabledByOwner = "owner" // the key's owner is disabled
-	disabledByUser  = "user"  // the user at the beginning of the key's makers is disabled
-)
-
-// KeyStates gives keys the state that a request with them meets. It remembers what it has read, so it serves one call only.
+// KeyStates reads what [state.KeyAuth.Resolve] needs for listed keys. It remembers what it has read, so it serves one call only.
 type KeyStates struct {
 	from          cluster.State
 	now           time.Time
 	organizations map[string]*state.Organization
-	disabledBy    map[string]string // by the id of the maker
+	makers        map[string]state.Lineage // by the id of the maker
 }
 
 // NewKeyStates returns the KeyStates for one call.
 func NewKeyStates(from cluster.State, now time.Time) *KeyStates {
-	return &KeyStates{from: from, now: now, organizations: map[string]*state.Organization{}, disabledBy: map[string]string{}}
+	return &KeyStates{from: from, now: now, organizations: map[string]*state.Organization{}, makers: map[string]state.Lineage{}}
 }
 
 // Apply marks k as revoked or disabled if its organization, its owner or its makers stop it. Afterwards k is only fit to be shown.
@@ -37,33 +30,25 @@ func (s *KeyStates) Apply(k *state.APIKey) (err error) {
 		}
 		s.organizations[k.OrganizationID] = org
 	}
-	if org != nil && org.DeletedAt != 0 {
-		k.RevokedAt = cmp.Or(k.RevokedAt, org.DeletedAt)
-		return nil
-	}
-	by, err := s.stoppedMaker(k.CreatedBy)
+	makers, err := s.Makers(k)
 	if err != nil {
 		return err
 	}
-	owner, err := cluster.OwnerOf(s.from, k.OrganizationID, k.Owner)
-	switch {
-	case err != nil:
+	auth := state.KeyAuth{Key: *k, Organization: org, Disabled: makers.Disabled || makers.TooLong, TooLong: makers.TooLong}
+	if auth.Owner, err = cluster.OwnerOf(s.from, k.OrganizationID, k.Owner); err != nil {
 		return err
-	case org == nil, owner != nil && owner.Revoking:
-		k.RevokedAt = cmp.Or(k.RevokedAt, s.now.UnixMilli())
-	case owner != nil && owner.Disabled:
-		by = cmp.Or(by, disabledByOwner)
 	}
-	k.DisabledBy = cmp.Or(k.DisabledBy, by)
+	auth.Resolve(s.now.UnixMilli())
+	*k = auth.Key
 	return nil
 }
 
-// stoppedMaker returns the disabled_by that a maker gives its keys beyond [state.Lineage.Bind], or "".
-func (s *KeyStates) stoppedMaker(maker string) (by string, failed error) {
-	if by, known := s.disabledBy[maker]; known {
-		return by, nil
+// Makers returns the lineage of k's makers.
+func (s *KeyStates) Makers(k *state.APIKey) (makers state.Lineage, failed error) {
+	if makers, known := s.makers[k.CreatedBy]; known {
+		return makers, nil
 	}
-	makers := state.LineageOf(maker, func(id string) *state.User {
+	makers = state.LineageOf(k.CreatedBy, func(id string) *state.User {
 		user, err := s.from.User(id)
 		failed = errors.Join(failed, err)
 		return user
@@ -72,14 +57,11 @@ func (s *KeyStates) stoppedMaker(maker string) (by string, failed error) {
 		failed = errors.Join(failed, err)
 		return key
 	})
-	switch {
-	case failed != nil:
-		return "", failed
-	case makers.Disabled:
-		by = disabledByUser
-	case makers.TooLong:
-		by = maker
+	if failed == nil {
+		if len(s.makers) == MaxKeysScanned {
+			clear(s.makers)
+		}
+		s.makers[k.CreatedBy] = makers
 	}
-	s.disabledBy[maker] = by
-	return by, nil
+	return makers, failed
 }

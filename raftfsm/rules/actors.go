@@ -32,8 +32,8 @@ func liveOrg(b *batch.Batch, id string) *state.Organization {
 // a user they are nil, because the role decides. An actor without roles or scopes has no permissions, so a forgotten check
 // fails.
 func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
-	switch {
-	case liveOrg(b, org) == nil:
+	switch live := liveOrg(b, org); {
+	case live == nil:
 	case actor.Operator:
 		return nil, true
 	case actor.UserID != "" && actor.KeyID == "":
@@ -51,15 +51,13 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 		}
 	case actor.KeyID != "" && actor.UserID == "":
 		key, makers := boundKey(b, actor.KeyID)
-		if key == nil || key.RevokedAt != 0 || key.OrganizationID != org || key.ExpiresAt != 0 && key.ExpiresAt <= b.At.Time {
+		if key == nil || key.OrganizationID != org || len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) {
 			return nil, false
 		}
 		// A chain of makers that is too long disables nothing here: such keys are invalid in any case (View.KeyAuth), and
 		// entries older than that bound must apply as they did.
-		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled || key.DisabledBy != "" {
-			return nil, false
-		}
-		if o := storedOwner(b, org, key.Owner); o != nil && (o.Disabled || o.Revoking) {
+		auth := state.KeyAuth{Key: *key, Organization: live, Owner: storedOwner(b, org, key.Owner), Disabled: makers.Disabled}
+		if auth.Resolve(b.At.Time) != state.KeyEnabled {
 			return nil, false
 		}
 		return &key.Scopes, true

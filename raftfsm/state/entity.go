@@ -160,6 +160,8 @@ type KeyAuth struct {
 	// Disabled is true while the user from whom the key descends is disabled, or if the chain of makers is longer than
 	// MaxKeyChain. A deleted account disables nothing, because the key belongs to the organization.
 	Disabled bool
+	// TooLong is true if the length of the chain is the reason for Disabled.
+	TooLong bool
 	// Makers is [Lineage.Makers]. It is shared.
 	Makers []Dependency
 	// Owner is nil if the key has no owner, or the owner has no record. Metadata is not filled in.

@@ -14,9 +14,8 @@ import { usage } from './usage.js';
 
 /** @param {Key} k */
 function stateOf(k) {
-  if (k.revoked_at) return tag('revoked', 'bad');
-  if (k.expires_at && Date.parse(k.expires_at) < Date.now()) return tag('expired');
-  return enabledTag(k.enabled);
+  if (k.state === 'revoked') return tag('revoked', 'bad');
+  return k.state === 'expired' ? tag('expired') : enabledTag(k.enabled);
 }
 
 /** @param {Schemas['EffectiveLimit']} limit */

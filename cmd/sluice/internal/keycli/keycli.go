@@ -154,9 +154,11 @@ func (k *shownKey) state() string {
 	switch end, err := time.Parse(time.RFC3339, shell.TextOf(k.ExpiresAt)); {
 	case k.RevokedAt != nil:
 		return "revoked " + *k.RevokedAt
-	case !k.Enabled:
+	case !k.Enabled && k.State != "expired":
 		return "disabled by " + shell.TextOf(k.DisabledBy)
-	case err == nil && !end.After(time.Now()):
+	case k.State != "":
+		return k.State
+	case err == nil && !end.After(time.Now()): // nodes of earlier releases send no state
 		return "expired"
 	}
 	return "enabled"
