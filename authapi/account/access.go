@@ -3,7 +3,6 @@ package account
 import (
 	"context"
 	"net/http"
-	"slices"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
@@ -77,39 +76,30 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	if err != nil {
 		return StandingAccess{}, err
 	}
-	if _, err := s.cluster.Propose(ctx, p.command(&p.Set, &stays)); err != nil {
+	cmd := p.command(stays.Identities)
+	cmd.AllKeys = p.Cleanup.APIKeys && s.state.Level() >= state.RecoveryLevel
+	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
 		return StandingAccess{}, err
 	}
-	// Revoke the keys that did not fit, and those that other keys have made meanwhile. The other sessions have ended.
-	for last := ""; ; {
-		if stays, err = s.standingAccess(p.User.ID, p.roles); err != nil {
-			return StandingAccess{}, err
-		}
-		if !p.Cleanup.APIKeys || len(stays.APIKeys) == 0 || stays.APIKeys[0].ID == last {
-			return stays, nil
-		}
-		last = stays.APIKeys[0].ID
-		if _, err := s.cluster.Propose(ctx, p.command(nil, &stays)); err != nil {
-			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.User.ID, "left", len(stays.APIKeys))
-			return stays, nil // the password is changed, and the answer names the keys
-		}
+	if !p.Cleanup.APIKeys {
+		return s.standingAccess(p.User.ID, p.roles)
 	}
+	failure := s.revokeEachKey(ctx, &p)
+	if failure != nil { // the password is changed, and the answer names the keys that still work
+		s.log.Error("not all keys were marked as revoked after a password change", "error", failure, "user", p.User.ID)
+	}
+	stays, err = s.standingAccess(p.User.ID, p.roles)
+	stays.More = stays.More && failure != nil
+	return stays, err
 }
 
-// command returns a command that removes as much of found as fits.
-func (p *PasswordChange) command(set *state.SetPassword, found *StandingAccess) state.SecureAccount {
-	c := state.SecureAccount{UserID: p.User.ID, Password: set, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
-	if set != nil && p.Cleanup.Identities {
-		c.Unlink = true
-		for _, i := range found.Identities {
+// command returns the command that sets the password. identities are the user's.
+func (p *PasswordChange) command(identities []StandingIdentity) state.SecureAccount {
+	c := state.SecureAccount{UserID: p.User.ID, Password: &p.Set, Unlink: p.Cleanup.Identities, At: p.Set.At}
+	if c.Unlink {
+		for _, i := range identities {
 			c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, cluster.KindUser, p.User.ID,
 				"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
-		}
-	}
-	if p.Cleanup.APIKeys {
-		for _, k := range found.APIKeys[:min(len(found.APIKeys), keysAtOnce)] {
-			c.Keys = append(c.Keys, k.ID)
-			c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", EndPasswordChanged))
 		}
 	}
 	c.Audit = cluster.InOrder(c.Audit...)
@@ -127,36 +117,20 @@ func (s *Service) standingAccess(userID string, roles []string) (StandingAccess,
 	for i := range identities {
 		a.Identities = append(a.Identities, NewIdentityBody(&identities[i]))
 	}
-	memberships, err := s.state.MembershipsOf(userID)
-	if err != nil {
-		return a, err
-	}
 	looked := 0
-	for _, m := range memberships {
-		if roles != nil && !slices.Contains(roles, m.Role) {
-			continue
+	err = s.searchKeys(userID, roles, func(keys []state.APIKey, read int) (bool, error) {
+		if a.More = looked >= organization.MaxKeysScanned || len(a.APIKeys) >= maxStandingKeys; a.More {
+			return false, nil
 		}
-		theirs := map[string]bool{userID: true} // the user, and keys that go back to the user; older ones come first
-		for after, more := "", true; more; {
-			if looked >= organization.MaxKeysScanned || len(a.APIKeys) >= maxStandingKeys {
-				a.More = true
-				return a, nil
+		looked += read
+		for _, k := range keys {
+			if k.RevokedAt == 0 {
+				a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
 			}
-			keys, err := s.state.Keys(m.OrganizationID, after, organization.KeyPage)
-			if err != nil {
-				return a, err
-			}
-			for _, k := range keys {
-				if after = k.ID; theirs[k.CreatedBy] {
-					theirs[k.ID] = true
-					a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
-				}
-			}
-			looked += len(keys)
-			more = len(keys) == organization.KeyPage
 		}
-	}
-	return a, nil
+		return true, nil
+	})
+	return a, err
 }
 
 // IdentityBody is a user's identity at a provider, as the API shows it.

@@ -93,7 +93,7 @@ type earlierSecrets interface {
 const (
 	secretCurrent  = "current"
 	secretPrevious = "previous" // the one before the last rotation
-	secretEarlier  = "earlier"  // any replaced secret of a key that rotates itself
+	secretEarlier  = "earlier"  // any replaced secret with which a thief may have obtained the current one
 )
 
 // leakedKey returns the key that has or had the secret with this hash, or nil.

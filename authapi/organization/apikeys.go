@@ -129,6 +129,9 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	if err := s.noteRepetition(c, &once, res, key.OrganizationID, Actor(c, OpManageKeys)); err != nil {
+		return err
+	}
 	return once.Answer(res, http.StatusCreated, answer)
 }
 

@@ -13,7 +13,9 @@ import (
 )
 
 // KeyFilterQuery are the parameters that ReadKeyFilter reads.
-var KeyFilterQuery = []string{"environment", "name", "created_by", "scope", "expired", "owner", "prefix", "enabled", "disabled_by", "metadata"}
+var KeyFilterQuery = []string{
+	"environment", "name", "created_by", "scope", "expired", "owner", "prefix", "enabled", "disabled_by", "changed_since", "metadata",
+}
 
 // MaxPrefix is the longest beginning of a key that is stored or searched for, in bytes. Every key that Sluice makes is longer.
 const MaxPrefix = 32
@@ -31,9 +33,10 @@ type KeyFilter struct {
 	prefix      string // may be shorter or longer than the stored one
 	metadata    metadataFilter
 	disabledBy  string
-	// secretBefore selects keys that were created and last rotated before this time, in Unix milliseconds. No descendant may
-	// have been rotated since. No parameter sets it.
-	secretBefore int64
+	// changedSince selects keys that were shown or changed at this time or later, in Unix milliseconds.
+	changedSince int64
+	// unchangedSince selects the other keys, unless one of their descendants was shown again or changed. No parameter sets it.
+	unchangedSince int64
 }
 
 // ReadKeyFilter reads the filters of a list, all mistakes at once.
@@ -63,6 +66,11 @@ func ReadKeyFilter(set *policy.Set, query func(name string) string) (f KeyFilter
 	add(f.owner != "" && CheckOwner(f.owner) != "", "owner", CheckOwner(f.owner))
 	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not stand in a URL")
 	add(f.metadata.check() != "", "metadata", f.metadata.check())
+	if text := query("changed_since"); text != "" {
+		var ok bool
+		f.changedSince, ok = web.ParseTime(text)
+		add(!ok, "changed_since", "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z")
+	}
 	return f, web.InvalidFields(wrong)
 }
 
@@ -89,7 +97,8 @@ func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 		(strings.HasPrefix(k.Prefix, f.prefix) || k.Prefix != "" && strings.HasPrefix(f.prefix, k.Prefix)) &&
 		(f.enabled == nil || *f.enabled == (k.DisabledBy == "")) &&
 		(f.disabledBy == "" || k.DisabledBy == f.disabledBy) &&
-		(f.secretBefore == 0 || max(k.CreatedAt, k.RotatedAt, k.DescendantRotatedAt) < f.secretBefore) &&
+		k.LastChange() >= f.changedSince &&
+		(f.unchangedSince == 0 || max(k.LastChange(), k.DescendantRotatedAt) < f.unchangedSince) &&
 		f.metadata.selects(k.Metadata) &&
 		(f.expired == nil || *f.expired == expiredAt(k, now))
 }

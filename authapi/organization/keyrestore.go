@@ -20,8 +20,8 @@ type restoreKeysRequest struct {
 
 // handleRestoreKeys enables one page of the keys that were disabled by the revocation of their maker, and lists them.
 //
-// The caller must name a time before the leak. A thief knows the secrets of the keys that were made or rotated with the leaked key, so
-// keys with a newer secret stay disabled, and so do the keys that they descend from.
+// The caller must name a time before the leak. Keys that were shown or changed since then may be in the thief's hands.
+// They stay disabled, and so do the keys that they descend from.
 func (s *Service) handleRestoreKeys(c *edge.Call) error {
 	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
@@ -84,14 +84,14 @@ func (s *Service) readRestore(c *edge.Call) (maker *state.APIKey, filter KeyFilt
 	before, ok := web.ParseTime(req.Before)
 	switch {
 	case !ok || before <= 0:
-		return nil, filter, web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys with a newer secret stay disabled")
+		return nil, filter, web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys that were shown or changed since then stay disabled")
 	case maker.RevokedAt == 0:
 		return nil, filter, conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
 	case maker.Binds&state.BindsSuspension == 0:
 		return nil, filter, conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
 	}
 	filter, err = s.callersFilter(c, maker.OrganizationID)
-	filter.disabledBy, filter.secretBefore = maker.ID, before
+	filter.disabledBy, filter.unchangedSince = maker.ID, before
 	return maker, filter, err
 }
 

@@ -39,16 +39,15 @@ func GraceEnd(now time.Time, seconds int64) (int64, error) {
 	return now.UnixMilli() + seconds*1000, nil
 }
 
-// rotatesItself reports whether the caller is the key in the path, and relies on state.ScopeRotateSelf.
+// rotatesItself reports whether the caller is the key in the path.
 func rotatesItself(c *edge.Call) bool {
-	p := c.Principal
-	return p.Method == credential.MethodAPIKey && p.KeyID == c.Param(0) && c.Credential.IsKey() &&
-		!state.ScopeAllows(p.Scopes, scopeManageKeys) && state.ScopeAllows(p.Scopes, state.ScopeRotateSelf)
+	return c.Principal.Method == credential.MethodAPIKey && c.Principal.KeyID == c.Param(0) && c.Credential.IsKey()
 }
 
-// keyToRotate returns the key named in the path, if the caller may rotate it. The command has the key, the actor and the secret to replace.
+// keyToRotate returns the key named in the path, if the caller may rotate it. The command has the key and the actor.
 func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.RotateKey, err error) {
-	if rotatesItself(c) {
+	scopes := c.Principal.Scopes
+	if rotatesItself(c) && !state.ScopeAllows(scopes, scopeManageKeys) && state.ScopeAllows(scopes, state.ScopeRotateSelf) {
 		if key, err = s.state.Key(c.Principal.KeyID); err != nil {
 			return nil, cmd, err
 		}
@@ -56,9 +55,7 @@ func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.Rotate
 			return nil, cmd, errBeyond("the key got the scope " + state.ScopeRotateSelf + " before the cluster's upgrade was complete; " +
 				"a manager must remove the scope and add it again")
 		}
-		// A previous secret must not replace the present one, or it could undo the rotation that answered its leak.
-		sent := c.Credential.KeyHash()
-		return key, state.RotateKey{KeyID: key.ID, Actor: state.Actor{KeyID: key.ID, Scopes: []string{state.ScopeRotateSelf}}, OldHash: sent[:]}, nil
+		return key, state.RotateKey{KeyID: key.ID, Actor: state.Actor{KeyID: key.ID, Scopes: []string{state.ScopeRotateSelf}}}, nil
 	}
 	if key, err = s.managedKey(c); err != nil {
 		return nil, cmd, err
@@ -67,7 +64,7 @@ func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.Rotate
 	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
 		return nil, cmd, err
 	}
-	cmd = state.RotateKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...), OldHash: key.Hash}
+	cmd = state.RotateKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...)}
 	return key, cmd, mayGrant(c, key.Scopes, key.ExpiresAt)
 }
 
@@ -79,6 +76,12 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	key, cmd, err := s.keyToRotate(c)
 	if err != nil {
 		return err
+	}
+	cmd.OldHash = key.Hash
+	if rotatesItself(c) {
+		// A previous secret must not replace the present one, or it could undo the rotation that answered its leak.
+		sent := c.Credential.KeyHash()
+		cmd.OldHash = sent[:]
 	}
 	var req rotateKeyRequest
 	if err := c.DecodeOptional(&req); err != nil {
@@ -112,6 +115,9 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 		return errBeyond("this secret has been replaced; only the present secret can rotate the key")
 	}
 	if err != nil {
+		return err
+	}
+	if err := s.noteRepetition(c, &once, res, key.OrganizationID, cmd.Actor); err != nil {
 		return err
 	}
 	return once.Answer(res, http.StatusOK, answer)

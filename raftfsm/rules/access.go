@@ -28,6 +28,11 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 	if c.Unlink {
 		count = unlinkAll(b, c.UserID)
 	}
+	if user := activeUser(b, c.UserID); c.AllKeys && user != nil {
+		user.KeysRevokedAt = max(c.At, user.KeysRevokedAt+1)
+		b.Store(record.User.Key(user.ID), user)
+		b.Touch(state.OnRecord(user.ID))
+	}
 	var left []string
 	for _, id := range c.Keys {
 		key := liveKey(b, id)

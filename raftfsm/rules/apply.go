@@ -146,6 +146,8 @@ return useCode(b, c)
 		return recordKeyUse(b, c)
 	case state.RevokeKeyBySecret:
 		return revokeKeyBySecret(b, c)
+	case state.RepeatSecret:
+		return repeatSecret(b, c)
 	case state.DisableLeakedKey:
 		return disableLeakedKey(b, c)
 	case state.ClaimRequest:

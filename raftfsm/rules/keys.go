@@ -45,6 +45,7 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 			key.Inherit(maker)
 		}
 	}
+	noteRecipient(b, c.Actor, &key)
 	PutKey(b, &key)
 	batch.Audit(b, c.Audit)
 	batch.RememberAnswer(b, c.Idempotency)
@@ -68,7 +69,7 @@ func countKeys(b *batch.Batch, key *state.APIKey, n int64) bool {
 // uncountKey counts a key out that is about to end, and all that go back to it, unless they live on.
 func uncountKey(b *batch.Batch, key *state.APIKey, alone bool) {
 	org := batch.Load[state.Organization](b, record.Org.Key(key.OrganizationID))
-	if org == nil || endedWithMaker(b, key) || suspended(b, key) {
+	if org == nil || endedWithKey(b, key) || suspended(b, key) {
 		return
 	}
 	n := int64(1)
@@ -139,6 +140,15 @@ func endedWithMaker(b *batch.Batch, key *state.APIKey) bool {
 	return bound != nil && bound.RevokedAt != 0
 }
 
+// endedWithKey is endedWithMaker without User.KeysRevokedAt, which changes no counts.
+func endedWithKey(b *batch.Batch, key *state.APIKey) bool {
+	bound := *key
+	makers := state.LineageOf(key.CreatedBy, func(string) *state.User { return nil },
+		func(id string) *state.APIKey { return batch.Load[state.APIKey](b, record.APIKey.Key(id)) })
+	makers.Bind(&bound)
+	return bound.RevokedAt != 0
+}
+
 func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 	key := liveKey(b, c.KeyID)
 	if key == nil || endedWithMaker(b, key) {
@@ -153,6 +163,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	key = withTerms(b, key)
+	before := *key
 	if code := resolveUpdate(b, key, &c); code != "" {
 		return batch.Refuse(code)
 	}
@@ -183,6 +194,9 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
 		b.Touch(state.OnRecord(key.ID))
 	}
+	if before.Name = key.Name; before.ETag() != key.ETag() {
+		noteChange(b, key)
+	}
 	saveKey(b, key)
 	batch.Audit(b, c.Audit)
 	return state.Result{}
@@ -211,32 +225,22 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	if len(key.PreviousHash) > 0 {
 		b.Delete(record.KeyHash.Key(string(key.PreviousHash)))
 	}
-	noteEarlierSecret(b, key)
+	noteRecipient(b, c.Actor, key)
+	noteEarlierSecret(b, key, &c)
+	if c.Actor.KeyID == "" && c.Actor.UserID != key.CreatedBy {
+		key.RevocableFrom = 0 // a former member who no longer knows the secret must not be able to revoke the key
+	}
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
 	if b.Level() >= state.KeyFamilyLevel {
-		noteRotation(b, key.CreatedBy, c.At)
+		noteInMakers(b, key.CreatedBy, c.At)
 	}
 	b.Put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
 	b.Touch(state.OnRecord(key.ID))
 	batch.Audit(b, c.Audit)
 	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
-}
-
-// noteRotation tells a chain of makers that one of their descendants has a new secret. Enabling a suspended key enables its
-// descendants too, so whoever restores keys after a leak must know whether the thief may have such a secret.
-func noteRotation(b *batch.Batch, maker string, at int64) {
-	for range state.MaxKeyChain {
-		k := batch.Load[state.APIKey](b, record.APIKey.Key(maker))
-		if maker == "" || k == nil {
-			return
-		}
-		k.DescendantRotatedAt = max(k.DescendantRotatedAt, at)
-		saveKey(b, k)
-		maker = k.CreatedBy
-	}
 }
 
 func revokeKey(b *batch.Batch, c state.RevokeKey) state.Result { return endKey(b, c, state.BindsLife) }

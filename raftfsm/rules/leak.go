@@ -6,26 +6,84 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// This file has the rules for the earlier secrets of keys that rotate themselves.
+// This file records what the thief of a secret can have learned.
 //
-// A thief can rotate such a key any number of times. So the hashes of all its replaced secrets are kept, and the report of any one
-// disables the key. A rotation while the key is disabled cannot be the thief's. It begins a new series, so that the thief cannot
-// disable the key again with the secrets that the thief knows.
+// A thief can rotate a key any number of times: with the key itself, or with another key whose secret it has fetched. So the hashes
+// of the replaced secrets are kept as a series, and the report of any one disables the key. A rotation that cannot be the thief's
+// begins a new series, so that the thief cannot disable the key again with the secrets that the thief knows.
 
-// noteEarlierSecret records that the present secret of a key is about to be replaced.
-func noteEarlierSecret(b *batch.Batch, key *state.APIKey) {
+// noteEarlierSecret records that c is about to replace the present secret of a key.
+func noteEarlierSecret(b *batch.Batch, key *state.APIKey, c *state.RotateKey) {
+	// The holder of the key may hold the actor too.
+	byHolder := b.Level() >= state.RecoveryLevel && c.Actor.KeyID != "" && (key.GotSecrets || key.Made > 0) &&
+		key.DisabledBy != state.ByLeak && key.DisabledBy != state.ByOperator
 	at := record.SeriesOfKey(key.ID)
-	if !key.RotatesItself && !b.Has(at) {
+	if !key.RotatesItself && !byHolder && !b.Has(at) {
 		return
 	}
 	series := batch.LoadOrZero[record.SecretSeries](b, at)
 	series.KeyID = key.ID
-	if key.RotatesItself && key.DisabledBy == "" {
+	switch {
+	case byHolder && key.PreviousUntil != 0: // the previous secret may have fetched the actor's during its grace period
+		b.Store(record.SeriesOfSecret(key.PreviousHash), series)
+		fallthrough
+	case byHolder, key.RotatesItself && key.DisabledBy == "":
 		b.Store(record.SeriesOfSecret(key.Hash), series)
-	} else {
+	case key.GotSecrets && c.PreviousUntil != 0: // the last secret of the series goes on working
+	default:
 		series.Number++
 	}
 	b.Store(at, series)
+}
+
+// noteRecipient records that the actor gets a secret of key. It changes key only if that is the actor; the caller saves it.
+func noteRecipient(b *batch.Batch, actor state.Actor, key *state.APIKey) {
+	if actor.KeyID == "" || b.Level() < state.RecoveryLevel {
+		return
+	}
+	if actor.KeyID == key.ID {
+		key.GotSecrets = true
+	} else if caller := liveKey(b, actor.KeyID); caller != nil && !caller.GotSecrets {
+		caller.GotSecrets = true
+		saveKey(b, caller)
+	}
+}
+
+// noteChange records that a key, which the caller saves, was shown or changed by this entry.
+func noteChange(b *batch.Batch, key *state.APIKey) {
+	if b.Level() >= state.RecoveryLevel {
+		key.ChangedAt = max(key.ChangedAt, b.At.Time)
+		noteInMakers(b, key.CreatedBy, b.At.Time)
+	}
+}
+
+// noteInMakers tells a chain of makers that one of their descendants was shown or changed. Enabling a suspended key enables its
+// descendants too, so whoever restores keys after a leak must know whether the thief may have reached one.
+func noteInMakers(b *batch.Batch, maker string, at int64) {
+	for range state.MaxKeyChain {
+		k := batch.Load[state.APIKey](b, record.APIKey.Key(maker))
+		if maker == "" || k == nil {
+			return
+		}
+		k.DescendantRotatedAt = max(k.DescendantRotatedAt, at)
+		saveKey(b, k)
+		maker = k.CreatedBy
+	}
+}
+
+func repeatSecret(b *batch.Batch, c state.RepeatSecret) state.Result {
+	key := liveKey(b, c.KeyID)
+	if key == nil || endedWithMaker(b, key) {
+		return batch.Refuse(state.CodeNotFound)
+	}
+	if _, ok := mayAct(b, c.Actor, key.OrganizationID); !ok {
+		return batch.Refuse(state.CodeForbidden)
+	}
+	noteRecipient(b, c.Actor, key)
+	noteChange(b, key)
+	saveKey(b, key)
+	batch.Audit(b, c.Audit)
+	return state.Result{}
 }
 
 // disableLeakedKey applies the report of an earlier secret. Each secret disables its key only once, because scanners repeat their reports.
@@ -42,6 +100,7 @@ func disableLeakedKey(b *batch.Batch, c state.DisableLeakedKey) state.Result {
 		key.DisabledBy = state.ByLeak
 	}
 	key.PreviousUntil = 0
+	noteChange(b, key)
 	b.Store(record.APIKey.Key(key.ID), key)
 	b.Delete(record.SeriesOfSecret(c.Hash))
 	b.Touch(state.OnRecord(key.ID))

@@ -37,7 +37,9 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 	b.Delete(record.UserEmail.Key(user.Email))
 	endAll(b, user.ID, "", at, "account_deleted")
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
-	b.Store(record.User.Key(user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
+	b.Store(record.User.Key(user.ID), state.User{
+		ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg, KeysRevokedAt: user.KeysRevokedAt,
+	})
 	b.Touch(state.OnRecord(user.ID))
 	batch.Audit(b, c.Audit)
 	return state.Result{Count: count}

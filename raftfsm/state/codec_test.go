@@ -54,6 +54,7 @@ var samples = []state.Command{
 	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{}, &state.DisableLeakedKey{}, &state.ClaimRequest{}, &state.EndClaim{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{}, &state.SetSecondFactor{}, &state.UseCode{},
 	&state.PruneEnded{},
+	&state.RepeatSecret{},
 }
 
 // fill sets every field of v to something that is not zero and depends on nothing but the order of the fields.

@@ -15,6 +15,8 @@ type SecureAccount struct {
 	Operator bool         `cbor:"6,keyasint"`
 	At       int64        `cbor:"7,keyasint"`
 	Audit    []AuditEvent `cbor:"8,keyasint"`
+	// AllKeys raises User.KeysRevokedAt. That revokes the user's keys and their descendants in every organization at once.
+	AllKeys bool `cbor:"60,keyasint,omitempty" level:"6"`
 }
 
 // CommandType implements Command.

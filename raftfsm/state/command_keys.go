@@ -38,7 +38,7 @@ type RevokeKeyAndSuspend struct {
 // CommandType implements Command.
 func (RevokeKeyAndSuspend) CommandType() uint16 { return TypeRevokeKeyAndSuspend }
 
-// DisableLeakedKey disables a key with ScopeRotateSelf because one of its earlier secrets has leaked. Refused with CodeNotFound.
+// DisableLeakedKey disables a key because one of its earlier secrets has leaked. Refused with CodeNotFound.
 type DisableLeakedKey struct {
 	Hash  []byte       `cbor:"1,keyasint"` // SHA-256 of the secret
 	Audit []AuditEvent `cbor:"2,keyasint"`
@@ -46,6 +46,17 @@ type DisableLeakedKey struct {
 
 // CommandType implements Command.
 func (DisableLeakedKey) CommandType() uint16 { return TypeDisableLeakedKey }
+
+// RepeatSecret records that a repeated request is about to show a key's secret again. Refused with CodeNotFound (gone or revoked) or
+// CodeForbidden.
+type RepeatSecret struct {
+	KeyID string       `cbor:"1,keyasint"`
+	Actor Actor        `cbor:"2,keyasint"`
+	Audit []AuditEvent `cbor:"3,keyasint"`
+}
+
+// CommandType implements Command.
+func (RepeatSecret) CommandType() uint16 { return TypeRepeatSecret }
 
 // SetKeyLimit is an operator's change of a key's own limit. Neither the plan nor the key's maker caps this limit.
 // Refused with CodeNotFound (gone or revoked) or CodeInvalid.

@@ -57,6 +57,7 @@ const (
 
 	TypeRevokeKeyAndSuspend uint16 = 140
 	TypeDisableLeakedKey    uint16 = 200
+	TypeRepeatSecret        uint16 = 203
 
 	TypeClaimRequest uint16 = 201
 	TypeEndClaim     uint16 = 202
@@ -179,6 +180,7 @@ var commands = table(
 	define[RevokeKeyAndSuspend](5, narrows|essential),
 	define[RevokeKeyBySecret](1, narrows|essential),
 	define[DisableLeakedKey](5, narrows|essential),
+	define[RepeatSecret](6, essential),
 	define[RecordKeyUse](1, 0),
 	define[TouchKeys](1, 0),
 

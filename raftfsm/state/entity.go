@@ -14,14 +14,16 @@ type User struct {
 	// itself.
 	EmailVerified bool `cbor:"9,keyasint,omitempty" level:"3"`
 
-// FactorAt is when the second factor was turned on, and identifies it. If it is 0, the next three fields are empty.
-FactorAt int64 `cbor:"20,keyasint,omitempty" level:"6"`
-// SealedTOTP is [User.SealedSeed] in base64. With a slice, programs could no longer compare users.
-SealedTOTP string `cbor:"21,keyasint,omitempty" level:"6"`
-// TOTPStep is the time step of the last code that was used.
-TOTPStep int64 `cbor:"22,keyasint,omitempty" level:"6"`
-// RecoveryHashes are the hashes of the unused recovery codes, separated by spaces.
-RecoveryHashes string `cbor:"23,keyasint,omitempty" level:"6"`
+	// FactorAt is when the second factor was turned on, and identifies it. If it is 0, the next three fields are empty.
+	FactorAt int64 `cbor:"20,keyasint,omitempty" level:"6"`
+	// SealedTOTP is [User.SealedSeed] in base64. With a slice, programs could no longer compare users.
+	SealedTOTP string `cbor:"21,keyasint,omitempty" level:"6"`
+	// TOTPStep is the time step of the last code that was used.
+	TOTPStep int64 `cbor:"22,keyasint,omitempty" level:"6"`
+	// RecoveryHashes are the hashes of the unused recovery codes, separated by spaces.
+	RecoveryHashes string `cbor:"23,keyasint,omitempty" level:"6"`
+	// KeysRevokedAt is when the user's API keys were last revoked all at once; 0 for never. It rises each time.
+	KeysRevokedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).
@@ -147,8 +149,17 @@ type APIKey struct {
 	RestoredFrom string `cbor:"41,keyasint,omitempty" level:"5"`
 	// RotatesItself is true if the key got ScopeRotateSelf at level 5 or above. Before, that name was the application's own.
 	RotatesItself bool `cbor:"42,keyasint,omitempty" level:"5"`
-	// DescendantRotatedAt is when a key that descends from this one was last rotated; 0 for never.
+	// DescendantRotatedAt is when a key that descends from this one was last rotated; 0 for never. From RecoveryLevel on,
+	// whatever sets ChangedAt counts too.
 	DescendantRotatedAt int64 `cbor:"43,keyasint,omitempty" level:"5"`
+	// ChangedAt is when the key's secret was last shown again, or a field other than its name was changed: see LastChange. The rules
+	// decide it, and the next two fields.
+	ChangedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
+	// GotSecrets is true if a call with this key was answered with a secret.
+	GotSecrets bool `cbor:"61,keyasint,omitempty" level:"6"`
+	// RevocableFrom is the lowest User.KeysRevokedAt of the key's maker that revokes the key, or 0 if none does. CreatedAt cannot
+	// serve, because it comes from a node's clock or from an import.
+	RevocableFrom int64 `cbor:"62,keyasint,omitempty" level:"6"`
 	// Makers is set by Lineage.Bind, unless the makers restrict and pass on nothing. It is shared, and is never stored.
 	Makers *Lineage `cbor:"-"`
 }

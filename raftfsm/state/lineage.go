@@ -31,9 +31,12 @@ type Lineage struct {
 	DisabledBy string
 	// Makers has a dependency for each maker, up to the user at the beginning.
 	Makers []Dependency
+	// UserID is the id of the user at the beginning; "" for none.
+	UserID string
 
-	suspensions []suspension // the nearest last
-	terms       *terms       // nil unless the direct maker has an owner
+	keysRevokedAt int64        // that of the user
+	suspensions   []suspension // the nearest last
+	terms         *terms       // nil unless the direct maker has an owner
 }
 
 // LineageOf follows the chain of makers, starting at the id of a user or a key. The functions user and key look up an id, and
@@ -48,6 +51,7 @@ func LineageOf(maker string, user func(id string) *User, key func(id string) *AP
 		}
 		if u := findMaker(maker, user); u != nil {
 			l.Disabled = u.DisabledAt != 0 && u.DeletedAt == 0
+			l.UserID, l.keysRevokedAt = strings.Clone(u.ID), u.KeysRevokedAt
 		} else if maker != "" {
 			k = key(maker)
 		}
@@ -75,7 +79,7 @@ func findMaker(id string, user func(id string) *User) *User {
 // afterwards.
 func (l *Lineage) Bind(k *APIKey) {
 	l.BindTerms(k)
-	k.RevokedAt = cmp.Or(k.RevokedAt, l.RevokedAt)
+	k.RevokedAt = cmp.Or(k.RevokedAt, l.revocation(k))
 	if open := l.suspensionsOf(k); len(open) > 0 {
 		if nearest := open[len(open)-1]; k.Owner == "" {
 			k.RevokedAt = cmp.Or(k.RevokedAt, nearest.at)
@@ -88,6 +92,14 @@ func (l *Lineage) Bind(k *APIKey) {
 	if l.Bounded && !ScopeCovers(l.Scopes, k.Scopes) {
 		k.Scopes = ScopesWithin(k.Scopes, l.scopes(k))
 	}
+}
+
+// revocation returns when the makers revoked k, or 0.
+func (l *Lineage) revocation(k *APIKey) int64 {
+	if k.RevocableFrom != 0 && k.RevocableFrom <= l.keysRevokedAt {
+		return l.keysRevokedAt
+	}
+	return l.RevokedAt
 }
 
 // end is when the makers end k, 0 for never: a user may have let it outlive them as they were then.
@@ -108,7 +120,7 @@ func (l Lineage) through(k *APIKey) Lineage {
 	bound := *k
 	l.Bind(&bound)
 	next := l
-	next.ExpiresAt = l.end(k)
+	next.ExpiresAt, next.RevokedAt = l.end(k), l.revocation(k)
 	if l.Bounded {
 		next.Scopes = l.scopes(k)
 	}
@@ -119,7 +131,7 @@ func (l Lineage) through(k *APIKey) Lineage {
 		next.ExpiresAt = bound.ExpiresAt
 	}
 	if k.Binds&BindsLife != 0 {
-		next.RevokedAt = cmp.Or(l.RevokedAt, k.RevokedAt)
+		next.RevokedAt = cmp.Or(l.RevokedAt, k.RevokedAt, next.RevokedAt)
 	}
 	next.terms, next.suspensions = bound.terms(), l.suspensionsOf(k)
 	switch suspended, locked := len(next.suspensions) > 0, k.DisabledBy == ByOperator; {

@@ -5,6 +5,13 @@ import (
 	"strings"
 )
 
+// RecoveryLevel is the cluster's level from which the rules record who can know a key's secret.
+const RecoveryLevel = 6
+
+// LastChange returns when k's secret was last shown, or k was last changed. A thief who came later knows no secret of k, unless
+// k itself has leaked.
+func (k *APIKey) LastChange() int64 { return max(k.CreatedAt, k.RotatedAt, k.ChangedAt) }
+
 // suspension is the revocation of a maker with BindsSuspension. It revokes the descendants that have no owner. It only suspends the first
 // key with an owner in each chain: that key counts as disabled, with its own descendants, until somebody enables it.
 type suspension struct {

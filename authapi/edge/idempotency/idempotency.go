@@ -186,16 +186,25 @@ func (o *Once) Answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
 		return o.call.WriteJSON(status, answer)
 	}
-	body, err := o.store.sealer.Open(o.purpose(), res.Replay.SealedBody)
-	if err == nil && len(body) > 0 && body[0] == answerSealed {
-		body, err = o.open(body)
-	}
+	body, err := o.FirstAnswer(res.Replay)
 	if err != nil {
-		return errors.Join(errors.New("open the answer of a repeated request"), err)
+		return err
 	}
 	o.call.WriteBody(res.Replay.Status, body)
 	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
 	return nil
+}
+
+// FirstAnswer returns the body that the first request got.
+func (o *Once) FirstAnswer(stored *state.Idempotency) ([]byte, error) {
+	body, err := o.store.sealer.Open(o.purpose(), stored.SealedBody)
+	if err == nil && len(body) > 0 && body[0] == answerSealed {
+		body, err = o.open(body)
+	}
+	if err != nil {
+		return nil, errors.Join(errors.New("open the answer of a repeated request"), err)
+	}
+	return body, nil
 }
 
 const (

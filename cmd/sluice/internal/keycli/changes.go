@@ -197,7 +197,7 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
 
 type keyRestoreCommand struct {
 	Key    string `arg:"" help:"Id of the revoked key (key_…)."`
-	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked: RFC 3339, a date in UTC, or an age such as 12h or 30d. Keys that were made or rotated since then stay disabled."`
+	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked: RFC 3339, a date in UTC, or an age such as 12h or 30d. Keys that were shown or changed since then stay disabled."`
 	keyFlags
 }
 
@@ -228,6 +228,8 @@ func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		return c.Print(env, map[string]int{"restored": restored}, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: %d keys enabled\n", c.Key, restored)
+			fmt.Fprintf(env.Stderr, "sluice: a thief may know other keys; review `sluice key list --changed-since %s`\n",
+				before.UTC().Format(time.RFC3339))
 			return err
 		})
 	})

@@ -87,6 +87,7 @@ type keyListCommand struct {
 	Owner        *string `placeholder:"TEXT" help:"Only this owner's keys."`
 	Prefix       *string `placeholder:"TEXT" help:"Only keys that begin like this."`
 	Metadata     *string `placeholder:"NAME=VALUE" help:"Only keys with this pair."`
+	ChangedSince *string `placeholder:"TIME" help:"Only keys that were changed, or whose secret was shown, since then: RFC 3339, a date in UTC, or an age such as 12h."`
 	Enabled      bool    `xor:"enabled" help:"Only enabled keys."`
 	Disabled     bool    `xor:"enabled" help:"Only disabled keys."`
 	AbovePlan    bool    `help:"Only keys whose own limit lets them send more than their plan allows (operators)."`
@@ -102,12 +103,20 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.AbovePlan {
 		c.caller = adminclient.OperatorOnly
 	}
+	if c.ChangedSince != nil {
+		since, err := shell.Moment("--changed-since", *c.ChangedSince, time.Now().UTC())
+		if err != nil {
+			return err
+		}
+		*c.ChangedSince = since.UTC().Format(time.RFC3339Nano)
+	}
 	if c.Metadata != nil {
 		*c.Metadata = strings.Replace(*c.Metadata, "=", ":", 1)
 	}
 	return c.with(ctx, env, adminclient.DefaultTimeout, func(ctx context.Context, client keyClient) error {
 		query, err := filterQuery(filterFlag{"search", client.searchParameter(), c.Search}, filterFlag{"organization", "organization_id", c.Organization},
-			filterFlag{"owner", "owner", c.Owner}, filterFlag{"prefix", "prefix", c.Prefix}, filterFlag{"metadata", "metadata", c.Metadata})
+			filterFlag{"owner", "owner", c.Owner}, filterFlag{"prefix", "prefix", c.Prefix}, filterFlag{"metadata", "metadata", c.Metadata},
+			filterFlag{"changed-since", "changed_since", c.ChangedSince})
 		if err != nil {
 			return err
 		}
