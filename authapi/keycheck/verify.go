@@ -361,6 +361,9 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 		q.Credential, q.Failure = nil, credential.Invalid("the credential is not valid")
 	}
 	if q.Credential != nil {
+		if err := q.mayStateCost(c.Principal); err != nil {
+			return v, err
+		}
 		if v.metadata, err = s.Credentials.Metadata(q.Credential, c.Now); err != nil {
 			return v, err
 		}

@@ -187,6 +187,9 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 	if why := bounds.CheckSecret(&key); why != "" {
 		return key, errBeyond(why)
 	}
+	if err := s.checkEnvironment(c, &key); err != nil {
+		return key, err
+	}
 	if err := s.mayMakeKeys(c); err != nil {
 		return key, err
 	}
@@ -395,6 +398,11 @@ func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.Updat
 	}
 	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckUpdate(key, cmd) }); err != nil {
 		return err
+	}
+	if cmd.Owner != nil && *cmd.Owner != key.Owner {
+		if err := s.mayChooseOwner(c, *cmd.Owner); err != nil {
+			return err
+		}
 	}
 	if err := s.mayExtend(c, key, expires); err != nil {
 		return err

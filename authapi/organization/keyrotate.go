@@ -64,6 +64,9 @@ func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.Rotate
 	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
 		return nil, cmd, err
 	}
+	if err := s.mayChooseOwner(c, key.Owner); err != nil {
+		return nil, cmd, err
+	}
 	cmd = state.RotateKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...)}
 	return key, cmd, mayGrant(c, key.Scopes, key.ExpiresAt)
 }

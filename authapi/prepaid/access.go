@@ -59,13 +59,30 @@ func (s *Service) refuseOwn(c *edge.Call, payer string) error {
 	return nil
 }
 
+// refuseLive returns a 403 if the caller is a test key, and the hold is on a live balance.
+func (s *Service) refuseLive(c *edge.Call, h *quota.Hold) error {
+	if !c.Principal.IsTest() {
+		return nil
+	}
+	for _, part := range h.Parts {
+		r, err := s.record(part.Item.Quota)
+		if err != nil {
+			return err
+		}
+		if r != nil && c.Settings.IsLive(r.Balance.Name) {
+			return forbidden("a test key cannot settle or renew a hold on a live balance; use a live key")
+		}
+	}
+	return nil
+}
+
 // maySettle checks that the caller may settle or renew a hold. For a hold of keys/verify, the scope of that call is enough.
 func (s *Service) maySettle(c *edge.Call, h *quota.Hold) error {
 	held, verified := meter.ReadHeld(h.Note)
 	p := c.Principal
 	if verified && p.KeyID != "" && p.OrganizationID == h.Organization && p.Owner == "" && state.ScopeAllows(p.Scopes, scopeVerify) &&
 		(!p.IsTest() || held.Environment == state.EnvTest) {
-		return s.refuseOwn(c, held.Subject)
+		return cmp.Or(s.refuseOwn(c, held.Subject), s.refuseLive(c, h))
 	}
 	if _, err := s.Organizations.Allow(c, organization.OpSpendBalances, h.Organization); err != nil || verified {
 		return cmp.Or(err, s.refuseOwn(c, held.Subject))

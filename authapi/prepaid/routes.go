@@ -133,7 +133,7 @@ func (s *Service) handleOwn(c *edge.Call) error {
 		if err != nil {
 			return err
 		}
-		if r == nil {
+		if r == nil || c.Settings.OutOfReach(name, c.Principal.IsTest(), c.Principal.Owner) != "" {
 			continue
 		}
 		b, err := s.Get(ctx, name)

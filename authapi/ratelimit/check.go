@@ -164,6 +164,9 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers,
 	for i := range slots {
 		slot := &slots[i]
 		if slot.policy.IsBalance() {
+			if err := mayCheckBalance(c, set, slot.policy, list[i].key); err != nil {
+				return false, err
+			}
 			slot.charge = slot.policy.CheckBalance(of, list[i].key, max(slot.cost, 1))
 			continue
 		}

@@ -1,0 +1,27 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/limiter/quota"
+	"sluice/raftfsm/state"
+)
+
+// IsLive reports whether a balance holds real credits. It does unless its policy counts only test keys.
+func (set *Set) IsLive(name quota.BalanceName) bool {
+	return !slices.ContainsFunc(set.policies.configured, func(l *Limit) bool {
+		return l.Name == name.Policy && len(l.environments) > 0 && !slices.Contains(l.environments, state.EnvLive)
+	})
+}
+
+// OutOfReach returns why a key may neither read a balance of its organization nor state a cost for it, or "". The key's own
+// requests may still spend the balance. owner is the key's.
+func (set *Set) OutOfReach(name quota.BalanceName, test bool, owner string) string {
+	switch {
+	case test && set.IsLive(name):
+		return "a test key cannot state a cost for a live balance; use a live key, or give the policy environments = [\"test\"]"
+	case owner != "" && name.By != quota.ByKey && name.Subject != owner:
+		return "a key with an owner can state a cost only for that owner's balances"
+	}
+	return ""
+}
