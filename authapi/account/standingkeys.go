@@ -3,6 +3,7 @@ package account
 import (
 	"context"
 	"slices"
+	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
@@ -35,7 +36,7 @@ func (s *Service) searchKeys(userID string, roles []string, visit func(keys []st
 	if err != nil {
 		return err
 	}
-	states := organization.NewKeyStates(s.state, s.clock())
+	states := organization.NewKeyStates(s.state, time.Time{}) // a lineage does not depend on the time
 	for _, m := range memberships {
 		for after, more := "", roles == nil || slices.Contains(roles, m.Role); more; {
 			page, err := s.state.Keys(m.OrganizationID, after, organization.KeyPage)

@@ -80,7 +80,7 @@ func TestPassword_NamesWhatStays(t *testing.T) {
 	for name, c := range map[string]struct {
 		key    object
 		status int
-	}{"a key": {key, 401}, "its key": {child, 401}, "another's": {theirs, 200}, "one of another's organization": {mine, 200}} {
+	}{"a key": {key, 401}, "its key": {child, 401}, "another's": {theirs, 200}, "one of another's organization": {mine, 401}} {
 		if a := x.Send("GET", "/api/v1/auth/me", c.key["key"].(string), nil); a.Status != c.status {
 			t.Errorf("%s: %d, want %d", name, a.Status, c.status)
 		}

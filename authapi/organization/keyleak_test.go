@@ -1,0 +1,127 @@
+package organization_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"sluice/authapi/apitest"
+	"sluice/authapi/organization"
+	"sluice/raftfsm/state"
+)
+
+func rotated(e *apitest.API, by string, key object, grace int) object {
+	e.T.Helper()
+	a := e.Send("POST", apitest.PathOf(key)+"/rotate", by, object{"grace_period_seconds": grace})
+	e.Want(a, 200, "")
+	return a.Object(e.T)
+}
+
+func TestLeak_AThiefCannotRotateAway(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	for _, grace := range []int{0, 3600} {
+		for _, throughChild := range []bool{false, true} {
+			key := e.KeyWith(p.Token, p.Org, nil)
+			by := key
+			if throughChild {
+				by = e.KeyWith(apitest.SecretOf(key), p.Org, nil)
+			}
+			thiefs := rotated(e, apitest.SecretOf(by), key, grace)
+			reportLeak(e, key)
+			e.WantKeys("reported", 401, key, by, thiefs)
+
+			owners := rotated(e, p.Token, key, 0)
+			e.PatchKey(p.Token, key, object{"enabled": true})
+			reportLeak(e, thiefs)
+			e.WantKeys("recovered", 200, owners)
+		}
+	}
+	key := e.KeyWith(p.Token, p.Org, nil)
+	admins := rotated(e, p.Token, key, 3600)
+	e.Want(e.Send("POST", apitest.PathOf(key)+"/rotate", apitest.SecretOf(key), nil), 403, "forbidden")
+	reportLeak(e, key)
+	e.WantKeys("after an admin's rotation", 200, admins)
+}
+
+func TestLeak_ARepetitionIsAudited(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint64{state.RecoveryLevel - 1, state.RecoveryLevel} {
+		e := apitest.StartAccounts(t, nil)
+		p := e.Register()
+		e.Cluster.SetLevel(level)
+		for range 2 {
+			e.Want(e.Send("POST", apitest.KeyListPath, p.Token, object{"name": "k", "organization_id": p.Org}, "Idempotency-Key", "a"), 201, "")
+		}
+		if events := e.Events(p.Token, "?event=api_key.shown"); len(events) != 1 {
+			t.Errorf("level %d: %v", level, events)
+		}
+	}
+}
+
+func TestRevokeAPIKeys_LeavesNoKey(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p, employer := e.Register(), e.Register()
+	for i := range organization.MaxKeysScanned {
+		e.Cluster.PutKey(state.APIKey{ID: fmt.Sprintf("key_%026d", i), OrganizationID: p.Org, Hash: fmt.Append(nil, i), CreatedAt: 1})
+	}
+	var keys []object
+	for _, level := range []uint64{state.RecoveryLevel - 1, state.RecoveryLevel} {
+		e.Cluster.SetLevel(level)
+		kept, backend := e.Family(p), e.KeyWith(p.Token, p.Org, nil)
+		e.Want(e.Send("DELETE", apitest.PathOf(kept.Key)+"?keep_children=true", p.Token, nil), 204, "")
+		restored := e.KeyWith(apitest.SecretOf(backend), p.Org, object{"owner": "a"})
+		reportLeak(e, backend)
+		e.PatchKey(p.Token, restored, object{"enabled": true})
+		keys = append(keys, kept.Child, kept.Grandchild, restored)
+	}
+	e.Join(p, employer.Org, state.RoleAdmin)
+	left := e.KeyWith(p.Token, employer.Org, nil)
+	handedOver := rotated(e, employer.Token, e.KeyWith(p.Token, employer.Org, nil), 0)
+	e.Want(e.Send("DELETE", apitest.OrganizationsPath+employer.Org+"/members/"+p.ID, employer.Token, nil), 204, "")
+	keys = append(keys, left, e.KeyWith(apitest.SecretOf(left), employer.Org, nil))
+	e.WantKeys("at first", 200, keys...)
+
+	const password = apitest.GoodPassword + "x"
+	a := e.Send("POST", "/api/v1/auth/password", p.Token,
+		object{"current_password": apitest.GoodPassword, "new_password": password, "revoke_api_keys": true})
+	apitest.WantFields(t, a.Object(t), object{"api_keys": []any{}, "more": false})
+	e.WantKeys("revoked", 401, keys...)
+	wantCounted(e, p.Org, 0)
+	wantEntries(e, employer.Token, apitest.KeyListPath, handedOver)
+	e.WantKeys("unknown to the user, or made afterwards", 200, handedOver, e.KeyWith(p.Token, p.Org, nil))
+	e.Want(e.Send("DELETE", "/api/v1/auth/me", p.Token, object{"password": password}), 204, "")
+	e.WantKeys("after the account's deletion", 401, keys...)
+}
+
+func TestKeyState_AgreesWithRequests(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p, maker := e.Register(), e.Register()
+	e.Join(maker, p.Org, state.RoleAdmin)
+	cases := []struct {
+		key    object
+		state  string
+		status int
+	}{
+		{e.KeyWith(p.Token, p.Org, nil), "enabled", 200},
+		{e.KeyWith(p.Token, p.Org, object{"enabled": false}), "disabled", 401},
+		{e.KeyWith(p.Token, p.Org, object{"expires_at": e.Clock.Now().Add(2 * time.Second).Format(time.RFC3339)}), "expired", 401},
+		{e.KeyWith(p.Token, p.Org, object{"owner": "a"}), "disabled", 403},
+		{e.KeyWith(maker.Token, p.Org, nil), "disabled", 401},
+	}
+	e.Want(e.Send("PATCH", apitest.OrganizationsPath+p.Org+"/owners/a", p.Token, object{"enabled": false}), 200, "")
+	if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, maker.Name, true, ""); err != nil {
+		t.Fatal(err)
+	}
+	e.Clock.Advance(2 * time.Second)
+	for _, c := range cases {
+		e.WantKeys(c.state, c.status, c.key)
+		apitest.WantFields(t, e.Send("GET", apitest.PathOf(c.key), p.Token, nil).Object(t), object{"state": c.state})
+		if shown, err := e.Server.FindKey(c.key["id"].(string)); err != nil || shown.State != c.state {
+			t.Errorf("an operator sees %q, %v; want %s", shown.State, err, c.state)
+		}
+	}
+}

@@ -1,0 +1,226 @@
+package organization_test
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"sluice/authapi/apitest"
+)
+
+var leakSeeds = flag.Uint64("leak-seeds", 24, "how many histories TestLeak_Recovery_Long plays")
+
+// heldKey is what the rightful holder knows of a key.
+type heldKey struct {
+	id, secret string
+	maker      *heldKey
+	fields     object // owner and scopes
+	thiefs     bool   // the thief made the key, so nobody else recognizes it
+	touched    bool   // somebody was shown its secret, or changed it, after the leak
+}
+
+func (k *heldKey) path() string { return apitest.KeyListPath + "/" + k.id }
+
+func (k *heldKey) descendsFrom(maker *heldKey) bool {
+	return k.maker != nil && (k.maker == maker || k.maker.descendsFrom(maker))
+}
+
+// keyCaller is a credential. key is nil for the signed-in user.
+type keyCaller struct {
+	key    *heldKey
+	secret string
+	thief  bool
+}
+
+// keyCall is a call that was answered with a secret. The thief can guess all of it.
+type keyCall struct {
+	by, about  *heldKey
+	path, once string
+	body       object
+}
+
+// leakHistory plays the life of an organization's keys. It knows what each side was shown, and none of the rules.
+type leakHistory struct {
+	*apitest.API
+	rand   *rand.Rand
+	admin  apitest.Person
+	keys   []*heldKey
+	calls  []keyCall
+	stolen []keyCaller // the first has leaked
+}
+
+func pick[T any](h *leakHistory, from ...T) T { return from[h.rand.IntN(len(from))] }
+
+func (h *leakHistory) someFields() object {
+	return object{"owner": pick[any](h, nil, "a", "b"), "scopes": []string{pick(h, "*", "*", "events:read", "api-keys:rotate-self")}}
+}
+
+// post sends a call, which Sluice may refuse. It returns the answer, or nil.
+func (h *leakHistory) post(by keyCaller, c keyCall) object {
+	a := h.Send("POST", c.path, by.secret, c.body, "Idempotency-Key", c.once)
+	if a.Status >= 429 {
+		h.T.Fatalf("%s: %d %s", c.path, a.Status, a.Body)
+	}
+	if a.Status >= 400 {
+		return nil
+	}
+	answer := a.Object(h.T)
+	c.about.id, c.about.touched = answer["id"].(string), h.stolen != nil
+	if by.thief {
+		h.stolen = append(h.stolen, keyCaller{c.about, apitest.SecretOf(answer), true})
+	} else if a.Header.Get("Idempotency-Replayed") == "" {
+		c.about.secret = apitest.SecretOf(answer)
+	}
+	h.calls = append(h.calls, c)
+	return answer
+}
+
+func (h *leakHistory) create(by keyCaller, body object) {
+	body["name"], body["organization_id"] = "k", h.admin.Org
+	k := &heldKey{maker: by.key, thiefs: by.thief}
+	if answer := h.post(by, keyCall{by.key, k, apitest.KeyListPath, fmt.Sprint(len(h.calls)), body}); answer != nil {
+		k.fields = object{"owner": answer["owner"], "scopes": answer["scopes"]}
+		h.keys = append(h.keys, k)
+	}
+}
+
+func (h *leakHistory) importKey() {
+	n := len(h.keys)
+	k := &heldKey{id: fmt.Sprintf("key_%026d", n), secret: fmt.Sprint("an-imported-secret-", n), fields: h.someFields()}
+	line := object{"type": "api_key", "id": k.id, "name": "k", "organization_id": h.admin.Org, "key": k.secret, "created_at": "2020-01-01T00:00:00Z"}
+	maps.Copy(line, k.fields)
+	if r := h.Import(line); r.Keys != 1 {
+		h.T.Fatalf("import: %+v", r)
+	}
+	h.keys = append(h.keys, k)
+}
+
+func (h *leakHistory) step(by keyCaller) {
+	h.Clock.Advance(time.Second)
+	target := pick(h, h.keys...)
+	switch n := h.rand.IntN(10); {
+	case n < 4:
+		h.create(by, h.someFields())
+	case n < 7:
+		if n == 4 && by.key != nil {
+			target = by.key
+		}
+		body := object{"grace_period_seconds": pick(h, 0, 3600)}
+		h.post(by, keyCall{by.key, target, target.path() + "/rotate", fmt.Sprint(len(h.calls)), body})
+	case n < 9:
+		if own := slices.DeleteFunc(slices.Clone(h.calls), func(c keyCall) bool { return c.by != by.key }); len(own) > 0 {
+			h.post(by, pick(h, own...))
+		}
+	case by.thief:
+		change := pick(h, object{"owner": "thief"}, object{"scopes": []string{"*"}}, object{"enabled": false})
+		if h.Send("PATCH", target.path(), by.secret, change).Status == 200 {
+			target.touched = true
+		}
+	default:
+		h.importKey()
+	}
+}
+
+func (h *leakHistory) honestStep() {
+	if k := pick(h, h.keys[0], pick(h, h.keys...), nil); k != nil && !k.thiefs {
+		h.step(keyCaller{key: k, secret: k.secret})
+	} else {
+		h.step(keyCaller{secret: h.admin.Token})
+	}
+}
+
+func (h *leakHistory) thiefsStep() { h.step(pick(h, h.stolen[0], pick(h, h.stolen...))) }
+
+// list returns the keys that a query selects, the makers first.
+func (h *leakHistory) list(query string) []*heldKey {
+	a := h.Send("GET", apitest.KeyListPath+"?limit=200&"+query, h.admin.Token, nil)
+	h.Want(a, 200, "")
+	rows := a.Object(h.T)["data"].([]any)
+	return slices.DeleteFunc(slices.Clone(h.keys), func(k *heldKey) bool {
+		return !slices.ContainsFunc(rows, func(row any) bool { return row.(object)["id"] == k.id })
+	})
+}
+
+func (h *leakHistory) patch(k *heldKey, fields object) {
+	h.PatchKey(h.admin.Token, object{"id": k.id}, fields)
+}
+
+// followManual takes the steps of "Recover from a leak" in the manual's page on keys, while the thief goes on.
+func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
+	if a := h.Send("GET", leaked.path(), h.admin.Token, nil); a.Status == 200 {
+		h.patch(leaked, object{"enabled": false})
+	} else {
+		restoreKeys(h.API, h.admin.Token, object{"id": leaked.id}, before)
+	}
+	changed := "changed_since=" + before.Format(time.RFC3339)
+	for working := h.list(changed + "&enabled=true"); len(working) > 0; working = h.list(changed + "&enabled=true") {
+		for _, k := range working {
+			h.thiefsStep()
+			h.patch(k, object{"enabled": false})
+		}
+	}
+	for _, k := range slices.Backward(h.list(changed)) {
+		h.thiefsStep()
+		if k.thiefs {
+			h.Want(h.Send("DELETE", k.path(), h.admin.Token, nil), 204, "")
+			continue
+		}
+		if !k.touched && k != leaked {
+			h.T.Errorf("%s needs a new secret, although nobody has touched it", k.id)
+		}
+		k.secret = apitest.SecretOf(rotated(h.API, h.admin.Token, object{"id": k.id}, 0))
+	}
+	review, suspended := h.list(changed), h.list("disabled_by="+leaked.id)
+	for _, k := range h.keys {
+		if slices.Contains(review, k) {
+			h.patch(k, object{"enabled": true, "owner": k.fields["owner"], "scopes": k.fields["scopes"]})
+		} else if slices.Contains(suspended, k) {
+			h.patch(k, object{"enabled": true})
+		}
+	}
+}
+
+// After the manual's recovery, no secret that the thief has seen works, and the other keys work as they did.
+func TestLeak_Recovery_Long(t *testing.T) {
+	t.Parallel()
+	for seed := range *leakSeeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			h := &leakHistory{API: apitest.StartAccounts(t, nil), rand: rand.New(rand.NewPCG(seed, 0))}
+			h.admin = h.Register()
+			h.create(keyCaller{secret: h.admin.Token}, object{"scopes": []string{"*"}})
+			for range 40 {
+				h.honestStep()
+			}
+			h.Clock.Advance(time.Second)
+			before, leaked := h.Clock.Now(), pick(h, h.keys[0], h.keys[0], pick(h, h.keys...))
+			h.stolen = []keyCaller{{leaked, leaked.secret, true}}
+			for range 30 {
+				pick(h, h.honestStep, h.thiefsStep, h.thiefsStep)()
+			}
+			reportLeak(h.API, object{"key": h.stolen[0].secret})
+			h.followManual(leaked, before)
+			h.check(leaked)
+		})
+	}
+}
+
+func (h *leakHistory) check(leaked *heldKey) {
+	for _, s := range h.stolen {
+		h.WantKeys("the thief's secret of "+s.key.id, 401, object{"key": s.secret})
+		reportLeak(h.API, object{"key": s.secret}) // the thief must not be able to stop a key again
+	}
+	revoked := !slices.Contains(h.list(""), leaked)
+	for _, k := range h.keys {
+		// A revocation ends the key itself, and its descendants without an owner.
+		if k.thiefs || revoked && (k == leaked || k.fields["owner"] == nil && k.descendsFrom(leaked)) {
+			continue
+		}
+		h.WantKeys("the holder's secret of "+k.id, 200, object{"key": k.secret})
+		apitest.WantFields(h.T, h.Send("GET", k.path(), h.admin.Token, nil).Object(h.T), k.fields)
+	}
+}
