@@ -72,6 +72,11 @@ type operations = operator.Service
 // Sellers returns the operators' commands about sellers and their owners.
 func (s *Server) Sellers() *operator.Sellers { return operator.NewSellers(s.operations) }
 
+// Importer returns what imports accounts in the name of an operator.
+func (s *Server) Importer(by operator.Operator) operator.Importer {
+	return operator.NewImporter(s.operations, by)
+}
+
 // Balances returns the operators' commands about prepaid balances.
 func (s *Server) Balances() *operator.Balances { return operator.NewBalances(s.operations, s.balances) }
 

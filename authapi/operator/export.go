@@ -84,6 +84,8 @@ type exportedKey struct {
 	RevokedAt      *string                     `json:"revoked_at"`
 	RotatedAt      *string                     `json:"rotated_at"`
 	organization.KeyFieldsBody
+	// RateLimitByOperator is true if the plan does not cap RateLimit.
+	RateLimitByOperator bool `json:"rate_limit_by_operator,omitempty"`
 }
 
 // WriteExport writes users, organizations, members, owners and keys as NDJSON, in this order and each sorted by id. It writes no
@@ -141,7 +143,7 @@ func WriteExport(w io.Writer, from Export) error {
 			RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: organization.NewKeyFieldsBody(k),
 		}
 		if k.RateLimit > 0 && k.RateWindow > 0 {
-			e.RateLimit = organization.RateLimitOf(k.RateLimit, k.RateWindow)
+			e.RateLimit, e.RateLimitByOperator = organization.RateLimitOf(k.RateLimit, k.RateWindow), !k.RateCapped
 		}
 		return out.Encode(e)
 	})

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/operator/importfile"
@@ -44,8 +45,10 @@ type ImportReport struct {
 	Spent         int `json:"spent"`
 	// HeaderKeys is always 0: an imported key works in every header.
 	HeaderKeys int `json:"api_keys_without_prefix"`
-	Exist      int `json:"exist"`  // that were there already
-	Failed     int `json:"failed"` // lines that were refused
+	Exist      int `json:"exist"` // whose records were there already, and equal them
+	// Updated counts the lines that took access away from an existing record, or gave a user a first password.
+	Updated int `json:"updated"`
+	Failed  int `json:"failed"` // lines that were refused
 	// LeftOut counts the skipped lines of an export: organizations, members and revoked keys. Unhashed counts its keys without
 	// a hash, which exports do not include.
 	LeftOut  int `json:"left_out"`
@@ -56,14 +59,14 @@ type ImportReport struct {
 	Errors []ImportError `json:"errors"`
 }
 
-// ImportError says why a line was refused. The line changed nothing.
+// ImportError says why a line was refused. The line changed nothing, unless the code is "differs".
 type ImportError struct {
 	Line   int    `json:"line"`
-	Code   string `json:"code"` // "invalid_line", or one of the state machine's
+	Code   string `json:"code"` // "invalid_line", "differs", or one of the state machine's
 	Detail string `json:"detail"`
 }
 
-// importLine is a line of an import. All that an export writes is in it.
+// importLine is a line of an import. All that an export writes is in it. lineFields says which type takes which field.
 type importLine struct {
 	Type string `json:"type"`
 	ID   string `json:"id"`
@@ -95,13 +98,15 @@ type importLine struct {
 	// Fields that an export writes.
 	PersonalOrg string          `json:"personal_organization_id"`
 	CreatedBy   json.RawMessage `json:"created_by"`
-	RevokedAt   json.RawMessage `json:"revoked_at"`
-	RotatedAt   json.RawMessage `json:"rotated_at"`
+	RevokedAt   string          `json:"revoked_at"`
+	RotatedAt   string          `json:"rotated_at"`
 	HasPassword json.RawMessage `json:"has_password"`
 	Personal    json.RawMessage `json:"personal"`
 	Plan        json.RawMessage `json:"plan"`
 	UserID      json.RawMessage `json:"user_id"`
 	Role        json.RawMessage `json:"role"`
+
+	RateLimitByOperator bool `json:"rate_limit_by_operator"`
 }
 
 // importedRow is a line that can be proposed.
@@ -109,6 +114,8 @@ type importedRow struct {
 	line int
 	row  state.ImportRow
 	size int
+	// fields are the names of the line's fields. An empty id, personal_organization_id, created_at or scopes is left out.
+	fields []string
 	// selling is set in place of row for an owner, or for an organization that is a seller or has overrides.
 	selling *importLine
 	// givesID marks a line that has its own id, or that of a personal organization.
@@ -122,17 +129,31 @@ type importedRow struct {
 }
 
 // Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
-// firstLine. Users are applied before keys. Existing records are counted and left unchanged. With dryRun nothing is changed.
+// firstLine. Users are applied before keys. For existing records, see reimport. With dryRun nothing is changed.
 //
 // Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
 // been applied before an error. It is safe to send all lines again.
 func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+	return NewImporter(s, Operator{}).Import(ctx, r, firstLine, dryRun)
+}
+
+// Importer imports in the name of an operator.
+type Importer struct {
+	s  *Service
+	by Operator
+}
+
+// NewImporter returns an Importer whose audit events name by.
+func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
+
+// Import is [Service.Import].
+func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
 	var err error
 	if dryRun {
-		err = s.tryImport(ctx, r, firstLine, &report)
+		err = m.tryImport(ctx, r, firstLine, &report)
 	} else {
-		err = s.applyImport(ctx, r, firstLine, &report)
+		err = m.applyImport(ctx, r, firstLine, &report)
 	}
 	report.sort()
 	return report, err
@@ -221,13 +242,16 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	if detail = importfile.DecodeLine(text, &l); detail != "" {
 		return row, detail
 	}
+	fields, detail := readFields(l.Type, text)
 	switch {
+	case detail != "":
+		return row, detail
+	case l.Type == "owner" && !web.PlainID(l.OrganizationID):
+		return row, "organization_id: must be the id of the owner's organization"
 	case l.Type == "owner", l.Type == "organization" && (l.Seller || l.Overrides != nil):
-		return importedRow{selling: &l}, l.checkSelling()
+		return importedRow{selling: &l, fields: fields}, ""
 	case l.Type == "organization", l.Type == "member":
 		return importedRow{leftOut: true}, ""
-	case l.sellerFields.given():
-		return row, `has fields that only the types "owner" and "organization" take`
 	}
 	now := s.clock()
 	created := now.UnixMilli()
@@ -239,26 +263,41 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	if l.ID != "" && !ownID(l.ID, map[bool]string{true: web.IDUser, false: web.IDKey}[l.Type == "user"]) {
 		return row, "id: must be a Sluice id of this kind; omit it to get a new one"
 	}
-	switch l.Type {
-	case "user":
-		return s.importUserRow(&l, created)
-	case "api_key":
-		if l.Username != "" || l.Email != "" || l.PasswordHash != "" || l.DisabledAt != "" {
-			return row, "has fields of a user"
-		}
-		return s.importKeyRow(&l, created)
-	case "":
-		return row, `type: is missing: "user", "owner" or "api_key"`
+	if l.Type == "user" {
+		row, detail = s.importUserRow(&l, created)
+	} else {
+		row, detail = s.importKeyRow(&l, created)
 	}
-	return row, fmt.Sprintf("type: %q cannot be imported: only \"user\", \"owner\" and \"api_key\"", l.Type[:min(len(l.Type), 40)])
+	row.fields = slices.DeleteFunc(fields, func(name string) bool {
+		return name == "id" && l.ID == "" || name == "personal_organization_id" && l.PersonalOrg == "" ||
+			name == "created_at" && l.CreatedAt == "" || name == "scopes" && l.Scopes == nil
+	})
+	return row, detail
 }
 
+// revokedKeyRow makes a row of the line of a revoked key. Such a row is never stored. Its hash alone says which key it revokes.
+func (s *Service) revokedKeyRow(l *importLine) (row importedRow, detail string) {
+	key := new(state.APIKey)
+	switch key.RevokedAt, detail = importfile.ParseTime(l.RevokedAt); {
+	case detail != "":
+		return row, "revoked_at: " + detail
+	case key.RevokedAt > s.clock().Add(time.Minute).UnixMilli(): // clocks differ
+		return row, "revoked_at: is in the future; use expires_at for a key that still works"
+	}
+	key.Hash, detail = l.keyHash()
+	return importedRow{row: state.ImportRow{Key: key}}, detail
+}
+
+// revokes reports whether the line is that of a revoked key.
+func (l *importedRow) revokes() bool { return l.row.Key != nil && l.row.Key.RevokedAt != 0 }
+
 func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
-	switch exported := l.CreatedBy != nil; {
+	exported := l.CreatedBy != nil
+	switch {
 	case exported && l.SHA256 == "" && l.Key == nil:
 		return importedRow{leftOut: true, unhashed: true}, ""
-	case l.RevokedAt != nil && string(l.RevokedAt) != "null":
-		return importedRow{leftOut: true}, "" // it must not work again
+	case l.RevokedAt != "":
+		return s.revokedKeyRow(l)
 	}
 	name, wrong := web.CheckName(l.Name)
 	key := state.APIKey{ID: l.ID, Name: name, Prefix: l.Prefix, Environment: l.Environment, CreatedAt: created, OrganizationID: l.OrganizationID}
@@ -293,6 +332,13 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 			return row, "expires_at: " + wrong
 		}
 	}
+	if l.RotatedAt != "" {
+		if key.RotatedAt, wrong = importfile.ParseTime(l.RotatedAt); wrong != "" {
+			return row, "rotated_at: " + wrong
+		}
+	}
+	// The limit of an exported key may be a customer's own wish, which the plan has capped so far.
+	uncapped := l.RateLimit != nil && (!exported || l.RateLimitByOperator)
 	if l.RateLimit != nil {
 		if fields := organization.CheckRateLimit(*l.RateLimit, s.state.Level()); len(fields) > 0 {
 			return row, fields[0].Field + ": " + fields[0].Detail
@@ -301,6 +347,9 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	}
 	if wrong = l.fillKey(&key, s.state.Level()); wrong != "" {
 		return row, wrong
+	}
+	if uncapped && s.state.Level() < state.RecoveryLevel {
+		return row, "rate_limit: cannot be imported until all nodes run this version; or leave it out, and use `sluice key set-limit`"
 	}
 	owner := ""
 	switch {
@@ -318,7 +367,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	case len(l.OrganizationID) > 64 || strings.IndexByte(l.OrganizationID, 0) >= 0:
 		return row, "organization_id: is not an organization's id"
 	}
-	row.row, row.givesID = state.ImportRow{Key: &key, Owner: owner}, l.ID != ""
+	row.row, row.givesID = state.ImportRow{Key: &key, Owner: owner, Uncapped: uncapped}, l.ID != ""
 	return row, ""
 }
 
@@ -334,8 +383,11 @@ func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
 		}
 		key.Owner, l.Owner = l.Owner, ""
 	}
-	if key.DisabledBy != "" && l.DisabledBy == state.ByOperator {
-		key.DisabledBy = state.ByOperator
+	if key.DisabledBy == "" && l.DisabledBy != "" {
+		return `disabled_by: needs "enabled": false`
+	}
+	if l.DisabledBy == state.ByOperator || l.DisabledBy == state.ByLeak && level >= state.KeyFamilyLevel {
+		key.DisabledBy = l.DisabledBy
 	}
 	if organization.NeedLevelFor(key, level) != nil {
 		return organization.KeyFieldsAbove(level) + " cannot be imported until all nodes run this version"
@@ -356,8 +408,6 @@ var rowErrors = map[byte]ImportError{
 
 func (r *ImportReport) count(item *importedRow, code byte) {
 	switch {
-	case code == state.RowExists:
-		r.Exist++
 	case code == state.RowDone && item.row.Key != nil:
 		r.Keys++
 	case code == state.RowDone:

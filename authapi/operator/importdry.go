@@ -20,8 +20,9 @@ type dryImport struct {
 	shared map[string]bool // as importRun has it
 
 	owners *ownerImport
+	again  *reimport
 
-	users, selling, keys []importedRow // of the current piece
+	users, selling, keys, existing []importedRow // of the current piece
 
 	// What would be added.
 	coming   map[string]string   // names and addresses of users, each with the other
@@ -31,15 +32,15 @@ type dryImport struct {
 }
 
 // tryImport is Import with dryRun. It holds the rows of one piece at a time.
-func (s *Service) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
+func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
 	d := dryImport{
-		s: s, report: report, shared: map[string]bool{},
+		s: m.s, report: report, again: m.newReimport(report, true), shared: map[string]bool{},
 		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
 	}
-	d.owners = newOwnerImport(s, report)
+	d.owners = newOwnerImport(m, report)
 	d.owners.dryRun, d.owners.coming = true, d.ids
 	piece := 0
-	err := s.readImport(r, firstLine, func(line importedRow, wrong string) error {
+	err := m.s.readImport(r, firstLine, func(line importedRow, wrong string) error {
 		if next := (line.line - firstLine) / ImportPiece; next != piece {
 			piece = next
 			if err := d.flush(ctx); err != nil {
@@ -48,6 +49,8 @@ func (s *Service) tryImport(ctx context.Context, r io.Reader, firstLine int, rep
 		}
 		switch {
 		case !report.read(&line, wrong):
+		case line.revokes():
+			d.existing = append(d.existing, line)
 		case line.selling != nil:
 			d.selling = append(d.selling, line)
 		case line.row.Key != nil:
@@ -82,7 +85,7 @@ func (d *dryImport) flush(ctx context.Context) error {
 			case again:
 				d.users = append(d.users, users[i])
 			default:
-				d.report.count(&users[i], code)
+				d.count(&users[i], code)
 			}
 		}
 	}
@@ -94,10 +97,20 @@ func (d *dryImport) flush(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.report.count(&d.keys[i], code)
+		d.count(&d.keys[i], code)
 	}
-	d.selling, d.keys = nil, d.keys[:0]
-	return nil
+	err := d.again.apply(ctx, d.existing)
+	d.selling, d.keys, d.existing = nil, d.keys[:0], nil
+	return err
+}
+
+// count counts a line, or keeps it for the comparison with its record.
+func (d *dryImport) count(line *importedRow, code byte) {
+	if code == state.RowExists {
+		d.existing = append(d.existing, *line)
+	} else {
+		d.report.count(line, code)
+	}
 }
 
 // addUser returns what the state machine would say, and notes a user who would be added.
@@ -131,7 +144,7 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 		d.ids[user.ID], d.ids[user.PersonalOrg] = true, true
 	}
 	d.coming[user.Username], d.coming[user.Email], d.personal[user.Username] = user.Email, user.Username, user.PersonalOrg
-	return state.RowDone, nil
+	return state.RowDone, d.again.plan(line.row)
 }
 
 // addKey returns what the state machine would say, and notes a key that would be added.
@@ -160,7 +173,7 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 		d.ids[key.ID] = true
 	}
 	d.hashes[hash] = org
-	return state.RowDone, nil
+	return state.RowDone, d.again.plan(line.row)
 }
 
 // organizationOf returns the organization that would get a key, or "" if there is none.

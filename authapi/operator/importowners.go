@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/usage/period"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -26,23 +27,6 @@ type sellerFields struct {
 	AnchorDay json.RawMessage  `json:"anchor_day"`
 	TimeZone  json.RawMessage  `json:"time_zone"`
 	Spent     map[string]int64 `json:"spent"` // in the running period, by policy
-}
-
-func (f *sellerFields) given() bool {
-	return f.Seller || f.Overrides != nil || f.AnchorDay != nil || f.TimeZone != nil || f.Spent != nil
-}
-
-// checkSelling returns what is wrong with the form of an owner's or an organization's line, or "".
-func (l *importLine) checkSelling() string {
-	switch {
-	case l.Type != "owner":
-	case !web.PlainID(l.OrganizationID):
-		return "organization_id: must be the id of the owner's organization"
-	case l.ID != "" || l.Seller || l.Username != "" || l.Email != "" || l.PasswordHash != "" || l.DisabledAt != "" || l.Key != nil || l.SHA256 != "" ||
-		l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.AllowedNetworks != nil:
-		return "an owner takes only organization_id, owner, name, plan, enabled, anchor_day, time_zone, metadata, overrides and spent"
-	}
-	return ""
 }
 
 // ownerFields returns the fields of an owner's line. It leaves out the empty ones, which an export has also if there is no seller.
@@ -62,22 +46,27 @@ func (l *importLine) ownerFields() *owner.Fields {
 
 // ownerImport applies the lines of sellers and owners in their order, or predicts what they would do.
 type ownerImport struct {
+	Importer
 	owners *owner.Service
 	report *ImportReport
 	dryRun bool
 	coming map[string]bool // the ids that a dry run would have added
 
 	orgs map[string]*state.Organization // as the lines so far have left them
-	seen map[[2]string]bool             // the owners that a dry run would have added
+	seen map[[2]string]*state.Owner     // likewise
 
 	// The next command.
 	rows  []state.UpdateOwner
 	lines []importedRow
 	size  int
+	// spending are the lines with spent that wait for that command.
+	spending []importedRow
 }
 
-func newOwnerImport(s *Service, report *ImportReport) *ownerImport {
-	return &ownerImport{owners: s.cfg.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]bool{}}
+func newOwnerImport(m Importer, report *ImportReport) *ownerImport {
+	return &ownerImport{
+		Importer: m, owners: m.s.cfg.Owners, report: report, orgs: map[string]*state.Organization{}, seen: map[[2]string]*state.Owner{},
+	}
 }
 
 // apply takes the lines of one piece.
@@ -141,7 +130,7 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 	case org != nil && l.Type == "owner":
 		return m.addOwner(ctx, org, line)
 	case org != nil:
-		return m.addTerms(ctx, org, l)
+		return m.addTerms(ctx, org, line)
 	case l.Type == "owner":
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
 			"there is no such organization; an import makes only personal ones, so use `sluice org create` and put the new id into the file")
@@ -151,10 +140,15 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 }
 
 // addTerms makes an organization a seller, and gives it overrides unless it has some.
-func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, l *importLine) error {
+func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, line *importedRow) error {
+	l := line.selling
 	overrides, wrong := owner.ReadOverrides(m.owners.Settings.Live(), l.Overrides, false, m.owners.Clock())
 	if wrong != "" {
 		return web.Invalid("overrides", wrong)
+	}
+	if l.Overrides != nil && org.Overrides != "" && m.describe(overrides) != m.describe(org.Overrides) {
+		m.report.compared(line.line, "the organization", difference{refused: []string{"overrides"}})
+		return nil
 	}
 	before := *org
 	if org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides); *org == before {
@@ -162,9 +156,8 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, l *
 		return nil
 	}
 	if !m.dryRun {
-		event := Operator{}.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
-			"seller", strconv.FormatBool(org.Seller),
-			"overrides", owner.DescribeOverrides(owner.ShowOverrides(m.owners.Settings.Live().Names, org.Overrides, m.owners.Clock())))
+		event := m.by.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
+			"seller", strconv.FormatBool(org.Seller), "overrides", m.describe(org.Overrides))
 		cmd := state.SetOrgTerms{OrganizationID: org.ID, Seller: &org.Seller, Overrides: &org.Overrides, Audit: []state.AuditEvent{event}}
 		if _, err := m.owners.Cluster.Propose(ctx, cmd); err != nil {
 			return err
@@ -186,17 +179,26 @@ func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, lin
 		return err
 	}
 	id := [2]string{org.ID, l.Owner}
-	exists := record.Version != 0 && !record.Deleted() || m.seen[id]
-	if !exists && row.Plan != nil {
-		record.Plan = *row.Plan
+	exists := record.Version != 0 && !record.Deleted() || m.seen[id] != nil
+	if record = cmp.Or(m.seen[id], record); !exists {
+		record.Plan = valueOf(row.Plan)
 	}
 	if _, err := m.charges(l, record); err != nil {
 		return err
 	}
 	if m.dryRun {
-		m.seen[id] = true
-		m.count(exists)
 		m.report.Spent += len(l.Spent)
+	}
+	wanted := &state.Owner{
+		OrganizationID: org.ID, ID: l.Owner, Name: valueOf(row.Name), Plan: valueOf(row.Plan), Metadata: valueOf(row.Metadata),
+		Overrides: valueOf(row.Overrides), Billing: valueOf(row.Billing), Disabled: row.Enabled != nil && !*row.Enabled,
+	}
+	if exists {
+		m.seen[id] = record
+		return m.compareOwner(ctx, line, wanted, record)
+	}
+	if m.seen[id] = wanted; m.dryRun {
+		m.report.Owners++
 		return nil
 	}
 	row.Actor = asOperator
@@ -208,12 +210,48 @@ func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, lin
 	return err
 }
 
-func (m *ownerImport) count(exists bool) {
-	if exists {
-		m.report.Exist++
-	} else {
-		m.report.Owners++
+// valueOf returns a field of a command, or the zero value if the field is not set.
+func valueOf[T any](field *T) T { return *cmp.Or(field, new(T)) }
+
+// describe returns the overrides that are in force, as text.
+func (m *ownerImport) describe(o state.Overrides) string {
+	return owner.DescribeOverrides(owner.ShowOverrides(m.owners.Settings.Live().Names, o, m.owners.Clock()))
+}
+
+// compareOwner handles the line of an owner that exists, as reimport does for users. It always applies spent.
+func (m *ownerImport) compareOwner(ctx context.Context, line *importedRow, wanted, old *state.Owner) error {
+	billing, oldBilling := calendar.Billing(wanted.Billing), calendar.Billing(old.Billing)
+	var d difference
+	d.note("name", line.has("name") && wanted.Name != old.Name, false)
+	d.note("plan", line.has("plan") && wanted.Plan != old.Plan, false)
+	d.note("anchor_day", line.has("anchor_day") && billing.AnchorDay() != oldBilling.AnchorDay(), false)
+	d.note("time_zone", line.has("time_zone") && billing.TimeZone() != oldBilling.TimeZone(), false)
+	d.note("metadata", line.has("metadata") && wanted.Metadata != old.Metadata, false)
+	d.note("overrides", line.has("overrides") && m.describe(wanted.Overrides) != m.describe(old.Overrides), false)
+	if d.note("enabled", line.has("enabled") && wanted.Disabled != old.Disabled, wanted.Disabled) {
+		if err := m.disable(ctx, old); err != nil {
+			return err
+		}
 	}
+	m.report.compared(line.line, "the owner", d)
+	if !m.dryRun && len(line.selling.Spent) > 0 {
+		m.spending = append(m.spending, *line)
+	}
+	return nil
+}
+
+func (m *ownerImport) disable(ctx context.Context, o *state.Owner) error {
+	if o.Disabled = true; m.dryRun {
+		return nil
+	}
+	if err := m.send(ctx); err != nil { // an earlier line may add the owner
+		return err
+	}
+	_, err := m.owners.Cluster.Propose(ctx, state.UpdateOwner{
+		OrganizationID: o.OrganizationID, Owner: o.ID, Actor: asOperator, Enabled: new(false),
+		Audit: m.events("owner.updated", o.OrganizationID, cluster.KindOwner, o.ID, "owner", o.ID, "changed", "enabled", "enabled", "false"),
+	})
+	return err
 }
 
 // charges returns what a line says that the live keys of the owner with this record have spent.
@@ -255,16 +293,20 @@ func (m *ownerImport) send(ctx context.Context) error {
 		codes += result.Rows
 	}
 	var spending []importedRow
+	added := map[string]int{}
 	for i := range lines {
-		if codes[i] == state.RowInvalid {
+		if codes[i] != state.RowDone {
 			m.report.fail(lines[i].line, state.CodeConflict, "the organization has the maximum number of owners, or it was changed during the import")
 			continue
 		}
-		if m.count(codes[i] == state.RowExists); len(lines[i].selling.Spent) > 0 {
+		m.report.Owners++
+		added[rows[i].OrganizationID]++
+		if len(lines[i].selling.Spent) > 0 {
 			spending = append(spending, lines[i])
 		}
 	}
-	return m.sendSpent(ctx, spending)
+	spending, m.spending = append(spending, m.spending...), nil
+	return cmp.Or(m.auditOwners(ctx, added), m.sendSpent(ctx, spending))
 }
 
 // sendSpent reads the owners' records again, because their billing days decide which period is running.

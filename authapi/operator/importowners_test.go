@@ -35,7 +35,7 @@ func TestImport_OwnersAndKeys(t *testing.T) {
 		object{"type": "user", "email": "ada@example.com", "username": "ada", "personal_organization_id": org},
 		object{"type": "organization", "id": org, "seller": true},
 		line("owner", "acme", object{"plan": "pro", "anchor_day": 15, "spent": object{"month": 4}}),
-		line("owner", "acme", object{"enabled": false}),
+		line("owner", "acme", object{"enabled": true}),
 		line("owner", "late", object{"enabled": false, "plan": nil, "overrides": []object{{"policy": "month", "limit": 1, "expires_at": "2020-01-01T00:00:00Z"}}}),
 		line("api_key", "late", object{"sha256": sum[:]}),
 		line("owner", "bad", object{"spent": object{"all": 1}}),

@@ -13,7 +13,7 @@ import (
 // importRun applies the lines of one call while they are read: the cluster works on some commands as the next is being filled.
 // Commands under way do not depend on each other, so their order does not matter: a key waits for the users of lines before it.
 type importRun struct {
-	s      *Service
+	Importer
 	ctx    context.Context // ends with the call, or with the first command that failed; nothing is proposed afterwards
 	cancel context.CancelCauseFunc
 	slots  chan struct{} // an element for each command under way
@@ -33,6 +33,8 @@ type importRun struct {
 	early []importedRow
 	// again are users whose name was taken. They are retried under a new name.
 	again []importedRow
+	// existing are the lines for reimport.
+	existing []importedRow
 	// shared are names that several users have. They cannot identify a key's owner.
 	shared map[string]bool
 }
@@ -41,11 +43,11 @@ type importRun struct {
 const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
-func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
-	run := &importRun{s: s, slots: make(chan struct{}, importsAtOnce), report: report, shared: map[string]bool{}}
+func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
+	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, shared: map[string]bool{}}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)
-	err := s.readImport(r, firstLine, run.take)
+	err := m.s.readImport(r, firstLine, run.take)
 	if err == nil {
 		run.send()
 	}
@@ -60,7 +62,7 @@ func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		run.wg.Wait()
 	}
 	if err == nil && run.ctx.Err() == nil {
-		err = newOwnerImport(s, report).apply(ctx, run.selling)
+		err = newOwnerImport(m, report).apply(ctx, run.selling)
 	}
 	if err != nil {
 		return err
@@ -74,16 +76,25 @@ func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 	for i := range run.early { // for the second time, or there were no users
 		report.count(&run.early[i], state.RowNoOwner)
 	}
-	return context.Cause(run.ctx)
+	if err := context.Cause(run.ctx); err != nil || len(run.existing) == 0 {
+		return err
+	}
+	if err := m.s.cluster.CatchUpToWrite(); err != nil {
+		return err
+	}
+	return m.newReimport(report, false).apply(ctx, run.existing)
 }
 
 // take accepts a line. It blocks if the cluster is behind, and returns an error once the run has failed.
 func (r *importRun) take(line importedRow, wrong string) error {
 	r.mu.Lock()
 	row := r.report.read(&line, wrong)
+	if row && line.revokes() {
+		r.existing = append(r.existing, line)
+	}
 	r.mu.Unlock()
 	switch {
-	case !row:
+	case !row, line.revokes():
 	case line.selling != nil:
 		r.selling = append(r.selling, line)
 	case line.row.Key == nil:
@@ -141,6 +152,9 @@ func (r *importRun) send() {
 			r.cancel(err)
 			return
 		}
+		if err := r.auditKeys(ctx, cmd.Rows, result.Rows); err != nil {
+			r.cancel(err) // the rows are added, so they are still counted
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for i := range batch {
@@ -165,6 +179,8 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		return err
 	case again:
 		r.again = append(r.again, *line)
+	case code == state.RowExists:
+		r.existing = append(r.existing, *line)
 	default:
 		r.report.count(line, code)
 	}

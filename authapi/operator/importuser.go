@@ -13,8 +13,6 @@ import (
 // Users of other systems may have no user name, an invalid one or a duplicate. They get a name derived from their e-mail
 // address, and keep signing in with the address. The name depends only on the line, so a second import finds the same users.
 
-// GeneratedName is a user name that an import generated.
-
 // GeneratedName is a user name that an import made.
 type GeneratedName struct {
 	Line     int    `json:"line"`
@@ -24,12 +22,6 @@ type GeneratedName struct {
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
 func (s *Service) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
-	ofKey := l.KeyFields
-	ofKey.Metadata = nil // a user's line has it too
-	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" ||
-		l.DisabledBy != "" || l.Key != nil || ofKey.Given() {
-		return line, "has fields of a key"
-	}
 	metadata, detail := organization.ReadMetadata(l.Metadata)
 	if detail != "" {
 		return line, "metadata: " + detail

@@ -126,7 +126,15 @@ func TestKeyCeiling_Imported(t *testing.T) {
 		"type": "api_key", "name": "k", "organization_id": "org_1", "scopes": []string{"*"}, "sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secret))),
 		"rate_limit": object{"limit": 9, "window_seconds": 60},
 	})
-	wantPass(e, "imported", secret, 3)
+	wantPass(e, "an operator's limit", secret, 9)
+	for byOperator, want := range map[bool]int{false: 3, true: 9} {
+		secret, _ = apitest.NewKey()
+		e.Import(object{
+			"type": "api_key", "name": "k", "organization_id": "org_1", "key": secret, "created_by": "usr_1",
+			"rate_limit": object{"limit": 9, "window_seconds": 60}, "rate_limit_by_operator": byOperator,
+		})
+		wantPass(e, "from an export", secret, want)
+	}
 }
 
 func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {

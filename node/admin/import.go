@@ -20,7 +20,7 @@ const (
 	// maxImportBody bounds the lines of one call; a long import is many calls.
 	maxImportBody = 16 << 20
 	// maxDryRunBody bounds a dry run, which is one call so that it finds the conflicts between all lines. The node holds the
-	// names, addresses and hashes of the lines in memory.
+	// records of the lines in memory.
 	maxDryRunBody = 512 << 20
 )
 
@@ -90,7 +90,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	}
 	var report authapi.ImportReport
 	if err == nil {
-		report, err = a.api.Import(ctx, body, first, dry)
+		report, err = a.api.Importer(adminhttp.Operator(r)).Import(ctx, body, first, dry)
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {

@@ -24,7 +24,7 @@ func importAccounts(b *batch.Batch, c state.ImportAccounts) state.Result {
 		case row.User != nil && row.Key == nil && row.Organization != nil:
 			rows[i] = importUser(b, row.User, row.Organization)
 		case row.Key != nil && row.User == nil && row.Organization == nil:
-			rows[i] = importKey(b, *row.Key, row.Owner)
+			rows[i] = importKey(b, row)
 		default:
 			rows[i] = state.RowInvalid
 		}
@@ -61,7 +61,8 @@ func importUser(b *batch.Batch, user *state.User, org *state.Organization) byte 
 	return state.RowDone
 }
 
-func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
+func importKey(b *batch.Batch, row *state.ImportRow) byte {
+	key, owner := *row.Key, row.Owner
 	if !batch.ValidID(key.ID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
 		!validScopes(key.Scopes) || !validKeyFields(&key) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
 		return state.RowInvalid
@@ -84,8 +85,10 @@ func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
 		return state.RowInvalid
 	} else if org := liveOrg(b, key.OrganizationID); org == nil {
 		return state.RowNoOwner
-	} else {
+	} else if b.Level() < state.RecoveryLevel || org.Personal && key.Owner == "" {
 		key.CreatedBy = org.CreatedBy
+	} else {
+		key.CreatedBy = state.ByOperator
 	}
 	if id := b.Get(record.KeyHash.Key(string(key.Hash))); id != nil {
 		old := batch.Load[state.APIKey](b, record.APIKey.Key(string(id)))
@@ -99,6 +102,7 @@ func importKey(b *batch.Batch, key state.APIKey, owner string) byte {
 		return state.RowConflict
 	}
 	decideFields(b, &key)
+	key.RateCapped = key.RateCapped && !row.Uncapped
 	PutKey(b, &key)
 	return state.RowDone
 }

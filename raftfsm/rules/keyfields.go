@@ -108,7 +108,7 @@ func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) stri
 	case c.Enabled == nil:
 	case *c.Enabled:
 		key.DisabledBy = ""
-	case c.Actor.Operator:
+	case c.Actor.Operator && !c.ForOrganization:
 		key.DisabledBy = state.ByOperator
 	case key.DisabledBy == "":
 		key.DisabledBy = state.ByOrganization

@@ -158,6 +158,9 @@ type UpdateKey struct {
 
 	IfMatch       []string       `cbor:"70,keyasint,omitempty" level:"5"` // unless empty, it must hold the key's ETag: CodePreconditionFailed
 	MetadataPatch *MetadataPatch `cbor:"71,keyasint,omitempty" level:"5"` // in place of Metadata; the result must fit: CodeMetadataLimit
+
+	// ForOrganization lets the organization enable a key that an operator disables with this command.
+	ForOrganization bool `cbor:"90,keyasint,omitempty" level:"6"`
 }
 
 // RotateKey replaces the secret of a key by compare-and-set on OldHash; the old secret works until PreviousUntil (0: invalid at

@@ -12,9 +12,12 @@ type ImportRow struct {
 	User         *User         `cbor:"1,keyasint,omitempty"`
 	Organization *Organization `cbor:"2,keyasint,omitempty"`
 	// Key belongs to Key.OrganizationID, or if that is "" to the personal organization of the user named Owner. Key.CreatedBy
-	// is left "" and becomes that organization's maker.
+	// is left "" and becomes the user of a personal key, and otherwise ByOperator. Below RecoveryLevel, it
+	// always becomes the organization's maker.
 	Key   *APIKey `cbor:"3,keyasint,omitempty"`
 	Owner string  `cbor:"4,keyasint,omitempty"`
+	// Uncapped makes the key's own limit count like one of SetKeyLimit.
+	Uncapped bool `cbor:"60,keyasint,omitempty" level:"6"`
 }
 
 // What became of a row. They are in Result.Rows and so between nodes: never change or reuse one.

@@ -157,14 +157,17 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 	for _, n := range r.Names {
 		fmt.Fprintf(w, "line %d: %s has the user name %s\n", n.Line, n.Email, n.Username)
 	}
-	added := "added"
+	added, updated := "added", "updated"
 	if dryRun {
-		added = "would be added"
+		added, updated = "would be added", "would be updated"
 	}
 	_, err := fmt.Fprintf(w, "%d lines: %d users and %d keys %s, %d exist, %d not taken; %.0f lines a second\n",
 		r.Lines, r.Users, r.Keys, added, r.Exist, r.Failed, float64(r.Lines)/max(took.Seconds(), 1e-3))
 	if r.Owners+r.Organizations+r.Spent > 0 {
 		fmt.Fprintf(w, "%d owners, the terms of %d organizations and the counts of %d quotas %s\n", r.Owners, r.Organizations, r.Spent, added)
+	}
+	if r.Updated > 0 {
+		fmt.Fprintf(w, "%d existing records %s: their lines take access away, or give a first password\n", r.Updated, updated)
 	}
 	if r.LeftOut > 0 {
 		fmt.Fprintf(w, "%d lines of an export were left out: organizations, members and revoked keys are not imported\n", r.LeftOut)
@@ -198,6 +201,7 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		total.LeftOut += report.LeftOut
 		total.Unhashed += report.Unhashed
 		total.Names = append(total.Names, report.Names...)
+		total.Updated += report.Updated
 		total.Exist += report.Exist
 		total.Failed += report.Failed
 		total.Errors = append(total.Errors, report.Errors[:min(len(report.Errors), importShown-len(total.Errors))]...)

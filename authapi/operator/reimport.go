@@ -1,0 +1,234 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"sluice/authapi/account"
+	"sluice/authapi/cluster"
+	"sluice/raftfsm/state"
+)
+
+// difference lists the fields in which a line differs from the record that exists.
+type difference struct {
+	applied, refused []string
+}
+
+// note adds a field that differs. It reports whether the field differs and is to be applied.
+func (d *difference) note(field string, differs, apply bool) bool {
+	if differs && apply {
+		d.applied = append(d.applied, field)
+	} else if differs {
+		d.refused = append(d.refused, field)
+	}
+	return differs && apply
+}
+
+// compared counts a line whose record exists.
+func (r *ImportReport) compared(line int, record string, d difference) {
+	if d.applied != nil {
+		r.Updated++
+	}
+	switch {
+	case d.refused != nil:
+		detail := strings.Join(d.refused, ", ") + ": " + record + " exists with another value; change the record or the line"
+		if d.applied != nil {
+			detail += "; the import applies only " + strings.Join(d.applied, ", ")
+		}
+		r.fail(line, "differs", detail)
+	case d.applied == nil:
+		r.Exist++
+	}
+}
+
+// reimport handles the lines of users and keys that exist. It applies what takes access away, and a first password. It refuses every
+// other difference, because the record may have been changed here on purpose. An import and its dry run share this code.
+type reimport struct {
+	Importer
+	report *ImportReport
+	dryRun bool
+	// planned holds the records that the state does not show yet, by identity. Encoded rows take a third of the memory.
+	planned map[string][]byte
+	changes [][]state.Command // those of one line are proposed in order
+}
+
+func (m Importer) newReimport(report *ImportReport, dryRun bool) *reimport {
+	return &reimport{Importer: m, report: report, dryRun: dryRun, planned: map[string][]byte{}}
+}
+
+// identity returns what makes two rows the same user or key.
+func identity(row state.ImportRow) string {
+	if row.Key != nil {
+		return "k" + string(row.Key.Hash)
+	}
+	return "u" + row.User.Email
+}
+
+// plan notes the record that later lines will meet.
+func (r *reimport) plan(row state.ImportRow) (err error) {
+	r.planned[identity(row)], err = state.Marshal(row)
+	return err
+}
+
+// find returns the record that a line meets. The row is empty if there is none.
+func (r *reimport) find(line state.ImportRow) (old state.ImportRow, err error) {
+	from := r.s.state
+	if encoded := r.planned[identity(line)]; encoded != nil {
+		err = state.Unmarshal(encoded, &old)
+	} else if line.Key == nil {
+		if old.User, err = from.UserByEmail(line.User.Email); old.User != nil {
+			old.Organization, err = from.Organization(old.User.PersonalOrg)
+		}
+	} else if old.Key, err = from.KeyByHash([32]byte(line.Key.Hash)); old.Key != nil {
+		if old.Uncapped = old.Key.RateLimit > 0 && !old.Key.RateCapped; old.Key.HasMetadata {
+			old.Key, err = from.Key(old.Key.ID)
+		}
+	}
+	return old, err
+}
+
+// apply handles the lines in their order in the file.
+func (r *reimport) apply(ctx context.Context, lines []importedRow) error {
+	slices.SortFunc(lines, func(a, b importedRow) int { return a.line - b.line })
+	for i := range lines {
+		if len(r.changes) == importRows || r.planned[identity(lines[i].row)] != nil {
+			if err := r.send(ctx); err != nil {
+				return err
+			}
+		}
+		if err := r.add(&lines[i]); err != nil {
+			return err
+		}
+	}
+	return r.send(ctx)
+}
+
+// add counts a line, and plans its changes.
+func (r *reimport) add(line *importedRow) error {
+	old, err := r.find(line.row)
+	var cmds []state.Command
+	switch gone := old.Organization == nil && (old.Key == nil || old.Key.RevokedAt != 0); {
+	case err != nil:
+		return err
+	case gone && line.revokes():
+		r.report.LeftOut++
+	case gone && line.row.Key != nil:
+		r.report.count(line, state.RowKeyTaken)
+	case gone:
+		r.report.fail(line.line, state.CodeConflict, "the user was changed or deleted during the import")
+	case line.revokes():
+		cmds = r.revokeKey(old.Key)
+	case old.Key != nil:
+		cmds = r.compareKey(line, old)
+	default:
+		cmds = r.compareUser(line, old)
+	}
+	if cmds == nil {
+		return nil
+	}
+	r.changes = append(r.changes, cmds)
+	return r.plan(old)
+}
+
+// send proposes the planned changes.
+func (r *reimport) send(ctx context.Context) error {
+	changes := r.changes
+	if r.changes = nil; r.dryRun {
+		return nil
+	}
+	clear(r.planned)
+	indexes, failures := make([]int, len(changes)), make([]error, len(changes))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	cluster.Concurrently(indexes, func(i int) {
+		for _, cmd := range changes[i] {
+			if _, err := r.s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeNotFound) { // it has ended meanwhile
+				failures[i] = cmp.Or(failures[i], err)
+			}
+		}
+	})
+	return cmp.Or(failures...)
+}
+
+func (r *reimport) revokeKey(key *state.APIKey) []state.Command {
+	r.report.Updated++
+	key.RevokedAt = r.s.clock().UnixMilli()
+	cmd := state.RevokeKey{
+		KeyID: key.ID, Actor: asOperator, At: key.RevokedAt,
+		Audit: r.events("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name),
+	}
+	if r.s.state.Level() < state.KeyFamilyLevel {
+		return []state.Command{cmd}
+	}
+	return []state.Command{state.RevokeKeyAndSuspend(cmd)}
+}
+
+// compareKey counts a key's line, and returns its commands. It applies them to the record in stored.
+func (r *reimport) compareKey(line *importedRow, stored state.ImportRow) []state.Command {
+	key, old := line.row.Key, stored.Key
+	var d difference
+	d.note("id", line.has("id") && key.ID != old.ID, false)
+	d.note("name", key.Name != old.Name, false)
+	d.note("owner", key.Owner != old.Owner, false)
+	d.note("prefix", key.Prefix != "" && key.Prefix != old.Prefix, false)
+	d.note("environment", key.Env() != old.Env(), false)
+	d.note("created_at", line.has("created_at") && key.CreatedAt/1000 != old.CreatedAt/1000, false)
+	d.note("metadata", key.Metadata != old.Metadata, false)
+	d.note("rate_limit", key.RateLimit != old.RateLimit || key.RateWindow != old.RateWindow || line.row.Uncapped != stored.Uncapped, false)
+
+	cmd := state.UpdateKey{KeyID: old.ID, Actor: asOperator}
+	// A key that only a maker has disabled would come back with that maker.
+	switchedOff := slices.Contains([]string{state.ByOrganization, state.ByOperator, state.ByLeak}, old.DisabledBy)
+	if disable := key.DisabledBy != ""; d.note("enabled", disable != switchedOff, disable) {
+		cmd.Enabled, old.DisabledBy = new(false), key.DisabledBy
+		cmd.ForOrganization = key.DisabledBy != state.ByOperator && r.s.state.Level() >= state.RecoveryLevel
+	}
+	if d.note("expires_at", key.ExpiresAt/1000 != old.ExpiresAt/1000, state.Sooner(key.ExpiresAt, old.ExpiresAt) == key.ExpiresAt) {
+		cmd.ExpiresAt, old.ExpiresAt = &key.ExpiresAt, key.ExpiresAt
+	}
+	within := state.ScopeCovers(old.Scopes, key.Scopes)
+	if d.note("scopes", !within || !state.ScopeCovers(key.Scopes, old.Scopes), within && line.has("scopes")) {
+		cmd.Scopes, old.Scopes = new(append([]string{}, key.Scopes...)), key.Scopes
+	}
+	within = old.Networks.Covers(key.Networks)
+	if d.note("allowed_networks", !within || !key.Networks.Covers(old.Networks), within) {
+		cmd.Networks, old.Networks = &key.Networks, key.Networks
+	}
+	if r.report.compared(line.line, "the key", d); d.applied == nil {
+		return nil
+	}
+	cmd.Audit = r.events("api_key.updated", old.OrganizationID, cluster.KindKey, old.ID, "changed", strings.Join(d.applied, " "))
+	return []state.Command{cmd}
+}
+
+// compareUser is compareKey for a user. It compares only the fields that the line has, because some systems export the users and
+// their passwords as two files.
+func (r *reimport) compareUser(line *importedRow, stored state.ImportRow) (cmds []state.Command) {
+	user, old := line.row.User, stored.User
+	var d difference
+	d.note("id", line.has("id") && user.ID != old.ID, false)
+	d.note("personal_organization_id", line.has("personal_organization_id") && user.PersonalOrg != old.PersonalOrg, false)
+	d.note("created_at", line.has("created_at") && user.CreatedAt/1000 != old.CreatedAt/1000, false)
+	d.note("metadata", line.has("metadata") && line.row.Organization.Metadata != stored.Organization.Metadata, false)
+	if d.note("password_hash", user.PasswordHash != "" && user.PasswordHash != old.PasswordHash, old.PasswordHash == "" && old.DisabledAt == 0) {
+		old.PasswordHash = user.PasswordHash
+		cmds = append(cmds, state.SetPassword{
+			UserID: old.ID, NewHash: user.PasswordHash, At: r.s.clock().UnixMilli(),
+			Audit: r.events("user.password_changed", old.PersonalOrg, cluster.KindUser, old.ID),
+		})
+	}
+	if disable := user.DisabledAt != 0; d.note("disabled_at", line.has("disabled_at") && disable != (old.DisabledAt != 0), disable) {
+		old.DisabledAt = user.DisabledAt
+		cmds = append(cmds, state.SetUserDisabled{
+			UserID: old.ID, Disabled: true, At: r.s.clock().UnixMilli(), Reason: account.EndDisabled,
+			Audit: r.events("user.disabled", old.PersonalOrg, cluster.KindUser, old.ID),
+		})
+	}
+	r.report.compared(line.line, "the user", d)
+	return cmds
+}
+
+func (l *importedRow) has(field string) bool { return slices.Contains(l.fields, field) }
