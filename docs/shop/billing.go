@@ -1,7 +1,10 @@
 package main
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/csv"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"log"
@@ -31,7 +34,12 @@ func (b *billing) signUp(w http.ResponseWriter, r *http.Request) error {
 	if _, err := b.sluice.UpdateOwner(ctx, customer, sluice.OwnerUpdate{Plan: sluice.Set("trial"), AnchorDay: sluice.Set(today)}); err != nil {
 		return err
 	}
-	key, err := b.sluice.CreateKey(ctx, sluice.KeyCreation{Name: "API", Owner: customer, Scopes: []string{"events:read"}, IdempotencyKey: "sign-up-" + customer})
+	// A repeated call shows the key's secret again, so nobody else must be able to guess its idempotency key.
+	once := hmac.New(sha256.New, []byte(b.webhookSecret))
+	fmt.Fprint(once, "sign-up ", customer)
+	key, err := b.sluice.CreateKey(ctx, sluice.KeyCreation{
+		Name: "API", Owner: customer, Scopes: []string{"events:read"}, IdempotencyKey: hex.EncodeToString(once.Sum(nil)),
+	})
 	if err != nil {
 		return err
 	}

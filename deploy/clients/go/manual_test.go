@@ -14,7 +14,7 @@ const exampleProgram = `package main
 import ("context"; "fmt"; "io"; "log"; "net/http"; "net/http/httptest"; "os"; "strings"; sluice "sluice/deploy/clients/go")
 
 func main() {
-	nodes, key, ctx, paymentID, secret := os.Args[1:], os.Getenv("SERVICE_KEY"), context.Background(), "pay_1", "whsec_c2VjcmV0"
+	nodes, key, ctx, orderNonce, secret := os.Args[1:], os.Getenv("SERVICE_KEY"), context.Background(), "pay_1", "whsec_c2VjcmV0"
 	%s
 	for _, request := range []string{"GET /events " + made.Key, "GET /events wrong", "GET /export -", "GET /export -", "GET /export -", "POST /webhook -"} {
 		words := strings.Fields(request)

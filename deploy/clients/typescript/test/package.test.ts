@@ -32,7 +32,7 @@ test("the packed package installs, has its types, and runs the examples of docs/
     import express from "express";
     import { rateLimit } from "express-rate-limit";
     const app = express().set("env", "test"), nodes = process.argv.slice(2), key = String(process.env.SERVICE_KEY);
-    const paymentID = "pay_1", secret = "whsec_c2VjcmV0";
+    const orderNonce = "pay_1", secret = "whsec_c2VjcmV0";
     ${[...fences].map((fence) => fence[1]).join("")}
     const server = app.use((_, response) => response.send("ok")).listen(0, "127.0.0.1", async () => {
       const send = fetch;
