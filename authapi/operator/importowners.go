@@ -146,13 +146,16 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 	if wrong != "" {
 		return web.Invalid("overrides", wrong)
 	}
-	if l.Overrides != nil && org.Overrides != "" && m.describe(overrides) != m.describe(org.Overrides) {
-		m.report.compared(line.line, "the organization", difference{refused: []string{"overrides"}})
-		return nil
+	var plan string
+	if l.Plan != nil && json.Unmarshal(l.Plan, &plan) != nil {
+		return web.Invalid("plan", "must be a string or null")
 	}
+	var d difference
+	d.note("plan", plan != "" && plan != org.Plan, false)
+	d.note("overrides", l.Overrides != nil && org.Overrides != "" && m.describe(overrides) != m.describe(org.Overrides), false)
 	before := *org
 	if org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides); *org == before {
-		m.report.Exist++
+		m.report.compared(line.line, "the organization", d)
 		return nil
 	}
 	if !m.dryRun {
@@ -163,7 +166,9 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 			return err
 		}
 	}
-	m.report.Organizations++
+	if m.report.Organizations++; d.refused != nil { // the owners of later lines need their seller all the same
+		m.report.compared(line.line, "the organization", d)
+	}
 	return nil
 }
 

@@ -93,6 +93,7 @@ func TestReimport_UsersAndOwners(t *testing.T) {
 	}
 	wantRefused(t, e.Import(hashLine("another password")), "differs", "password_hash")
 	wantRefused(t, e.Import(with(owner, object{"name": "Acme"})), "differs", "name")
+	wantRefused(t, e.Import(object{"type": "organization", "id": p.Org, "seller": true, "plan": "pro"}), "differs", "plan")
 	a := e.Send("POST", "/api/v1/auth/login", "", object{"username": "grace", "password": "the first password"})
 	e.Want(a, 200, "")
 
