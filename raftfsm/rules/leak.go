@@ -27,13 +27,19 @@ func noteEarlierSecret(b *batch.Batch, key *state.APIKey, c *state.RotateKey) {
 	case byHolder && key.PreviousUntil != 0: // the previous secret may have fetched the actor's during its grace period
 		b.Store(record.SeriesOfSecret(key.PreviousHash), series)
 		fallthrough
-	case byHolder, key.RotatesItself && key.DisabledBy == "":
+	case byHolder, key.RotatesItself && key.DisabledBy == "" && !disabledByMaker(b, key):
 		b.Store(record.SeriesOfSecret(key.Hash), series)
 	case key.GotSecrets && c.PreviousUntil != 0: // the last secret of the series goes on working
 	default:
 		series.Number++
 	}
 	b.Store(at, series)
+}
+
+// disabledByMaker reports whether a key's makers disable it. That counts only from state.RecoveryLevel on.
+func disabledByMaker(b *batch.Batch, key *state.APIKey) bool {
+	bound, _ := boundKey(b, key.ID)
+	return b.Level() >= state.RecoveryLevel && bound != nil && bound.DisabledBy != ""
 }
 
 // noteRecipient records that the actor gets a secret of key. It changes key only if that is the actor; the caller saves it.
