@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -27,13 +26,9 @@ func (m Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes s
 		if row.Key == nil || codes[i] != state.RowDone {
 			continue
 		}
-		org := row.Key.OrganizationID
-		if org == "" {
-			user, err := m.s.state.UserByName(row.Owner)
-			if err != nil {
-				return err
-			}
-			org = cmp.Or(user, new(state.User)).PersonalOrg
+		org, err := m.auditedOrganization(row)
+		if err != nil {
+			return err
 		}
 		group := [2]string{org, strings.Join(row.Key.Scopes, " ")}
 		ids[group] = append(ids[group], row.Key.ID)
@@ -41,11 +36,28 @@ func (m Importer) auditKeys(ctx context.Context, rows []state.ImportRow, codes s
 	var events []state.AuditEvent
 	for group, all := range ids {
 		for some := range slices.Chunk(all, keysPerEvent) {
-			events = append(events, m.by.event(m.s.clock(), "api_key.imported", group[0], cluster.KindOrganization, group[0],
+			events = append(events, m.by.event(m.s.clock(), "api_key.imported", group[0], cluster.KindKey, some[0],
 				"api_keys", strconv.Itoa(len(some)), "scopes", group[1], "ids", strings.Join(some, " ")))
 		}
 	}
 	return m.appendAudit(ctx, events)
+}
+
+// auditedOrganization returns the organization whose log names an imported key. The personal keys of users who sell nothing go to
+// the operators' log (""), because a million users would otherwise bring a million events.
+func (m Importer) auditedOrganization(row state.ImportRow) (string, error) {
+	if row.Owner == "" {
+		return row.Key.OrganizationID, nil
+	}
+	user, err := m.s.state.UserByName(row.Owner)
+	if user == nil {
+		return "", err
+	}
+	org, err := m.s.state.Organization(user.PersonalOrg)
+	if org == nil || !org.Seller {
+		return "", err
+	}
+	return org.ID, nil
 }
 
 // auditOwners tells each organization how many owners it has got.

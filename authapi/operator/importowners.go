@@ -151,7 +151,7 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 		return web.Invalid("plan", "must be a string or null")
 	}
 	var d difference
-	d.note("plan", plan != "" && plan != org.Plan, false)
+	d.note("plan", plan != "" && m.owners.Settings.Live().StoredPlan(plan) != org.Plan, false)
 	d.note("overrides", l.Overrides != nil && org.Overrides != "" && m.describe(overrides) != m.describe(org.Overrides), false)
 	before := *org
 	if org.Seller, org.Overrides = org.Seller || l.Seller, cmp.Or(org.Overrides, overrides); *org == before {

@@ -102,7 +102,7 @@ func TestReimport_UsersAndOwners(t *testing.T) {
 	}
 	wantRefused(t, e.Import(with(user, object{"disabled_at": nil})), "differs", "disabled_at")
 	wantRefused(t, e.Import(with(owner, object{"enabled": true})), "differs", "enabled")
-	e.Want(e.VerifyBearer(a.Object(t)["access_token"].(string)), 401, "")
+	e.Want(e.VerifyBearer(a.Object(t)["token"].(string)), 401, "")
 	e.WantKeys("a disabled owner", 403, key)
 	apitest.WantFields(t, e.Events(p.Token, "?event=owner.imported")[0]["detail"], object{"owners": "1"})
 }
@@ -131,6 +131,9 @@ func TestImport_CustomersKeysAreTheOperators(t *testing.T) {
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()
 	team := e.Team(p)
+	if _, err := e.Server.Sellers().SetSeller(t.Context(), apitest.Operator, p.Org, true, ""); err != nil {
+		t.Fatal(err)
+	}
 	customers, personal := object{"key": "an-old-key-of-acme"}, object{"key": "an-old-personal-key"}
 	text := apitest.Encode(keyLine(apitest.SecretOf(customers), "organization_id", team, "owner", "acme")) + "\n" +
 		apitest.Encode(keyLine(apitest.SecretOf(personal), "owner", p.Name))
