@@ -40,7 +40,7 @@ func (s *Service) pays(c *edge.Call, owner string) (bool, error) {
 		return false, nil
 	}
 	for _, p := range c.Settings.BalancePolicies() {
-		name := quota.BalanceName{Organization: org, Policy: p.Name, By: quota.ByOwner, Subject: owner}
+		name := quota.BalanceName{Organization: org, Policy: p.Stored, By: quota.ByOwner, Subject: owner}
 		r, err := quota.Read[quota.Record](balances, quota.RecordKey(name.ID()))
 		if err != nil || r.Balance != nil && c.Settings.IsLive(name) {
 			return err == nil, err

@@ -90,7 +90,7 @@ func TestRevokeAPIKeys_LeavesNoKey(t *testing.T) {
 	apitest.WantFields(t, a.Object(t), object{"api_keys": []any{}, "more": false})
 	e.WantKeys("revoked", 401, keys...)
 	wantCounted(e, p.Org, 0)
-	wantEntries(e, employer.Token, apitest.KeyListPath, handedOver)
+	wantEntries(e, employer.Token, apitest.KeyListPath+"?enabled=true", handedOver)
 	e.WantKeys("unknown to the user, or made afterwards", 200, handedOver, e.KeyWith(p.Token, p.Org, nil))
 	e.Want(e.Send("DELETE", "/api/v1/auth/me", p.Token, object{"password": password}), 204, "")
 	e.WantKeys("after the account's deletion", 401, keys...)

@@ -10,7 +10,7 @@ import (
 // IsLive reports whether a balance holds real credits. It does unless its policy counts only test keys.
 func (set *Set) IsLive(name quota.BalanceName) bool {
 	return !slices.ContainsFunc(set.policies.configured, func(l *Limit) bool {
-		return l.Name == name.Policy && len(l.environments) > 0 && !slices.Contains(l.environments, state.EnvLive)
+		return l.Stored == name.Policy && len(l.environments) > 0 && !slices.Contains(l.environments, state.EnvLive)
 	})
 }
 

@@ -15,7 +15,7 @@ func mayCheckBalance(c *edge.Call, set *policy.Set, p *policy.Limit, key []byte)
 	case caller.IsTest():
 		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot spend a balance with a check; use a live key")
 	case caller.Owner != "":
-		name := quota.BalanceName{Policy: p.Name, By: quota.ByCheck, Subject: string(key)}
+		name := quota.BalanceName{Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}
 		if why := set.OutOfReach(name, false, caller.Owner); why != "" {
 			return web.NewProblem(http.StatusForbidden, "forbidden", why)
 		}
