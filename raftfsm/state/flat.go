@@ -93,6 +93,12 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.RotatesItself = r.bool()
 	case 43:
 		k.DescendantRotatedAt = r.int()
+	case 60:
+		k.ChangedAt = r.int()
+	case 61:
+		k.GotSecrets = r.bool()
+	case 62:
+		k.RevocableFrom = r.int()
 	default:
 		r.failed = true
 	}
@@ -165,6 +171,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.TOTPStep = r.int()
 	case 23:
 		u.RecoveryHashes = r.string()
+	case 60:
+		u.KeysRevokedAt = r.int()
 	default:
 		r.failed = true
 	}
