@@ -213,7 +213,8 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow) (cmds 
 	d.note("personal_organization_id", line.has("personal_organization_id") && user.PersonalOrg != old.PersonalOrg, false)
 	d.note("created_at", line.has("created_at") && user.CreatedAt/1000 != old.CreatedAt/1000, false)
 	d.note("metadata", line.has("metadata") && line.row.Organization.Metadata != stored.Organization.Metadata, false)
-	if d.note("password_hash", user.PasswordHash != "" && user.PasswordHash != old.PasswordHash, old.PasswordHash == "" && old.DisabledAt == 0) {
+	same := user.PasswordHash == "" || user.PasswordHash == old.PasswordHash || state.HashDigest(user.PasswordHash) == old.RehashedFrom
+	if d.note("password_hash", !same, old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash
 		cmds = append(cmds, state.SetPassword{
 			UserID: old.ID, NewHash: user.PasswordHash, At: r.s.clock().UnixMilli(),

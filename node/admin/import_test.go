@@ -192,7 +192,7 @@ func TestAdminImport_RevokedStaysRevoked(t *testing.T) {
 	var made struct{ ID, Key string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/api-keys", anna.Token, map[string]any{
 		"name": "k", "organization_id": anna.Org, "scopes": []string{"organizations:read"}}, &made, 201)
-	line := `{"type":"api_key","name":"k","organization_id":"` + anna.Org + `","sha256":"` + hexHash(made.Key) + `","scopes":["*"]}`
+	line := `{"type":"api_key","name":"k","organization_id":"` + anna.Org + `","sha256":"` + hexHash(made.Key) + `","scopes":["organizations:read"]}`
 	if r := sendLines(t, m, "", line, 200); r.Exist != 1 {
 		t.Errorf("a key that is there: %+v", r)
 	}

@@ -345,7 +345,7 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 	case len(c.NewHash) > maxName:
 		return batch.Refuse(state.CodeInvalid)
 	}
-	user.PasswordHash = c.NewHash
+	user.PasswordHash, user.RehashedFrom = c.NewHash, ""
 	b.Store(record.User.Key(user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
 	b.Touch(state.OnAccount(user.ID))

@@ -115,6 +115,9 @@ func replacePassword(b *batch.Batch, c state.ReplacePassword) state.Result {
 	if c.NewHash == "" || len(c.NewHash) > maxName {
 		return batch.Refuse(state.CodeInvalid)
 	}
+	if user.RehashedFrom == "" && b.Level() >= state.RecoveryLevel {
+		user.RehashedFrom = state.HashDigest(c.OldHash)
+	}
 	user.PasswordHash = c.NewHash
 	b.Store(record.User.Key(user.ID), user)
 	return state.Result{}

@@ -1,5 +1,10 @@
 package state
 
+import (
+	"crypto/sha256"
+	"encoding/hex"
+)
+
 // ImportAccounts adds users and keys from another system. Each row succeeds or fails as a whole, independently of the others.
 // Result.Rows has the outcomes in order. A repeated row gives RowExists, so an import can be run again.
 type ImportAccounts struct {
@@ -38,6 +43,13 @@ type ReplacePassword struct {
 	UserID  string `cbor:"1,keyasint"`
 	OldHash string `cbor:"2,keyasint"`
 	NewHash string `cbor:"3,keyasint"`
+}
+
+// HashDigest lets a second import recognize a password hash that has been replaced. The digest does not reveal the salt, so nobody can
+// test passwords against it.
+func HashDigest(passwordHash string) string {
+	sum := sha256.Sum256([]byte(passwordHash))
+	return hex.EncodeToString(sum[:8])
 }
 
 // CommandType implements Command.

@@ -24,6 +24,8 @@ type User struct {
 	RecoveryHashes string `cbor:"23,keyasint,omitempty" level:"6"`
 	// KeysRevokedAt is when the user's API keys were last revoked all at once; 0 for never. It rises each time.
 	KeysRevokedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
+	// RehashedFrom is the [HashDigest] of the password's first hash, if ReplacePassword has replaced that.
+	RehashedFrom string `cbor:"61,keyasint,omitempty" level:"6"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).

@@ -173,6 +173,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.RecoveryHashes = r.string()
 	case 60:
 		u.KeysRevokedAt = r.int()
+	case 61:
+		u.RehashedFrom = r.string()
 	default:
 		r.failed = true
 	}
