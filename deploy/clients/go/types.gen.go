@@ -161,7 +161,7 @@ type Balance struct {
 	// OrganizationID The organization that the balance belongs to.
 	OrganizationID string `json:"organization_id"`
 
-	// Owed Costs above their holds that no grant covered. The next grant pays them.
+	// Owed Costs above their holds, and negative grants, that no grant covered. The next grant pays them.
 	Owed int64 `json:"owed"`
 
 	// Owner The customer, if the policy is by `owner`.
@@ -179,13 +179,13 @@ type Balance struct {
 	// Spent The sum of all costs.
 	Spent int64 `json:"spent"`
 
-	// Withdrawn What was left of grants when they were revoked.
+	// Withdrawn What was left of grants when they were revoked, and the amounts of negative grants.
 	Withdrawn int64 `json:"withdrawn"`
 }
 
 // BalanceEntry defines model for BalanceEntry.
 type BalanceEntry struct {
-	// Amount The whole grant. For `expired` and `withdrawn` it is the grant's rest, and for `in_doubt` what a lost node had.
+	// Amount The whole grant. For `expired` and `withdrawn` it is the grant's rest or what a negative grant took, and for `in_doubt` what a lost node had.
 	Amount int64 `json:"amount"`
 
 	// CreatedAt When the entry was written.
@@ -284,7 +284,7 @@ type BalanceUpdate struct {
 	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never.
 	LowAt Change[int64] `json:"low_at,omitzero"`
 
-	// Refill Applies once the present refill has expired; null ends the refills.
+	// Refill A higher amount applies at once, and a lower one from the next period; null ends the refills.
 	Refill Change[RefillRequest] `json:"refill,omitzero"`
 }
 
@@ -317,7 +317,7 @@ type EffectiveLimit struct {
 
 // Grant defines model for Grant.
 type Grant struct {
-	// Amount The units that were granted.
+	// Amount The units that were granted; negative if they were withdrawn.
 	Amount int64 `json:"amount"`
 
 	// CreatedAt When they were granted.
@@ -338,7 +338,7 @@ type Grant struct {
 
 // GrantRequest defines model for GrantRequest.
 type GrantRequest struct {
-	// Amount The units to add.
+	// Amount The units to add; not 0. A negative amount withdraws units, and what the balance lacks is `owed`.
 	Amount int64 `json:"amount"`
 
 	// ExpiresAt When the rest expires; never if left out.
@@ -956,7 +956,7 @@ type Period struct {
 	// KeyID The id of the key, or null if the policy does not count by key.
 	KeyID string `json:"key_id"`
 
-	// Limit The limit of the period's last request. For an owner's running period, it is the limit in force.
+	// Limit The limit of the period's last request.
 	Limit int64 `json:"limit"`
 
 	// OrganizationID The id of the organization.
@@ -1114,7 +1114,7 @@ type Refill struct {
 	// Amount The units for each period. They expire with it.
 	Amount int64 `json:"amount"`
 
-	// AnchorDay The day on which a month or week begins, if not the first.
+	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's.
 	AnchorDay int64 `json:"anchor_day"`
 
 	// TimeZone The IANA time zone in which days begin, if not UTC.
@@ -1129,7 +1129,7 @@ type RefillRequest struct {
 	// Amount The units for each period. They expire with it.
 	Amount int64 `json:"amount"`
 
-	// AnchorDay The day on which a month or week begins, if not the first.
+	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
 
 	// TimeZone The IANA time zone in which days begin, if not UTC.

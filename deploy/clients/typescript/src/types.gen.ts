@@ -143,7 +143,7 @@ export interface components {
             granted: number;
             /**
              * Format: int64
-             * @description Costs above their holds that no grant covered. The next grant pays them.
+             * @description Costs above their holds, and negative grants, that no grant covered. The next grant pays them.
              */
             owed: number;
             /**
@@ -168,7 +168,7 @@ export interface components {
             expired: number;
             /**
              * Format: int64
-             * @description What was left of grants when they were revoked.
+             * @description What was left of grants when they were revoked, and the amounts of negative grants.
              */
             withdrawn: number;
             /**
@@ -186,7 +186,7 @@ export interface components {
             kind: string;
             /**
              * Format: int64
-             * @description The whole grant. For `expired` and `withdrawn` it is the grant's rest, and for `in_doubt` what a lost node had.
+             * @description The whole grant. For `expired` and `withdrawn` it is the grant's rest or what a negative grant took, and for `in_doubt` what a lost node had.
              */
             amount: number;
             /** @description The grant; null for `in_doubt`. */
@@ -262,7 +262,7 @@ export interface components {
             low_at?: number | null;
         };
         BalanceUpdate: {
-            /** @description Applies once the present refill has expired; null ends the refills. */
+            /** @description A higher amount applies at once, and a lower one from the next period; null ends the refills. */
             refill?: components["schemas"]["RefillRequest"] | null;
             /**
              * Format: int64
@@ -296,7 +296,7 @@ export interface components {
             reference: string;
             /**
              * Format: int64
-             * @description The units that were granted.
+             * @description The units that were granted; negative if they were withdrawn.
              */
             amount: number;
             /**
@@ -318,7 +318,7 @@ export interface components {
         GrantRequest: {
             /**
              * Format: int64
-             * @description The units to add.
+             * @description The units to add; not 0. A negative amount withdraws units, and what the balance lacks is `owed`.
              */
             amount: number;
             /** @description Your name for the grant, such as the id of the payment. A balance takes each reference once. The customer can read it. */
@@ -834,7 +834,7 @@ export interface components {
             until: string;
             /**
              * Format: int64
-             * @description The limit of the period's last request. For an owner's running period, it is the limit in force.
+             * @description The limit of the period's last request.
              */
             limit: number;
             /**
@@ -981,7 +981,7 @@ export interface components {
             amount: number;
             /** @description The calendar period: `day`, `week`, `month` or `year`. */
             window: string;
-            /** @description The day on which a month or week begins, if not the first. */
+            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's. */
             anchor_day: number | null;
             /** @description The IANA time zone in which days begin, if not UTC. */
             time_zone: string | null;
@@ -994,7 +994,7 @@ export interface components {
             amount: number;
             /** @description The calendar period: `day`, `week`, `month` or `year`. */
             window: string;
-            /** @description The day on which a month or week begins, if not the first. */
+            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's. */
             anchor_day?: number;
             /** @description The IANA time zone in which days begin, if not UTC. */
             time_zone?: string;
