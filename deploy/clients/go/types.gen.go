@@ -20,7 +20,7 @@ type APIKey struct {
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -70,6 +70,9 @@ type APIKey struct {
 
 	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
 	Scopes []string `json:"scopes"`
+
+	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
+	State string `json:"state,omitzero"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
@@ -473,6 +476,9 @@ type KeyCreation struct {
 
 // KeyFilter defines model for KeyFilter.
 type KeyFilter struct {
+	// ChangedSince Only keys that were created, rotated, shown again or changed at this time or later. After a leak, a thief may know their secrets.
+	ChangedSince time.Time `json:"changed_since,omitzero"`
+
 	// CreatedBy The id of the user or the key that made it.
 	CreatedBy string `json:"created_by,omitzero"`
 
@@ -734,7 +740,7 @@ type NewAPIKey struct {
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
@@ -787,6 +793,9 @@ type NewAPIKey struct {
 
 	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
 	Scopes []string `json:"scopes"`
+
+	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
+	State string `json:"state,omitzero"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`

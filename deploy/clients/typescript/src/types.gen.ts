@@ -66,8 +66,10 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
+            /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
+            state?: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
@@ -456,6 +458,11 @@ export interface components {
             enabled?: boolean;
             /** @description Only keys with this `disabled_by`. */
             disabled_by?: string;
+            /**
+             * Format: date-time
+             * @description Only keys that were created, rotated, shown again or changed at this time or later. After a leak, a thief may know their secrets.
+             */
+            changed_since?: string;
             /** @description One pair, as `name:value`. */
             metadata?: string;
             /**
@@ -684,8 +691,10 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of a key with the scope `api-keys:rotate-self` was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
+            /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
+            state?: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
