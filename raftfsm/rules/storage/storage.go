@@ -73,6 +73,8 @@ func askerOf(command state.Command) asker {
 		actor = c.Actor
 	case state.RotateKey:
 		actor = c.Actor
+	case state.RepeatSecret:
+		actor = c.Actor
 	case state.UpdateOwner:
 		actor = c.Actor
 	case state.RefreshSession: // only a change of the organization stores an event
