@@ -131,6 +131,42 @@ func TestWebhooks_HeedRetryAfter_Long(t *testing.T) {
 	}
 }
 
+// The command that the list suggests also ends a long pause that the receiver has asked for.
+func TestWebhooks_SkipARefusedEvent_Long(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int64
+	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if attempts.Add(1) == 1 {
+			w.Header().Set("Retry-After", "600")
+			w.WriteHeader(http.StatusUnprocessableEntity)
+		}
+	}))
+	file := filepath.Join(t.TempDir(), "webhook.secret")
+	writeExample(t, file, exampleWebhookSecret)
+	setting := fmt.Sprintf(`SLUICE_WEBHOOKS=[{url = %q, secret_file = %q, events = ["api_key.*"]}]`, server.URL, file)
+	c := control{startCluster(t, options{nodes: 1, variables: []string{setting}}), t}
+	listHas := func(text string) (out string) {
+		eventually(t, 3*readyWithin, "the list has "+text, func() error {
+			if out, _, _ = c.command(t, 1, "webhook", "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+				return fmt.Errorf("it says %s", out)
+			}
+			return nil
+		})
+		return out
+	}
+	seller := register(t, c.urls[0])
+	c.run(1, "org", "set-seller", seller.organization)
+	listHas("0 0 0 ok")
+	seller.newKey(t, c.urls[0], 10, "triggers:read")
+	seller.newKey(t, c.urls[0], 10, "triggers:read")
+	_, suggested, _ := strings.Cut(listHas("(api_key.created)"), "`sluice ")
+	c.run(1, strings.Fields(strings.TrimRight(suggested, "`\n"))...)
+	listHas("2 0 0 ok")
+	if n := attempts.Load(); n != 2 {
+		t.Errorf("%d attempts, want one for each event", n)
+	}
+}
+
 func TestBlock_HoldsEverywhere(t *testing.T) {
 	c := control{sharedCluster(t), t}
 	use := request{path: "/api/v1/triggers", address: newAddress()}
