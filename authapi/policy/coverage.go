@@ -15,7 +15,8 @@ const (
 	OwnerlessKeys = "live keys without an owner"
 	TestKeys      = "test keys"
 	Users         = "signed-in users"
-	ForeignTokens = "tokens of other issuers"
+	ForeignTokens = "tokens of issuers without claims.owner"
+	OwnersTokens  = "tokens that name an owner"
 )
 
 // Caller stands for the requests that rules and policies treat alike.
@@ -35,12 +36,9 @@ const (
 	Uncounted
 )
 
-// Coverage returns the callers that a route admits, and how each pays.
-func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
-	kinds := []string{OwnersKeys, OwnerlessKeys, TestKeys, Users}
-	if set.issuers {
-		kinds = append(kinds, ForeignTokens)
-	}
+// Coverage returns the callers that a route admits, and how each pays. tokens are the kinds that other issuers add.
+func (set *Set) Coverage(r *route.CompiledRoute, tokens []string) map[Caller]Payment {
+	kinds := append([]string{OwnersKeys, OwnerlessKeys, TestKeys, Users}, tokens...)
 	coverage, plans := map[Caller]Payment{}, append(set.Plans(), "")
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		need := r.Requirement([]byte(method))
@@ -59,7 +57,7 @@ func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 	group, environment := set.policies.users[plan], state.EnvLive
 	switch keys := set.policies.keys[plan]; kind {
-	case OwnersKeys:
+	case OwnersKeys, OwnersTokens:
 		group = keys.owned
 	case OwnerlessKeys:
 		group = keys
@@ -72,7 +70,7 @@ func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 		return 0
 	case rule.Anonymous:
 		return Free
-	case kind != ForeignTokens && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
+	case kind != ForeignTokens && kind != OwnersTokens && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
 		return 0
 	case rule.Cost == 0:
 		return Free

@@ -178,6 +178,9 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 	s.call("big", "/data", 200)
 	s.call("small", "/data", 200)
 	s.shows("/usage/periods?organization_id=ORG", `"big"`, `"small"`, `"each"`)
+	issuer := func(more string) []string {
+		return []string{"plans.basic =", `auth.issuers = [{ issuer = "https://a.example/", audience = "api"` + more + " }]\nplans.basic ="}
+	}
 	for _, test := range []struct{ replace, want []string }{
 		{[]string{"limit = 20,", "limit = 25,"}, nil},
 		{[]string{"pro", "top"}, []string{
@@ -192,6 +195,8 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"at the route chat, no quota or balance counts test keys."}},
 		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "counts any requests."}},
 		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"counts callers on the plan trial."}},
+		{issuer(""), []string{"at the route data, no quota or balance counts tokens of issuers without claims.owner."}},
+		{issuer(`, claims.owner = "org", seller = "` + s.org + `"`), []string{"counts callers that have no plan."}},
 	} {
 		var plan node.SettingsApplied
 		text := strings.NewReplacer(test.replace...).Replace(s.text)

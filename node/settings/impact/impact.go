@@ -29,10 +29,13 @@ type Change struct {
 	// Before is nil if the previous settings are not known, as after a change of the files. Then every record that After does not
 	// use counts as a loss.
 	Before, After *policy.Set
-	State         State
-	Limits        policy.Limits
-	Now           time.Time
-	Timeout       time.Duration // for reading the records
+	// TokensBefore and TokensAfter are the kinds of callers that other issuers add; see [policy.Set.Coverage].
+	TokensBefore, TokensAfter []string
+
+	State   State
+	Limits  policy.Limits
+	Now     time.Time
+	Timeout time.Duration // for reading the records
 }
 
 // Notes returns a sentence for each consequence, without a full stop.

@@ -27,9 +27,9 @@ type routeChange struct {
 
 func (c *Change) routes() (all []routeChange) {
 	for _, r := range c.After.Routes() {
-		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
+		change := routeChange{name: r.Name, after: c.After.Coverage(r, c.TokensAfter)}
 		if old := c.previous(r); old != nil {
-			change.before = c.Before.Coverage(old)
+			change.before = c.Before.Coverage(old, c.TokensBefore)
 		}
 		all = append(all, change)
 	}
@@ -80,11 +80,11 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 	return notes
 }
 
-// access reports whether a route begins to refuse a customer's live keys for their plan, and whether it stops counting them.
+// access reports whether a route begins to refuse a customer's live requests, and whether it stops counting them.
 func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
-	kind := policy.OwnerlessKeys
+	kinds := []string{policy.OwnerlessKeys}
 	if who.kind == kindOwner {
-		kind = policy.OwnersKeys
+		kinds = []string{policy.OwnersKeys, policy.OwnersTokens}
 	}
 	before, oldPlan, plan := r.before, "", who.planIn(c.After)
 	if c.Before != nil {
@@ -93,7 +93,7 @@ func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
 		before = r.after // the lost plan's terms are not known, so compare with those of all plans
 	}
 	for caller, was := range before {
-		if caller.Kind != kind || oldPlan != "" && caller.Plan != oldPlan {
+		if !slices.Contains(kinds, caller.Kind) || oldPlan != "" && caller.Plan != oldPlan {
 			continue
 		}
 		caller.Plan = plan
