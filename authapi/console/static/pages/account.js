@@ -24,7 +24,7 @@ const passwordField = () => !session.get()?.no_passwords && field({
 });
 
 const secondFactor = component(() => {
-  const factor = account.use()?.factor;
+  const factor = account.use()?.factor ?? null;
   const [seed, setSeed] = useState(/** @type {{secret: string, qr_code: string, ticket: string} | null} */ (null));
   const [recoveryCodes, setRecoveryCodes] = useState(/** @type {string[] | null} */ (null));
   const { busy, error, run } = useAction();
