@@ -89,7 +89,7 @@ passwordpassword password12345678910 thisismypassword thisispassword letmeinplea
 notapassword ihatepasswords nopassword mypassword123 iloveyousomuch iloveyouforever ilovemyself ilovemyfamily godisgood jesusislord
 inthebeginning maytheforcebewithyou winteriscoming`
 
-// commonRanked are the 3,000 most common passwords of ten characters and more. The script renew-common writes the file.
+// commonRanked are over 3,000 of the most common passwords of ten characters and more. The script renew-common writes the file.
 //
 //go:embed common.txt
 var commonRanked string

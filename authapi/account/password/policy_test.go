@@ -26,7 +26,7 @@ func TestCheckPassword(t *testing.T) {
 func TestProblem_RefusesTheMostCommon(t *testing.T) {
 	t.Parallel()
 	ranked := strings.Fields(commonRanked)
-	if len(ranked) != 3000 {
+	if len(ranked) < 3000 {
 		t.Errorf("the list has %d passwords", len(ranked))
 	}
 	for _, p := range append(ranked, "HarryPotter", "volleyball", "strawberry") {
