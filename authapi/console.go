@@ -26,8 +26,8 @@ type consoleStart struct {
 	PublicURL        string   `json:"public_url"`
 	Providers        []string `json:"providers,omitempty"` // if oauth.redirect_uris lists the console
 
-NoPasswords bool `json:"no_passwords,omitempty"`
-RequireSecondFactor bool `json:"require_second_factor,omitempty"`
+	NoPasswords         bool `json:"no_passwords,omitempty"`
+	RequireSecondFactor bool `json:"require_second_factor,omitempty"`
 }
 
 func (s *Server) handleConsole(c *edge.Call) error {
@@ -40,8 +40,8 @@ func (s *Server) handleConsole(c *edge.Call) error {
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
-			Providers: s.providers.ProvidersFor("https://"+page, "http://"+page),
-NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
+			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
+			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}
 	file, ok := console.Get(path, string(h.Peek("Accept-Encoding")), string(h.Peek("If-None-Match")))

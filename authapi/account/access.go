@@ -36,8 +36,8 @@ type Cleanup struct {
 	Identities bool // all identities at providers
 	APIKeys    bool // all keys of StandingAccess
 
-// SecondFactor is only for operators, who remove it after the password change.
-SecondFactor bool
+	// SecondFactor is only for operators, who remove it after the password change.
+	SecondFactor bool
 }
 
 const (

@@ -57,7 +57,7 @@ type Config struct {
 	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
-Sealer credential.Sealer
+	Sealer        credential.Sealer
 	Idempotency   *idempotency.Store
 	Organizations *organization.Service
 	Logger        *slog.Logger
@@ -102,9 +102,9 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Layer: edge.LayerManaging, Auth: edge.AuthAny, BeforeEnrolment: true},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-{Method: "POST", Pattern: "/api/v1/auth/me/totp", Handle: s.handleBeginEnrolment, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
-{Method: "PUT", Pattern: "/api/v1/auth/me/totp", Handle: s.handleEnrol, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
-{Method: "DELETE", Pattern: "/api/v1/auth/me/totp", Handle: s.handleRemoveFactor, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/me/totp", Handle: s.handleBeginEnrolment, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
+		{Method: "PUT", Pattern: "/api/v1/auth/me/totp", Handle: s.handleEnrol, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
+		{Method: "DELETE", Pattern: "/api/v1/auth/me/totp", Handle: s.handleRemoveFactor, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

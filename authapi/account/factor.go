@@ -1,131 +1,131 @@
 package account
 
 import (
-"crypto/rand"
-"encoding/base64"
-"fmt"
-"net/http"
-"slices"
-"strconv"
-"strings"
-"time"
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
-"github.com/pquerna/otp/hotp"
+	"github.com/pquerna/otp/hotp"
 
-"sluice/authapi/cluster"
-"sluice/authapi/credential"
-"sluice/authapi/edge"
-"sluice/authapi/policy"
-"sluice/authapi/web"
-"sluice/raftfsm/state"
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // The second factor is TOTP (RFC 6238) with the parameters that all authenticator apps know: SHA-1, six digits and 30 seconds.
 // Any node checks a code, and the state machine spends it. So a code works once in the whole cluster.
 const (
-stepSeconds = 30
-recoveryCodes = 10
+	stepSeconds   = 30
+	recoveryCodes = 10
 )
 
 // CodeRequired returns the 403 for a request that lacks a code of the second factor. advice says how to send it.
 func CodeRequired(advice string) *web.Problem {
-return web.NewProblem(http.StatusForbidden, "code_required", "this account has a second factor: "+advice)
+	return web.NewProblem(http.StatusForbidden, "code_required", "this account has a second factor: "+advice)
 }
 
 // SpendCode checks and spends a TOTP or recovery code. field is its name in the request. Call it only after the first factor
 // has been proved, or strangers could use up the user's guesses. For a user without a second factor, code must be empty.
 func (s *Service) SpendCode(c *edge.Call, user *state.User, field, code string) error {
-code = plainCode(code)
-switch {
-case user.FactorAt == 0 && code == "":
-return nil
-case user.FactorAt == 0:
-return web.Invalid(field, "must be left out: the account has no second factor")
-case code == "":
-return CodeRequired("send the code of the authenticator app, or a recovery code, as " + field)
-}
-use := s.useTOTP
-if slices.Contains(strings.Fields(user.RecoveryHashes), recoveryHash(user.ID, code)) {
-use = s.useRecoveryCode
-}
-if ok, err := use(c, user, code); ok || err != nil {
-return err
-}
-c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID, Why: "wrong_code"})
-return web.NewProblem(http.StatusUnauthorized, "wrong_code", "the code is wrong or already used; wait for the next one, or use a recovery code")
+	code = plainCode(code)
+	switch {
+	case user.FactorAt == 0 && code == "":
+		return nil
+	case user.FactorAt == 0:
+		return web.Invalid(field, "must be left out: the account has no second factor")
+	case code == "":
+		return CodeRequired("send the code of the authenticator app, or a recovery code, as " + field)
+	}
+	use := s.useTOTP
+	if slices.Contains(strings.Fields(user.RecoveryHashes), recoveryHash(user.ID, code)) {
+		use = s.useRecoveryCode
+	}
+	if ok, err := use(c, user, code); ok || err != nil {
+		return err
+	}
+	c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID, Why: "wrong_code"})
+	return web.NewProblem(http.StatusUnauthorized, "wrong_code", "the code is wrong or already used; wait for the next one, or use a recovery code")
 }
 
 // useTOTP spends a code of the authenticator app, within the limit on guesses. It reports whether the code was valid.
 func (s *Service) useTOTP(c *edge.Call, user *state.User, code string) (bool, error) {
-seed, err := s.cfg.Sealer.Open(state.SeedPurpose(user.ID), user.SealedSeed())
-if err != nil {
-return false, fmt.Errorf("open the second factor of %s: %w", user.ID, err)
-}
-attempt := s.codeAttempt(user)
-if err := c.Guard(attempt, user); err != nil {
-return false, err
-}
-step, ok := stepOf(code, string(seed), c.Now)
-if !ok {
-return false, nil
-}
-ok, err = s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Step: step})
-if ok || err != nil {
-attempt.Refund()
-}
-return ok, err
+	seed, err := s.cfg.Sealer.Open(state.SeedPurpose(user.ID), user.SealedSeed())
+	if err != nil {
+		return false, fmt.Errorf("open the second factor of %s: %w", user.ID, err)
+	}
+	attempt := s.codeAttempt(user)
+	if err := c.Guard(attempt, user); err != nil {
+		return false, err
+	}
+	step, ok := stepOf(code, string(seed), c.Now)
+	if !ok {
+		return false, nil
+	}
+	ok, err = s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Step: step})
+	if ok || err != nil {
+		attempt.Refund()
+	}
+	return ok, err
 }
 
 // useRecoveryCode spends one of the user's recovery codes. The limit on guesses does not stop it: the code is too long to be
 // guessed, and a thief of the password must not be able to lock the owner out.
 func (s *Service) useRecoveryCode(c *edge.Call, user *state.User, code string) (bool, error) {
-return s.useCode(c, state.UseCode{
-UserID: user.ID, FactorAt: user.FactorAt, RecoveryHash: recoveryHash(user.ID, code),
-Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.recovery_code_used", user.PersonalOrg, cluster.KindUser, user.ID))},
-})
+	return s.useCode(c, state.UseCode{
+		UserID: user.ID, FactorAt: user.FactorAt, RecoveryHash: recoveryHash(user.ID, code),
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.recovery_code_used", user.PersonalOrg, cluster.KindUser, user.ID))},
+	})
 }
 
 func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
-ctx, cancel := c.Context()
-defer cancel()
-_, err := s.cluster.Propose(ctx, use)
-if cluster.RefusedWith(err, state.CodeAlreadyUsed) || cluster.RefusedWith(err, state.CodeNotFound) {
-return false, nil
-}
-return err == nil, err
+	ctx, cancel := c.Context()
+	defer cancel()
+	_, err := s.cluster.Propose(ctx, use)
+	if cluster.RefusedWith(err, state.CodeAlreadyUsed) || cluster.RefusedWith(err, state.CodeNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 func (s *Service) codeAttempt(user *state.User) *policy.Attempt {
-return policy.CodeAttempt(s.limits, user.ID+" "+strconv.FormatInt(user.FactorAt, 10))
+	return policy.CodeAttempt(s.limits, user.ID+" "+strconv.FormatInt(user.FactorAt, 10))
 }
 
 // stepOf returns the latest time step at which a seed in base32 gives this code. Clocks may differ by one step.
 func stepOf(code, seed string, now time.Time) (step int64, ok bool) {
-current := now.Unix() / stepSeconds
-for step := current + 1; step >= current-1; step-- {
-if hotp.Validate(code, uint64(step), seed) {
-return step, true
-}
-}
-return 0, false
+	current := now.Unix() / stepSeconds
+	for step := current + 1; step >= current-1; step-- {
+		if hotp.Validate(code, uint64(step), seed) {
+			return step, true
+		}
+	}
+	return 0, false
 }
 
 // plainCode returns a code in lower case, without the spaces and hyphens that make it easier to read.
 func plainCode(code string) string {
-return strings.ToLower(strings.Join(strings.Fields(strings.ReplaceAll(code, "-", "")), ""))
+	return strings.ToLower(strings.Join(strings.Fields(strings.ReplaceAll(code, "-", "")), ""))
 }
 
 // newRecoveryCodes returns codes and their hashes as state.User keeps them. A code has 120 random bits, so a fast hash is enough.
 func newRecoveryCodes(userID string) (codes []string, hashes string) {
-var list []string
-for range recoveryCodes {
-text := strings.ToLower(rand.Text())[:24]
-codes = append(codes, text[:6]+"-"+text[6:12]+"-"+text[12:18]+"-"+text[18:])
-list = append(list, recoveryHash(userID, text))
-}
-return codes, strings.Join(list, " ")
+	var list []string
+	for range recoveryCodes {
+		text := strings.ToLower(rand.Text())[:24]
+		codes = append(codes, text[:6]+"-"+text[6:12]+"-"+text[12:18]+"-"+text[18:])
+		list = append(list, recoveryHash(userID, text))
+	}
+	return codes, strings.Join(list, " ")
 }
 
 func recoveryHash(userID, code string) string {
-return base64.RawStdEncoding.EncodeToString(credential.OnceHash("recovery_code", []byte(userID+"\x00"+code)))
+	return base64.RawStdEncoding.EncodeToString(credential.OnceHash("recovery_code", []byte(userID+"\x00"+code)))
 }

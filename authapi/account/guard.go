@@ -24,5 +24,5 @@ func (s *Service) GuardedBy(bucket limiter.BucketID, user *state.User, from neti
 			return true
 		}
 	}
-return s.codeAttempt(user).Spends(bucket)
+	return s.codeAttempt(user).Spends(bucket)
 }

@@ -224,9 +224,9 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 	if err != nil || user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil, err
 	}
-if s.cfg.Auth.RequireSecondFactor && user.FactorAt == 0 {
-return nil, nil
-}
+	if s.cfg.Auth.RequireSecondFactor && user.FactorAt == 0 {
+		return nil, nil
+	}
 	if org == anyOrganization {
 		org = cmp.Or(own, user.PersonalOrg)
 	}

@@ -64,9 +64,9 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err := s.MayRegister(); err != nil {
 		return err
 	}
-if err := s.MayUsePasswords(); err != nil {
-return err
-}
+	if err := s.MayUsePasswords(); err != nil {
+		return err
+	}
 	var req registerRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -86,13 +86,13 @@ return err
 	if once.Active && c.Console().Calls() { // a repeated answer would hold the tokens
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
 	}
-holder, err := s.state.UserByName(username)
-if err != nil {
-return err
-}
-// Refuse a taken name before the expensive hash. The state machine checks again. A repeated answer holds tokens, so it
-// would skip a second factor.
-if !once.Active || holder != nil && holder.FactorAt != 0 {
+	holder, err := s.state.UserByName(username)
+	if err != nil {
+		return err
+	}
+	// Refuse a taken name before the expensive hash. The state machine checks again. A repeated answer holds tokens, so it
+	// would skip a second factor.
+	if !once.Active || holder != nil && holder.FactorAt != 0 {
 		if err := s.checkTaken(username, email); err != nil {
 			return err
 		}

@@ -17,8 +17,8 @@ type loginRequest struct {
 	Password string `json:"password"`
 	// NewPassword takes the place of a one-time password.
 	NewPassword string `json:"new_password"`
-// Code is a code of the second factor, or a recovery code.
-Code string `json:"code"`
+	// Code is a code of the second factor, or a recovery code.
+	Code string `json:"code"`
 	// OrganizationID is the organization that the tokens speak for; "" for the personal one.
 	OrganizationID string `json:"organization_id"`
 }
@@ -41,16 +41,16 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 
 // MayUsePasswords returns a 403 if users sign in only through providers.
 func (s *Service) MayUsePasswords() error {
-if s.cfg.Auth.NoPasswords {
-return web.NewProblem(http.StatusForbidden, "passwords_disabled", "passwords are turned off here (auth.passwords); users sign in through a provider")
-}
-return nil
+	if s.cfg.Auth.NoPasswords {
+		return web.NewProblem(http.StatusForbidden, "passwords_disabled", "passwords are turned off here (auth.passwords); users sign in through a provider")
+	}
+	return nil
 }
 
 func (s *Service) handleLogin(c *edge.Call) error {
-if err := s.MayUsePasswords(); err != nil {
-return err
-}
+	if err := s.MayUsePasswords(); err != nil {
+		return err
+	}
 	var req loginRequest
 	cookies, err := c.Browser().WantsCookies()
 	if err != nil {
@@ -84,12 +84,12 @@ return err
 	if err != nil {
 		return err
 	}
-if err := req.checkNewPassword(user, once); err != nil {
-return err
-}
-if err := s.SpendCode(c, user, "code", req.Code); err != nil {
-return err
-}
+	if err := req.checkNewPassword(user, once); err != nil {
+		return err
+	}
+	if err := s.SpendCode(c, user, "code", req.Code); err != nil {
+		return err
+	}
 	hash, err := s.replaceOneTime(c, user, once, req)
 	if err != nil {
 		return err
@@ -144,29 +144,29 @@ func signInFailed(c *edge.Call, user *state.User) {
 
 // checkNewPassword returns what is wrong with the request's new password. once is the result of [Service.prove].
 func (r *loginRequest) checkNewPassword(user *state.User, once string) error {
-switch {
-case once == "" && r.NewPassword == "":
-return nil
-case once == "":
-return web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
-case r.NewPassword == "":
-return web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
-}
-if detail := password.Problem(r.NewPassword, user.Username, user.Email); detail != "" {
-return web.Invalid("new_password", detail)
-}
-if password.Normalize(r.NewPassword) == password.Normalize(r.Password) {
-return web.Invalid("new_password", "must not be the one-time password")
-}
-return nil
+	switch {
+	case once == "" && r.NewPassword == "":
+		return nil
+	case once == "":
+		return web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
+	case r.NewPassword == "":
+		return web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
+	}
+	if detail := password.Problem(r.NewPassword, user.Username, user.Email); detail != "" {
+		return web.Invalid("new_password", detail)
+	}
+	if password.Normalize(r.NewPassword) == password.Normalize(r.Password) {
+		return web.Invalid("new_password", "must not be the one-time password")
+	}
+	return nil
 }
 
 // replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
 // password it returns the stored hash.
 func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
-if once == "" {
-return user.PasswordHash, nil
-}
+	if once == "" {
+		return user.PasswordHash, nil
+	}
 	hash, err := s.hash(c, req.NewPassword)
 	if err != nil {
 		return "", err

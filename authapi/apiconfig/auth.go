@@ -39,10 +39,10 @@ type Auth struct {
 	RegistrationClosed bool
 	// Invitations makes a membership begin only when the user accepts it.
 	Invitations bool
-// RequireSecondFactor lets the sessions of a user without a second factor do nothing but enrol.
-RequireSecondFactor bool
-// NoPasswords means that users sign in only through providers.
-NoPasswords bool
+	// RequireSecondFactor lets the sessions of a user without a second factor do nothing but enrol.
+	RequireSecondFactor bool
+	// NoPasswords means that users sign in only through providers.
+	NoPasswords bool
 }
 
 // Defaults of the fields of [Auth].

@@ -88,10 +88,10 @@ func (e *Entry) Networks() []netip.Prefix {
 
 // CheckUse returns the 403 for a valid credential that this client may not use now, or nil.
 func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
-if e.MustEnrol {
-return web.NewProblem(http.StatusForbidden, "second_factor_required",
-"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp")
-}
+	if e.MustEnrol {
+		return web.NewProblem(http.StatusForbidden, "second_factor_required",
+			"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp")
+	}
 	if outside := e.checkNetwork(client); outside != nil {
 		return outside
 	}

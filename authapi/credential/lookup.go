@@ -29,8 +29,8 @@ type Entry struct {
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 
 	ownerDisabled bool // see CheckOwner
-// MustEnrol is true for the session of a user who lacks a required second factor. CheckUse refuses it.
-MustEnrol bool
+	// MustEnrol is true for the session of a user who lacks a required second factor. CheckUse refuses it.
+	MustEnrol bool
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
@@ -194,13 +194,13 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 			Method: MethodJWT, UserID: cl.UserID, SessionID: cl.SessionID, OrganizationID: org, ExpiresAt: cl.ExpiresAt, TokenID: cl.TokenID,
 		},
 	}
-if s.cfg.Auth.RequireSecondFactor { // a change of the factor touches state.OnAccount
-user, err := s.state.User(cl.UserID)
-if err != nil {
-return nil, err
-}
-cred.MustEnrol = user == nil || user.FactorAt == 0
-}
+	if s.cfg.Auth.RequireSecondFactor { // a change of the factor touches state.OnAccount
+		user, err := s.state.User(cl.UserID)
+		if err != nil {
+			return nil, err
+		}
+		cred.MustEnrol = user == nil || user.FactorAt == 0
+	}
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}

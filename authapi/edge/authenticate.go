@@ -40,8 +40,8 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
 	}
-if cred != nil && !c.enrols(cred) {
-if outside := cred.CheckUse(c.Client.Addr); outside != nil {
+	if cred != nil && !c.enrols(cred) {
+		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
 				c.noteFailedKey(outside)
@@ -95,7 +95,7 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 
 // enrols reports whether a user who lacks a required second factor makes one of the calls that are allowed without it.
 func (c *Call) enrols(cred *credential.Entry) bool {
-return cred.MustEnrol && c.route != nil && c.route.BeforeEnrolment
+	return cred.MustEnrol && c.route != nil && c.route.BeforeEnrolment
 }
 
 // ignores reports whether a request goes on as anonymous after its credential has failed with err.

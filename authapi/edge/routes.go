@@ -74,8 +74,8 @@ type Route struct {
 	ConsoleRead bool
 	// EndsSession also admits a genuine token of a session that is not a valid credential; see signout.go.
 	EndsSession bool
-// BeforeEnrolment also admits a user who lacks a required second factor.
-BeforeEnrolment bool
+	// BeforeEnrolment also admits a user who lacks a required second factor.
+	BeforeEnrolment bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	// That does not hold on Config.APIHosts, or below [route.OwnPrefixes]. List other paths in [route.YieldingPaths].
 	Yields bool

@@ -35,8 +35,8 @@ type User struct {
 	DeletedAt     *string      `json:"deleted_at"`
 	HasPassword   bool         `json:"has_password"`
 	Organizations []Membership `json:"organizations"` // by id
-// SecondFactor is true if sign-ins need a code.
-SecondFactor bool `json:"second_factor,omitempty"`
+	// SecondFactor is true if sign-ins need a code.
+	SecondFactor bool `json:"second_factor,omitempty"`
 }
 
 // Membership is one organization of a user.
@@ -207,10 +207,10 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if user.DisabledAt != 0 {
 		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
-// Without passwords, only the cleanup has a use. Unlinking would take away the last way to sign in.
-if s.cfg.Auth.NoPasswords && (cleanup.Identities || cleanup == account.Cleanup{}) {
-return OneTimePassword{}, errNoPasswords()
-}
+	// Without passwords, only the cleanup has a use. Unlinking would take away the last way to sign in.
+	if s.cfg.Auth.NoPasswords && (cleanup.Identities || cleanup == account.Cleanup{}) {
+		return OneTimePassword{}, errNoPasswords()
+	}
 	secret, hash, err := s.newOneTime(ctx)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
@@ -232,34 +232,34 @@ return OneTimePassword{}, errNoPasswords()
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-// The factor goes last, so that the previous password never opens the account alone.
-if cleanup.SecondFactor {
-if err := s.removeFactor(ctx, by, user.ID); err != nil {
-return OneTimePassword{}, operatorError(err)
-}
-}
-if s.cfg.Auth.NoPasswords {
-secret = ""
-}
+	// The factor goes last, so that the previous password never opens the account alone.
+	if cleanup.SecondFactor {
+		if err := s.removeFactor(ctx, by, user.ID); err != nil {
+			return OneTimePassword{}, operatorError(err)
+		}
+	}
+	if s.cfg.Auth.NoPasswords {
+		secret = ""
+	}
 	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
 }
 
 // removeFactor removes a user's second factor, if there is one.
 func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) error {
-user, err := s.state.User(userID)
-if err != nil || user == nil || user.FactorAt == 0 {
-return err
-}
-now := s.clock()
-_, err = s.cluster.Propose(ctx, state.SetSecondFactor{
-UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),
-Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, cluster.KindUser, user.ID)},
-})
-return err
+	user, err := s.state.User(userID)
+	if err != nil || user == nil || user.FactorAt == 0 {
+		return err
+	}
+	now := s.clock()
+	_, err = s.cluster.Propose(ctx, state.SetSecondFactor{
+		UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),
+		Audit: []state.AuditEvent{by.event(now, account.EventFactorRemoved, user.PersonalOrg, cluster.KindUser, user.ID)},
+	})
+	return err
 }
 
 func errNoPasswords() *web.Problem {
-return web.NewProblem(http.StatusConflict, "conflict", "auth.passwords is false, so users can register and sign in only through a provider")
+	return web.NewProblem(http.StatusConflict, "conflict", "auth.passwords is false, so users can register and sign in only through a provider")
 }
 
 // SetPlan assigns a configured plan to an organization. An empty plan removes the assignment.

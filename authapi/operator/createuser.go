@@ -23,9 +23,9 @@ type CreatedUser struct {
 // CreateUser creates an account, even if registration is closed. The account gets a one-time password, so the operator never
 // knows the password that the user keeps.
 func (s *Service) CreateUser(ctx context.Context, by Operator, username, email string) (CreatedUser, error) {
-if s.cfg.Auth.NoPasswords {
-return CreatedUser{}, errNoPasswords()
-}
+	if s.cfg.Auth.NoPasswords {
+		return CreatedUser{}, errNoPasswords()
+	}
 	username, email, wrong := account.CheckNames(username, email)
 	if err := web.InvalidFields(wrong); err != nil {
 		return CreatedUser{}, err

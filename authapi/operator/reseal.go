@@ -61,8 +61,8 @@ type resealing struct {
 type look struct {
 	begun               bool
 	after               []byte // scope up to which answers were looked at; nil before the first
-afterUser string // id up to which users were looked at
-usersDone bool
+	afterUser           string // id up to which users were looked at
+	usersDone           bool
 	records, unopenable int
 	found               int // under another key
 }
@@ -214,26 +214,26 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 
 // resealNext looks at one page of users or, after the last user, of answers. more says that there is another page.
 func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
-l := &s.resealing.look
-if l.usersDone {
-return s.resealAnswers(ctx)
-}
-users, err := s.state.Users(l.afterUser, resealPage)
-if err != nil {
-return false, fmt.Errorf("read users: %w", err)
-}
-b, last := resealBatch{s: s}, l.afterUser
-for _, user := range users { // seeds are short, so a page fits into one command
-if user.FactorAt != 0 {
-b.add(state.SealedSeed, []byte(user.ID), state.SeedPurpose(user.ID), user.SealedSeed())
-}
-last = user.ID
-}
-if err := b.send(ctx); err != nil {
-return true, err
-}
-l.afterUser, l.usersDone = last, len(users) < resealPage
-return true, nil
+	l := &s.resealing.look
+	if l.usersDone {
+		return s.resealAnswers(ctx)
+	}
+	users, err := s.state.Users(l.afterUser, resealPage)
+	if err != nil {
+		return false, fmt.Errorf("read users: %w", err)
+	}
+	b, last := resealBatch{s: s}, l.afterUser
+	for _, user := range users { // seeds are short, so a page fits into one command
+		if user.FactorAt != 0 {
+			b.add(state.SealedSeed, []byte(user.ID), state.SeedPurpose(user.ID), user.SealedSeed())
+		}
+		last = user.ID
+	}
+	if err := b.send(ctx); err != nil {
+		return true, err
+	}
+	l.afterUser, l.usersDone = last, len(users) < resealPage
+	return true, nil
 }
 
 // resealAnswers looks at one page of answers; more says that there is another one.

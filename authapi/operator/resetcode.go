@@ -29,8 +29,8 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 	switch {
 	case err != nil:
 		return ResetCode{}, operatorError(err)
-case s.cfg.Auth.NoPasswords:
-return ResetCode{}, errNoPasswords()
+	case s.cfg.Auth.NoPasswords:
+		return ResetCode{}, errNoPasswords()
 	case user.DeletedAt != 0:
 		return ResetCode{}, web.NoSuchUser()
 	case user.DisabledAt != 0:

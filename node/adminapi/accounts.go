@@ -67,7 +67,7 @@ type UserStateRequest = NoteRequest
 type PasswordRequest struct {
 	UnlinkIdentities bool `json:"unlink_identities,omitempty"`
 	RevokeAPIKeys    bool `json:"revoke_api_keys,omitempty"`
-RemoveFactor bool `json:"remove_factor,omitempty"`
+	RemoveFactor     bool `json:"remove_factor,omitempty"`
 }
 
 // PlanRequest is the body of [SetPlan].

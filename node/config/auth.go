@@ -42,9 +42,9 @@ type AuthConfig struct {
 	CredentialCache      bool         `toml:"credential_cache"` // false for measurements
 	CredentialCacheBytes int64        `toml:"credential_cache_bytes"`
 	Argon2               Argon2Config `toml:"argon2"`
-// Passwords is false if users sign in only through providers.
-Passwords bool `toml:"passwords"`
-RequireSecondFactor bool `toml:"require_second_factor"`
+	// Passwords is false if users sign in only through providers.
+	Passwords           bool `toml:"passwords"`
+	RequireSecondFactor bool `toml:"require_second_factor"`
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuers.Entry `toml:"issuers"`
 }
@@ -70,7 +70,7 @@ func defaultAuth() AuthConfig {
 		MaxSessions:          apiconfig.DefaultMaxSessions,
 		MaxAccountBytes:      state.DefaultMaxTenantBytes,
 		Registration:         "open",
-Passwords: true,
+		Passwords:            true,
 		AuditRetention:       tomlfile.Duration(apiconfig.DefaultAuditRetention),
 		KeyPrefix:            credential.DefaultKeyPrefix,
 		OnLeakedKey:          "revoke",
@@ -122,9 +122,9 @@ func (v *validator) auth() {
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
 	v.count("auth.max_account_bytes", cmp.Or(a.MaxAccountBytes, state.DefaultMaxTenantBytes), 1<<20, 1<<40)
 	v.registration()
-if !a.Passwords && len(v.c.OAuth.Enabled()) == 0 && !v.kept {
-v.fail("auth.passwords", "false needs a sign-in provider: configure one in [oauth], or no user can sign in")
-}
+	if !a.Passwords && len(v.c.OAuth.Enabled()) == 0 && !v.kept {
+		v.fail("auth.passwords", "false needs a sign-in provider: configure one in [oauth], or no user can sign in")
+	}
 	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
 	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), password.MinMemoryKiB, 4<<20)
 	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), password.MinIterations, 100)
@@ -152,8 +152,8 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		MaxAccountBytes:      c.MaxAccountBytes,
 		RegistrationClosed:   c.Registration == "closed",
 		Invitations:          c.Invitations,
-NoPasswords: !c.Passwords,
-RequireSecondFactor: c.RequireSecondFactor,
+		NoPasswords:          !c.Passwords,
+		RequireSecondFactor:  c.RequireSecondFactor,
 		CookieSessions:       c.CookieSessions,
 		AuditRetention:       c.AuditRetention.D(),
 		KeyPrefix:            c.KeyPrefix,

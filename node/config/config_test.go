@@ -260,7 +260,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"exempt environment", "[limits.key_ceiling]\nexempt_environments = [\"dev\"]\n", 2, "limits.key_ceiling.exempt_environments[0]: want one of live, test"},
 		{"exempt organization", "[limits.key_ceiling]\nexempt_organizations = [\"acme\"]\n", 2, "limits.key_ceiling.exempt_organizations[0]: want an organization's id"},
 		{"cookies without sessions", "[[routes]]\npath = \"/a\"\ncookies = true\nrules = [{ methods = [\"*\"] }]\n", 3, "routes[0].cookies: needs auth.cookie_sessions"},
-{"no way to sign in", "[auth]\npasswords = false\n", 2, "auth.passwords: false needs a sign-in provider"},
+		{"no way to sign in", "[auth]\npasswords = false\n", 2, "auth.passwords: false needs a sign-in provider"},
 		{"introspector", "[auth]\nintrospectors = [\"*\"]\n", 2, "auth.introspectors[0]: want an organization's id"},
 		{"key prefix", "[auth]\nkey_prefix = \"acme_\"\n", 2, "auth.key_prefix: want 2 to 16"},
 		{"key prefix of refresh tokens", "[auth]\nkey_prefix = \"rt\"\n", 2, "auth.key_prefix: want a prefix that differs"},

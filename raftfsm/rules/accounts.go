@@ -192,7 +192,7 @@ func createSession(b *batch.Batch, c state.CreateSession) state.Result {
 
 func startSession(b *batch.Batch, c state.StartSession) state.Result {
 	var result state.Result
-var userID string
+	var userID string
 	switch {
 	case c.ByPassword != nil && c.ByIdentity == nil:
 		result, userID = createSession(b, *c.ByPassword), c.ByPassword.Session.UserID
@@ -201,9 +201,9 @@ var userID string
 	default:
 		return batch.Refuse(state.CodeInvalid)
 	}
-if user := activeUser(b, userID); user != nil && user.FactorAt != c.FactorAt {
-return batch.Refuse(state.CodeNotFound)
-}
+	if user := activeUser(b, userID); user != nil && user.FactorAt != c.FactorAt {
+		return batch.Refuse(state.CodeNotFound)
+	}
 	if result.Refused == "" && result.Count > 0 {
 		events := slices.Clone(c.Replaced)
 		for i := range events {

@@ -44,10 +44,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return endSession(b, c)
 	case state.EndSessions:
 		return endSessions(b, c)
-case state.SetSecondFactor:
-return setSecondFactor(b, c)
-case state.UseCode:
-return useCode(b, c)
+	case state.SetSecondFactor:
+		return setSecondFactor(b, c)
+	case state.UseCode:
+		return useCode(b, c)
 	case state.SetPassword:
 		return setPassword(b, c)
 	case state.CreateDefaultOrg:

@@ -39,10 +39,10 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 	if len(c.Records) == 0 || len(c.Records) > state.MaxResealed {
 		return batch.Refuse(state.CodeInvalid)
 	}
-lastKind := state.SealedGossipKey
-if b.Level() >= 6 {
-lastKind = state.SealedSeed
-}
+	lastKind := state.SealedGossipKey
+	if b.Level() >= 6 {
+		lastKind = state.SealedSeed
+	}
 	signing := false
 	for i := range c.Records {
 		r := &c.Records[i]
@@ -88,8 +88,8 @@ lastKind = state.SealedSeed
 			}
 		case state.SealedGossipKey:
 			done = resealGossipKey(b, r)
-case state.SealedSeed:
-done = resealSeed(b, r)
+		case state.SealedSeed:
+			done = resealSeed(b, r)
 		}
 		if done {
 			count++

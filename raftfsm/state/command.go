@@ -40,8 +40,8 @@ type StartSession struct {
 	ByPassword *CreateSession    `cbor:"1,keyasint"`
 	ByIdentity *SignInByIdentity `cbor:"2,keyasint"`
 	Replaced   []AuditEvent      `cbor:"3,keyasint"`
-// FactorAt is User.FactorAt as the sign-in has checked it. If it has changed since, the command is refused with CodeNotFound.
-FactorAt int64 `cbor:"4,keyasint,omitempty" level:"6"`
+	// FactorAt is User.FactorAt as the sign-in has checked it. If it has changed since, the command is refused with CodeNotFound.
+	FactorAt int64 `cbor:"4,keyasint,omitempty" level:"6"`
 }
 
 // CreateSession adds a session. If the user then has more than MaxSessions live sessions, the longest idle ends

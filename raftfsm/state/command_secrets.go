@@ -21,7 +21,7 @@ const (
 	SealedSigningKey uint8 = 2 // SigningKey.SealedSecret; the key's id
 	SealedAnswer     uint8 = 3 // Idempotency.SealedBody; the record's scope
 	SealedGossipKey  uint8 = 4 // GossipKey.Sealed in the keyring; the key's id
-SealedSeed uint8 = 5 // User.SealedSeed; the user's id; from level 6 on
+	SealedSeed       uint8 = 5 // User.SealedSeed; the user's id; from level 6 on
 )
 
 // GossipKeyPurpose returns the purpose under which the gossip key with this id is sealed.

@@ -64,10 +64,10 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 			}
 			return pair, err
 		}
-if user.FactorAt != 0 {
-return nil, account.CodeRequired("sign in with response_mode=code, and send totp_code with the exchange")
-}
-pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, st.Organization, "", state.Once{})
+		if user.FactorAt != 0 {
+			return nil, account.CodeRequired("sign in with response_mode=code, and send totp_code with the exchange")
+		}
+		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, st.Organization, "", state.Once{})
 		if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
 		}
@@ -97,9 +97,9 @@ func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, su
 	if err != nil {
 		return nil, err
 	}
-if err := s.accounts.SpendCode(c, user, "totp_code", totpCode); err != nil {
-return nil, err
-}
+	if err := s.accounts.SpendCode(c, user, "totp_code", totpCode); err != nil {
+		return nil, err
+	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), FactorAt: user.FactorAt, ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.Auth.MaxSessions, Once: once,
 		Audit: account.Created(c, user, &session, "provider", provider),
@@ -208,10 +208,10 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	if err != nil {
 		return err
 	}
-life := codeLife
-if user.FactorAt != 0 {
-life = factorCodeLife
-}
+	life := codeLife
+	if user.FactorAt != 0 {
+		life = factorCodeLife
+	}
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(life).UnixMilli(), Challenge: st.Challenge,
 		Organization: st.Organization,
@@ -226,8 +226,8 @@ life = factorCodeLife
 type exchangeRequest struct {
 	Code         string `json:"code"`
 	CodeVerifier string `json:"code_verifier"`
-// TOTPCode is a code of the second factor, or a recovery code.
-TOTPCode string `json:"totp_code"`
+	// TOTPCode is a code of the second factor, or a recovery code.
+	TOTPCode string `json:"totp_code"`
 	// OrganizationID replaces the organization that the sign-in began with.
 	OrganizationID string `json:"organization_id"`
 }
@@ -257,11 +257,11 @@ func (s *Service) handleExchange(c *edge.Call) error {
 		noteFailure(c, "", "code_invalid", nil)
 		return errInvalidCode()
 	}
-// Another node may just have made the user, or changed the second factor.
-if err := s.cluster.CatchUpToWrite(); err != nil {
-return err
-}
-user, err := s.state.User(code.UserID)
+	// Another node may just have made the user, or changed the second factor.
+	if err := s.cluster.CatchUpToWrite(); err != nil {
+		return err
+	}
+	user, err := s.state.User(code.UserID)
 	if err != nil {
 		return err
 	}

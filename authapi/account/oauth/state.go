@@ -35,8 +35,8 @@ const (
 	stateLife = 10 * time.Minute
 	// codeLife is how long a code waits to be exchanged.
 	codeLife = time.Minute
-// factorCodeLife replaces codeLife if the user has a second factor, and must find the device first.
-factorCodeLife = 5 * time.Minute
+	// factorCodeLife replaces codeLife if the user has a second factor, and must find the device first.
+	factorCodeLife = 5 * time.Minute
 	// clockAhead is how far another node's clock may be ahead of this one's.
 	clockAhead = 30 * time.Second
 

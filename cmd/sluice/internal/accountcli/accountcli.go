@@ -104,9 +104,9 @@ func writeUserLine(w io.Writer, u *operator.User) error {
 	if !u.HasPassword {
 		password = "without a password"
 	}
-if u.SecondFactor {
-password += ", with a second factor"
-}
+	if u.SecondFactor {
+		password += ", with a second factor"
+	}
 	_, err := fmt.Fprintf(w, "%s %s <%s>, made %s, %s%s%s\n", u.ID, shell.OrDash(u.Username), u.Email, u.CreatedAt, password,
 		since(u.DisabledAt, "disabled"), since(u.DeletedAt, "deleted"))
 	return err
@@ -149,7 +149,7 @@ func (u userArgument) setState(ctx context.Context, f *adminclient.Flags, env sh
 
 type userPasswordCommand struct {
 	userArgument
-RemoveFactor bool `help:"Also remove the second factor, for a user who has lost the device and the recovery codes."`
+	RemoveFactor     bool `help:"Also remove the second factor, for a user who has lost the device and the recovery codes."`
 	UnlinkIdentities bool `help:"Unlink all identities at providers, such as Google, in the same step."`
 	RevokeKeys       bool `help:"Also revoke, permanently, the API keys that the user made and all keys made with them."`
 	adminclient.Flags
@@ -163,10 +163,10 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 	in := adminapi.PasswordRequest{UnlinkIdentities: c.UnlinkIdentities, RevokeAPIKeys: c.RevokeKeys, RemoveFactor: c.RemoveFactor}
 	req := adminclient.NewRequest(adminapi.ResetPassword.For(c.User), in, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.OneTimePassword) error {
-if made.Password == "" {
-fmt.Fprintf(w, "%s signs in through a provider; all sessions have ended\n", made.Username)
-return writeStanding(w, made.Stays)
-}
+		if made.Password == "" {
+			fmt.Fprintf(w, "%s signs in through a provider; all sessions have ended\n", made.Username)
+			return writeStanding(w, made.Stays)
+		}
 		fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
 			made.Password, made.Username, made.ExpiresAt)
 		return writeStanding(w, made.Stays)

@@ -104,38 +104,38 @@ func (l *savedLogin) end(ctx context.Context, client *Client) error {
 
 // SignIn is what a user signs in with.
 type SignIn struct {
-Username string `json:"username"`
-Password string `json:"password"`
-NewPassword string `json:"new_password,omitempty"` // replaces a one-time password
-Code string `json:"code,omitempty"` // of the second factor
-// Organization is an id, a name, or "" for the personal organization.
-Organization string `json:"organization_id,omitempty"`
+	Username    string `json:"username"`
+	Password    string `json:"password"`
+	NewPassword string `json:"new_password,omitempty"` // replaces a one-time password
+	Code        string `json:"code,omitempty"`         // of the second factor
+	// Organization is an id, a name, or "" for the personal organization.
+	Organization string `json:"organization_id,omitempty"`
 }
 
 // Login signs in and saves the session.
 func (c *Client) Login(ctx context.Context, env shell.Env, in SignIn) error {
-l, name := savedLogin{URL: c.Base}, in.Organization
-if !isName(name) {
-return l.obtain(ctx, env, c, publicLogin, in)
-}
-// Only a signed-in user can look the name up. A code works once, so a refresh then moves the same session there.
-in.Organization = ""
-if err := c.Do(ctx, publicLogin, nil, in, &l.Tokens); err != nil {
-return err
-}
-if in.NewPassword != "" {
-fmt.Fprintln(env.Stderr, "sluice: the new password is set")
-}
-user := *c
-user.Token = l.Tokens.Token
-id, err := user.Organization(ctx, name)
-if err == nil {
-err = l.obtain(ctx, env, c, publicRefresh, map[string]string{"refresh_token": l.Tokens.RefreshToken, "organization_id": id})
-}
-if err != nil {
-return errors.Join(err, l.end(ctx, c))
-}
-return nil
+	l, name := savedLogin{URL: c.Base}, in.Organization
+	if !isName(name) {
+		return l.obtain(ctx, env, c, publicLogin, in)
+	}
+	// Only a signed-in user can look the name up. A code works once, so a refresh then moves the same session there.
+	in.Organization = ""
+	if err := c.Do(ctx, publicLogin, nil, in, &l.Tokens); err != nil {
+		return err
+	}
+	if in.NewPassword != "" {
+		fmt.Fprintln(env.Stderr, "sluice: the new password is set")
+	}
+	user := *c
+	user.Token = l.Tokens.Token
+	id, err := user.Organization(ctx, name)
+	if err == nil {
+		err = l.obtain(ctx, env, c, publicRefresh, map[string]string{"refresh_token": l.Tokens.RefreshToken, "organization_id": id})
+	}
+	if err != nil {
+		return errors.Join(err, l.end(ctx, c))
+	}
+	return nil
 }
 
 // Logout ends the saved session. It removes the file even if the cluster cannot be reached.
