@@ -187,6 +187,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"console.public":          {"false", ".Console.Off", true},
 		"limits.on_isolation":     {"available", ".Limits.Isolation", limiter.Available},
 		"auth.on_stale":           {"serve", ".Auth.ServeStale", true},
+		"auth.passwords":          {"false", ".Auth.NoPasswords", true},
 		"auth.registration":       {"closed", ".Auth.RegistrationClosed", true},
 		"auth.on_leaked_key":      {"warn", ".Auth.KeepLeakedKeys", true},
 		"auth.credential_cache":   {"false", ".Auth.NoCredentialCache", true},
