@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/internal/testhook"
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
@@ -90,7 +91,7 @@ func (u *heavyUser) callEverything(credential string, key apitest.Object) {
 // TestOneAccountHurtsNobody_Long has the default rates. The bounds of storage and memory are scaled down.
 func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	t.Parallel()
-	const room, rounds, day = 1 << 20, 6, 24 * time.Hour
+	const room, rounds, day = 1 << 20, 8, 24 * time.Hour
 	e := apitest.StartMetered(t, func(cfg *authapi.Config) {
 		cfg.Limit = authapi.DefaultLimits()
 		monthly := limiter.Rule{Limit: 1000, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}
@@ -107,6 +108,7 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	// pass lets the leader do its upkeep after some time, and returns the state's size. Request ids are left out: they last an hour.
 	pass := func(d time.Duration) int {
 		t.Helper()
+		testhook.Inspect(e.Server).Incidents.Flush(t.Context(), true)
 		e.Clock.Advance(d)
 		for _, err := range []error{e.Server.Usage().Flush(t.Context()), e.Server.Usage().Prune(t.Context()), e.Server.Maintain(t.Context())} {
 			if err != nil {
@@ -117,12 +119,12 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	}
 
 	u := &heavyUser{API: e.API, Person: e.Register(), guest: e.Register(), succeeded: map[string]bool{}}
-	for range rounds {
+	for range 6 {
 		u.keys = append(u.keys, e.KeyWith(u.Token, e.Team(u.Person), nil))
 	}
 	sizes := []int{pass(2 * time.Minute)}
 	for round := range rounds {
-		u.callEverything(u.Token, u.keys[round])
+		u.callEverything(u.Token, u.keys[round%len(u.keys)])
 		for _, key := range u.keys {
 			u.callEverything(apitest.SecretOf(key), key)
 		}
@@ -144,7 +146,7 @@ func TestOneAccountHurtsNobody_Long(t *testing.T) {
 	if rows := e.Report("?by=owner&since=2026-03-01T00:00:00Z"); len(rows.Gaps) > 0 || len(rows.Data) != rounds+2 {
 		t.Errorf("the seller has %d rows of usage and the gaps %+v, want %d rows", len(rows.Data), rows.Gaps, rounds+2)
 	}
-	if last := sizes[rounds]; last > 2*room || last-sizes[rounds-2] > room/32 {
+	if last := sizes[rounds]; last > 2*room || last-sizes[rounds-2] > room/100 {
 		t.Errorf("the state's size does not level off: %v", sizes)
 	}
 

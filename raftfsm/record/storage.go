@@ -11,7 +11,7 @@ import (
 // The keys and prefixes of the kind Storage. Callers must not change them.
 var (
 	AtMaxTenantBytes = Storage.Key("m") // -> int64
-	OwnerBudgets     = Storage.Key("b")
+	Budgets          = Storage.Key("b") // -> int64: the time at which the budget is full again
 )
 
 // OrgStoredKey returns the key of a state.OrgStored. It takes quota.TenantOf the organization, because quotas know only that hash.
@@ -20,8 +20,11 @@ func OrgStoredKey(hash uint64) []byte { return binary.BigEndian.AppendUint64(Sto
 // TenantStoredKey returns the key of a tenant's state.Stored.
 func TenantStoredKey(tenant string) []byte { return Storage.Key("t" + tenant) }
 
-// OwnerBudgetKey returns the key of the time, an int64, at which an owner has its whole budget again.
-func OwnerBudgetKey(org, owner string) []byte { return Storage.Key("b" + OwnerID(org, owner)) }
+// OwnerBudgetKey returns the key of an owner's budget.
+func OwnerBudgetKey(org, owner string) []byte { return Storage.Key("bo" + OwnerID(org, owner)) }
+
+// EventBudgetKey returns the key of a tenant's budget for one kind of audit event.
+func EventBudgetKey(tenant, event string) []byte { return Storage.Pair("be"+tenant, event) }
 
 // PruneCursorKey returns where state.PruneEnded notes the next key that it reads among those with this prefix.
 func PruneCursorKey(prefix []byte) []byte { return Storage.Key("c" + string(prefix)) }

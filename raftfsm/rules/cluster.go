@@ -6,6 +6,7 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -25,7 +26,7 @@ func initCluster(b *batch.Batch, c state.InitCluster) state.Result {
 }
 
 func appendAudit(b *batch.Batch, c state.AppendAudit) state.Result {
-	batch.Audit(b, c.Events)
+	batch.Audit(b, storage.WithinBudget(b, c.Events))
 	return state.Result{}
 }
 

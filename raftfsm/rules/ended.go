@@ -34,7 +34,7 @@ func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
 	e := eraser{b: b, before: c.Before}
 	// This finds the organizations from imports and earlier releases, and the counts that a restore has changed.
 	e.walk(record.Org.Prefix(), func(at []byte) { storage.Count(b, string(at[1:]), 0) })
-	e.walk(record.OwnerBudgets, e.budget)
+	e.walk(record.Budgets, e.budget)
 	e.walk(record.QuotaKey([]byte{quota.RecordPrefix}), e.quota)
 	e.walk(record.EarlierSecret.Prefix(), e.earlierSecret)
 	e.walk(record.APIKey.Prefix(), e.key)

@@ -7,7 +7,10 @@ import (
 	"testing"
 
 	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/recordtest"
 	"sluice/raftfsm/state"
 )
 
@@ -159,4 +162,48 @@ func TestTenant_OrganizationsShareRowsOfUsage(t *testing.T) {
 			t.Errorf("%s has %d requests in %d rows, summed = %t, %v; want %d rows", test.org, requests, rows, summed, err, test.rows)
 		}
 	}
+}
+
+func TestTenant_RefusalsOfOneKindShareABudget(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	for _, test := range []struct {
+		org, event string
+		want       int
+	}{{"org_a", "access.denied", 100}, {"org_2", "access.denied", 28}, {"org_2", "session.failed", 100}, {"org_b", "access.denied", 100}} {
+		events := make([]state.AuditEvent, 100)
+		for i := range events {
+			events[i] = fsmtest.Event(fmt.Sprint(test.org, test.event, i), test.org, test.event, f.Now)
+			events[i].Result = "failure"
+		}
+		f.Must(state.AppendAudit{Events: events})
+		if got, _ := f.Audit(state.AuditFilter{OrganizationID: test.org, Event: test.event}, "", 200); len(got) != test.want {
+			t.Errorf("%+v: %d events", test, len(got))
+		}
+	}
+}
+
+func TestTenant_OrganizationsShareTheRoomForBalances(t *testing.T) {
+	t.Parallel()
+	store, index := recordtest.New(), uint64(0)
+	want := func(code string, c state.Command) {
+		t.Helper()
+		index++
+		result, err := store.Apply(index, fsmtest.Get[[]byte](t)(state.Encode(state.Envelope{Command: c})))
+		if result.Refused != code || err != nil {
+			t.Fatalf("entry %d: %q, %v; want %q", index, result.Refused, err, code)
+		}
+	}
+	create := func(subject string) state.Command {
+		name := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByCheck, Subject: subject}
+		return state.ChangeBalance{Actor: fsmtest.Owner("a"), Change: quota.Encode(quota.BalanceChange{Name: name, Create: true})}
+	}
+	want("", fsmtest.Registration("a", 1))
+	store.Edit(func(b *batch.Batch) { // as an earlier release has left it
+		b.Store(record.Org.Key("org_2"), state.Organization{ID: "org_2", CreatedBy: "usr_a"})
+		b.Put(record.QuotaKey(quota.StoredKey(quota.TenantOf("org_2"))), quota.Encode(quota.Tenant{Records: 199_999}))
+	})
+	want("", state.RaiseLevel{Level: state.TenantLevel})
+	want("", state.PruneEnded{})
+	want("", create("last"))
+	want(string(quota.NoRoom), create("one more"))
 }

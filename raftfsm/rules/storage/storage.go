@@ -16,13 +16,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-const (
-	// API keys may fill only 1/keysPart of the room. So after a leak, a user can still replace the keys.
-	keysPart = 2
-	// The keys of one owner may store 1/ownerPart of a tenant's room in ownerMillis.
-	ownerPart   = 16
-	ownerMillis = 30 * 24 * 60 * 60 * 1000
-)
+// API keys may fill only 1/keysPart of the room. So after a leak, a user can still replace the keys.
+const keysPart = 2
 
 // Settle counts what the command has changed in the current entry. It reports false if the command must be refused for lack of room.
 func Settle(b *batch.Batch, command state.Command) bool {
@@ -166,17 +161,4 @@ func OrganizationOf(b *batch.Batch, id []byte) string {
 func OtherLedger(b *batch.Batch, org *state.Organization) int64 {
 	own := batch.LoadOrZero[state.OrgStored](b, record.OrgStoredKey(quota.TenantOf(org.ID)))
 	return batch.LoadOrZero[state.Stored](b, record.TenantStoredKey(org.Tenant())).Ledger - own.Stored.Ledger
-}
-
-// spendOwnerBudget spends from the token bucket of a key's owner, if the key has one. It reports whether the bucket was not empty.
-// Anybody can become a seller's customer, so a customer must not have the seller's room.
-func spendOwnerBudget(b *batch.Batch, keyID string, bytes int64) bool {
-	key := batch.LoadOrZero[state.APIKey](b, record.APIKey.Key(keyID))
-	if key.Owner == "" {
-		return true
-	}
-	at := record.OwnerBudgetKey(key.OrganizationID, key.Owner)
-	fullAt := max(*batch.LoadOrZero[int64](b, at), b.At.Time) + bytes*ownerMillis*ownerPart/maxBytes(b)
-	b.Store(at, fullAt)
-	return fullAt <= b.At.Time+ownerMillis
 }

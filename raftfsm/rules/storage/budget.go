@@ -1,0 +1,53 @@
+package storage
+
+import (
+	"slices"
+
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// A budget is a token bucket of bytes. It bounds what outsiders make an organization store, without taking the tenant's room.
+const (
+	budgetPart = 16 // a budget holds 1/budgetPart of a tenant's room
+
+	// How long an empty budget takes to fill.
+	dayMillis      = 24 * 60 * 60 * 1000
+	ownerMillis    = 30 * dayMillis
+	refusalsMillis = 7 * dayMillis
+
+	refusalBytes = 512 // about what the event of a refusal takes
+)
+
+// spend takes bytes from a budget, and reports whether the budget had them.
+func spend(b *batch.Batch, budget []byte, bytes, fillMillis int64) bool {
+	fullAt := max(*batch.LoadOrZero[int64](b, budget), b.At.Time) + bytes*fillMillis*budgetPart/maxBytes(b)
+	if fullAt > b.At.Time+fillMillis {
+		return false
+	}
+	b.Store(budget, fullAt)
+	return true
+}
+
+// spendOwnerBudget is spend for the owner of a key, if the key has one. Anybody can become a seller's customer, so a customer must
+// not have the seller's room.
+func spendOwnerBudget(b *batch.Batch, keyID string, bytes int64) bool {
+	key := batch.LoadOrZero[state.APIKey](b, record.APIKey.Key(keyID))
+	return key.Owner == "" || spend(b, record.OwnerBudgetKey(key.OrganizationID, key.Owner), bytes, ownerMillis)
+}
+
+// WithinBudget returns the events without the refusals that exceed their tenant's budget. Each kind of event has its own budget,
+// so that a flood of one kind hides no other.
+func WithinBudget(b *batch.Batch, events []state.AuditEvent) []state.AuditEvent {
+	if b.Level() < state.TenantLevel {
+		return events
+	}
+	return slices.DeleteFunc(slices.Clone(events), func(e state.AuditEvent) bool {
+		if e.Result == "success" || !batch.ValidID(e.OrganizationID) || !batch.ValidID(e.Event) {
+			return false
+		}
+		org := batch.Load[state.Organization](b, record.Org.Key(e.OrganizationID))
+		return org != nil && !org.Seller && !spend(b, record.EventBudgetKey(org.Tenant(), e.Event), refusalBytes, refusalsMillis)
+	})
+}
