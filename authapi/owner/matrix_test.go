@@ -73,7 +73,8 @@ func TestMatrix_OnlyTheSeller(t *testing.T) {
 		s.Want(s.PostKey(secret, s.ada.Org, object{"owner": id}), 403, "forbidden")
 	}
 	s.wantPasses(apitest.SecretOf(s.KeyWith(secret, s.ada.Org, object{"owner": nil})), 0)
-	s.wantPasses(apitest.SecretOf(s.KeyWith(secret, s.ada.Org, object{"environment": "test"})), 0)
+	s.Want(s.PostKey(secret, s.ada.Org, object{"environment": "test"}), 403, "forbidden")
+	s.wantPasses(apitest.SecretOf(s.key(object{"owner": "acme", "environment": "test"})), 0)
 	s.wantPasses(apitest.SecretOf(s.Send("POST", apitest.PathOf(customer)+"/rotate", secret, object{}).Object(t)), 0)
 }
 
