@@ -57,7 +57,7 @@ func (c *Call) describeUsage(row *meter.Request) {
 	if c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return
 	}
-	row.Who, row.Tag = whoIs(c.Principal), c.tag
+	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.tag
 	if k := c.failedKey; k != nil {
 		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
 	} else if c.Credential != nil && c.Principal.Foreign == nil {
@@ -69,6 +69,14 @@ func (c *Call) describeUsage(row *meter.Request) {
 	if c.target != nil {
 		row.Route = c.target.Name
 	}
+}
+
+// timeZone returns the time zone of the caller's owner, or "".
+func (c *Call) timeZone() string {
+	if c.Credential == nil {
+		return ""
+	}
+	return c.Credential.Payer.TimeZone()
 }
 
 // whoIs returns whose usage the requests of p are. The user of another issuer counts under that issuer in place of an organization,

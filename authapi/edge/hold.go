@@ -27,6 +27,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 			return false, web.Invalid("hold", "cannot be used with a fixed price until all nodes are upgraded and the cluster's level is 6")
 		}
 		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.tag
+		held.TimeZone = c.timeZone()
 		if c.target != nil {
 			held.Route = c.target.Name
 		}

@@ -93,6 +93,9 @@ func (p *Payer) PlanName() string { return cmp.Or(p.terms.plan, p.terms.organiza
 // Plan returns the plan of the credential's owner or organization. It is PlanNone if the settings have no such plan.
 func (p *Payer) Plan() string { return cmp.Or(p.PlanName(), PlanNone) }
 
+// TimeZone returns the time zone of the credential's owner, or "".
+func (p *Payer) TimeZone() string { return p.terms.billing.TimeZone() }
+
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
 //
 // Only own decides the other policies, and only its quotas pay. Anybody can make a user a member, and a user is an owner in the personal

@@ -20,6 +20,7 @@ type Gap struct {
 const (
 	gapUnreachable = "node_unreachable"
 	gapDropped     = "dropped"
+	gapRounded     = "rounded"
 	gapTooManyRows = "too_many_rows"
 )
 

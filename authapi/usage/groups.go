@@ -168,7 +168,9 @@ func (q *query) page(ctx context.Context, table Table) (groups []Group, next str
 		if ctx.Err() != nil {
 			return false, errTooLong()
 		}
-		return true, q.addDay(table, day, sums)
+		return true, q.eachRow(table, day, func(name []byte, l *labels, cells state.UsageCells) {
+			q.addCells(sums, name, day, l, cells)
+		})
 	})
 	groups, next = sums.list()
 	return groups, next, err
@@ -207,29 +209,31 @@ func matches[T string | []byte](filter string, value T) bool {
 	return filter == "" || filter == string(value)
 }
 
-func (q *query) addDay(table Table, day int64, sums *sums) error {
+// eachRow visits the query's rows of a day, each with the name of its group. The arguments are valid only during the visit.
+func (q *query) eachRow(table Table, day int64, visit func(name []byte, l *labels, cells state.UsageCells)) error {
 	var name []byte
+	var l labels
 	return table.EachUsageIn(q.prefix(day), q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
 		organization, owner, subject := row.Parts()
 		environment = rowEnvironment(organization, owner, subject, environment)
 		if !matches(q.key, subject) || !matches(q.owner, owner) || !matches(q.environment, environment) {
 			return
 		}
-		l := row.Labels()
+		l = row.Labels()
 		if !matches(q.route, l.Route) || !matches(q.tag, l.Tag) || l.Measure == state.MeasureUnits && string(l.Policy) != q.policy {
 			return
 		}
 		name = q.by.appendLabels(q.by.appendName(name[:0], organization, owner, subject, environment), &l)
-		q.addCells(sums, name, day*daySeconds+int64(l.Quarter)*hourSeconds/4, l.Measure, cells)
+		visit(name, &l, cells)
 	})
 }
 
-// addCells adds a row's cells to their groups. start is when the row's hour 0 begins. addCells changes the hour in name.
-func (q *query) addCells(sums *sums, name []byte, start int64, measure state.UsageMeasure, cells state.UsageCells) {
+// addCells adds a row's cells to their groups. It changes the hour in name.
+func (q *query) addCells(sums *sums, name []byte, day int64, l *labels, cells state.UsageCells) {
 	var run Group // neighbouring cells of one group are added at once
 	for len(cells) > 0 {
 		hour, counts := cells.Next()
-		at := start + int64(hour%state.WholeDay)*hourSeconds
+		at := q.countsAt(l, cellStart(day, l, hour))
 		if at < q.since || at >= q.until {
 			continue
 		}
@@ -239,9 +243,9 @@ func (q *query) addCells(sums *sums, name []byte, start int64, measure state.Usa
 			run = Group{Name: name}
 		}
 		switch {
-		case measure == state.MeasureUnits:
+		case l.Measure == state.MeasureUnits:
 			run.add(Group{Units: counts[0]})
-		case measure == state.MeasureBoth && q.policy == "":
+		case l.Measure == state.MeasureBoth && q.policy == "":
 			run.add(Group{Counts: counts, Units: counts[state.UsageAdmitted]})
 		default:
 			run.add(Group{Counts: counts})

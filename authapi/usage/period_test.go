@@ -70,7 +70,11 @@ func (s *imported) add(t *testing.T, at time.Time, org, name string, owners ...s
 func TestList(t *testing.T) {
 	t.Parallel()
 	source := &imported{values: map[string][]byte{}}
-	u := apitest.StartMetered(t, func(cfg *authapi.Config) { source.Limits, cfg.Limits = cfg.Limits, source })
+	u := apitest.StartMetered(t, func(cfg *authapi.Config) {
+		source.Limits, cfg.Limits = cfg.Limits, source
+		// Since the periods were stored, one policy was removed. The other is no longer enforced, and has lost its calendar window.
+		cfg.Limit.Policies = []authapi.Policy{{Name: "month", By: []authapi.Dimension{authapi.ByOwner}, Rule: apitest.Rule(9), Shadow: true}}
+	})
 	var many []string
 	for i := range 700 {
 		many = append(many, fmt.Sprintf("%03d%s", i, strings.Repeat("界", 197)))
@@ -82,7 +86,8 @@ func TestList(t *testing.T) {
 
 	for query, want := range map[string][]string{
 		"policy=month&limit=300": many, "policy=month": many, "policy=tokens&limit=1": {"acme", "acme2"}, "owner=acme": {"acme"},
-		"policy=api_key": nil,
+		"policy=api_key": nil, "policy=tokens&since=2026-04-01": nil, "policy=tokens&until=2026-03-31": nil, "closed=true": nil,
+		"policy=tokens&since=2026-03-31&until=2026-04-01&closed=false&limit=1": {"acme", "acme2"},
 	} {
 		var got []string
 		for cursor := new(""); cursor != nil; {
@@ -102,7 +107,7 @@ func TestList(t *testing.T) {
 			t.Errorf("%s: the owners are %.5q, want %.5q", query, got, want)
 		}
 	}
-	for _, query := range []string{"owner=", "policy=", "owner=acme%00tokens", "limit=0", "cursor=x"} {
+	for _, query := range []string{"owner=", "policy=", "owner=acme%00tokens", "limit=0", "cursor=x", "closed=yes", "since=", "until=1970-01-01"} {
 		if a := u.Get("/periods?" + query); a.Status != 400 && a.Status != 422 {
 			t.Errorf("%s: %d %s", query, a.Status, a.Body)
 		}
@@ -117,7 +122,7 @@ func TestList_NamesIssuerAndCustomerApart(t *testing.T) {
 	source.add(t, apitest.Epoch, issuer+quota.ForeignOrganization+"acme", "month", "")
 	const user, organization = `["` + issuer + `",null,"acme"]`, `["` + issuer + `","acme",null]`
 	for owner, want := range map[string]string{"": user + organization, "acme": organization, "other": ""} {
-		page, err := period.List(t.Context(), source, period.Query{Owner: owner, Policy: func(string) bool { return true }, Now: apitest.Epoch, Limit: 9})
+		page, err := period.List(t.Context(), source, period.Query{Owner: owner, Now: apitest.Epoch, Limit: 9})
 		if err != nil {
 			t.Fatal(err)
 		}

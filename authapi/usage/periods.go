@@ -17,7 +17,12 @@ import (
 )
 
 // PeriodsQuery has the query parameters of the list of periods.
-var PeriodsQuery = []string{"policy", "owner", "limit", "cursor"}
+var PeriodsQuery = slices.Concat(level5PeriodsQuery, level6PeriodsQuery)
+
+var (
+	level5PeriodsQuery = []string{"policy", "owner", "limit", "cursor"}
+	level6PeriodsQuery = []string{"since", "until", "closed"}
+)
 
 // defaultPeriods is the default number of rows in a page of periods.
 const defaultPeriods = 1000
@@ -45,7 +50,7 @@ func (s *Service) handlePeriods(c *edge.Call) error {
 
 // Periods asks all nodes for their counts, and returns a page of periods. Its errors are those of [Service.Report].
 func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
-	cursors := web.NewCursors(state.Level, "periods", r.Organization, PeriodsQuery, r.Query)
+	cursors := r.cursors("periods", level5PeriodsQuery, level6PeriodsQuery)
 	q, err := s.readPeriodsQuery(r, cursors)
 	if err != nil {
 		return nil, err
@@ -65,37 +70,70 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A misspelled name would make every invoice 0.
-	if name := r.Query("policy"); name != "" && name != policy.KeyQuota && page.From == 0 && q.After == "" && page.Next == "" && s.cfg.InForce.Live().Configured(name) == nil {
-		return nil, web.Invalid("policy", "must name api_key, one of limits.policies, or a removed one that has periods")
+	set := s.cfg.InForce.Live()
+	if !page.Found && q.After == "" && page.Next == "" {
+		if err := checkHasPeriods(set, q.Policy); err != nil {
+			return nil, err
+		}
 	}
 	for i := range page.Rows {
-		page.Rows[i].Policy = s.cfg.InForce.Live().PolicyName(page.Rows[i].Policy)
+		row := &page.Rows[i]
+		row.Policy = set.PolicyName(row.Policy)
+		if row.Plan != nil {
+			row.Plan = new(set.PlanName(*row.Plan))
+		}
 	}
 	gaps, err := s.periodGaps(&q, page)
 	return &Periods{Data: page.Rows, NextCursor: cursors.Cursor(page.Next), Gaps: gaps}, err
+}
+
+// checkHasPeriods is for a policy without stored periods. It refuses one that can have none: a misspelled name would make every
+// invoice 0.
+func checkHasPeriods(set *policy.Set, name string) error {
+	if name == "" || name == policy.KeyQuota {
+		return nil
+	}
+	configured := set.Configured(name)
+	if configured == nil {
+		return web.Invalid("policy", "must name api_key, one of limits.policies, or a removed one that has periods")
+	}
+	if _, ok := configured.Rule.Calendar(); !ok {
+		return web.Invalid("policy", `has no periods, because its window is not "day", "week", "month" or "year"; read its units in the usage report`)
+	}
+	return nil
 }
 
 func (s *Service) readPeriodsQuery(r Request, cursors web.Cursors) (q period.Query, err error) {
 	if _, err := organization.VisibleEnvironment(r.TestOnly, state.EnvLive); err != nil { // a quota can count both environments
 		return q, err
 	}
-	p, set := parser{Request: r}, s.cfg.InForce.Live()
-	wanted := set.StoredPolicy(p.filter("policy"))
+	z, err := s.zonesOf(r)
+	if err != nil {
+		return q, err
+	}
+	p := parser{Request: r}
 	q = period.Query{
-		Organization: r.Organization, Owner: p.filter("owner"), Limit: p.limit(maxRows, defaultPeriods), Now: s.cfg.Clock(), Retention: s.cfg.Retention,
-		Policy: func(name string) bool {
-			configured := set.Configured(name) // nil if it was removed; its periods stay
-			return (wanted == "" || name == wanted) && (configured == nil || !configured.Shadow)
-		},
+		Organization: r.Organization, Owner: p.filter("owner"), Policy: s.cfg.InForce.Live().StoredPolicy(p.filter("policy")),
+		Limit: p.limit(maxRows, defaultPeriods), Now: s.cfg.Clock(), Retention: s.cfg.Retention,
+	}
+	if p.filter("since") != "" {
+		q.Since = p.time("since", z.zone, 0) * 1000
+	}
+	if p.filter("until") != "" {
+		q.Until = p.time("until", z.zone, 0) * 1000
+		if q.Until <= q.Since && len(p.wrong) == 0 {
+			p.fail("until", "must be later than since")
+		}
 	}
 	if len(q.Owner) > period.MaxPosition || strings.Contains(q.Owner, "\x00") {
 		p.fail("owner", "must be the owner of a key")
 	}
-	if configured := set.Configured(wanted); configured != nil {
-		if _, ok := configured.Rule.Calendar(); !ok {
-			p.fail("policy", `has no periods, because its window is not "day", "week", "month" or "year"; read its units in the usage report`)
-		}
+	switch closed := p.filter("closed"); closed {
+	case "":
+	case "true", "false":
+		q.Closed = new(closed == "true")
+	default:
+		p.fail("closed", "must be true or false")
 	}
 	if err := web.InvalidFields(p.wrong); err != nil {
 		return q, err

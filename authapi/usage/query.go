@@ -64,10 +64,11 @@ const (
 )
 
 const (
-	maxRows     = 10_000 // of a page, and the default
-	defaultDays = 30
-	hourSeconds = 3600
-	daySeconds  = 24 * hourSeconds
+	maxRows        = 10_000 // of a page, and the default
+	defaultDays    = 30
+	quarterSeconds = 900
+	hourSeconds    = 3600
+	daySeconds     = 24 * hourSeconds
 	// lastTime is the beginning of the last day that a row can name.
 	lastTime = (1<<16 - 1) * daySeconds
 )
@@ -82,15 +83,14 @@ type Request struct {
 	self         *state.APIKey          // the caller, if it may see only its owner's rows, or without an owner its own
 }
 
-// query is a Request that has been read. Times are Unix seconds.
+// query is a Request that has been read.
 type query struct {
+	span
 	organization, owner, key string
 	environment              string
 	environments             *state.Environments // nil unless rows are selected or grouped by environment
 	route, tag, policy       string
 	tenant                   string // whose turn the report takes
-	zone                     meter.Zone
-	since, until             int64
 	by, asIDs                Fields // asIDs were named with idSuffix
 	limit                    int
 	after                    string // the name of a group
@@ -115,12 +115,12 @@ func (p *parser) fail(field, detail string) {
 	p.wrong = append(p.wrong, web.FieldError{Field: field, Detail: detail})
 }
 
-func readQuery(r Request, now time.Time, zone meter.Zone) (q query, err error) {
-	p := parser{Request: r}
+func readQuery(r Request, now time.Time, z zones) (q query, err error) {
+	p, zone := parser{Request: r}, z.zone
 	q = query{
 		organization: r.Organization, owner: p.filter("owner"), key: p.key(), route: p.filter("route"), tag: p.filter("tag"),
-		policy: p.filter("policy"), by: p.fields(byTime|bySender|byLabel, byDay|byKey), zone: zone,
-		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: r.cursors(),
+		policy: p.filter("policy"), by: p.fields(byTime|bySender|byLabel, byDay|byKey), span: span{zones: z},
+		limit: p.limit(maxRows, maxRows), mediaType: p.mediaType(), cursors: r.cursors("usage", level4Query, level5Query),
 	}
 	q.asIDs = p.asIDs
 	q.until = p.time("until", zone, zone.HourStart(now.Unix())+hourSeconds)
@@ -142,13 +142,12 @@ func readQuery(r Request, now time.Time, zone meter.Zone) (q query, err error) {
 	return q, err
 }
 
-// cursors returns the cursors of a report. If older nodes know the query, they accept its cursors too.
-func (r Request) cursors() web.Cursors {
-	names := level4Query
-	if slices.ContainsFunc(level5Query, r.Has) {
-		names = ReportQuery
+// cursors returns the cursors of a list. If the query has none of the newer parameters, older nodes accept its cursors too.
+func (r Request) cursors(list string, names, newer []string) web.Cursors {
+	if slices.ContainsFunc(newer, r.Has) {
+		names = slices.Concat(names, newer)
 	}
-	return web.NewCursors(state.Level, "usage", r.Organization, names, r.Query)
+	return web.NewCursors(state.Level, list, r.Organization, names, r.Query)
 }
 
 // key reads the filter by key, which has two names.
@@ -256,32 +255,4 @@ func (p *parser) mediaType() (chosen string) {
 		}
 	}
 	return chosen
-}
-
-// fit moves since and until to what the state can tell. Both are rounded down: to the hour, or to the day if its hours are no
-// longer kept. fit returns the part of the range whose rows were dropped, if there is one.
-func (q *query) fit(extent state.UsageExtent) (dropped []Gap) {
-	hourly, kept := int64(extent.HoursFrom)*daySeconds, int64(0)
-	round := func(at int64) int64 {
-		at = q.zone.HourStart(at)
-		if day := q.zone.DayStart(at); at < hourly && day < at {
-			// A period in another time zone begins within a day. The report cannot agree with it, and must say so.
-			dropped = append(dropped, Gap{formatTime(day), formatTime(at), gapDropped})
-			return day
-		}
-		return at
-	}
-	q.since, q.until = round(q.since), round(q.until)
-	if extent.DaysFrom > 0 {
-		kept = q.zone.Midnight(q.zone.Day(int64(extent.DaysFrom)*daySeconds-1) + 1)
-	}
-	if q.by&byHour != 0 && hourly > 0 {
-		kept = max(kept, q.zone.HourStart(hourly+hourSeconds-1))
-	}
-	if end := min(kept, q.until); q.since < end {
-		dropped = append(dropped, Gap{formatTime(q.since), formatTime(end), gapDropped})
-	}
-	q.since = max(q.since, kept)
-	q.until = max(q.until, q.since)
-	return dropped
 }

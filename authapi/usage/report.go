@@ -9,7 +9,9 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -40,7 +42,11 @@ type Quota struct {
 // Report answers a request with a page, or with an export that the caller must close. Errors: a *web.Problem for a wrong query or
 // an unknown id, state.ErrOverloaded, state.ErrUnavailable, and those of the store.
 func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, error) {
-	q, err := readQuery(r, s.cfg.Clock(), s.cfg.Zone)
+	z, err := s.zonesOf(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	q, err := readQuery(r, s.cfg.Clock(), z)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,6 +88,27 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	return report, nil, err
 }
 
+// zonesOf returns the time zones of a request. If it is about one owner, dates and days are those of the owner.
+func (s *Service) zonesOf(r Request) (zones, error) {
+	z, id := zones{zone: s.cfg.Zone, cluster: s.cfg.Zone}, r.Query("owner")
+	if r.self != nil {
+		id = r.self.Owner
+	}
+	if !web.PlainID(r.Organization) || len(id) > state.MaxUsageName || s.cfg.State.Level() < state.OwnerDayLevel {
+		return z, nil
+	}
+	owner, err := cluster.OwnerOf(s.cfg.State, r.Organization, id)
+	if owner == nil || owner.Billing == "" {
+		return z, err
+	}
+	z.ofOwner = true
+	name := calendar.Billing(owner.Billing).TimeZone()
+	if zone, unknown := meter.NewZone(name); name != "" && unknown == nil {
+		z.zone = zone
+	}
+	return z, nil
+}
+
 // confine narrows the query to the rows of a key's owner, or of the key if it has no owner. named is the key in the query, or nil.
 func (q *query) confine(self, named *state.APIKey) error {
 	if !matches(q.owner, self.Owner) || named != nil && (named.Owner != self.Owner || self.Owner == "" && named.ID != self.ID) {
@@ -110,15 +137,31 @@ func (s *Service) begin(ctx context.Context, q *query) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	dropped := q.fit(extent)
-	gaps, err := s.gaps(q.organization, time.Unix(q.since, 0), time.Unix(q.until, 0), open)
+	moved := q.fit(extent, s.cfg.Clock().Unix())
+	split, err := s.ownerGaps(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	gaps, err := s.gaps(q.organization, time.Unix(q.since, 0), time.Unix(q.until, 0), append(split, open)...)
 	if err != nil {
 		return nil, err
 	}
 	return &Report{
 		Since: formatTime(q.since), Until: formatTime(q.until), TimeZone: q.zone.String(), CompleteUntil: web.TimeOrNull(complete),
-		Gaps: slices.Insert(gaps, 0, dropped...),
+		Gaps: slices.Insert(gaps, 0, moved...),
 	}, s.checkPolicy(ctx, q)
+}
+
+// ownerGaps returns the times at which a report cannot follow its owner's calendar.
+func (s *Service) ownerGaps(ctx context.Context, q *query) ([]state.UsageGap, error) {
+	if !q.ofOwner {
+		return nil, nil
+	}
+	if !s.reports.Begin(q.tenant) {
+		return nil, state.ErrOverloaded
+	}
+	defer s.reports.End(q.tenant)
+	return q.splitCells(ctx, s.cfg.Table)
 }
 
 // checkPolicy refuses a policy that neither exists nor has charged anything. A misspelled name would make every invoice 0.

@@ -231,10 +231,9 @@ func (s *Service) fold(day, today int) state.PruneUsage {
 	if day < 0 || day >= today-hourlyDays {
 		return state.PruneUsage{}
 	}
-	start := int64(day) * daySeconds
-	midnight := max(s.cfg.Zone.DayStart(start+daySeconds-1)-start, 0) / 60
+	midnight := s.cfg.Zone.LastMidnight(int64(day))
 	if midnight != 0 && !s.cfg.labeled() {
 		return state.PruneUsage{}
 	}
-	return state.PruneUsage{FoldBefore: uint16(day + 1), Midnight: uint16(midnight)}
+	return state.PruneUsage{FoldBefore: uint16(day + 1), Midnight: midnight}
 }

@@ -12,6 +12,7 @@
 //
 // Rows are stored by the days of UTC. Each of their cells has the instant at which its hour begins, and belongs to the report whose
 // range holds that instant. So reports that meet add up. Old hours are summed up separately before and after the local midnight.
+// If an owner has a time zone, its midnight counts too, and reports about that owner follow it (span.go).
 //
 // # The last use of a key
 //

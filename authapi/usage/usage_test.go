@@ -197,7 +197,7 @@ func TestUsage_OldDays(t *testing.T) {
 		}
 		// A month in Los Angeles begins at 08:00 in UTC, and those hours are gone.
 		day := want[0][:10]
-		gap := usage.Gap{From: day + "T00:00:00Z", Until: day + "T08:00:00Z", Reason: "dropped"}
+		gap := usage.Gap{From: day + "T00:00:00Z", Until: day + "T08:00:00Z", Reason: "rounded"}
 		if r := u.Report("?until=2026-03-01&since=" + gap.Until); day < "2026-02-25" && !slices.Equal(r.Gaps, []usage.Gap{gap}) {
 			t.Errorf("the gaps are %v, want %v", r.Gaps, gap)
 		}

@@ -14,14 +14,14 @@ const firstDraft = 1<<63 | 1<<31
 type Draft struct {
 	meter   *Meter
 	began   time.Time
-	hour    int64 // the beginning of began's hour, in Unix seconds
+	end     int64 // of began's cell, in Unix seconds
 	written bool
 	tail    tail
 }
 
 // NewDraft returns the draft of a request that is admitted now. Write comes next, and Commit last.
 func (m *Meter) NewDraft(now time.Time) Draft {
-	return Draft{meter: m, began: now, hour: m.zone.HourStart(secondsOf(now))}
+	return Draft{meter: m, began: now}
 }
 
 // Write sets what counts if the process is killed.
@@ -34,7 +34,8 @@ func (d *Draft) Write(r *Request) {
 	if s.running == nil {
 		s.running = map[int64]int{}
 	}
-	s.running[d.hour]++
+	d.end = m.cellEnd(secondsOf(d.began), r.TimeZone)
+	s.running[d.end]++
 	d.written = true
 	if s.parts != nil && m.labeled() && m.Bytes() < CrowdedJournal {
 		d.tail.batch.id = s.batch.id
@@ -48,9 +49,9 @@ func (d *Draft) erase(s *shard) {
 	if !d.written {
 		return
 	}
-	s.running[d.hour]--
-	if s.running[d.hour] == 0 {
-		delete(s.running, d.hour)
+	s.running[d.end]--
+	if s.running[d.end] == 0 {
+		delete(s.running, d.end)
 	}
 	if s.parts != nil {
 		d.meter.journal.release(d.tail.batch)
@@ -68,13 +69,13 @@ func (d *Draft) Commit(r *Request, now time.Time) {
 	defer s.mu.Unlock()
 	d.erase(s)
 	s.recent[hash%recentSets].count(&r.Who, hash, r.Outcome, uint32(secondsOf(now)/60))
-	if !m.labeled() || m.zone.HourStart(secondsOf(now)) == d.hour {
+	if !m.labeled() || m.cellEnd(secondsOf(now), r.TimeZone) == d.end {
 		m.writeOrLose(s, r, hash, now)
 		return
 	}
 	for i, c := range r.Charges {
 		if c.Units > c.Advance {
-			excess := Request{Who: r.Who, Route: r.Route, Tag: r.Tag, onlyUnits: true}
+			excess := Request{Who: r.Who, TimeZone: r.TimeZone, Route: r.Route, Tag: r.Tag, onlyUnits: true}
 			excess.Charges = []Charge{{Policy: c.Policy, Units: c.Units - c.Advance}}
 			m.writeOrLose(s, &excess, hash, time.UnixMilli(c.At))
 			r.Charges[i].Units = c.Advance
@@ -90,8 +91,8 @@ func (m *Meter) FinalUntil() int64 {
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		for hour := range s.running {
-			until = min(until, (hour+3599)*1000)
+		for end := range s.running {
+			until = min(until, (end-1)*1000)
 		}
 		s.mu.Unlock()
 	}

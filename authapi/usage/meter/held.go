@@ -15,6 +15,7 @@ import (
 type Held struct {
 	Who
 	Environment string   `json:",omitempty"` // of the key
+	TimeZone    string   `json:",omitempty"` // of the owner
 	Route, Tag  string   `json:",omitempty"`
 	Policies    []string `json:",omitempty"` // that the settlement charges
 	// Least has the fixed prices by policy; see [quota.HoldPart].
@@ -49,8 +50,7 @@ func (m *Meter) SettledRows(note []byte, cost int64, now time.Time) []byte {
 	if !ok || h.Organization == "" || cost == 0 || !m.labeled() {
 		return nil
 	}
-	hour := m.zone.HourStart(secondsOf(now))
-	l := labelsOf(h.Route, h.Tag, hour)
+	l, hour := m.labelsOf(h.Route, h.Tag, h.TimeZone, secondsOf(now))
 	cells := map[string]state.UsageCells{}
 	for _, policy := range h.charged() {
 		units := quota.SettledCost(cost, h.Least[policy])
@@ -75,7 +75,7 @@ func (m *Meter) RecordSettled(note []byte, cost int64, now time.Time) {
 	if !ok || h.Organization == "" {
 		return
 	}
-	r := Request{Who: h.Who, Route: h.Route, Tag: h.Tag, onlyUnits: true}
+	r := Request{Who: h.Who, TimeZone: h.TimeZone, Route: h.Route, Tag: h.Tag, onlyUnits: true}
 	for _, policy := range h.charged() {
 		r.Charges = append(r.Charges, Charge{Policy: policy, Units: quota.SettledCost(cost, h.Least[policy])})
 	}

@@ -85,7 +85,7 @@ type shard struct {
 	// parts has an element for each batch in the journal. The open batch is the last. It is nil once the meter is closed.
 	parts   []part
 	recent  [recentSets]recentSet
-	running map[int64]int // the number of drafts, by their hour
+	running map[int64]int // the number of drafts, by the end of their cell
 }
 
 // part finds a shard's entries in one batch. It leaves out entries that an older version wrote.

@@ -26,6 +26,7 @@ type Request struct {
 	Outcome    int // an index of state.UsageCounts
 	Use        Use
 	Tenant     uint32 // the limiter's number for the account; if it is 0, the organization counts for itself
+	TimeZone   string // the owner's; may be empty
 	Route, Tag string
 	Units      int64 // the route's cost, if the request spent quotas
 	Charges    []Charge
@@ -101,9 +102,10 @@ type writer struct {
 
 type labels = state.UsageLabels[string]
 
-// labelsOf returns the labels of a request in the hour that begins at this Unix second.
-func labelsOf(route, tag string, hour int64) labels {
-	return labels{Route: label(route, maxRoute), Tag: label(tag, MaxTag), Quarter: uint8(hour % 3600 / 900)}
+// labelsOf returns the labels of a request at a Unix second, and the beginning of its cell.
+func (m *Meter) labelsOf(route, tag, timeZone string, at int64) (labels, int64) {
+	start, day := m.cellOf(at, timeZone)
+	return labels{Route: label(route, maxRoute), Tag: label(tag, MaxTag), Quarter: uint8(start % 3600 / 900), OwnerDay: day}, start
 }
 
 // appendName appends the name of a row.
@@ -119,8 +121,7 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 	w.hour = w.seconds - w.seconds%3600
 	var l labels
 	if w.labeled {
-		w.hour = m.zone.HourStart(w.seconds)
-		l = labelsOf(r.Route, r.Tag, w.hour)
+		l, w.hour = m.labelsOf(r.Route, r.Tag, r.TimeZone, w.seconds)
 		if r.onlyUnits || r.Units != r.usualUnits() {
 			l.Measure = state.MeasureRequests
 		}
@@ -187,7 +188,7 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 		w.summed = true
 		sum := *l
 		if w.labeled {
-			sum.Route, sum.Tag = state.UsageOther, state.UsageOther
+			sum.Route, sum.Tag, sum.OwnerDay = state.UsageOther, state.UsageOther, 0
 		}
 		return w.entry(&Who{who.Organization, state.UsageOther, state.UsageOther}, &sum)
 	}

@@ -53,6 +53,21 @@ func sold() Request {
 	return Request{Who: sender(1), Use: Use{noon, client}, Route: "chat", Tag: "large", Units: 5, Charges: []Charge{{Policy: "tokens", Units: 1e12}}}
 }
 
+func TestCellOf_FollowsTheOwnerFromLevel6(t *testing.T) {
+	at := noon.Truncate(time.Hour).Unix() + 10*60 // the meter's own hours begin at half past
+	for level, want := range map[uint64][3]int64{5: {-40, 20, 0}, 6: {-10, 20, 15 * 60}} {
+		m, r := atLevel(t, level), sold()
+		r.TimeZone = "Asia/Tokyo"
+		start, day := m.cellOf(at, r.TimeZone)
+		if got := [3]int64{(start - at) / 60, (m.cellEnd(at, r.TimeZone) - at) / 60, int64(day.Minute())}; got != want {
+			t.Errorf("level %d: start, end and midnight are at the minutes %v, want %v", level, got, want)
+		}
+		if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
+			t.Errorf("level %d: %v allocations", level, n)
+		}
+	}
+}
+
 func TestRecord_UnitsOutliveAKill(t *testing.T) {
 	m, r := atLevel(t, 5), sold()
 	if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {

@@ -1,6 +1,9 @@
 package meter
 
-import "sluice/limiter/calendar"
+import (
+	"sluice/limiter/calendar"
+	"sluice/raftfsm/state"
+)
 
 // Zone says where days and hours begin. Times are Unix seconds. The zero value is UTC.
 type Zone struct{ days calendar.Window }
@@ -43,3 +46,32 @@ func (z Zone) DayStart(at int64) int64 { return z.Midnight(z.Day(at)) }
 
 // HourStart returns when the hour of a time has begun. Hours are counted from midnight, so no hour lies in two days.
 func (z Zone) HourStart(at int64) int64 { return at - (at-z.DayStart(at))%3600 }
+
+// LastMidnight returns the minute of a day of UTC at which its last local day begins, or 0 if that has begun earlier.
+func (z Zone) LastMidnight(day int64) uint16 {
+	return uint16(max(z.DayStart((day+1)*86400-1)-day*86400, 0) / 60)
+}
+
+// cellOf returns when the cell begins that counts a request at this time. timeZone is the owner's, or "". No cell lies in two hours
+// of the cluster or of the owner, so that reports are exact in both zones.
+func (m *Meter) cellOf(at int64, timeZone string) (start int64, day state.OwnerDay) {
+	start = m.zone.HourStart(at)
+	if timeZone == "" || !m.labeled() || m.level() < state.OwnerDayLevel {
+		return start, 0
+	}
+	zone, err := NewZone(timeZone)
+	if err != nil || zone == m.zone {
+		return start, 0
+	}
+	start = max(start, zone.HourStart(at))
+	return start, state.OwnerDay(1 + zone.LastMidnight(start/86400)/15)
+}
+
+// cellEnd returns when the cell of cellOf ends.
+func (m *Meter) cellEnd(at int64, timeZone string) int64 {
+	hour := m.zone.HourStart(at)
+	if _, day := m.cellOf(at, timeZone); day != 0 {
+		hour = min(hour, day.HourStart(at))
+	}
+	return hour + 3600
+}

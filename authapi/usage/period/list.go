@@ -21,6 +21,7 @@ type Row struct {
 	UserID         *string `json:"user_id"`
 	Route          *string `json:"route"`
 	Policy         string  `json:"policy"`
+	Plan           *string `json:"plan"` // of the period's last request, like Limit
 	From           string  `json:"from"`
 	Until          string  `json:"until"`
 	Limit          int64   `json:"limit"`
@@ -34,17 +35,23 @@ type Row struct {
 // Query selects periods.
 type Query struct {
 	Organization, Owner string // "" for all
-	Policy              func(name string) bool
-	Now                 time.Time
-	Retention           time.Duration // periods that ended longer ago are left out
-	Limit               int
-	After               string // Page.Next of the previous page, or ""
+	Policy              string // "" for all
+	// Since and Until select the periods whose last moment lies between them, so spans that meet list each period once. They are
+	// Unix milliseconds, and 0 means no bound.
+	Since, Until int64
+	Closed       *bool // nil for all
+	Now          time.Time
+	Retention    time.Duration // periods that ended longer ago are left out
+	Limit        int
+	After        string // Page.Next of the previous page, or ""
 }
 
 // Page is a part of the result of a Query. It is sorted by organization, owner and policy, and each quota's periods by time.
 type Page struct {
 	Rows []Row
 	Next string // "" after the last page
+	// Found is true if a quota has the query's owner and policy, even if none of its periods was selected.
+	Found bool
 	// From is when the earliest of the periods began, or 0. SilentFrom is the same for the periods in which a node that did not
 	// answer has an allowance. Both are Unix milliseconds.
 	From, SilentFrom int64
@@ -85,9 +92,10 @@ func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
 			return nil, err
 		}
 		for _, x := range indexed[:min(len(indexed), stepQuotas)] {
-			if of, _ := quota.Shown(x.Subject); !q.Policy(x.Policy.Name) || q.Owner != "" && of.Owner != q.Owner {
+			if of, _ := quota.Shown(x.Subject); q.Policy != "" && x.Policy.Name != q.Policy || q.Owner != "" && of.Owner != q.Owner {
 				continue
 			}
+			page.Found = true
 			h, err := r.history(ctx, x.Quota)
 			if err != nil {
 				return nil, err
@@ -110,15 +118,15 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 	for _, s := range h.Statements {
 		from, until := s.Bounds()
 		at := position(x.Key, s.Part)
-		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() {
+		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() || until <= q.Since || q.Until != 0 && until > q.Until {
 			continue
 		}
 		if p.From = min(cmp.Or(p.From, from), from); h.Silent(s.Part, mark) {
 			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
 		}
 		unreported, final := h.Pending(s.Part, mark)
-		final = final && !h.Book.AwaitsBookings(until, mark)
-		if s.Served+s.InDoubt+unreported == 0 {
+		closed := final && !h.Book.AwaitsBookings(until, mark) && until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time)
+		if s.Served+s.InDoubt+unreported == 0 || q.Closed != nil && *q.Closed != closed {
 			continue
 		}
 		if len(p.Rows) == q.Limit {
@@ -128,9 +136,9 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 		of, _ := quota.Shown(x.Subject)
 		p.Rows = append(p.Rows, Row{
 			OrganizationID: of.Organization, Owner: web.TextOrNull(of.Owner), KeyID: web.TextOrNull(of.Key), UserID: web.TextOrNull(of.User),
-			Route: web.TextOrNull(of.Route), Policy: x.Policy.Name,
+			Route: web.TextOrNull(of.Route), Policy: x.Policy.Name, Plan: web.TextOrNull(s.Plan),
 			From: web.FormatTime(from), Until: web.FormatTime(until), Limit: s.Limit, Spent: s.Served,
-			InDoubt: s.InDoubt + unreported, Closed: final && until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time), Quota: x.Quota,
+			InDoubt: s.InDoubt + unreported, Closed: closed, Quota: x.Quota,
 		})
 	}
 }

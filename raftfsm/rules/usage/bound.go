@@ -104,7 +104,7 @@ func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bo
 	case !summed && room.Rows >= room.most:
 		subject, labels.Route, labels.Tag = other, other, other
 	case !bytes.Equal(owner, other) && room.Rows >= room.most+room.most/2:
-		owner = other
+		owner, labels.OwnerDay = other, 0
 	default:
 		n := weight(name, previous)
 		room.Rows += n

@@ -147,20 +147,24 @@ func foldUsage(b *batch.Batch, extent *state.UsageExtent, before, midnight uint1
 	return count
 }
 
-// appendFolded appends one sum for each local day in a row's cells. Each sum keeps the hour of its first cell.
+// appendFolded appends the sums of a row's cells. A new sum begins at the cluster's midnight, and at the owner's. Each sum keeps the
+// hour of its first cell.
 func appendFolded(out state.UsageCells, name state.UsageName, cells state.UsageCells, midnight uint16) state.UsageCells {
-	if midnight == 0 {
+	labels := name.Labels()
+	owners := labels.OwnerDay.Minute()
+	if midnight == 0 && owners == 0 {
 		return out.Append(state.WholeDay, cells.Total())
 	}
-	minute, later := 15*uint16(name.Labels().Quarter), cells
-	for rest := cells; len(rest) > 0; later = rest {
-		if hour, _ := rest.Next(); 60*uint16(hour)+minute >= midnight {
-			break
+	for _, end := range [...]uint16{min(midnight, owners), max(midnight, owners), math.MaxUint16} {
+		part := cells
+		for rest := cells; len(rest) > 0; cells = rest {
+			if hour, _ := rest.Next(); 60*uint16(hour)+15*uint16(labels.Quarter) >= end {
+				break
+			}
 		}
-	}
-	for _, day := range []state.UsageCells{cells[:len(cells)-len(later)], later} {
-		if total := day.Total(); len(day) > 0 {
-			first, _ := day.Next()
+		part = part[:len(part)-len(cells)]
+		if total := part.Total(); len(part) > 0 {
+			first, _ := part.Next()
 			out = out.Append(first, total)
 		}
 	}

@@ -115,7 +115,7 @@ const periods = component((/** @type {{org: string, owner: string}} */ { org, ow
   }, [org, owner], 30 * live);
   /** @param {Schemas['Period'][]} rows */
   const show = (rows) => table('Periods', rows, [
-    ['Policy', 3, (p) => [p.policy, p.route && ` at ${p.route}`, p.key_id && [' for ', named(p.key_id)]]],
+    ['Policy', 3, (p) => [p.policy, p.route && ` at ${p.route}`, p.key_id && [' for ', named(p.key_id)], p.plan && small(`plan ${p.plan}`)]],
     ['From', 3, (p) => time(p.from, minute)],
     ['Until', 3, (p) => time(p.until, minute)],
     ['Spent', 2, (p) => [number(p.spent), p.in_doubt > 0 && small(`and ${number(p.in_doubt)} in doubt`)], 'number'],

@@ -13,7 +13,7 @@ import { organizationID, to } from '../viewer.js';
 const utc = (options) => dates({ ...options, timeZone: 'UTC' });
 
 /**
- * A day of the cluster's time zone is drawn as that date in UTC. `begin` returns the start of the step that lies `back` steps before a time.
+ * A day of the report's time zone is drawn as that date in UTC. `begin` returns the start of the step that lies `back` steps before a time.
  * @type {Record<string, Pick<Plot, 'unit' | 'tick' | 'when'> & {label: string, by: 'hour' | 'day', steps: number, begin: (at: Date, back: number) => number}>}
  */
 const spans = {
@@ -81,7 +81,7 @@ export const usage = component((/** @type {{org: string, owner?: string, keyID?:
       ifEmpty: data ? 'Nothing was counted in this time.' : '',
       controls: [choice('measure', measures, measure), choice('span', spans, span), button('Export CSV', () => data && saving.run(() => save(data.times[0] * 1000)))],
     }),
-    data && gapNotes(data.gaps),
+    data && gapNotes(data.gaps.filter((g) => g.reason !== 'rounded' || Date.parse(g.until) > data.times[0] * 1000)), // the report begins before the plot
     data && !owner && data.quotas.length > 0 && card('Quotas', quotaTable(data.quotas)),
   ];
 });

@@ -29,6 +29,13 @@ type periodsAnswer struct {
 }
 
 // Run prints all pages as one.
+// filled returns those of the columns in which some row has a value.
+func (a *periodsAnswer) filled(columns ...string) []string {
+	return slices.DeleteFunc(columns, func(name string) bool {
+		return !slices.ContainsFunc(a.Data, func(row map[string]json.RawMessage) bool { return row[name] != nil && string(row[name]) != "null" })
+	})
+}
+
 func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
 		filterFlag{"policy", "policy", c.Policy})
@@ -50,12 +57,9 @@ func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 		if !client.Public && c.Organization == nil {
 			columns = []string{"organization_id", "owner"}
 		}
-		for _, name := range []string{"key_id", "user_id", "route"} {
-			if slices.ContainsFunc(all.Data, func(row map[string]json.RawMessage) bool { return row[name] != nil && string(row[name]) != "null" }) {
-				columns = append(columns, name)
-			}
-		}
+		columns = append(columns, all.filled("key_id", "user_id", "route")...)
 		columns = append(columns, "policy", "from", "until", "limit", "spent", "in_doubt", "closed")
+		columns = append(columns, all.filled("plan")...)
 		return c.Print(env, all, func(w io.Writer) error { return writeColumns(w, all.Data, columns) })
 	})
 }

@@ -27,7 +27,7 @@ type keyUsageCommand struct {
 	Tag          *string  `placeholder:"TEXT" help:"Only requests with this tag."`
 	Policy       *string  `placeholder:"NAME" help:"Show the units that this policy charged (default: the routes' costs)."`
 	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner, user, environment, route or tag; several with commas."`
-	Since        *string  `placeholder:"TIME" help:"A date in usage.time_zone, a time as in RFC 3339, or how long ago, as in 7d."`
+	Since        *string  `placeholder:"TIME" help:"A date in the report's time zone, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
 	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
 	CSV          bool     `name:"csv" help:"Print the rows as CSV."`
