@@ -974,6 +974,9 @@ type Period struct {
 	// Owner The owner, or null if the policy does not count by owner.
 	Owner string `json:"owner"`
 
+	// Plan The plan of the period's last request. It is null if that request had no plan, or came before level 6.
+	Plan string `json:"plan"`
+
 	// Policy The name of the policy.
 	Policy string `json:"policy"`
 
@@ -992,6 +995,9 @@ type Period struct {
 
 // PeriodFilter defines model for PeriodFilter.
 type PeriodFilter struct {
+	// Closed Only periods that are closed, or only those that are not.
+	Closed bool `json:"closed,omitzero"`
+
 	// Cursor The `next_cursor` of the previous page.
 	Cursor string `json:"cursor,omitzero"`
 
@@ -1003,6 +1009,12 @@ type PeriodFilter struct {
 
 	// Policy Only the quotas of this policy.
 	Policy string `json:"policy,omitzero"`
+
+	// Since Only periods that end after this date or RFC 3339 time.
+	Since string `json:"since,omitzero"`
+
+	// Until Only periods that end at this date or RFC 3339 time, or earlier.
+	Until string `json:"until,omitzero"`
 }
 
 // Periods A page of periods.
@@ -1225,7 +1237,7 @@ type UsageFilter struct {
 	// Route Only requests to the route with this name.
 	Route string `json:"route,omitzero"`
 
-	// Since A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept. Default: 30 days before `until`, or 24 hours with `by=hour`.
+	// Since A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept, and `gaps` says so. A report about one owner can also begin and end with the owner's periods. Default: 30 days before `until`, or 24 hours with `by=hour`.
 	Since string `json:"since,omitzero"`
 
 	// Tag Only requests with this tag.
@@ -1240,7 +1252,7 @@ type UsageGap struct {
 	// From When the gap begins.
 	From time.Time `json:"from"`
 
-	// Reason One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped` and `too_many_rows`. Later versions may add reasons.
+	// Reason One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped`, `rounded` and `too_many_rows`. Later versions may add reasons.
 	Reason string `json:"reason"`
 
 	// Until When the gap ends, exclusive.

@@ -831,6 +831,8 @@ export interface components {
             route: string | null;
             /** @description The name of the policy. */
             policy: string;
+            /** @description The plan of the period's last request. It is null if that request had no plan, or came before level 6. */
+            plan: string | null;
             /**
              * Format: date-time
              * @description When the period begins.
@@ -864,6 +866,12 @@ export interface components {
             policy?: string;
             /** @description Only the quotas that count by this owner. */
             owner?: string;
+            /** @description Only periods that end after this date or RFC 3339 time. */
+            since?: string;
+            /** @description Only periods that end at this date or RFC 3339 time, or earlier. */
+            until?: string;
+            /** @description Only periods that are closed, or only those that are not. */
+            closed?: boolean;
             /**
              * @description The maximum number of rows in a page.
              * @default 1000
@@ -1056,7 +1064,7 @@ export interface components {
             gaps: components["schemas"]["UsageGap"][];
         };
         UsageFilter: {
-            /** @description A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept. Default: 30 days before `until`, or 24 hours with `by=hour`. */
+            /** @description A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept, and `gaps` says so. A report about one owner can also begin and end with the owner's periods. Default: 30 days before `until`, or 24 hours with `by=hour`. */
             since?: string;
             /** @description A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the present hour. */
             until?: string;
@@ -1099,7 +1107,7 @@ export interface components {
              * @description When the gap ends, exclusive.
              */
             until: string;
-            /** @description One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped` and `too_many_rows`. Later versions may add reasons. */
+            /** @description One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped`, `rounded` and `too_many_rows`. Later versions may add reasons. */
             reason: string;
         };
         /** @description The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the bound on rows. */
