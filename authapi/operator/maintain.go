@@ -230,17 +230,24 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 
 // pruneEnded proposes a state.PruneEnded if one is due. The caller holds upkeep.mu.
 func (s *Service) pruneEnded(ctx context.Context, now time.Time) error {
-	if now.Before(s.upkeep.pruneEnded) || s.state.Level() < state.TenantLevel || !s.cfg.ClockConfirmed() {
+	if now.Before(s.upkeep.pruneEnded) || s.state.Level() < state.TenantLevel {
 		return nil
 	}
-	res, err := s.cluster.Propose(ctx, state.PruneEnded{
-		Before:         now.Add(-endedKeep).UnixMilli(),
-		MaxTenantBytes: cmp.Or(s.cfg.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes),
-	})
-	if err == nil && res.Outcome != state.OutcomeMore {
-		s.upkeep.pruneEnded = now.Add(pruneEvery)
+	cmd := state.PruneEnded{MaxTenantBytes: cmp.Or(s.cfg.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes)}
+	if s.cfg.ClockConfirmed() {
+		cmd.Before = now.Add(-endedKeep).UnixMilli()
+	} else if !s.upkeep.pruneEnded.IsZero() { // the first command does not wait, because it brings the bound into force
+		return nil
 	}
-	return err
+	res, err := s.cluster.Propose(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	s.upkeep.pruneEnded = now.Add(pruneEvery)
+	if cmd.Before == 0 || res.Outcome == state.OutcomeMore {
+		s.upkeep.pruneEnded = time.UnixMilli(0) // due at once, even if the clock is set back
+	}
+	return nil
 }
 
 // errSigningKeys: a rotation was asked for while too many keys still verify.

@@ -109,3 +109,13 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 		t.Errorf("metadata: %s", apitest.Encode(m))
 	}
 }
+
+// A node without peers confirms its clock only after five minutes.
+func TestMaintain_AppliesTheRoomBeforeTheClockIsConfirmed(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
+		cfg.Auth.MaxAccountBytes, cfg.ClockConfirmed = 1, func() bool { return false }
+	})
+	p := e.Register()
+	e.Want(e.PostKey(p.Token, p.Org, nil), 409, "storage_limit")
+}
