@@ -96,6 +96,8 @@ func TestTenant_CustomersDoNotGetTheSellersRoom(t *testing.T) {
 	f.wantRoom(3, "org_a", "globex", fsmtest.KeyActor("key_003"))
 	f.Now += 10 * 86_400_000
 	f.wantRoom(1, "org_a", "acme", fsmtest.KeyActor("key_002"))
+	f.Now -= 10 * 86_400_000 // the clock was wrong
+	f.wantRoom(3, "org_a", "acme", fsmtest.KeyActor("key_002"))
 }
 
 func TestTenant_CountsQuotasOfAllOrganizations(t *testing.T) {

@@ -22,7 +22,11 @@ const (
 
 // spend takes bytes from a budget, and reports whether the budget had them.
 func spend(b *batch.Batch, budget []byte, bytes, fillMillis int64) bool {
-	fullAt := max(*batch.LoadOrZero[int64](b, budget), b.At.Time) + bytes*fillMillis*budgetPart/maxBytes(b)
+	fullAt := *batch.LoadOrZero[int64](b, budget)
+	if fullAt < b.At.Time || fullAt > b.At.Time+fillMillis+dayMillis { // such a late time is from a clock that was ahead
+		fullAt = b.At.Time
+	}
+	fullAt += bytes * fillMillis * budgetPart / maxBytes(b)
 	if fullAt > b.At.Time+fillMillis {
 		return false
 	}
