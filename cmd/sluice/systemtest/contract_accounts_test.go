@@ -1,8 +1,12 @@
 package systemtest
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/pquerna/otp/totp"
 )
 
 // choice: a viewer signs in for the team, and every node knows for whom the session speaks.
@@ -18,6 +22,28 @@ func (w *walk) choice(who people, at *place) {
 	for range w.c.urls {
 		w.do(call{op: "GET /api/v1/auth/verify", query: "?scope=events:write", token: token, code: "insufficient_scope"}, 403)
 	}
+}
+
+const opRemoveFactor = "DELETE /api/v1/auth/me/totp"
+
+// secondFactor: each step of turning a second factor on and off works at another node.
+func (w *walk) secondFactor() {
+	u := enrolled{account: register(w.t, w.c.urls[0])}
+	begin := call{op: "POST /api/v1/auth/me/totp", token: u.token, body: object{"password": u.password}}
+	begun := w.do(begin, 200)
+	code, err := totp.GenerateCode(begun.field(w.t, "secret"), time.Now())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	confirm := call{op: "PUT /api/v1/auth/me/totp", token: u.token, body: object{"ticket": begun.field(w.t, "ticket"), "code": code}}
+	if err := json.Unmarshal(w.do(confirm, 200).body, &u); err != nil || len(u.RecoveryCodes) != 10 {
+		w.t.Fatalf("%d recovery codes: %v", len(u.RecoveryCodes), err)
+	}
+	w.do(begin, 409)
+	w.do(confirm, 409)
+	remove := call{op: opRemoveFactor, token: u.token, body: object{"password": u.password, "code": u.RecoveryCodes[0]}}
+	w.do(remove, 204)
+	w.do(remove, 404)
 }
 
 // keyTokens: a token that one node made from a key works at all of them.

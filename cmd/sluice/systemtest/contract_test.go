@@ -306,6 +306,7 @@ func TestContract_Long(t *testing.T) {
 	w.roles(who, at)
 	w.accounts(who)
 	w.choice(who, at)
+	w.secondFactor()
 	w.keyTokens(at)
 	w.noInvitations(who, at)
 	w.organizations(who, at)
@@ -332,6 +333,8 @@ func TestContract_Long(t *testing.T) {
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
 		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
 		opSetOwner: {409}, opDeleteOwner: {409}, opNewBalance: {409}, opSetBalance: {409}, opRevokeGrant: {409}, opClear: {409},
+		// Only if two requests change the factor at once (TestSecondFactor_RefusesOutdatedCommands in raftfsm/rules).
+		opRemoveFactor: {409},
 		// When the organization has its maximum of records (TestConflicts in authapi/prepaid).
 		opHold: {409},
 		// Only while a request with the same Idempotency-Key is in flight (TestIdempotencyKey_InFlight in authapi/account tests the shared store).

@@ -45,16 +45,6 @@ func (a account) signInWith(password, code string) request {
 	return request{method: "POST", path: "/api/v1/auth/login", address: a.address, body: body}
 }
 
-// mustRun runs an operator's command at the first node, and returns its output.
-func (c *cluster) mustRun(t *testing.T, args ...string) string {
-	t.Helper()
-	stdout, stderr, err := c.command(t, 1, args...)
-	if err != nil {
-		t.Fatalf("%v: %v\n%s%s", args, err, stdout, stderr)
-	}
-	return stdout
-}
-
 func TestSecondFactor_Long(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "oathtool")
@@ -95,7 +85,7 @@ func (c *cluster) factorCommands(t *testing.T) {
 	}
 	login(u.password, "add --code")
 	login(u.password, "signed in", "--code", u.code(t, "30 seconds"), "--organization", u.username)
-	oneTime, _, _ := strings.Cut(c.mustRun(t, "user", "set-password", u.username, "--remove-factor"), "\n")
+	oneTime, _, _ := strings.Cut(c.operate(t, 1, "user", "set-password", u.username, "--remove-factor"), "\n")
 	login(oneTime+"\n"+u.password, "signed in")
 }
 
@@ -114,13 +104,13 @@ func (c *cluster) guardsAreShownAndLifted(t *testing.T) {
 	}
 	u := enrol(t, c)
 	lockOut(u.signInWith(u.password, "1"), u.username, "sign_in_code")
-	c.mustRun(t, "limits", "reset", u.username)
+	c.operate(t, 1, "limits", "reset", u.username)
 	must(t, c.urls[0], u.signInWith(u.password, u.code(t, "30 seconds")), 200)
 
 	lockOut(u.signInWith("wrong", ""), u.address, "sign_in_minute")
-	c.mustRun(t, "limits", "reset", u.address)
+	c.operate(t, 1, "limits", "reset", u.address)
 	must(t, c.urls[0], u.signInWith(u.password, u.RecoveryCodes[0]), 200)
-	c.mustRun(t, "user", "set-password", u.username)
+	c.operate(t, 1, "user", "set-password", u.username)
 	if c.whyShows(t, u.username, "sign_in_minute") {
 		t.Error("why shows the guard of a previous password")
 	}
@@ -130,7 +120,7 @@ func (c *cluster) whyShows(t *testing.T, subject, policy string) bool {
 	t.Helper()
 	type limit struct{ Policy string }
 	var answer struct{ Limits []limit }
-	if err := json.Unmarshal([]byte(c.mustRun(t, "why", subject, "--output", "json")), &answer); err != nil {
+	if err := json.Unmarshal([]byte(c.operate(t, 1, "why", subject, "--output", "json")), &answer); err != nil {
 		t.Fatal(err)
 	}
 	return slices.Contains(answer.Limits, limit{policy})
@@ -138,8 +128,8 @@ func (c *cluster) whyShows(t *testing.T, subject, policy string) bool {
 
 func (c *cluster) seedsStaySecret(t *testing.T) {
 	u, file := enrol(t, c), filepath.Join(t.TempDir(), "backup")
-	c.mustRun(t, "backup", file)
-	places := map[string]string{"export": c.mustRun(t, "export"), "audit log": c.mustRun(t, "audit", "--output", "json")}
+	c.operate(t, 1, "backup", file)
+	places := map[string]string{"export": c.operate(t, 1, "export"), "audit log": c.operate(t, 1, "audit", "--output", "json")}
 	raftLogs, _ := filepath.Glob(filepath.Join(c.dir, "*", "raft", "log.db"))
 	for _, path := range raftLogs {
 		places["Raft log"] += string(read(t, path))
@@ -161,7 +151,7 @@ func (c *cluster) seedsStaySecret(t *testing.T) {
 	}
 	key := strings.TrimSpace(string(read(t, filepath.Join(c.dir, "key.secret"))))
 	into := startCluster(t, options{nodes: 1, variables: []string{"SLUICE_SECRETS__KEY=" + key}})
-	into.mustRun(t, "restore", file)
+	into.operate(t, 1, "restore", file)
 	must(t, into.urls[0], u.signInWith(u.password, ""), 403)
 	must(t, into.urls[0], u.signInWith(u.password, u.code(t, "30 seconds")), 200)
 }
