@@ -189,3 +189,22 @@ func TestKeysShareOneLimitForCreating(t *testing.T) {
 	e.KeyWith(p.Token, p.Org, nil)
 	e.KeyWith(apitest.SecretOf(e.KeyWith(other.Token, other.Org, nil)), other.Org, nil)
 }
+
+func TestFullAccountKeepsItsSessions(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	team := e.Team(p)
+	key := e.KeyWith(p.Token, team, nil)
+	if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.PruneEnded{MaxTenantBytes: 1}); err != nil {
+		t.Fatal(err)
+	}
+	change := apitest.Object{"refresh_token": p.Refresh, "organization_id": team}
+	e.Want(e.Send("POST", "/api/v1/auth/refresh", "", change), 409, "storage_limit")
+	e.Want(e.Refresh(p.Refresh), 200, "")
+	token, _ := e.SpeaksFor(e.LoginFor(p, team), team)
+	e.Want(e.Send("DELETE", apitest.PathOf(key), token, nil), 204, "")
+
+	e.Clock.Advance(time.Minute)
+	e.Want(e.Send("POST", "/api/v1/auth/refresh", "", change), 401, "refresh_token_reused")
+}

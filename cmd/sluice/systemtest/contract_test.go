@@ -329,6 +329,8 @@ func TestContract_Long(t *testing.T) {
 		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, "GET /api/v1/organizations/{id}/usage/top": {409}, // during an upgrade
 		// Only without public_url (TestDiscovery_NeedsPublicURL in authapi).
 		"GET /.well-known/oauth-authorization-server": {404}, "GET /.well-known/openid-configuration": {404}, opResource: {404}, opResource + "/{path}": {404},
+		// When the account has filled its room (TestFullAccountKeepsItsSessions in authapi).
+		"POST /api/v1/auth/refresh": {409},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
 		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
