@@ -70,24 +70,47 @@ func TestCheck_IsNeverExceeded(t *testing.T) {
 	}
 }
 
-// TestCheck_PythonExample_Long runs the program of docs/protect/from-code.md at all nodes in turn, until it has used up its limit.
+// runPythonExample runs the Python program with this index in docs/protect/from-code.md, and returns what it prints.
+func runPythonExample(t *testing.T, index int, variables ...string) string {
+	t.Helper()
+	cmd := exec.Command(needProgram(t, "python3"), "-c", readPage(t, "docs/protect/from-code.md").blocks("python")[index].text)
+	cmd.Env = append(append(os.Environ(), "no_proxy=*"), variables...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return string(out)
+}
+
+// TestVerify_PythonExample_Long gives the manual's program a good key, and keys that it must refuse.
+func TestVerify_PythonExample_Long(t *testing.T) {
+	node := sharedCluster(t).urls[0]
+	a := register(t, node)
+	service := a.newKey(t, node, 0, "tokens:introspect")
+	good := a.newKey(t, node, 0, "events:read")
+	for _, tt := range []struct{ name, key, want string }{
+		{"a good key", good.secret, "admitted: " + good.id},
+		{"another scope", a.newKey(t, node, 0, "triggers:read").secret, "refused: insufficient_scope"},
+		{"an unknown key", "guessed", "refused: invalid_credential"},
+	} {
+		if got := runPythonExample(t, 0, "NODE="+node, "KEY="+service.secret, "ACME="+tt.key); got != tt.want+"\n" {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// TestCheck_PythonExample_Long runs the manual's program at all nodes in turn, until it has used up its limit.
 func TestCheck_PythonExample_Long(t *testing.T) {
-	python, c := needProgram(t, "python3"), sharedCluster(t)
-	program := readPage(t, "docs/protect/from-code.md").blocks("python")[0].text
+	c := sharedCluster(t)
 	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "limits:check")
 	turn, allowed := 0, 0
 	eventually(t, time.Minute, "five checks pass, and the next is refused", func() error {
 		turn++
-		cmd := exec.Command(python, "-c", program)
-		cmd.Env = append(os.Environ(), "NODE="+c.urls[turn%len(c.urls)], "KEY="+key.secret, "no_proxy=*")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		if string(out) == "allowed\n" {
+		out := runPythonExample(t, 1, "NODE="+c.urls[turn%len(c.urls)], "KEY="+key.secret)
+		if out == "allowed\n" {
 			allowed++
 		}
-		if allowed != 5 || !strings.HasPrefix(string(out), "try again in ") {
+		if allowed != 5 || !strings.HasPrefix(out, "try again in ") {
 			return fmt.Errorf("%d have passed, and it printed %q", allowed, out)
 		}
 		return nil
