@@ -18,6 +18,9 @@ const fixedPriceLevel = 6
 
 // hold returns the hold for the described call c. It belongs to the service's organization, because the customer must not settle it.
 func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
+	if q.DryRun { // service is nil if an operator asks
+		return &policy.Hold{Units: q.Hold}
+	}
 	var random [16]byte
 	rand.Read(random[:])
 	organization := service.Principal.OrganizationID

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/issuer"
+	"sluice/authapi/keycheck"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -77,6 +78,9 @@ func TestIssuersToken_SpendsItsOwnersCredits(t *testing.T) {
 	apitest.WantFields(t, s.VerifyKey(s.backend, object{"credential": token, "cost": 31}), object{"code": "insufficient_balance"})
 	apitest.WantFields(t, s.Send("GET", "/api/v1/auth/balances", token, nil).Object(t)["data"].([]any)[0], object{"spent": 70.0})
 	apitest.WantFields(t, s.Introspect(s.backend, token).Object(t), object{"active": true, "owner": "acme"})
+	if a, err := s.Server.VerifyKey(keycheck.Request{Credential: &token, DryRun: true, Hold: new(int64(31))}); a.Code != "insufficient_balance" {
+		t.Errorf("an operator's dry run of a hold: got %+v, %v", a, err)
+	}
 
 	other := apitest.SecretOf(s.CreateKey(stranger.Token, stranger.Org, "*"))
 	apitest.WantFields(t, s.VerifyKey(other, object{"credential": token}), object{"code": "invalid_credential", "owner": nil})
