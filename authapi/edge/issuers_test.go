@@ -409,3 +409,17 @@ func TestIssuers_WebSocketWithoutExpEndsInAnOutage(t *testing.T) {
 	ahead.Store(int64(16 * time.Second))
 	apitest.WantEnd(t, conn, "its issuer is down")
 }
+
+func TestIssuers_CheckShowsHeadersAndWhatIsLeftOut(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		c.Issuers[0].Headers = map[string]string{"X-Auth-Email": "email"}
+	})
+	r, err := e.Server.CheckCredential(i.Token(issuertest.M{"org": []string{"a", "b"}}))
+	const want = `map[X-Auth-Email:alice@example.com] [the claim org must have a single value no configured plan is among ["gold"]]`
+	if got := fmt.Sprint(r.Headers, r.LeftOut); got != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+}
