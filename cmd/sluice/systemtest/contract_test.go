@@ -341,6 +341,7 @@ func TestContract_Long(t *testing.T) {
 		opHold: {409},
 		// Only while a request with the same Idempotency-Key is in flight (TestIdempotencyKey_InFlight in authapi/account tests the shared store).
 		"POST /api/v1/limits/check": {409}, "POST /api/v1/limits/check-many": {409},
+		"POST /api/v1/keys/verify": {409}, "POST /api/v1/keys/verify-many": {409},
 	}
 	for _, op := range slices.Sorted(maps.Keys(operations)) {
 		for status := range operations[op].Responses {

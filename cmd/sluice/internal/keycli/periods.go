@@ -28,7 +28,6 @@ type periodsAnswer struct {
 	NextCursor *string                      `json:"next_cursor,omitempty"`
 }
 
-// Run prints all pages as one.
 // filled returns those of the columns in which some row has a value.
 func (a *periodsAnswer) filled(columns ...string) []string {
 	return slices.DeleteFunc(columns, func(name string) bool {
@@ -36,6 +35,7 @@ func (a *periodsAnswer) filled(columns ...string) []string {
 	})
 }
 
+// Run prints all pages as one.
 func (c *keyPeriodsCommand) Run(ctx context.Context, env shell.Env) error {
 	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
 		filterFlag{"policy", "policy", c.Policy})
