@@ -3,7 +3,7 @@ image:
   tag: "" # default: the chart's version of Sluice
   pullSecrets: []
 
-# The first three pods form the cluster, and others join it. Before you lower the number, set leave_on_stop (docs/operate/failures.md).
+# The first three pods form the cluster, and others join it. Before you lower the number, set leave_on_stop (docs/operate/nodes.md).
 replicas: 3
 
 # An existing Secret. The chart makes none, so that no upgrade can replace it:
