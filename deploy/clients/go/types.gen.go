@@ -72,7 +72,7 @@ type APIKey struct {
 	Scopes []string `json:"scopes"`
 
 	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
-	State string `json:"state,omitzero"`
+	State string `json:"state"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
@@ -795,7 +795,7 @@ type NewAPIKey struct {
 	Scopes []string `json:"scopes"`
 
 	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
-	State string `json:"state,omitzero"`
+	State string `json:"state"`
 
 	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`

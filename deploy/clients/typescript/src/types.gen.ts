@@ -69,7 +69,7 @@ export interface components {
             /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
-            state?: string;
+            state: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
@@ -694,7 +694,7 @@ export interface components {
             /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
-            state?: string;
+            state: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
