@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// TestQuotas_Long counts from outside what each event costs a quota. With -v it prints the figures of docs/operate/failures.md.
+// TestQuotas_Long counts from outside what each event costs a quota. With -v it prints the figures of limiter/quota/DESIGN.md.
 // Its clusters keep the processors busy, so they run beside each other and not beside other tests.
 func TestQuotas_Long(t *testing.T) {
 	for name, run := range map[string]func(*testing.T){
