@@ -135,6 +135,7 @@ type contents struct {
 	Sections    []struct {
 		Name    string
 		Records uint64
+		SHA256  string
 	}
 }
 

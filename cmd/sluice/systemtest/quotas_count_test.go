@@ -47,9 +47,8 @@ type seller struct {
 	account account
 }
 
-// soldVariables returns the variables that configure the routes and policies of soldQuotas, and any further routes.
-func soldVariables(routes ...string) []string {
-	var policies []string
+// soldVariables returns the variables that configure the routes and policies of soldQuotas, and any further ones.
+func soldVariables(routes, policies []string) []string {
 	for _, q := range soldQuotas {
 		routes = append(routes, fmt.Sprintf(`{ name = %q, path = "/%[1]s", rules = [{ methods = ["*"] }] }`, q.name))
 		policies = append(policies, "{ "+strings.Join(q.policy(), ", ")+" }")
@@ -61,7 +60,7 @@ func soldVariables(routes ...string) []string {
 func startSeller(t *testing.T, nodes int, variables ...string) *seller {
 	t.Helper()
 	// A power cut costs rates their open windows. These are short, so that only the quotas refuse.
-	variables = slices.Concat(soldVariables(), []string{"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__USER__WINDOW=1s"}, variables)
+	variables = slices.Concat(soldVariables(nil, nil), []string{"SLUICE_LIMITS__USER__LIMIT=100000000", "SLUICE_LIMITS__USER__WINDOW=1s"}, variables)
 	return &seller{control: control{startCluster(t, options{nodes: nodes, variables: variables}), t}}
 }
 

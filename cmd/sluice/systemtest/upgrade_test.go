@@ -324,7 +324,7 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 }
 
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
-// two of them back in between. Rates and quotas go on where they were.
+// two of them back in between. Rates, quotas, balances and usage go on where they were.
 func TestUpgrade_Rolling_Long(t *testing.T) {
 	t.Parallel()
 	before := previousBinary(t)
@@ -333,7 +333,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	t.Cleanup(upstream.Close)
 	triggers := fmt.Sprintf(`{ name = "triggers", path = "/api/v1/triggers", upstream = %q, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }] }`,
 		upstream.URL)
-	variables := slices.Concat([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}, wide, soldVariables(triggers))
+	variables := slices.Concat([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow(), renderPlan}, wide,
+		soldVariables([]string{triggers, renderRoute}, renderPolicies))
 	c := startCluster(t, options{binary: before, dir: dir, variables: variables})
 	s, all := &seller{control: control{c, t}}, []int{1, 2, 3}
 	// One customer spends only before the upgrade, and at one node, which borrows for that. The other one spends all the time.
@@ -344,6 +345,7 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
 	everywhere(t, c, request{path: "/api/v1/triggers", key: key.secret, address: a.address}, http.StatusOK)
+	acme := newSubscriber(s.control)
 	var made []string
 	spent := request{path: "/api/v1/auth/verify", address: newAddress()} // over the whole upgrade
 	admitted := 0
@@ -358,6 +360,7 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 			everywhere(t, c, request{path: "/api/v1/triggers", key: fresh.secret, address: newAddress()}, http.StatusUnauthorized)
 			leakChain(t, c, url, a)
 		}
+		acme.spendEverywhere()
 		percent += 10
 		s.offer(t.Context(), busy, percent, 0, all...)
 		if passes(t, c.urls[len(made)%3], spent) {
@@ -369,8 +372,11 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 		t.Helper()
 		reading, stop := context.WithCancel(t.Context())
 		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer stop()
 		for i, url := range c.urls {
 			if i+1 != node {
+				readers.Go(func() { acme.keepSpending(reading, url) })
 				readers.Go(func() {
 					keepReading(reading, t, url, request{path: "/api/v1/triggers", key: key.secret, address: a.address})
 				})
@@ -379,8 +385,6 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 		c.end(t, node)
 		c.startProgram(t, program, node)
 		c.waitReadyz(t, node, readyWithin)
-		stop()
-		readers.Wait()
 	}
 	check("before")
 	roll(1, binary)
@@ -390,6 +394,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	check("node1 is back")
 	roll(1, binary)
 	embedded := c.embed(t, 2)
+	acme.revokeGrant()
+	s.wantSameContents("two are new")
 	check("two are new")
 	if err := raiseLevel(t, embedded); err == nil || !strings.Contains(err.Error(), fmt.Sprint("level ", state.Level)) {
 		t.Errorf("a level that one node cannot read: %v; want a refusal that names the level", err)
@@ -397,12 +403,16 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	roll(3, binary)
 	check("all are new")
 	roll(3, before) // nothing that the nodes do by themselves may close the way back
+	s.wantSameContents("node3 is back")
 	check("node3 is back")
 	roll(3, binary)
 	c.wantLevelKept(t, "upgrade: the level rises")
 	rising, risen := context.WithCancel(t.Context())
 	var raise sync.WaitGroup
 	defer raise.Wait()
+	for _, url := range c.urls {
+		raise.Go(func() { acme.keepSpending(rising, url) })
+	}
 	raise.Go(func() {
 		defer risen()
 		if err := raiseLevel(t, embedded); err != nil {
@@ -412,6 +422,9 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	s.offer(rising, busy, 95, 5*time.Millisecond, all...)
 	raise.Wait()
 	check("the level has risen")
+	acme.settleHold()
+	acme.wantBooks()
+	s.wantSameContents("the level has risen")
 	s.count("a customer who spent during the upgrade", busy, 0, all...)
 	s.count("a customer who spent before it", early, 0, all...)
 	s.count("a new customer", s.newCustomer(3), 0, all...)

@@ -1,0 +1,190 @@
+package systemtest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// What a subscriber buys and pays, in units.
+const (
+	renderCost   = 3
+	renderLimit  = 2_000_000 // of the plan
+	refillAmount = 100       // runs out during the upgrade
+	keptGrant    = 1_000_000
+	revokedGrant = 5000
+	heldAmount   = 300
+)
+
+// The settings that a subscriber needs.
+var (
+	renderPlan     = "SLUICE_PLANS={ pro = { limit = 100000000 } }"
+	renderRoute    = fmt.Sprintf(`{ name = "render", path = "/render", rules = [{ methods = ["*"], cost = %d }] }`, renderCost)
+	renderPolicies = []string{
+		`{ name = "credits", routes = ["render"], by = ["owner"], algorithm = "balance" }`,
+		fmt.Sprintf(`{ name = "renders", routes = ["render"], by = ["owner"], window = "month", limit = 1, plan_limits = { pro = %d } }`, renderLimit),
+	}
+)
+
+// subscriber is a seller's owner with a plan, a time zone and a balance. It counts the requests that were admitted.
+type subscriber struct {
+	control
+	backend, key string // secrets
+
+	organization, balance, grant, hold string // paths in the API
+
+	admitted atomic.Int64
+}
+
+// newSubscriber makes a new seller and its owner "acme", who has a refill, two grants and an open hold.
+func newSubscriber(c control) *subscriber {
+	t := c.t
+	t.Helper()
+	a := register(t, c.urls[0])
+	c.run(1, "org", "set-seller", a.organization)
+	s := &subscriber{control: c, backend: a.newKey(t, c.urls[0], 0, "*").secret, organization: "/organizations/" + a.organization}
+	key := object{"name": "acme", "organization_id": a.organization, "owner": "acme", "scopes": []string{"events:read"}}
+	s.key = s.call("POST", "/api-keys", key, http.StatusCreated).field(t, "key")
+	s.call("PATCH", s.organization+"/owners/acme", object{"plan": "pro", "time_zone": noonZone()}, http.StatusOK)
+
+	refill := object{"amount": refillAmount, "window": "month", "time_zone": noonZone()}
+	balance := object{"policy": "credits", "owner": "acme", "refill": refill}
+	s.balance = "/balances/" + s.call("POST", "/balances", balance, http.StatusCreated).field(t, "id")
+	// The first grant expires, so it is spent before the second.
+	grants := s.balance + "/grants"
+	s.call("POST", grants, object{"amount": keptGrant, "reference": "pay_1", "expires_at": time.Now().AddDate(1, 0, 0)}, http.StatusCreated)
+	s.grant = grants + "/" + s.call("POST", grants, object{"amount": revokedGrant, "reference": "pay_2"}, http.StatusCreated).field(t, "id")
+
+	hold := object{"credential": s.key, "route": "render", "method": "GET", "hold": heldAmount, "ttl_seconds": 3600}
+	s.hold = "/holds/" + s.call("POST", "/keys/verify", hold, http.StatusOK).field(t, "hold_id")
+	return s
+}
+
+// call makes a call at node1 as the seller's backend.
+func (s *subscriber) call(method, path string, body any, status int) response {
+	s.t.Helper()
+	return must(s.t, s.urls[0], request{method: method, path: "/api/v1" + path, key: s.backend, body: body}, status)
+}
+
+// render sends a paid request, and returns an error unless it is admitted. Only a 503 leaves the test passing: a node may need
+// units while the leader changes.
+func (s *subscriber) render(url string) error {
+	res, err := send(url, request{
+		path: "/api/v1/auth/verify", key: s.key, header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/render"},
+	})
+	if err == nil && res.status == http.StatusOK {
+		s.admitted.Add(1)
+		return nil
+	}
+	if err != nil || res.status != http.StatusServiceUnavailable {
+		s.t.Errorf("a paid request at %s: %v, %v", url, res, err)
+	}
+	return fmt.Errorf("got %v", res)
+}
+
+// spendEverywhere has each node admit a request.
+func (s *subscriber) spendEverywhere() {
+	s.t.Helper()
+	for _, url := range s.urls {
+		eventually(s.t, readyWithin, "a paid request is admitted", func() error { return s.render(url) })
+	}
+}
+
+// keepSpending sends requests to a node until ctx ends.
+func (s *subscriber) keepSpending(ctx context.Context, url string) {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for ; ctx.Err() == nil && !s.t.Failed(); <-tick.C {
+		if err := s.render(url); err != nil {
+			s.t.Logf("a paid request at %s: %v", url, err)
+		}
+	}
+}
+
+func (s *subscriber) revokeGrant() {
+	s.t.Helper()
+	s.call("DELETE", s.grant, nil, http.StatusNoContent)
+}
+
+// settleHold ends the held request at the same cost as any other.
+func (s *subscriber) settleHold() {
+	s.t.Helper()
+	s.wantBalance(s.urls[0], heldAmount)
+	s.call("POST", s.hold+"/settle", object{"cost": renderCost}, http.StatusOK)
+	s.admitted.Add(1)
+}
+
+// wantAnswer waits until a node's answer has the wanted fields.
+func (s *subscriber) wantAnswer(url, path string, want object) {
+	s.t.Helper()
+	eventually(s.t, readyWithin, path+" agrees with the clients", func() error {
+		res := must(s.t, url, request{path: "/api/v1" + path, key: s.backend}, http.StatusOK)
+		var fields map[string]json.RawMessage
+		var rows []json.RawMessage
+		if err := json.Unmarshal(res.body, &fields); err != nil {
+			return err
+		}
+		// A list must have one row, whose fields count as the answer's.
+		if data := fields["data"]; data != nil {
+			if json.Unmarshal(data, &rows) != nil || len(rows) != 1 || json.Unmarshal(rows[0], &fields) != nil {
+				return fmt.Errorf("got %v, want one row", res)
+			}
+		}
+		for name, value := range want {
+			if text, err := json.Marshal(value); err != nil || !slices.Equal(text, fields[name]) {
+				return fmt.Errorf("got %v, want %s to be %s", res, name, text)
+			}
+		}
+		return nil
+	})
+}
+
+func (s *subscriber) wantBalance(url string, held int64) {
+	s.t.Helper()
+	spent := s.admitted.Load() * renderCost
+	s.wantAnswer(url, s.balance, object{
+		"granted": refillAmount + keptGrant + revokedGrant, "withdrawn": revokedGrant, "spent": spent, "held": held,
+		"remaining": refillAmount + keptGrant - spent - held, "owed": 0, "in_doubt": 0, "expired": 0, "complete": true,
+	})
+}
+
+// wantBooks compares each node's balance, period and usage report with what the clients have counted.
+func (s *subscriber) wantBooks() {
+	s.t.Helper()
+	zone, err := time.LoadLocation(noonZone())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	year, month, _ := time.Now().In(zone).Date()
+	from := time.Date(year, month, 1, 0, 0, 0, 0, zone)
+	admitted, none := s.admitted.Load(), []any{}
+	for _, url := range s.urls {
+		s.wantBalance(url, 0)
+		s.wantAnswer(url, s.organization+"/usage/periods?owner=acme&policy=renders", object{
+			"spent": admitted * renderCost, "in_doubt": 0, "limit": renderLimit, "plan": "pro",
+			"from": from.UTC(), "until": from.AddDate(0, 1, 0).UTC(), "gaps": none,
+		})
+		s.wantAnswer(url, s.organization+"/usage?owner=acme&by=route&route=render", object{
+			"admitted": admitted, "units": admitted * renderCost, "refused": 0, "time_zone": noonZone(), "gaps": none,
+		})
+	}
+	s.t.Logf("the balance, the period and the usage report agree on %d requests", admitted)
+}
+
+// wantSameContents waits until all nodes have the same data. It compares the sections too, because the content hash leaves some out.
+func (c control) wantSameContents(when string) {
+	c.t.Helper()
+	eventually(c.t, 3*readyWithin, when+": the nodes have the same contents", func() error {
+		want := c.contents(c.t, 1)
+		for node := 2; node <= len(c.urls); node++ {
+			if got := c.contents(c.t, node); got.ContentHash != want.ContentHash || !slices.Equal(got.Sections, want.Sections) {
+				return fmt.Errorf("node%d has %v, and node1 has %v", node, got, want)
+			}
+		}
+		return nil
+	})
+}
