@@ -6,6 +6,8 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy/price"
+	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
@@ -92,4 +94,33 @@ func TestSharedLimits_CountAClaimedAddressSeparately(t *testing.T) {
 	s.verify(s.stranger, object{"ip": "127.0.0.1", "cost": 5}, "valid")
 	s.verify(s.stranger, object{"ip": "127.0.0.1"}, "rate_limit_exceeded")
 	s.wantPasses(5)
+}
+
+func TestSharedLimits_TakeOnlyASellersTag(t *testing.T) {
+	t.Parallel()
+	p := apitest.PolicyBy("shared", apitest.Monthly(10), authapi.ByRoute)
+	p.Prices = []price.Row{{Tags: []string{"big"}, Cost: new(int64(5))}, {Tags: []string{"free"}, Cost: new(int64(0))}}
+	s := startSharedRoute(t, p)
+	s.verify(s.stranger, object{"tag": "big"}, "valid")
+	s.verify(s.stranger, object{"tag": "big", "cost": 2}, "valid")
+	s.verify(s.stranger, object{"tag": "free"}, "valid")
+	s.verify(s.seller, object{"tag": "big"}, "valid")
+	s.wantPasses(2)
+}
+
+func TestKeyVerify_ATagWithAPriceStatesACost(t *testing.T) {
+	t.Parallel()
+	p := apitest.Balance("credits", authapi.ByOrganization)
+	p.Prices = []price.Row{{Tags: []string{"big"}, Routes: []string{"r"}, Cost: new(int64(40_000))}}
+	s := startSharedRoute(t, p)
+	user := s.Register()
+	s.Grant(quota.BalanceName{Organization: user.Org, Policy: "credits", By: quota.ByOrganization}, 50_000)
+	for _, fields := range []object{{"environment": "test"}, {"owner": "acme"}} {
+		key := apitest.SecretOf(s.KeyWith(user.Token, user.Org, fields))
+		s.Want(s.Send("POST", "/api/v1/keys/verify", key, object{"credential": key, "route": "r", "tag": "big"}), 403, "forbidden")
+		s.verify(key, object{"tag": "other"}, "valid")
+	}
+	service := apitest.SecretOf(s.KeyWith(user.Token, user.Org, nil))
+	s.verify(service, object{"tag": "big"}, "valid")
+	s.verify(service, object{"tag": "big"}, "insufficient_balance")
 }

@@ -39,10 +39,29 @@ func (d *Decision) readsAnswer(p *Limit) bool {
 
 // fixedPrice returns the request's fixed price under p as far as its tag is known, or otherwise if it has none.
 func (d *Decision) fixedPrice(p *Limit, otherwise int64) int64 {
-	if prices := d.pricesOf(p); prices != nil {
-		return prices.For(d.Tag).CostOr(otherwise)
+	prices := d.pricesOf(p)
+	switch {
+	case prices == nil:
+		return otherwise
+	case d.beyondTrust(p):
+		return prices.Untagged.CostOr(otherwise)
 	}
-	return otherwise
+	return prices.For(d.Tag).CostOr(otherwise)
+}
+
+// TagSetsPrice reports whether a tag selects a fixed price at r, under the policy with this stored name. r may be nil.
+func (p *Payer) TagSetsPrice(stored string, r *route.CompiledRoute, tag string) bool {
+	var name string
+	if r != nil {
+		name = r.Name
+	}
+	for _, l := range p.group.routes[r.Slot()].enforced {
+		if l.Stored == stored && l.prices != nil {
+			row := l.prices.At(name).For(tag)
+			return len(row.Tags) > 0 && row.Cost != nil
+		}
+	}
+	return false
 }
 
 // takesStated reports whether a service states the request's cost under p, now or when it settles a hold.

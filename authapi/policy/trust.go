@@ -5,7 +5,7 @@ import "slices"
 // Anybody can register, and then send forbidden requests or state costs for their own keys. This file keeps both away from the
 // buckets that other callers need.
 
-// Trust says which buckets take the cost or the hold that a service states. The others charge the route's cost, as if the
+// Trust says which buckets take the cost, hold or tag that a service states. The others charge the route's cost, as if the
 // request had come directly.
 type Trust uint8
 
@@ -39,13 +39,19 @@ func (p *Limit) ofAllOwners() bool { return p.ofOrganization() && !p.ofOwner() }
 
 // distrusts reports whether p ignores the cost or the hold that the service states.
 func (d *Decision) distrusts(p *Limit) bool {
-	switch {
-	case d.Trust == TrustAll, d.Stated == 0 && d.Hold == nil:
+	return (d.Stated != 0 || d.Hold != nil) && d.beyondTrust(p)
+}
+
+// beyondTrust reports whether the service's Trust does not cover the request's bucket under p.
+func (d *Decision) beyondTrust(p *Limit) bool {
+	switch d.Trust {
+	case TrustAll:
 		return false
-	case d.Trust == TrustOwner:
+	case TrustOwner:
 		return p.ofNoAccount() || p.ofAllOwners()
+	default:
+		return p.ofNoAccount() && (p.common() || !d.Claimed) // a claimed address has a bucket for each organization
 	}
-	return p.ofNoAccount() && (p.common() || !d.Claimed) // a claimed address has a bucket for each organization
 }
 
 // protects reports whether the configured policy p does not count the request, because only a distrusted service asks for that.
