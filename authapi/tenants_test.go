@@ -208,3 +208,31 @@ func TestFullAccountKeepsItsSessions(t *testing.T) {
 	e.Clock.Advance(time.Minute)
 	e.Want(e.Send("POST", "/api/v1/auth/refresh", "", change), 401, "refresh_token_reused")
 }
+
+func TestFullAccountCanTakeAccessAway(t *testing.T) {
+	t.Parallel()
+	type object = apitest.Object
+	e := apitest.StartAccounts(t, nil)
+	p, admin := e.Register(), e.Register()
+	team := e.Team(p)
+	e.Join(admin, team, "admin")
+	key, org := apitest.PathOf(e.KeyWith(p.Token, team, object{"owner": "acme"})), "/api/v1/organizations/"+team
+	metadata := object{}
+	for i := range 40 {
+		metadata[fmt.Sprint("m", i)] = strings.Repeat("x", 500)
+	}
+	for range 7 {
+		e.KeyWith(p.Token, team, object{"metadata": metadata})
+	}
+	if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.PruneEnded{MaxTenantBytes: 128 << 10}); err != nil {
+		t.Fatal(err)
+	}
+	e.Want(e.Send("PATCH", key, p.Token, object{"name": "another"}), 409, "storage_limit")
+	for range 2 {
+		e.Want(e.Send("POST", key+"/rotate", p.Token, object{}, "Idempotency-Key", "a"), 200, "")
+	}
+	e.Want(e.Send("PATCH", key, p.Token, object{"scopes": []string{"events:read"}}), 200, "")
+	e.Want(e.Send("PATCH", key, p.Token, object{"enabled": false}), 200, "")
+	e.Want(e.Send("PATCH", org+"/owners/acme", p.Token, object{"enabled": false}), 200, "")
+	e.Want(e.Send("PATCH", org+"/members/"+admin.ID, p.Token, object{"role": "viewer"}), 200, "")
+}

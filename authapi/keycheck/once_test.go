@@ -53,3 +53,25 @@ func TestKeyVerify_ARetryHoldsOnce(t *testing.T) {
 		hold("c", 1, "invalid_credential", 1000)
 	}
 }
+
+func TestKeyVerify_HoldsWhenNoAnswerCanBeStored(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByOwner)}
+	})
+	p := e.Register()
+	service := apitest.SecretOf(e.KeyWith(p.Token, p.Org, nil))
+	key := apitest.SecretOf(e.KeyWith(p.Token, p.Org, object{"owner": "acme"}))
+	name := quota.BalanceName{Organization: p.Org, Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	e.Grant(name, 1000)
+	if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.PruneEnded{MaxTenantBytes: 1}); err != nil {
+		t.Fatal(err)
+	}
+	for _, once := range []string{"stored", "not-stored", "stored"} {
+		e.Want(e.Send("POST", "/api/v1/keys/verify", service, object{"credential": key, "hold": 100}, "Idempotency-Key", once), 200, "")
+	}
+	if held := e.Statement(name).Held; held != 200 {
+		t.Errorf("%d are held, want 200", held)
+	}
+}

@@ -26,6 +26,17 @@ func OwnerBudgetKey(org, owner string) []byte { return Storage.Key("bo" + OwnerI
 // EventBudgetKey returns the key of a tenant's budget for one kind of audit event.
 func EventBudgetKey(tenant, event string) []byte { return Storage.Pair("be"+tenant, event) }
 
+// ClaimBudgetKey returns the key of a tenant's budget for the answers of state.EndClaim.
+func ClaimBudgetKey(tenant string) []byte { return Storage.Key("bc" + tenant) }
+
+// ReserveKey returns the key of the budget with which a full tenant's users, or else its keys, take access away.
+func ReserveKey(tenant string, users bool) []byte {
+	if users {
+		return Storage.Key("bu" + tenant)
+	}
+	return Storage.Key("bk" + tenant)
+}
+
 // PruneCursorKey returns where state.PruneEnded notes the next key that it reads among those with this prefix.
 func PruneCursorKey(prefix []byte) []byte { return Storage.Key("c" + string(prefix)) }
 

@@ -5,18 +5,28 @@ import (
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/state"
 )
 
-// This file has the rules for the Idempotency-Key of a request whose effect is outside the log.
+// This file has the rules for the Idempotency-Key of a request whose effect is outside the log. Such requests are ordinary
+// traffic, which must not fill the tenant's room. So their records name no organization, and have a budget of their own.
+
+// claimBytes is about what a claim takes, or an answer without its body.
+const claimBytes = 256
 
 // claimRequest stores a claim, unless its key is taken. The claim is pruned like an answer.
 func claimRequest(b *batch.Batch, c state.ClaimRequest) state.Result {
-	result, taken := batch.Replayed(b, &c.Claim)
-	if !taken {
-		batch.RememberAnswer(b, &c.Claim)
+	if result, taken := batch.Replayed(b, &c.Claim); taken {
+		return result
 	}
-	return result
+	if !storage.MayClaim(b, c.Claim.OrganizationID) {
+		return batch.Refuse(state.CodeStorageLimit)
+	}
+	storage.SpendOnClaim(b, c.Claim.OrganizationID, claimBytes)
+	c.Claim.OrganizationID = ""
+	batch.RememberAnswer(b, &c.Claim)
+	return state.Result{}
 }
 
 // endClaim stores the answer in place of its claim, or deletes the claim. A node that does not know whether it got the claim may delete it
@@ -29,7 +39,11 @@ func endClaim(b *batch.Batch, c state.EndClaim) state.Result {
 	}
 	b.Delete(record.Idempotency.Key(scope))
 	b.Delete(record.IdempotencyAge.Timed(claim.CreatedAt, scope))
-	if !frees {
+	if frees {
+		storage.SpendOnClaim(b, c.Answer.OrganizationID, -claimBytes)
+	} else {
+		storage.SpendOnClaim(b, c.Answer.OrganizationID, int64(len(c.Answer.SealedBody)))
+		c.Answer.OrganizationID = ""
 		batch.RememberAnswer(b, &c.Answer)
 	}
 	return state.Result{}

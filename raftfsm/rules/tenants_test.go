@@ -209,3 +209,58 @@ func TestTenant_OrganizationsShareTheRoomForBalances(t *testing.T) {
 	want("", create("last"))
 	want(string(quota.NoRoom), create("one more"))
 }
+
+func TestTenant_ReserveIsBoundedAndKeysCannotTakeTheUsers(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	f.CreateKey("key_thief", "a", "*")
+	f.wantRoom(50, "org_a", "", fsmtest.Owner("a"))
+	suspend := func(by state.Actor) (n int) {
+		for ; n < 100; n++ {
+			f.keys++
+			c := state.UpdateOwner{OrganizationID: "org_a", Owner: fmt.Sprint(f.keys), Actor: by, Enabled: new(false), Metadata: &longMetadata}
+			if f.Do(c).Refused != "" {
+				break
+			}
+		}
+		return n
+	}
+	if byKey, byUser := suspend(fsmtest.KeyActor("key_thief")), suspend(fsmtest.Owner("a")); byKey != 3 || byUser != 3 {
+		t.Errorf("a key has suspended %d owners and the user %d, want 3 each", byKey, byUser)
+	}
+	total := 0
+	for range 30 {
+		f.Now += 30 * 86_400_000
+		total += suspend(fsmtest.Owner("a"))
+	}
+	if total < 40 || total > 50 {
+		t.Errorf("%d more in 30 months, want about one more room", total)
+	}
+}
+
+func TestTenant_ClaimsHaveTheirOwnBudget(t *testing.T) {
+	f := newTenants(t, state.TenantLevel)
+	wantClaims := func(want int, org string) {
+		t.Helper()
+		got := 0
+		for ; got < 60; got++ {
+			f.keys++
+			c := state.Idempotency{Scope: fsmtest.Hash(fmt.Sprint(f.keys)), CreatedAt: f.Now, OrganizationID: org}
+			if f.Do(state.ClaimRequest{Claim: c}).Refused != "" {
+				break
+			}
+			c.Status, c.SealedBody = 200, make([]byte, 50<<10)
+			f.Must(state.EndClaim{Answer: c})
+		}
+		if got != want {
+			t.Errorf("%s got %d claims, want %d", org, got, want)
+		}
+	}
+	wantClaims(11, "org_a")
+	wantClaims(0, "org_2")
+	wantClaims(11, "org_b")
+	f.wantRoom(50, "org_a", "", fsmtest.Owner("a"))
+	f.Now += 86_400_000
+	wantClaims(10, "org_a")
+	f.Must(state.SetOrgTerms{OrganizationID: "org_2", Seller: new(true)})
+	wantClaims(60, "org_2")
+}

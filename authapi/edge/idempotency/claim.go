@@ -27,7 +27,8 @@ var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
 // must either write an answer in JSON, or return an error and have no effect.
 //
 // The key is claimed in the log before the effect, and the answer is stored after it. If the node fails between the two, repetitions get
-// a 409. While some node may not know claims, the key is ignored.
+// a 409. While some node may not know claims, the key is ignored. So is a new key of an account that has used up its
+// budget for claims: a refusal would stop its traffic, and lose costs that have already arisen.
 func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
 	if len(c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)) == 0 || s.state.Level() < state.LevelOf(state.TypeClaimRequest) {
 		return handle()
@@ -48,6 +49,8 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 	case errors.Is(err, state.ErrUnknown):
 		endClaim(log, claim)
 		return err
+	case cluster.RefusedWith(err, state.CodeStorageLimit):
+		return handle()
 	case err != nil:
 		return err
 	case res.Replay != nil:

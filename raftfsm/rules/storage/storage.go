@@ -31,7 +31,7 @@ func Settle(b *batch.Batch, command state.Command) bool {
 			grown[id] = min(grown[id], 0)
 		}
 		total += grown[id]
-		if stored := Count(b, id, grown[id]); by.refusable && grown[id] > 0 && stored.Bytes > by.room(b) {
+		if stored := Count(b, id, grown[id]); by.refusable && grown[id] > 0 && !by.fits(b, id, stored.Bytes, grown[id]) {
 			return false
 		}
 	}
@@ -42,11 +42,13 @@ func Settle(b *batch.Batch, command state.Command) bool {
 type asker struct {
 	refusable, operator, imports, user bool
 	keyID                              string
+	restricts                          bool // the command can take access away, so it may use the reserve
 }
 
 // askerOf names the commands that need room. Those that end something or sign a user in must always work, so they are not listed.
 func askerOf(command state.Command) asker {
 	var actor state.Actor
+	var restricts bool
 	switch c := command.(type) {
 	case state.ImportAccounts, state.ImportOwners:
 		return asker{imports: true}
@@ -59,19 +61,19 @@ func askerOf(command state.Command) asker {
 	case state.AddMember:
 		actor = c.Actor
 	case state.UpdateMember:
-		actor = c.Actor
+		actor, restricts = c.Actor, true
 	case state.Invite:
 		actor = c.Invitation.By
 	case state.CreateKey:
 		actor = c.Actor
 	case state.UpdateKey:
-		actor = c.Actor
+		actor, restricts = c.Actor, restrictsKey(&c)
 	case state.RotateKey:
-		actor = c.Actor
+		actor, restricts = c.Actor, c.Actor.UserID != ""
 	case state.RepeatSecret:
-		actor = c.Actor
+		actor, restricts = c.Actor, c.Actor.UserID != ""
 	case state.UpdateOwner:
-		actor = c.Actor
+		actor, restricts = c.Actor, disables(c.Enabled)
 	case state.RefreshSession: // only a change of the organization stores an event
 		return asker{refusable: c.OrganizationID != "", user: true}
 	case state.ChangeBalance:
@@ -79,11 +81,28 @@ func askerOf(command state.Command) asker {
 			return asker{}
 		}
 		actor = c.Actor
-	case state.ClaimRequest:
 	default:
 		return asker{}
 	}
-	return asker{refusable: true, operator: actor.Operator, user: actor.UserID != "", keyID: actor.KeyID}
+	return asker{refusable: true, operator: actor.Operator, user: actor.UserID != "", keyID: actor.KeyID, restricts: restricts}
+}
+
+func disables(enabled *bool) bool { return enabled != nil && !*enabled }
+
+func restrictsKey(c *state.UpdateKey) bool {
+	return disables(c.Enabled) || c.Scopes != nil || c.Networks != nil || c.ExpiresAt != nil
+}
+
+// fits reports whether the asker may add bytes to an organization, whose tenant has stored bytes then. It may spend the reserve.
+// Users and keys have separate reserves, so that a stolen key cannot use up that of the users.
+func (a asker) fits(b *batch.Batch, organization string, stored, added int64) bool {
+	if stored <= a.room(b) {
+		return true
+	}
+	if !a.restricts || stored-a.room(b) > maxBytes(b) {
+		return false
+	}
+	return spend(b, record.ReserveKey(boundedTenant(b, organization), a.user), added, reserveMillis)
 }
 
 // room returns up to how many bytes the asker may fill a tenant's room.
