@@ -2,6 +2,7 @@ package account
 
 import (
 	"context"
+	"math"
 	"net/http"
 
 	"sluice/authapi/cluster"
@@ -14,8 +15,8 @@ import (
 // them, so a password change reports them.
 type StandingAccess struct {
 	Identities []StandingIdentity `json:"identities"` // that sign in to the account, by provider
-	APIKeys    []StandingKey      `json:"api_keys"`   // that the user made, or that such a key made, by organization and age
-	// More is true if there may be more keys. The search stops once it has found 200 keys or read 5,000.
+	APIKeys    []StandingKey      `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
+	// More is true if there may be more keys. The search stops once it has found 200 keys or, unless keys were revoked, read 5,000.
 	More bool `json:"more"`
 }
 
@@ -34,7 +35,7 @@ type StandingKey struct {
 // Cleanup selects what is removed together with a password change.
 type Cleanup struct {
 	Identities bool // all identities at providers
-	APIKeys    bool // all keys of StandingAccess
+	APIKeys    bool // all keys that descend from the user
 
 	// SecondFactor is only for operators, who remove it after the password change.
 	SecondFactor bool
@@ -66,13 +67,13 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 		if _, err := s.cluster.Propose(ctx, p.Set); err != nil {
 			return StandingAccess{}, err
 		}
-		return s.standingAccess(p.User.ID, p.roles)
+		return s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
 	}
 	if s.state.Level() < 3 {
 		return StandingAccess{}, web.NewProblem(http.StatusConflict, "conflict",
 			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
 	}
-	stays, err := s.standingAccess(p.User.ID, p.roles)
+	stays, err := s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
 	if err != nil {
 		return StandingAccess{}, err
 	}
@@ -82,15 +83,15 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 		return StandingAccess{}, err
 	}
 	if !p.Cleanup.APIKeys {
-		return s.standingAccess(p.User.ID, p.roles)
+		return s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
 	}
+	maxRead := math.MaxInt // a key that the user rotated may come after any number of others
 	failure := s.revokeEachKey(ctx, &p)
 	if failure != nil { // the password is changed, and the answer names the keys that still work
 		s.log.Error("not all keys were marked as revoked after a password change", "error", failure, "user", p.User.ID)
+		maxRead = organization.MaxKeysScanned
 	}
-	stays, err = s.standingAccess(p.User.ID, p.roles)
-	stays.More = stays.More && failure != nil
-	return stays, err
+	return s.standingAccess(p.User.ID, p.roles, maxRead)
 }
 
 // command returns the command that sets the password. identities are the user's.
@@ -106,9 +107,9 @@ func (p *PasswordChange) command(identities []StandingIdentity) state.SecureAcco
 	return c
 }
 
-// standingAccess returns a user's identities and the keys that descend from the user. It searches the organizations in which
-// the user has one of the roles, or all of the user's organizations if roles is nil.
-func (s *Service) standingAccess(userID string, roles []string) (StandingAccess, error) {
+// standingAccess returns a user's identities and the keys that descend from the user or that the user rotated. It reads about
+// maxRead keys at most, in the organizations in which the user has one of the roles, or any role if roles is nil.
+func (s *Service) standingAccess(userID string, roles []string, maxRead int) (StandingAccess, error) {
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)
 	if err != nil {
@@ -118,8 +119,8 @@ func (s *Service) standingAccess(userID string, roles []string) (StandingAccess,
 		a.Identities = append(a.Identities, NewIdentityBody(&identities[i]))
 	}
 	looked := 0
-	err = s.searchKeys(userID, roles, func(keys []state.APIKey, read int) (bool, error) {
-		if a.More = looked >= organization.MaxKeysScanned || len(a.APIKeys) >= maxStandingKeys; a.More {
+	err = s.searchKeys(userID, roles, true, func(keys []state.APIKey, read int) (bool, error) {
+		if a.More = looked >= maxRead || len(a.APIKeys) >= maxStandingKeys; a.More {
 			return false, nil
 		}
 		looked += read

@@ -13,7 +13,7 @@ import (
 // revokeEachKey revokes the user's keys one by one. That ends those that state.User.KeysRevokedAt does not cover, such as the keys of
 // earlier releases. For the others, it only writes the audit events and frees their places in the organization.
 func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange) error {
-	return s.searchKeys(p.User.ID, p.roles, func(keys []state.APIKey, _ int) (bool, error) {
+	return s.searchKeys(p.User.ID, p.roles, false, func(keys []state.APIKey, _ int) (bool, error) {
 		for some := range slices.Chunk(keys, keysAtOnce) {
 			c := state.SecureAccount{UserID: p.User.ID, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
 			for _, k := range some {
@@ -30,8 +30,11 @@ func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange) error {
 }
 
 // searchKeys reads the keys of the organizations in which the user has one of the roles, or any role if roles is nil. For each page,
-// it calls visit with the keys that descend from the user, and with the number of keys read.
-func (s *Service) searchKeys(userID string, roles []string, visit func(keys []state.APIKey, read int) (goOn bool, err error)) error {
+// it calls visit with the keys that descend from the user, and with the number of keys read. If rotated is true, it adds the keys
+// whose RotatedBy is the user.
+func (s *Service) searchKeys(userID string, roles []string, rotated bool,
+	visit func(keys []state.APIKey, read int) (goOn bool, err error),
+) error {
 	memberships, err := s.state.MembershipsOf(userID)
 	if err != nil {
 		return err
@@ -49,7 +52,7 @@ func (s *Service) searchKeys(userID string, roles []string, visit func(keys []st
 				if err != nil {
 					return err
 				}
-				if after = k.ID; makers.UserID == userID {
+				if after = k.ID; makers.UserID == userID || rotated && k.RotatedBy == userID {
 					found = append(found, k)
 				}
 			}

@@ -2,6 +2,7 @@ package organization_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -94,6 +95,80 @@ func TestRevokeAPIKeys_LeavesNoKey(t *testing.T) {
 	e.WantKeys("unknown to the user, or made afterwards", 200, handedOver, e.KeyWith(p.Token, p.Org, nil))
 	e.Want(e.Send("DELETE", "/api/v1/auth/me", p.Token, object{"password": password}), 204, "")
 	e.WantKeys("after the account's deletion", 401, keys...)
+}
+
+// revokeAPIKeys changes a user's password with revoke_api_keys, and returns the ids of the keys that the answer lists.
+func revokeAPIKeys(e *apitest.API, token string) (standing []any) {
+	e.T.Helper()
+	a := e.Send("POST", "/api/v1/auth/password", token,
+		object{"current_password": apitest.GoodPassword, "new_password": apitest.GoodPassword + "x", "revoke_api_keys": true})
+	e.Want(a, 200, "")
+	for _, key := range a.Object(e.T)["api_keys"].([]any) {
+		standing = append(standing, key.(map[string]any)["id"])
+	}
+	return standing
+}
+
+func TestRevokeAPIKeys_SparesKeysThatAnotherUserKept(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	owner, bob := e.Register(), e.Register()
+	e.Join(bob, owner.Org, state.RoleAdmin)
+	family := func() (backend, customer object) {
+		backend = e.KeyWith(bob.Token, owner.Org, nil)
+		return backend, e.KeyWith(apitest.SecretOf(backend), owner.Org, object{"owner": "a"})
+	}
+	keptBy := func(token string) []object {
+		revoked, kept := family()
+		e.Want(e.Send("DELETE", apitest.PathOf(revoked)+"?keep_children=true", token, nil), 204, "")
+		keys := []object{kept}
+		for _, by := range []string{token, apitest.SecretOf(e.KeyWith(token, owner.Org, nil))} {
+			leaked, restored := family()
+			reportLeak(e, leaked)
+			e.PatchKey(by, restored, object{"enabled": true})
+			keys = append(keys, restored)
+		}
+		return keys
+	}
+	owners, bobs := keptBy(owner.Token), keptBy(bob.Token)
+	late, ended := family()
+	e.Want(e.Send("DELETE", apitest.OrganizationsPath+owner.Org+"/members/"+bob.ID, owner.Token, nil), 204, "")
+
+	revokeAPIKeys(e, bob.Token)
+	e.WantKeys("kept by the owner", 200, owners...)
+	e.WantKeys("kept by Bob", 401, bobs...)
+	e.Send("DELETE", apitest.PathOf(late)+"?keep_children=true", owner.Token, nil)
+	e.WantKeys("kept too late", 401, ended)
+}
+
+func TestRevokeAPIKeys_ListsKeysThatTheUserRotated(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	ada, cyd := e.Register(), e.Register()
+	e.Join(cyd, ada.Org, state.RoleAdmin)
+	for i := range organization.MaxKeysScanned {
+		e.Cluster.PutKey(state.APIKey{ID: fmt.Sprintf("key_%026d", i), OrganizationID: ada.Org, Hash: fmt.Append(nil, i), CreatedAt: 1})
+	}
+	rotatedBy := func(by string) object { return rotated(e, by, e.KeyWith(ada.Token, ada.Org, nil), 0) }
+	stolen, twice := rotatedBy(cyd.Token), rotatedBy(cyd.Token)
+	want := map[string]object{
+		"rotated by the session":    stolen,
+		"rotated by the user's key": rotatedBy(apitest.SecretOf(e.KeyWith(cyd.Token, ada.Org, nil))),
+		"rotated again by itself":   rotated(e, apitest.SecretOf(twice), twice, 0),
+		"made by a rotated key":     e.KeyWith(apitest.SecretOf(stolen), ada.Org, nil),
+	}
+	rotated(e, ada.Token, rotatedBy(cyd.Token), 0) // Ada takes this one back
+
+	standing := revokeAPIKeys(e, cyd.Token)
+	for name, key := range want {
+		e.WantKeys(name, 200, key)
+		if !slices.Contains(standing, key["id"]) {
+			t.Errorf("the key that was %s is not listed", name)
+		}
+	}
+	if len(standing) != len(want) {
+		t.Errorf("%d keys are listed, want %d", len(standing), len(want))
+	}
 }
 
 func TestKeyState_AgreesWithRequests(t *testing.T) {

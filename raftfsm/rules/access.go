@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/raftfsm/batch"
@@ -79,6 +80,41 @@ func madeBy(b *batch.Batch, key *state.APIKey, user string) bool {
 		maker = k.CreatedBy
 	}
 	return false
+}
+
+// userBehind returns the id of the user who acts, or who got the secret of the key that acts; "" for an operator.
+func userBehind(b *batch.Batch, actor state.Actor) string {
+	if actor.KeyID != "" {
+		if key, makers := boundKey(b, actor.KeyID); key != nil {
+			return cmp.Or(key.RotatedBy, makers.UserID)
+		}
+	}
+	return actor.UserID
+}
+
+// takeOver exempts a key and its descendants from its maker's User.KeysRevokedAt, unless the actor is that user. A revoked key cannot
+// be rotated, so nothing else would stop a former member from revoking the descendants. It reports whether it changed the key, which
+// the caller saves.
+func takeOver(b *batch.Batch, actor state.Actor, key *state.APIKey) bool {
+	if key.RevocableFrom == 0 || userBehind(b, actor) == key.CreatedBy {
+		return false
+	}
+	key.RevocableFrom = 0
+	return true
+}
+
+// takeOverRevokedMakers applies takeOver to the revoked keys in the chain of makers of a key that the actor restores.
+func takeOverRevokedMakers(b *batch.Batch, actor state.Actor, maker string) {
+	for range state.MaxKeyChain {
+		k := batch.Load[state.APIKey](b, record.APIKey.Key(maker))
+		if k == nil {
+			return
+		}
+		if k.RevokedAt != 0 && takeOver(b, actor, k) {
+			saveKey(b, k)
+		}
+		maker = k.CreatedBy
+	}
 }
 
 func hasRole(b *batch.Batch, org, user string, roles []string) bool {

@@ -123,6 +123,7 @@ func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) stri
 				return state.CodeKeyLimit
 			}
 			key.Restore()
+			takeOverRevokedMakers(b, c.Actor, key.CreatedBy)
 			b.Touch(state.OnRecord(key.ID))
 		case key.Owner == "": // that would revoke it
 			return state.CodeConflict

@@ -41,6 +41,7 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 		// The maker may have got an earlier end since the change was proposed.
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
+		key.RotatedBy = maker.RotatedBy
 		if b.Level() >= state.KeyFamilyLevel {
 			key.Inherit(maker)
 		}
@@ -230,6 +231,9 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	if c.Actor.KeyID == "" && c.Actor.UserID != key.CreatedBy {
 		key.RevocableFrom = 0 // a former member who no longer knows the secret must not be able to revoke the key
 	}
+	if b.Level() >= state.RecoveryLevel {
+		key.RotatedBy = userBehind(b, c.Actor)
+	}
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
@@ -267,6 +271,9 @@ func endKey(b *batch.Batch, c state.RevokeKey, binds uint64) state.Result {
 	}
 	if binds == 0 && key.DisabledBy == state.ByOperator { // its descendants would work again
 		return batch.Refuse(state.CodeForbidden)
+	}
+	if !endedWithMaker(b, key) { // otherwise its descendants would work again
+		takeOver(b, c.Actor, key)
 	}
 	events := withDescendants(b, c.Audit, key)
 	markRevoked(b, key, c.At, binds)

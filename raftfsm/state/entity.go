@@ -155,13 +155,16 @@ type APIKey struct {
 	// whatever sets ChangedAt counts too.
 	DescendantRotatedAt int64 `cbor:"43,keyasint,omitempty" level:"5"`
 	// ChangedAt is when the key's secret was last shown again, or a field other than its name was changed: see LastChange. The rules
-	// decide it, and the next two fields.
+	// decide it, and the next three fields.
 	ChangedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
 	// GotSecrets is true if a call with this key was answered with a secret.
 	GotSecrets bool `cbor:"61,keyasint,omitempty" level:"6"`
 	// RevocableFrom is the lowest User.KeysRevokedAt of the key's maker that revokes the key, or 0 if none does. CreatedAt cannot
 	// serve, because it comes from a node's clock or from an import.
 	RevocableFrom int64 `cbor:"62,keyasint,omitempty" level:"6"`
+	// RotatedBy is the id of the user who last rotated the key, with a session or through keys; "" for none. A new key takes it from
+	// the key that makes it, because that user can know its secret too.
+	RotatedBy string `cbor:"63,keyasint,omitempty" level:"6"`
 	// Makers is set by Lineage.Bind, unless the makers restrict and pass on nothing. It is shared, and is never stored.
 	Makers *Lineage `cbor:"-"`
 }

@@ -99,6 +99,8 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.GotSecrets = r.bool()
 	case 62:
 		k.RevocableFrom = r.int()
+	case 63:
+		k.RotatedBy = r.string()
 	default:
 		r.failed = true
 	}

@@ -200,7 +200,7 @@ func writeStanding(w io.Writer, a account.StandingAccess) error {
 		}
 	}
 	if len(a.APIKeys) > 0 {
-		fmt.Fprintln(w, "these API keys that the user made still work; --revoke-keys revokes them:")
+		fmt.Fprintln(w, "these API keys still work; --revoke-keys revokes those that the user made, and you must rotate the others:")
 		for _, k := range a.APIKeys {
 			fmt.Fprintf(w, "  %s %s in %s, made %s: %s\n", k.ID, k.Prefix, k.OrganizationID, k.CreatedAt, k.Name)
 		}
