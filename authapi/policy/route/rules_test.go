@@ -345,11 +345,11 @@ func TestNeed_Preflight(t *testing.T) {
 		{method: "OPTIONS", target: "/cart", headers: "Access-Control-Request-Method: GET\r\n"}, {method: "GET", target: "/cart", headers: asks},
 		{method: "OPTIONS", target: "/cart", headers: asks + "X-HTTP-Method-Override: DELETE\r\n"}, {method: "OPTIONS", target: "/strict", headers: asks},
 	} {
-		s.want(t, r, "429 rate_limit_exceeded") // as a request without a credential
+		s.want(t, r, "401 authentication_required") // as a request without a credential
 	}
 	for _, body := range []string{"Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"} {
-		if a, err := s.Raw("OPTIONS /cart HTTP/1.1\r\nHost: a\r\n" + asks + body); err != nil || a.Status != 429 {
-			t.Errorf("with %q: %d, %v; want 429", body, a.Status, err)
+		if a, err := s.Raw("OPTIONS /cart HTTP/1.1\r\nHost: a\r\n" + asks + body); err != nil || a.Status != 401 {
+			t.Errorf("with %q: %d, %v; want 401", body, a.Status, err)
 		}
 	}
 }
