@@ -1,6 +1,7 @@
 package organization
 
 import (
+	"context"
 	"net/http"
 	"sync"
 
@@ -47,7 +48,9 @@ func (s *Service) handleRestoreKeys(c *edge.Call) error {
 			return err
 		}
 	}
-	if err := s.proposeUpdates(c, cmds); err != nil {
+	ctx, cancel := c.Context()
+	defer cancel()
+	if err := ProposeUpdates(ctx, s.cluster, cmds); err != nil {
 		return err
 	}
 	restored, states := keys[:0], NewKeyStates(s.state, c.Now)
@@ -81,29 +84,34 @@ func (s *Service) readRestore(c *edge.Call) (maker *state.APIKey, filter KeyFilt
 	if maker, err = s.visibleKey(c, req.KeyID); err != nil {
 		return nil, filter, err
 	}
-	before, ok := web.ParseTime(req.Before)
-	switch {
-	case !ok || before <= 0:
-		return nil, filter, web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys that were shown or changed since then stay disabled")
-	case maker.RevokedAt == 0:
-		return nil, filter, conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
-	case maker.Binds&state.BindsSuspension == 0:
-		return nil, filter, conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
+	if filter, err = s.callersFilter(c, maker.OrganizationID); err == nil {
+		err = filter.OnlyRestorable(maker, req.Before)
 	}
-	filter, err = s.callersFilter(c, maker.OrganizationID)
-	filter.disabledBy, filter.unchangedSince = maker.ID, before
 	return maker, filter, err
 }
 
-// proposeUpdates proposes commands side by side. It skips keys that were revoked meanwhile. After an error, some commands may be done.
-func (s *Service) proposeUpdates(c *edge.Call, cmds []state.UpdateKey) error {
-	ctx, cancel := c.Context()
-	defer cancel()
+// OnlyRestorable narrows f to the keys that the revocation of maker has disabled, and that are untouched since beforeLeak (RFC 3339).
+func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string) error {
+	before, ok := web.ParseTime(beforeLeak)
+	switch {
+	case !ok || before <= 0:
+		return web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys that were shown or changed since then stay disabled")
+	case maker.RevokedAt == 0:
+		return conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
+	case maker.Binds&state.BindsSuspension == 0:
+		return conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
+	}
+	f.disabledBy, f.unchangedSince = maker.ID, before
+	return nil
+}
+
+// ProposeUpdates proposes commands side by side. It skips keys that were revoked meanwhile. After an error, some commands may be done.
+func ProposeUpdates(ctx context.Context, to *cluster.Client, cmds []state.UpdateKey) error {
 	for len(cmds) > 0 {
 		failures := make([]error, min(restoresAtOnce, len(cmds)))
 		var wg sync.WaitGroup
 		for i := range failures {
-			wg.Go(func() { _, failures[i] = s.cluster.Propose(ctx, cmds[i]) })
+			wg.Go(func() { _, failures[i] = to.Propose(ctx, cmds[i]) })
 		}
 		wg.Wait()
 		for _, err := range failures {

@@ -38,6 +38,9 @@ func keyRoutes(api *authapi.Server) []adminhttp.Route {
 		adminhttp.JSON(adminapi.RevokeKey, func(r *http.Request, in adminapi.NoteRequest) (operator.Key, error) {
 			return api.RevokeKey(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.Note)
 		}),
+		adminhttp.JSON(adminapi.RestoreKeys, func(r *http.Request, in adminapi.RestoreKeysRequest) (operator.RestoredKeys, error) {
+			return api.RestoreKeys(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.Before)
+		}),
 		adminhttp.JSON(adminapi.SetKeyLimit, func(r *http.Request, in adminapi.KeyLimitRequest) (operator.Key, error) {
 			if in.None != (in.RateLimit == organization.RateLimitBody{}) {
 				return operator.Key{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",

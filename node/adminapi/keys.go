@@ -16,16 +16,22 @@ var (
 	DisableKey  = post[NoteRequest, operator.Key]("/v1/keys/{key}/disable", Operate)
 	RotateKey   = post[RotateKeyRequest, operator.Key]("/v1/keys/{key}/rotate", Operate)
 	RevokeKey   = post[NoteRequest, operator.Key]("/v1/keys/{key}/revoke", Operate)
+	RestoreKeys = post[RestoreKeysRequest, operator.RestoredKeys]("/v1/keys/{key}/restore", Operate)
 	SetKeyLimit = post[KeyLimitRequest, operator.Key]("/v1/keys/{key}/limit", Operate)
 	RevokeKeys  = post[NoteRequest, operator.RevokedKeys]("/v1/organizations/{organization}/revoke-keys", Operate)
 )
 
-var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "disabled_by", "metadata"}, pageQuery...)
+var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "disabled_by", "changed_since", "metadata"}, pageQuery...)
 
 // RotateKeyRequest is the body of [RotateKey].
 type RotateKeyRequest struct {
 	GracePeriodSeconds int64 `json:"grace_period_seconds"`
 	NoteRequest
+}
+
+// RestoreKeysRequest is the body of [RestoreKeys].
+type RestoreKeysRequest struct {
+	Before string `json:"before"`
 }
 
 // KeyLimitRequest is the body of [SetKeyLimit]. It has either RateLimit or None.

@@ -98,6 +98,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/keys/verify":                              adminapi.Read,
 	"POST /v1/keys/{key}/enable":                        adminapi.Operate,
 	"POST /v1/keys/{key}/disable":                       adminapi.Operate,
+	"POST /v1/keys/{key}/restore":                       adminapi.Operate,
 	"POST /v1/keys/{key}/rotate":                        adminapi.Operate,
 	"POST /v1/keys/{key}/revoke":                        adminapi.Operate,
 	"POST /v1/keys/{key}/limit":                         adminapi.Operate,

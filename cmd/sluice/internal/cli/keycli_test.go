@@ -36,6 +36,8 @@ func TestKeyCommands_CallTheAdminAPI(t *testing.T) {
 		{Args: []string{"key", "revoke", "--organization", "org_1"}, Call: `POST /v1/organizations/org_1/revoke-keys {}`,
 			Answer: `{"organization_id":"org_1","revoked":3}`, Stdout: "org_1: 3 keys revoked\n"},
 		{Args: []string{"key", "revoke"}, Code: cli.ExitUsage, Stderr: "give a key, or --organization"},
+		{Args: []string{"key", "restore", "key_1", "--before", "2020-01-02"}, Call: `POST /v1/keys/key_1/restore {"before":"2020-01-02T00:00:00Z"}`,
+			Answer: `{"restored":3}`, Stdout: "key_1: 3 keys enabled\n", Stderr: "a thief may know other keys"},
 		{Args: []string{"key", "enable", "key_1"}, Call: `POST /v1/keys/key_1/enable {}`, Answer: key, Stdout: "key_1 of org_1: enabled\n"},
 		{Args: []string{"key", "disable", "key_1", "--note", "n"}, Call: `POST /v1/keys/key_1/disable {"note":"n"}`,
 			Answer: `{"id":"key_1","organization_id":"org_1","enabled":false,"disabled_by":"operator"}`, Stdout: "disabled by operator\n"},

@@ -201,7 +201,7 @@ type keyRestoreCommand struct {
 	keyFlags
 }
 
-// Run enables the keys, page by page. If it fails, it can be run again.
+// Run enables the keys. If it fails, it can be run again.
 func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	before, err := shell.Moment("--before", c.Before, time.Now().UTC())
 	if err != nil {
@@ -211,20 +211,9 @@ func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("give the id of the revoked key, which `sluice key list --disabled` shows after \"disabled by\"")
 	}
 	return c.with(ctx, env, manyKeysTimeout, func(ctx context.Context, client keyClient) error {
-		if !client.Public {
-			return shell.Usagef("restore is for the organization: run `sluice login` first; operators enable single keys with `sluice key enable`")
-		}
-		body := map[string]any{"key_id": c.Key, "before": before.UTC().Format(time.RFC3339Nano)}
-		restored := 0
-		for query := (url.Values{"limit": {"200"}}); ; {
-			var page operator.Page[struct{}]
-			if err := client.Do(ctx, publicRestoreKeys, query, body, &page); err != nil {
-				return fmt.Errorf("after %d keys: %w", restored, err)
-			}
-			if restored += len(page.Data); page.NextCursor == nil {
-				break
-			}
-			query.Set("cursor", *page.NextCursor)
+		restored, err := c.restore(ctx, client, before.UTC().Format(time.RFC3339Nano))
+		if err != nil {
+			return err
 		}
 		return c.Print(env, map[string]int{"restored": restored}, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: %d keys enabled\n", c.Key, restored)
@@ -233,4 +222,23 @@ func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		})
 	})
+}
+
+// restore returns how many keys it has enabled. The public API enables one page with each call.
+func (c *keyRestoreCommand) restore(ctx context.Context, client keyClient, before string) (restored int, err error) {
+	if !client.Public {
+		done, err := adminclient.Call(ctx, client.Client, adminapi.RestoreKeys.For(c.Key), adminapi.RestoreKeysRequest{Before: before})
+		return done.Restored, err
+	}
+	body := map[string]any{"key_id": c.Key, "before": before}
+	for query := (url.Values{"limit": {"200"}}); ; {
+		var page operator.Page[struct{}]
+		if err := client.Do(ctx, publicRestoreKeys, query, body, &page); err != nil {
+			return restored, fmt.Errorf("after %d keys: %w", restored, err)
+		}
+		if restored += len(page.Data); page.NextCursor == nil {
+			return restored, nil
+		}
+		query.Set("cursor", *page.NextCursor)
+	}
 }
