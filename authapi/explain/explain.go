@@ -111,7 +111,7 @@ type Quota struct {
 	InDoubt int64   `json:"in_doubt"`
 	Doubts  []Doubt `json:"doubts"`
 	// Refusing is why the next request is refused: "used_up", "in_debt", "cost_above_limit", "nodes_silent" or "no_room". It is ""
-	// if the request passes.
+	// if the request passes, and "no_leader" if it may be refused.
 	Refusing string `json:"refusing"`
 }
 
@@ -120,6 +120,9 @@ const Silent = "nodes_silent"
 
 // NoRoom is the value of Refusing if the limit has just been refused because too many quotas or rates are in use.
 const NoRoom = "no_room"
+
+// NoLeader is the value of Quota.Refusing if units are left, but the node knows no leader, so it may be unable to spend them.
+const NoLeader = "no_leader"
 
 // Doubt is an allowance or a share whose node has not reported how much of it was spent. Its units cannot be spent.
 type Doubt struct {

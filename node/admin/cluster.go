@@ -44,7 +44,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	} else {
 		s.Term, s.CommitIndex = k.Term(), k.CommitIndex()
 		if s.Leader == "" {
-			s.Problems = append(s.Problems, "no leader is known: writes wait, and windows end without new ones being opened")
+			s.Problems = append(s.Problems, a.noLeaderProblem())
 		}
 	}
 	infos, err := a.fsm.Nodes()
@@ -191,4 +191,12 @@ func returnsAt(rosters []state.Roster, node string) (from int64) {
 func unixMillis(ms int64) *time.Time {
 	t := time.UnixMilli(ms).UTC()
 	return &t
+}
+
+// noLeaderProblem says what this node does without a leader.
+func (a *Server) noLeaderProblem() string {
+	if a.cfg.OnFailure == "serve" {
+		return "no leader is known: writes wait, and each node serves only its part of each quota"
+	}
+	return "no leader is known: writes wait, and windows end without new ones being opened"
 }

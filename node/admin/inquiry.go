@@ -80,7 +80,9 @@ func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) [
 	list, names, account := []explain.Limit{}, a.membership.NodeNames(), a.rates.Account()
 	for i, b := range s.Buckets {
 		if b.Rule.Window != 0 {
-			l := summary(explainBucket(b, i, answers, account, names))
+			p := explainBucket(b, i, answers, account, names)
+			a.noteNoLeader(&p)
+			l := summary(p)
 			l.Cost = b.NextCost()
 			list = append(list, l)
 		}

@@ -90,6 +90,7 @@ func (a *Server) explainLimits(r *http.Request, q adminapi.LimitsQuery) (adminap
 	names, account := a.membership.NodeNames(), a.inquiry.rates.Account()
 	for i, b := range s.Buckets {
 		p := explainBucket(b, i, answers, account, names)
+		a.inquiry.noteNoLeader(&p)
 		if s.Rejected {
 			p.NextPass = nil
 		}

@@ -98,6 +98,13 @@ func noteNoRoom(p *adminapi.PolicyExplained, now time.Time) {
 	}
 }
 
+// noteNoLeader withdraws the promise that a request passes a quota. Without a leader, a node can spend only a part of what is left.
+func (a *Inquiry) noteNoLeader(p *adminapi.PolicyExplained) {
+	if p.Quota != nil && p.Quota.Refusing == "" && !a.membership.KnowsLeader() {
+		p.Quota.Refusing, p.NextPass = explain.NoLeader, nil
+	}
+}
+
 var errQuotaNotFound = web.NewAdminProblem(http.StatusNotFound, "not_found",
 	"this bucket has the window of a quota, but no node knows a quota by this name, so nothing was reset: "+
 		"name the client instead, or try again after its next request")

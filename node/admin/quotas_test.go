@@ -229,3 +229,24 @@ func TestQuota_ResetByName(t *testing.T) {
 	}
 	c.want(m, 0, 1000, 0)
 }
+
+func TestQuota_ServingWithoutALeader(t *testing.T) {
+	t.Parallel()
+	c := newCustomer(t, 3, func(cfg *node.Config) { cfg.OnFailure = "serve" })
+	m := c.Members[0]
+	c.spend(m, 1, 200)
+	c.Stop(1)
+	c.Stop(2)
+	nodetest.WaitFor(t, "the status without a leader", func() error {
+		s, err := nodetest.ClusterStatus(m)
+		if err != nil || !slices.Contains(s.Problems, "no leader is known: writes wait, and each node serves only its part of each quota") {
+			return fmt.Errorf("%q, %v", s.Problems, err)
+		}
+		return nil
+	})
+	var why explain.Answer
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(m)+"/why", "", explain.Question{Subject: "cus_1"}, &why, 200)
+	if l := why.Limits; len(l) != 1 || l[0].NextPass != nil || l[0].Quota.Refusing != explain.NoLeader {
+		t.Errorf("got %+v, want a quota that promises nothing", l)
+	}
+}

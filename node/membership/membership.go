@@ -232,6 +232,9 @@ func (ms *Membership) AskPatiently(ctx context.Context, m datadir.Member) (h Mem
 	return h
 }
 
+// KnowsLeader reports whether this node knows a leader.
+func (ms *Membership) KnowsLeader() bool { return ms.replica.LeaderID() != "" }
+
 // NodeNames returns the names of all known nodes by id.
 func (ms *Membership) NodeNames() map[string]string {
 	names := map[string]string{ms.self: ms.cfg.Name}

@@ -200,6 +200,7 @@ function verdict(e, wait) {
     if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
     if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
+    if (worst.quota?.refusing === 'no_leader') return [`The limit “${worst.policy}” has units left, but may refuse requests until the cluster has a leader.`, 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
     return [worst.limit ? `The limit “${worst.policy}” lets nothing pass now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];

@@ -199,6 +199,8 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			}
 		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
 			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
+		case p.Quota != nil && p.Quota.Refusing == explain.NoLeader:
+			fmt.Fprintln(w, noLeaderText)
 		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:
 			fmt.Fprintln(w, "units are left, but a node had no room to count this quota")
 		case p.Hold > 0:

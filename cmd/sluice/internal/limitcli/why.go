@@ -67,6 +67,8 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	return shell.WriteRows(w, rows)
 }
 
+const noLeaderText = "no leader is known: a node that has spent its part refuses requests"
+
 // outlook says what a limit will do with the next request.
 func outlook(a *explain.Answer, l *explain.Limit) string {
 	switch {
@@ -78,6 +80,8 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 		return "refused because " + l.Rate.Detail
 	case l.Quota != nil && l.Quota.Refusing == explain.Silent:
 		return "nodes that do not answer hold the last units"
+	case l.Quota != nil && l.Quota.Refusing == explain.NoLeader:
+		return noLeaderText
 	case l.Quota != nil && l.Quota.Refusing == explain.NoRoom:
 		return l.Reason
 	case passesNow(a, l) && mayBeRefused(a):
