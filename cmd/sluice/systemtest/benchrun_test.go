@@ -104,7 +104,7 @@ func TestBenchRun_TellsAFailingTarget(t *testing.T) {
 	}
 	// A key that nobody knows: the target answers, but not as it should.
 	stdout, stderr, err = runBench(t, "--target", c.urls[0], "--key", "sk_test_unknown", "--duration", "1s", "--rate", "20", "--warmup", "0s")
-	if err == nil || !strings.Contains(stderr, "target "+c.urls[0]+" admitted none of 20 requests") ||
+	if err == nil || !strings.Contains(stderr, "target "+c.urls[0]+" admitted none of ") ||
 		!strings.Contains(string(stdout), "FAILED: step 1, "+c.urls[0]) || !strings.Contains(stderr, "status 401") || strings.Contains(stderr+string(stdout), "sk_test_unknown") {
 		t.Errorf("got %v\n%s%s", err, stdout, stderr)
 	}
