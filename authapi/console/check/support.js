@@ -78,6 +78,9 @@ export function supportSteps(walk) {
       await support.change('Add override', { Limit: '100', Expires: '2099-01-05T09:00' });
       await support.row('Quotas', '80 of 100').waitFor();
       await support.change('Set plan', { Plan: 'pro' });
+      await support.row('Quotas', '4,980 of 5,000').waitFor(); // the plan has outgrown the override
+      await support.change('Add override', { Limit: '6000' });
+      await support.row('Quotas', '5,980 of 6,000').waitFor();
       await until('a refusal by the balance', async () => (await call('GET', 'auth/verify', key.key)).code === 'insufficient_balance');
       await support.change('New balance', { Policy: 'credits' }, 'Create');
       await support.change('Grant: credits', { Amount: '500', Reference: 'ticket-7' });
