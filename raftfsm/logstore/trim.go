@@ -11,6 +11,9 @@ import (
 // the running transaction, and each dropped entry costs the read of a page, possibly from disk.
 const trimStep = 4 << 20
 
+// entryCost is added to the size of each entry, so that a step of small entries is short too.
+const entryCost = 1 << 10
+
 // DeleteRange removes the entries from min to max, inclusive. The range must be at the beginning or the end of the log. The
 // end, or the whole log, is removed in one transaction, because a crash in between would leave a gap. The beginning is removed
 // in steps, so that appends can run in between.
@@ -43,7 +46,9 @@ func deleteRange(tx *bbolt.Tx, min, max uint64, step int) (more bool, err error)
 		if step <= 0 {
 			return true, nil
 		}
-		step -= len(key) + len(value)
+		step -= len(key) + len(value) + entryCost
+		// Emptied pages stay until the commit. A search from the range's beginning would walk through all of them each time.
+		min = binary.BigEndian.Uint64(key)
 		if err := cursor.Delete(); err != nil {
 			return false, err
 		}
