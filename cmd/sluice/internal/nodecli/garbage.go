@@ -15,23 +15,27 @@ const (
 	goGCPercent    = 100
 )
 
-// gcPercent returns the GOGC that allows usualGarbage on top of a live heap of this size, as far as its bounds permit.
-func gcPercent(live uint64) int {
-	return int(min(max(100*usualGarbage/max(live, 1), leastGCPercent), goGCPercent))
+// gcPercent returns the GOGC for a live heap, of which a collection must scan some bytes. memory is what the process may use.
+//
+// Quotas are full of pointers, and make each collection costly. So a heap with much to scan may have more than usualGarbage.
+func gcPercent(live, scanned, memory uint64) int {
+	garbage := max(usualGarbage, min(2*scanned, memory/8))
+	return int(min(max(100*garbage/max(live, 1), leastGCPercent), goGCPercent))
 }
 
 // boundGarbage adjusts GOGC after each collection, for as long as the process runs. It does nothing if the operator has set GOGC.
-func boundGarbage() {
+func boundGarbage(memory uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	if percent := gcPercent(live[0].Value.Uint64()); percent != gcPercentNow() { // setting it stops all goroutines for a moment
+	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
+	metrics.Read(heap)
+	percent := gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64(), memory)
+	if percent != gcPercentNow() { // setting it stops all goroutines for a moment
 		debug.SetGCPercent(percent)
 	}
 	// The next collection finds this object unreachable. It is too large to share its memory with others.
-	runtime.AddCleanup(new([32]byte), func(struct{}) { boundGarbage() }, struct{}{})
+	runtime.AddCleanup(new([32]byte), func(struct{}) { boundGarbage(memory) }, struct{}{})
 }
 
 func gcPercentNow() int {

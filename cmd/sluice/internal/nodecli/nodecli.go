@@ -54,7 +54,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	if limit, set := password.LimitMemory(); set {
 		log.Info("memory is limited by the process's control group", "go_memory_limit", limit)
 	}
-	boundGarbage()
+	boundGarbage(uint64(password.AvailableMemory()))
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(libraryLog{log})
 
