@@ -167,6 +167,9 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 			for data := quota.Encode(s); q.node.Pending() && ctx.Err() == nil; {
 				propose(ctx, data)
 			}
+			if underLoad(s) {
+				time.Sleep(min(q.node.CommitTime()/2, syncPause))
+			}
 			wake = nil
 		case !q.node.Idle():
 			timer.Reset(untilMultiple(allowance.TidyEvery))
@@ -181,6 +184,19 @@ func (q *QuotaLog) Sync(ctx context.Context, propose func(ctx context.Context, s
 		case <-ctx.Done():
 		}
 	}
+}
+
+// underLoad reports whether several requests have waited for a Sync that had room for many more. The node then pauses, so that the
+// next requests of these clients share a Sync with those that wait already. Each Sync costs every node a write to its disk.
+func underLoad(s *quota.Sync) bool {
+	const several = 4
+	draws := 0
+	for i := range s.Items {
+		if s.Items[i].Need > 0 {
+			draws++
+		}
+	}
+	return draws >= several && len(s.Items) < quota.MaxItems/2
 }
 
 // Recount asks all nodes to report what they have spent of their allowances, and waits until this node has applied their
