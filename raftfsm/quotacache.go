@@ -30,7 +30,7 @@ func readByDraws[K string | []byte](key K) bool {
 		return false
 	}
 	if record.KindOf(key) == record.Quota {
-		return key[1] == quota.RecordPrefix || key[1] == quota.BookPrefix || key[1] == quota.TenantPrefix
+		return key[1] == quota.RecordPrefix || key[1] == quota.BookPrefix || key[1] == quota.TenantPrefix || key[1] == quota.OffersPrefix
 	}
 	return record.KindOf(key) == record.Node || record.KindOf(key) == record.Storage || string(key) == string(record.AtHorizon)
 }

@@ -22,6 +22,9 @@ func (f *FSM) tellQuotas(changes map[string][]byte) error {
 	var list []quota.Change
 	for key, value := range changes {
 		if record.KindOf(key) == record.Quota {
+			if list == nil {
+				list = make([]quota.Change, 0, len(changes))
+			}
 			list = append(list, quota.Change{Key: []byte(key[1:]), Value: value})
 		}
 	}

@@ -111,7 +111,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 	n.sentAt.Store(rule.Forever)
 	n.tidiedAt, n.tenants.byID = t.Mono, map[tenantID]*tenant{}
 	n.tenants.refusedAt = map[rule.Tenant]int64{}
-	var refunds []*fileRecord
+	var refunds []fileRecord
 	for _, page := range c.File.Pages {
 		for _, s := range page.fileRecords() {
 			if id := s.quota(); id.IsZero() {
@@ -120,7 +120,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 				refunds = append(refunds, s)
 			} else {
 				n.shardOf(id).add(&entry{
-					id: id, tenant: n.tenants.join(t, 0, id), fileRecord: s, carry: s.get(wordCarry), record: noRecord, limit: -1, usedAt: t.Mono,
+					id: id, tenant: n.tenants.join(t, 0, id), fileRecord: s, carry: s.get(wordCarry), limit: -1, usedAt: t.Mono,
 				})
 			}
 		}
@@ -136,9 +136,6 @@ func NewNode(t rule.Instant, c Config) *Node {
 	}
 	return n
 }
-
-// noRecord is the value of entry.record until the record has been read.
-var noRecord = new(quota.Record)
 
 // Close makes all later requests Undecided. After it has returned, the node no longer touches its file.
 func (n *Node) Close() {
@@ -175,11 +172,8 @@ func (n *Node) refresh(t rule.Instant, e *entry) bool {
 		return true
 	}
 	epoch := n.epoch.Load()
-	r, err := lookUp[quota.Record](n, quota.RecordKey(e.id))
-	if err == nil {
-		n.follow(t, e, r, epoch)
-	}
-	return err == nil
+	value, err := n.Read(quota.RecordKey(e.id))
+	return err == nil && n.follow(t, e, value, epoch) == nil
 }
 
 // obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil, an outcome and a reason.
@@ -190,9 +184,9 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		return nil, rule.Undecided, rule.ReasonClosed
 	case e == nil:
 		epoch := n.epoch.Load()
-		r, err := lookUp[quota.Record](n, quota.RecordKey(c.Quota))
+		value, err := n.Read(quota.RecordKey(c.Quota))
 		var records int64
-		if err == nil && r.Since == 0 {
+		if err == nil && value == nil {
 			records, err = n.tenantRecords(c.Quota)
 		}
 		if err != nil {
@@ -203,12 +197,14 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 			return nil, rule.Refused, rule.ReasonRoom
 		}
 		n.makeRoom(t, sh)
-		e = &entry{id: c.Quota, record: noRecord}
-		if outcome, reason := n.admit(t, e, c.Tenant, r.Since == 0, admitted); reason != 0 {
+		e = &entry{id: c.Quota}
+		if outcome, reason := n.admit(t, e, c.Tenant, value == nil, admitted); reason != 0 {
 			return nil, outcome, reason
 		}
 		sh.add(e)
-		n.follow(t, e, r, epoch)
+		if n.follow(t, e, value, epoch) != nil {
+			return nil, rule.Undecided, rule.ReasonClosed
+		}
 	case e.limit < 0 && c.Tenant != 0:
 		n.tenants.claim(t, e, c.Tenant)
 	}

@@ -12,13 +12,13 @@ type entry struct {
 	id         quota.ID
 	bucket     rule.BucketID
 	tenant     *tenant
-	fileRecord *fileRecord
+	fileRecord fileRecord
 	index      int // in shard.all
 	terms
 
 	// The node's copy of the replicated state.
-	epoch       uint64          // Node.epoch when the record was read
-	record      *quota.Record   // never nil, and never changed
+	epoch       uint64          // Node.epoch when the record was read; 0 before that
+	record      quota.Record    // only follow changes it
 	caughtUp    bool            // the record was read after the process had applied its first Sync
 	mine        quota.Allowance // this node's allowance in the record; zero if there is none
 	used, load  int64           // of the record's window; used includes its holds
@@ -73,24 +73,32 @@ func (e *entry) dirty() bool {
 }
 
 // follow updates the entry from a new version of the record. epoch is Node.epoch from before the record was read.
-func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
-	book, old := n.book.Load(), e.record
+func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) error {
+	book, r := n.book.Load(), &e.record
+	isNew, oldSince, oldShort := e.epoch == 0, r.Since, r.Short
+	if err := quota.DecodeInto(r, value); err != nil {
+		e.epoch = 0
+		return err
+	}
+	if r.Label != nil { // no decision needs the names, and each would be another object for the garbage collector
+		r.Label.Policy.Name, r.Label.Subject = "", rule.Subject{}
+	}
 	window := r.Tally(e.id, book, n.Off)
-	e.epoch, e.record, e.used, e.load = epoch, r, window.Used()+window.Held, window.Load()
+	e.epoch, e.used, e.load = epoch, window.Used()+window.Held, window.Load()
 	e.setCycle(r.Cycle)
 	if e.limit < 0 {
 		e.limit = r.Limit
 	}
 	holder := n.holder.Load()
 	if holder == 0 {
-		return
+		return nil
 	}
 	var mine quota.Allowance
 	if a := r.AllowanceOf(holder); a != nil {
 		mine = *a
 	}
 	// A reset drops the carry, but not while a new process replays the log: that reset may be older than the carry in the file.
-	if e.caughtUp && old.Since != 0 && r.Since != old.Since && r.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) {
+	if e.caughtUp && oldSince != 0 && r.Since != oldSince && r.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
 		e.addLate(e.parts().At(book.Time), carry)
@@ -114,10 +122,11 @@ func (n *Node) follow(t rule.Instant, e *entry, r *quota.Record, epoch uint64) {
 		e.ceiling = mine.Spent + mine.Out
 	}
 	// A new entry has seen no Short yet. One from before its allowance does not concern it.
-	if r.Short > old.Short && mine.ID != 0 && (old != noRecord || r.Short > mine.ID) && !n.Off.Lacks(quota.ReturnWhenShort) {
+	if r.Short > oldShort && mine.ID != 0 && (!isNew || r.Short > mine.ID) && !n.Off.Lacks(quota.ReturnWhenShort) {
 		e.tightUntil = t.Mono + tightFor
 	}
 	n.moveRefunds(e)
+	return nil
 }
 
 // replaceAllowance switches the entry to the allowance a, which may be zero. If the file has totals for a, as after a restart,

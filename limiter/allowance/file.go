@@ -29,11 +29,11 @@ func NewPage(records int) Page {
 	return Page{make([]uint64, records*RecordWords), make([]uint64, records)}
 }
 
-func (p Page) fileRecord(i int) *fileRecord {
-	return &fileRecord{(*[RecordWords]uint64)(p.Words[i*RecordWords:]), (*checksum.Word)(&p.Checks[i])}
+func (p Page) fileRecord(i int) fileRecord {
+	return fileRecord{(*[RecordWords]uint64)(p.Words[i*RecordWords:]), (*checksum.Word)(&p.Checks[i])}
 }
 
-func (p Page) fileRecords() (records []*fileRecord) {
+func (p Page) fileRecords() (records []fileRecord) {
 	for i := range p.Checks {
 		records = append(records, p.fileRecord(i))
 	}
@@ -79,16 +79,16 @@ const (
 	wordCarry      = 7
 )
 
-func (s *fileRecord) get(word int) int64 { return int64(s.words[word]) }
+func (s fileRecord) get(word int) int64 { return int64(s.words[word]) }
 
-func (s *fileRecord) set(word int, value int64) {
+func (s fileRecord) set(word int, value int64) {
 	if old := s.words[word]; old != uint64(value) {
 		s.check.Change(word, old, uint64(value), func() { atomic.StoreUint64(&s.words[word], uint64(value)) })
 	}
 }
 
 // quota returns the ID of the file record's quota. It is zero if the file record is free.
-func (s *fileRecord) quota() (id quota.ID) {
+func (s fileRecord) quota() (id quota.ID) {
 	for i := range wordInUse + 1 {
 		binary.LittleEndian.PutUint64(id[8*i:], s.words[i])
 	}
@@ -96,7 +96,7 @@ func (s *fileRecord) quota() (id quota.ID) {
 }
 
 // assign gives a free file record to a quota, with the counts in words. The last word of the ID comes last, and marks the file record as used.
-func (s *fileRecord) assign(id quota.ID, words [RecordWords]uint64) {
+func (s fileRecord) assign(id quota.ID, words [RecordWords]uint64) {
 	for i := wordInUse + 1; i < RecordWords; i++ {
 		s.set(i, int64(words[i]))
 	}

@@ -66,7 +66,7 @@ func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 		if b.ID.Incarnation != n.Incarnation && n.Off.Lacks(quota.ShareSurvivesRestart) {
 			continue
 		}
-		if (withSent || !b.sent) && b.Part >= e.parts().First(last) && !b.Precedes(e.record) {
+		if (withSent || !b.sent) && b.Part >= e.parts().First(last) && !b.Precedes(&e.record) {
 			units += b.Units
 		}
 	}

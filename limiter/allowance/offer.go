@@ -74,7 +74,7 @@ func (n *Node) takeOffer(t rule.Instant, id quota.ID) (ok bool) {
 	if sh.closed || sh.byID[id] != nil {
 		return !sh.closed
 	}
-	e := &entry{id: id, record: noRecord, limit: -1, usedAt: t.Mono}
+	e := &entry{id: id, limit: -1, usedAt: t.Mono}
 	if _, reason := n.admit(t, e, 0, false, true); reason != 0 {
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 // refund is a refund that waits, because the node has no allowance, or has an unreported refund for another part. It has its own file record
 // in the file, so it survives the process.
 type refund struct {
-	*fileRecord
+	fileRecord
 	inFile bool // false if the file could not grow
 }
 
@@ -88,7 +88,7 @@ func (n *Node) moveRefunds(e *entry) {
 }
 
 // loadRefund gives a refund from the file to its entry, unless the previous process had already moved it.
-func (n *Node) loadRefund(s *fileRecord) {
+func (n *Node) loadRefund(s fileRecord) {
 	r, moved := refund{s, true}, s.get(wordMoved)
 	e := n.shardOf(s.quota()).byID[s.quota()]
 	if e == nil || r.units().Units == 0 || moved != 0 && e.fileRecord.get(wordRefunded) >= moved {

@@ -364,10 +364,10 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	}
 	e.noteBilling(c)
 	if book := n.book.Load(); e.record.Since == 0 && book.Upgrading() || e.record.Outdated(book) {
-		copied, r := *e, *e.record
+		e = new(*e)
+		r := &e.record
 		r.Spent, r.Allowances, r.Losses = slices.Clone(r.Spent), slices.Clone(r.Allowances), slices.Clone(r.Losses)
 		r.Preview(n.Read, *book, &quota.Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
-		e, copied.record = &copied, &r
 	}
 	w := n.view(e, limit, t.Millis)
 	if w.Used()+c.Cost > limit {
@@ -393,5 +393,5 @@ func (n *Node) inspect(t rule.Instant, sh *shard, id quota.ID) *entry {
 	if err != nil {
 		return nil
 	}
-	return &entry{id: id, record: r, terms: terms{cycle: r.Cycle}}
+	return &entry{id: id, record: *r, terms: terms{cycle: r.Cycle}}
 }

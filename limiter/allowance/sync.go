@@ -200,11 +200,10 @@ func (n *Node) changed(t rule.Instant, id quota.ID, value []byte) error {
 	if e == nil || sh.closed {
 		return nil
 	}
-	r, err := quota.Decode[quota.Record](value)
-	if err != nil {
+	if err := n.follow(t, e, value, n.epoch.Load()); err != nil {
 		return err
 	}
-	if n.follow(t, e, r, n.epoch.Load()); !e.sent {
+	if !e.sent {
 		n.serve(t, e, false)
 		n.review(t, sh, e)
 	}

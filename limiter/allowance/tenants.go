@@ -40,7 +40,7 @@ type tenants struct {
 
 	mu      sync.Mutex
 	byID    map[tenantID]*tenant
-	free    []*fileRecord
+	free    []fileRecord
 	turns   [priorities][]*tenant // the tenants with queued entries; each gets one item in turn
 	removed int                   // the entries that were removed while they were queued, since the last dropRemoved
 	// refusedAt says when an account last lacked room, in monotonic nanoseconds.
@@ -155,12 +155,12 @@ func (n *Node) admit(t rule.Instant, e *entry, account rule.Tenant, isNew, admit
 }
 
 // takeFileRecord returns a free file record, and grows the file if there is none. The caller holds tenants.mu.
-func (n *Node) takeFileRecord() (s *fileRecord, err error) {
+func (n *Node) takeFileRecord() (s fileRecord, err error) {
 	ts := &n.tenants
 	if len(ts.free) == 0 {
 		page, err := n.File.Grow()
 		if err != nil {
-			return nil, err
+			return s, err
 		}
 		ts.free = page.fileRecords()
 	}

@@ -48,17 +48,24 @@ func Encode(v any) []byte {
 // Decode reads what Encode wrote. If value is nil, it returns the zero T. The result shares no memory with value.
 func Decode[T any](value []byte) (*T, error) {
 	v := new(T)
-	if value == nil || decodeListed(value, v) {
-		return v, nil
-	}
-	*v = *new(T)
-	if err := decoder.Unmarshal(value, v); err != nil {
-		return v, fmt.Errorf("decode %T: %w", v, err)
-	}
-	return v, nil
+	return v, DecodeInto(v, value)
 }
 
-// decodeListed decodes into the zero value that v points to. If it returns false, the library must decide what the bytes mean.
+// DecodeInto is like Decode, but overwrites v. It reuses the memory of v's lists and pointers, so nothing else may refer to that.
+func DecodeInto[T any](v *T, value []byte) error {
+	if value != nil && decodeListed(value, v) {
+		return nil
+	}
+	if *v = *new(T); value == nil {
+		return nil
+	}
+	if err := decoder.Unmarshal(value, v); err != nil {
+		return fmt.Errorf("decode %T: %w", v, err)
+	}
+	return nil
+}
+
+// decodeListed overwrites the value that v points to. If it returns false, the library must decide what the bytes mean.
 func decodeListed(value []byte, v any) bool {
 	c := coder{data: value}
 	return c.value(v) && !c.failed && len(c.data) == 0
@@ -174,8 +181,24 @@ func (c *coder) field(number byte, written presence) bool {
 	return true
 }
 
+// follows is like field, but a reader also sets *v to zero if the field is missing.
+func follows[T any](c *coder, number byte, v *T, written presence) bool {
+	if c.field(number, written) {
+		return true
+	}
+	if !c.writing {
+		*v = *new(T)
+	}
+	return false
+}
+
+// nonzero begins a struct that is written unless it is zero. It reports whether the value must follow.
+func nonzero[T comparable](c *coder, number byte, v *T) bool {
+	return follows(c, number, v, presence(c.writing && *v != *new(T)))
+}
+
 func (c *coder) uint(number byte, v *uint64, p presence) {
-	if c.field(number, p || *v != 0) {
+	if follows(c, number, v, p || *v != 0) {
 		c.unsigned(v)
 	}
 }
@@ -189,7 +212,7 @@ func (c *coder) unsigned(v *uint64) {
 }
 
 func (c *coder) int(number byte, v *int64, p presence) {
-	if c.field(number, p || *v != 0) {
+	if follows(c, number, v, p || *v != 0) {
 		c.signed(v)
 	}
 }
@@ -214,7 +237,7 @@ func (c *coder) signed(v *int64) {
 // flag is a bool that is written only if it is true.
 func (c *coder) flag(number byte, v *bool) {
 	switch {
-	case !c.field(number, presence(*v)):
+	case !follows(c, number, v, presence(*v)):
 	case c.writing:
 		c.data = append(c.data, cborTrue)
 	case bytes.Equal(c.take(1), []byte{cborTrue}):
@@ -226,12 +249,14 @@ func (c *coder) flag(number byte, v *bool) {
 
 func (c *coder) text(number byte, v *string, p presence) {
 	switch {
-	case !c.field(number, p || *v != ""):
+	case !follows(c, number, v, p || *v != ""):
 	case c.writing:
 		c.data = append(appendHead(c.data, cborText, uint64(len(*v))), *v...)
 	default:
-		if *v = string(c.take(c.readHead(cborText))); !utf8.ValidString(*v) {
+		if text := c.take(c.readHead(cborText)); !utf8.Valid(text) {
 			c.fail()
+		} else if *v != string(text) {
+			*v = string(text)
 		}
 	}
 }
@@ -240,6 +265,7 @@ func (c *coder) text(number byte, v *string, p presence) {
 func (c *coder) id(number byte, v []byte) {
 	switch size := uint64(len(v)); {
 	case !c.field(number, always):
+		clear(v)
 	case c.writing:
 		c.data = append(appendHead(c.data, cborBytes, size), v...)
 	case c.readHead(cborBytes) == size:
@@ -252,14 +278,17 @@ func (c *coder) id(number byte, v []byte) {
 // elements begins a list that is written unless it is empty. It returns how many elements must follow.
 func elements[T any](c *coder, number byte, v *[]T) int {
 	switch {
-	case !c.field(number, len(*v) > 0):
+	case !follows(c, number, v, len(*v) > 0):
 	case c.writing:
 		c.data = appendHead(c.data, cborArray, uint64(len(*v)))
 	default:
-		if n := c.readHead(cborArray); n <= uint64(min(len(c.data), MaxItems)) {
-			*v = make([]T, n)
-		} else {
+		switch n := c.readHead(cborArray); {
+		case n > uint64(min(len(c.data), MaxItems)):
 			c.fail()
+		case *v == nil || n > uint64(cap(*v)):
+			*v = make([]T, n)
+		default:
+			*v = (*v)[:n]
 		}
 	}
 	return len(*v)
@@ -267,7 +296,7 @@ func elements[T any](c *coder, number byte, v *[]T) int {
 
 // pointer begins a field that is written unless it is nil. It reports whether the value must follow.
 func pointer[T any](c *coder, number byte, v **T) bool {
-	if c.field(number, *v != nil) && !c.writing {
+	if follows(c, number, v, *v != nil) && *v == nil {
 		*v = new(T)
 	}
 	return *v != nil

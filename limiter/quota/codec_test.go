@@ -55,6 +55,8 @@ func checkDecoding(t *testing.T, like any, data []byte) bool {
 	t.Helper()
 	kind := reflect.TypeOf(like).Elem()
 	got, want := reflect.New(kind).Interface(), reflect.New(kind).Interface()
+	seed := uint64(len(data))
+	randomize(reflect.ValueOf(got).Elem(), rand.New(rand.NewPCG(seed, 3)), float64(seed%3)/2) // nothing of this may remain
 	if !decodeListed(data, got) {
 		return false
 	}
@@ -98,4 +100,20 @@ func FuzzCodec(f *testing.F) {
 			checkDecoding(t, v, data)
 		}
 	})
+}
+
+func TestDecodeInto_ReusesTheRecord(t *testing.T) {
+	r := &Record{Since: 1, Spent: []int64{5}, Allowances: make([]Allowance, 3), Label: &Label{Plan: "pro"}, Balance: new(Balance)}
+	value := Encode(r)
+	allocations := testing.AllocsPerRun(10, func() {
+		if err := DecodeInto(r, value); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("got %v allocations", allocations)
+	}
+	if err := DecodeInto(r, nil); err != nil || !reflect.DeepEqual(r, new(Record)) {
+		t.Errorf("a deleted record is decoded as %+v, %v", r, err)
+	}
 }

@@ -74,13 +74,13 @@ func (c *coder) record(v *Record) {
 	for i := range elements(c, 10, &v.Losses) {
 		c.loss(&v.Losses[i])
 	}
-	if c.field(11, always) { // the library omits a struct only if all its fields have omitempty
+	if follows(c, 11, &v.Period, always) { // the library omits a struct only if all its fields have omitempty
 		c.period(&v.Period)
 	}
-	if c.field(15, v.Adoption != Adoption{}) {
+	if nonzero(c, 15, &v.Adoption) {
 		c.adoption(&v.Adoption)
 	}
-	if c.field(55, v.Cycle != calendar.Cycle{}) {
+	if nonzero(c, 55, &v.Cycle) {
 		c.cycle(&v.Cycle)
 	}
 	if pointer(c, 56, &v.Label) {
@@ -89,7 +89,7 @@ func (c *coder) record(v *Record) {
 	for i := range elements(c, 57, &v.Notified) {
 		c.notified(&v.Notified[i])
 	}
-	if c.field(58, v.Imported != Units{}) {
+	if nonzero(c, 58, &v.Imported) {
 		c.units(&v.Imported)
 	}
 	c.flag(59, &v.NoticesDue)
@@ -126,7 +126,7 @@ func (c *coder) item(v *Item) {
 	c.id(1, v.Quota[:])
 	c.id(2, v.Bucket[:])
 	c.int(3, &v.Limit, omitZero)
-	if c.field(4, always) {
+	if follows(c, 4, &v.Dates, always) {
 		c.dates(&v.Dates)
 	}
 	c.uint(5, &v.Allowance, omitZero)
@@ -137,20 +137,20 @@ func (c *coder) item(v *Item) {
 	c.int(10, &v.Need, omitZero)
 	c.int(11, &v.Spare, omitZero)
 	c.flag(12, &v.Close)
-	if c.field(13, v.Rise != Units{}) {
+	if nonzero(c, 13, &v.Rise) {
 		c.units(&v.Rise)
 	}
-	if c.field(14, v.Late != Units{}) {
+	if nonzero(c, 14, &v.Late) {
 		c.units(&v.Late)
 	}
 	c.int(15, &v.RefundRise, omitZero)
-	if c.field(55, v.Cycle != calendar.Cycle{}) {
+	if nonzero(c, 55, &v.Cycle) {
 		c.cycle(&v.Cycle)
 	}
 	if pointer(c, 56, &v.Label) {
 		c.label(v.Label)
 	}
-	if c.field(57, v.Running != Units{}) {
+	if nonzero(c, 57, &v.Running) {
 		c.units(&v.Running)
 	}
 	if pointer(c, 75, &v.Refill) {
@@ -165,10 +165,10 @@ func (c *coder) item(v *Item) {
 
 func (c *coder) label(v *Label) {
 	defer c.end(c.begin())
-	if c.field(1, always) {
+	if follows(c, 1, &v.Policy, always) {
 		c.quotaPolicy(&v.Policy)
 	}
-	if c.field(2, always) {
+	if follows(c, 2, &v.Subject, always) {
 		c.subject(&v.Subject)
 	}
 	c.int(3, &v.Limit, omitZero)
@@ -181,7 +181,7 @@ func (c *coder) period(v *Period) {
 	c.int(1, &v.Limit, omitZero)
 	c.int(2, &v.Served, omitZero)
 	c.int(3, &v.InDoubt, omitZero)
-	if c.field(55, v.Cycle != calendar.Cycle{}) {
+	if nonzero(c, 55, &v.Cycle) {
 		c.cycle(&v.Cycle)
 	}
 	c.text(90, &v.Plan, omitZero)
@@ -204,7 +204,7 @@ func (c *coder) holder(v *Holder) {
 	c.int(75, (*int64)(&v.Lease), omitZero)
 	c.flag(76, &v.Lapsed)
 	c.uint(77, &v.LastLapse, omitZero)
-	if c.field(80, v.Booked != BookingID{}) {
+	if nonzero(c, 80, &v.Booked) {
 		c.bookingID(&v.Booked)
 	}
 	c.int(81, &v.BooksFrom, omitZero)
@@ -230,7 +230,7 @@ func (c *coder) allowance(v *Allowance) {
 	c.int(4, &v.Spent, omitZero)
 	c.int(5, &v.Refunded, omitZero)
 	c.int(6, &v.Out, omitZero)
-	if c.field(55, v.Running != Units{}) {
+	if nonzero(c, 55, &v.Running) {
 		c.units(&v.Running)
 	}
 	c.uint(75, &v.Era, omitZero)
@@ -284,15 +284,15 @@ func (c *coder) claim(v *balance.Claim) {
 
 func (c *coder) balance(v *Balance) {
 	defer c.end(c.begin())
-	if c.field(1, always) {
+	if follows(c, 1, &v.Name, always) {
 		c.balanceName(&v.Name)
 	}
 	c.int(2, &v.CreatedAt, omitZero)
 	c.uint(3, &v.First, omitZero)
-	if c.field(4, always) {
+	if follows(c, 4, &v.Account, always) {
 		c.account(&v.Account)
 	}
-	if c.field(5, v.Refill != Refill{}) {
+	if nonzero(c, 5, &v.Refill) {
 		c.refill(&v.Refill)
 	}
 	c.int(6, &v.RefilledUntil, omitZero)
@@ -301,7 +301,7 @@ func (c *coder) balance(v *Balance) {
 	if pointer(c, 9, &v.Restored) {
 		c.claim(v.Restored)
 	}
-	if c.field(90, v.Last != LastRefill{}) {
+	if nonzero(c, 90, &v.Last) {
 		c.lastRefill(&v.Last)
 	}
 	c.int(91, &v.Warned, omitZero)
@@ -324,7 +324,7 @@ func (c *coder) refillDates(v *RefillDates) {
 
 func (c *coder) booking(v *Booking) {
 	defer c.end(c.begin())
-	if c.field(1, always) {
+	if follows(c, 1, &v.ID, always) {
 		c.bookingID(&v.ID)
 	}
 	c.int(2, &v.Part, omitZero)
@@ -404,7 +404,7 @@ func (c *coder) grant(v *balance.Grant) {
 
 func (c *coder) lastRefill(v *LastRefill) {
 	defer c.end(c.begin())
-	if c.field(1, always) {
+	if follows(c, 1, &v.Refill, always) {
 		c.refill(&v.Refill)
 	}
 	c.id(2, v.Grant[:])

@@ -41,6 +41,12 @@ func (l *Label) Update(c *rule.Charge, at int64) {
 	l.Policy, l.Limit, l.At = *c.Terms.Policy, c.Rule.Limit, at
 }
 
+func (l *Label) clone() *Label {
+	c := *l
+	c.Policy.NotifyAt = slices.Clone(c.Policy.NotifyAt)
+	return &c
+}
+
 // Describes reports whether Update would change only the time. l may be nil.
 func (l *Label) Describes(c *rule.Charge) bool {
 	return l != nil && l.Limit == c.Rule.Limit && slices.Equal(l.Policy.NotifyAt, c.Terms.Policy.NotifyAt)
@@ -74,7 +80,7 @@ func (s *Rules) setLabel(id ID, r *Record, l *Label) {
 	if l == nil || old != nil && l.At < old.At && old.At < s.book.Time+maxPause {
 		return
 	}
-	if r.Label = l; old == nil && HasPeriods(id) && l.Subject.Organization != "" {
+	if r.Label = l.clone(); old == nil && HasPeriods(id) && l.Subject.Organization != "" {
 		key := append(IndexOf(l.Subject.Organization, l.Subject.Owner, l.Policy.Name), id[:]...)
 		s.store.Put(key, Encode(&Label{Policy: rule.QuotaPolicy{Name: l.Policy.Name}, Subject: l.Subject}))
 	}

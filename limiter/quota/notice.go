@@ -83,7 +83,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 				n.Limit, r.Notified = cmp.Or(limit, -1), r.Notified[max(len(r.Notified)+1-maxNotified, 0):]
 			}
 			r.Notified = append(r.Notified, n)
-			s.notices = append(s.notices, Notice{*r.Label, id, percent, spent, dates.Begin, dates.End})
+			s.notices = append(s.notices, Notice{*r.Label.clone(), id, percent, spent, dates.Begin, dates.End})
 		}
 	}
 }

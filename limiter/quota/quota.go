@@ -12,6 +12,7 @@ package quota
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"sluice/limiter/internal/rule"
 )
@@ -44,7 +45,7 @@ const (
 func BookKey() []byte { return []byte{BookPrefix} }
 
 // RecordKey returns the key of a quota's Record.
-func RecordKey(id ID) []byte { return append([]byte{RecordPrefix}, id[:]...) }
+func RecordKey(id ID) []byte { return slices.Concat([]byte{RecordPrefix}, id[:]) }
 
 // SubjectKey returns the key prefix of a subject's Records under one policy, for all windows and algorithms.
 func SubjectKey(id ID) []byte { return RecordKey(id)[:1+20] }

@@ -131,6 +131,7 @@ type Rules struct {
 	lows      []Low
 	offers    [][]byte // the IDs for listOffers, in the order of Book.Holders
 	written   int      // bytes of balances, slots, entries and holds; see maxWritten
+	spare     *Record  // that an item has finished with; readRecord reuses its memory
 }
 
 // Open begins a command. Only tests switch safeguards off.
@@ -161,6 +162,15 @@ func read[T any](s *Rules, key []byte) *T {
 	v, err := Decode[T](s.store.Get(key))
 	s.err = cmp.Or(s.err, err)
 	return v
+}
+
+func (s *Rules) readRecord(id ID) *Record {
+	r := s.spare
+	if s.spare = nil; r == nil {
+		r = new(Record)
+	}
+	s.err = cmp.Or(s.err, DecodeInto(r, s.store.Get(RecordKey(id))))
+	return r
 }
 
 // maxPause is the longest that the log's time waits for a leader's clock to catch up, in milliseconds.
@@ -221,7 +231,7 @@ func (s *Rules) Sync(node string, c *Sync) error {
 
 // begin reads or makes an item's record, and brings it up to date. The parameter at is as for touch.
 func (s *Rules) begin(at int64, it *Item) (*Record, Tally) {
-	id, r := it.Quota, read[Record](s, RecordKey(it.Quota))
+	id, r := it.Quota, s.readRecord(it.Quota)
 	if r.Since == 0 {
 		r.Since = s.book.next()
 		s.countRecords(id, 1)
@@ -292,6 +302,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		s.offer(r, it, left)
 	}
 	s.end(r, &t, it)
+	s.spare = r
 }
 
 // report counts the increase in an allowance's totals.

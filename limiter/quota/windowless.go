@@ -75,7 +75,7 @@ func (s *Rules) free(id ID, r *Record) int64 {
 
 // openWindowless reads a record, and brings it to the log's time. It makes a record for slots, and returns nil for a missing balance.
 func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
-	r := read[Record](s, RecordKey(id))
+	r := s.readRecord(id)
 	if r.Since == 0 {
 		if IsBalance(id) {
 			return nil
@@ -166,4 +166,5 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
 	}
 	s.saveWindowless(id, r)
+	s.spare = r
 }
