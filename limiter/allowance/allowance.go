@@ -205,7 +205,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		if n.follow(t, e, value, epoch) != nil {
 			return nil, rule.Undecided, rule.ReasonClosed
 		}
-	case e.limit < 0 && c.Tenant != 0:
+	case c.Tenant != 0 && e.tenant.id.account == 0:
 		n.tenants.claim(t, e, c.Tenant)
 	}
 	e.bucket, e.limit, e.usedAt, e.evicted = c.Bucket, c.Rule.Limit, t.Mono, false

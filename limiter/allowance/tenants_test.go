@@ -36,3 +36,17 @@ func TestTenants_OrganizationsOfAnAccountShareItsRoom(t *testing.T) {
 		t.Errorf("crowding a minute after the last refusal: %v", got)
 	}
 }
+
+func TestTenants_AnOfferCountsForTheAccountThatUsesIt(t *testing.T) {
+	const account = 7
+	c := newCrowd(t, 100_000, DefaultMaxAllowances)
+	c.round(200, 0) // the last customer comes to node 1
+	n := c.nodes[0]
+	r := &Request{Charge: rule.Charge{Quota: c.id(199), Tenant: account, Rule: c.rule, Cost: 1}}
+	if n.Hold(c.now, r, false) {
+		t.Fatal("the node has got no offer")
+	}
+	if owner := n.tenants.byID[tenantID{account: account}]; owner == nil || owner.entries.Load() != 1 {
+		t.Errorf("the account has %+v, want one entry", owner)
+	}
+}
