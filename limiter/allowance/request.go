@@ -206,7 +206,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 		}
 		return true, next
 	}
-	e.stopWaiting(r)
+	n.stopWaiting(t, sh, e, r)
 	if sh.closed || !n.refresh(t, e) {
 		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
 		return false, 0
@@ -222,9 +222,13 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	return false, 0
 }
 
-func (e *entry) stopWaiting(r *Request) {
+// stopWaiting takes a request out of its entry's queue. The others may need an item then, because they relied on its recall.
+func (n *Node) stopWaiting(t rule.Instant, sh *shard, e *entry, r *Request) {
 	e.waiters = slices.DeleteFunc(e.waiters, func(w *Request) bool { return w == r })
 	r.waiting = false
+	if len(e.waiters) > 0 && !sh.closed {
+		n.review(t, sh, e)
+	}
 }
 
 // Commit spends the units that an admitted request holds. Those of a balance or slots stay held until Settle. Commit reports
@@ -241,7 +245,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	e, ticket := r.entry, rule.TicketOf(&r.Charge)
 	r.entry = nil
 	if r.waiting {
-		e.stopWaiting(r)
+		n.stopWaiting(t, sh, e, r)
 	}
 	if e == nil || ticket.Charged == 0 || sh.closed {
 		return false
