@@ -115,6 +115,9 @@ func (s *Server) Serve(ln net.Listener) error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
 	err := errors.Join(s.acceptor.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	if err != nil {
+		s.edge.Stop() // fasthttp goes on serving the connections that it has not closed in time
+	}
 	s.gateway.CutRequests()
 	s.stop()
 	s.workers.Wait()

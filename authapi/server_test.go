@@ -1,11 +1,15 @@
 package authapi_test
 
 import (
+	"bufio"
 	"context"
+	"errors"
+	"io"
 	"net"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -73,6 +77,48 @@ func TestServer_ShutdownFinishesWhatIsInFlight(t *testing.T) {
 	if err := srv.Shutdown(context.Background()); err != nil {
 		t.Errorf("second Shutdown: %v", err)
 	}
+}
+
+// A node sends its last counts after Shutdown, so a later request would never be billed.
+func TestServer_ServesNothingAfterShutdownHasGivenUp(t *testing.T) {
+	t.Parallel()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	cfg, cluster, _, _ := apitest.NewConfig(nil)
+	srv, err := authapi.New(cfg)
+	must(err)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(err)
+	over, giveUp := context.WithCancel(t.Context())
+	giveUp()
+	down, served := make(chan error, 1), make(chan error, 1)
+	cluster.OnCatchUp = func() { down <- srv.Shutdown(over) } // during the first request
+	go func() { served <- srv.Serve(ln) }()
+	conn, err := net.Dial("tcp", ln.Addr().String())
+	must(err)
+	defer conn.Close()
+	must(conn.SetDeadline(time.Now().Add(apitest.Timeout)))
+	answers := bufio.NewReader(conn)
+	verify := func(header string) (status int, closes bool) {
+		_, err := io.WriteString(conn, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: api\r\n"+header+"\r\n")
+		must(err)
+		resp, err := http.ReadResponse(answers, nil)
+		must(err)
+		must(resp.Body.Close())
+		return resp.StatusCode, resp.Close
+	}
+	secret, _ := apitest.NewKey()
+	if status, _ := verify("X-API-Key: " + secret + "\r\n"); status != 401 || len(down) == 0 || !errors.Is(<-down, context.Canceled) {
+		t.Fatalf("the request in flight got %d, or Shutdown has not given up", status)
+	}
+	if status, closes := verify(""); status != 503 || !closes {
+		t.Errorf("the next request got %d, and the connection closes: %t; want 503 and true", status, closes)
+	}
+	must(<-served)
 }
 
 func TestServer_ServeAfterShutdownEnds(t *testing.T) {

@@ -94,6 +94,7 @@ type Edge struct {
 	browsers    *browser.Rules
 	clock       cluster.Clock
 	log         *slog.Logger
+	stopped     atomic.Bool
 
 	auth     authenticator
 	routing  atomic.Pointer[routing]

@@ -24,7 +24,12 @@ func (e *Edge) hasStarted() bool {
 	}
 }
 
-func (e *Edge) unavailable() bool { return e.cfg.Unavailable != nil && e.cfg.Unavailable() }
+// Stop refuses all further requests except health probes, and closes their connections.
+func (e *Edge) Stop() { e.stopped.Store(true) }
+
+func (e *Edge) unavailable() bool {
+	return e.stopped.Load() || e.cfg.Unavailable != nil && e.cfg.Unavailable()
+}
 
 // AwaitStart waits until the node begins to serve, for two seconds at most. If the node then refuses all requests, it returns
 // state.ErrUnavailable.
@@ -47,6 +52,7 @@ func (e *Edge) holdUntilStart(c *Call) error {
 		return nil
 	}
 	err := e.AwaitStart()
+	c.closeAfter = c.closeAfter || e.stopped.Load()
 	c.Now = e.clock()
 	c.use(e.routing.Load())
 	return err
