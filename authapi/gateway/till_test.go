@@ -4,19 +4,17 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/valyala/fasthttp"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -128,22 +126,21 @@ func (s *till) counted() bill {
 	}
 }
 
-// report returns the customer's usage. It needs no listener, so it works after stop.
-func (s *till) report(query string) (r usage.Report) {
-	var ctx fasthttp.RequestCtx
-	ctx.Init(new(fasthttp.Request), nil, nil)
-	ctx.Request.SetRequestURI(apitest.OrganizationsPath + "org_1/usage?by=owner&owner=acme" + query)
-	ctx.Request.Header.SetHost("a")
-	ctx.Request.Header.Set("X-API-Key", s.service)
-	s.Server.Handler()(&ctx)
-	if err := json.Unmarshal(ctx.Response.Body(), &r); err != nil || ctx.Response.StatusCode() != 200 {
-		s.T.Fatalf("usage: %s", ctx.Response.Body())
+// report returns the customer's usage under a policy, which may be "". It sends no request, so it works after stop.
+func (s *till) report(policy string) *usage.Report {
+	query := url.Values{"by": {"owner"}, "owner": {"acme"}}
+	if policy != "" {
+		query.Set("policy", policy)
+	}
+	r, _, err := s.Server.Usage().Report(s.T.Context(), usage.Request{Organization: "org_1", Query: query.Get, Has: query.Has})
+	if err != nil {
+		s.T.Fatalf("usage: %v", err)
 	}
 	return r
 }
 
 func (s *till) units(policy string) (units int64) {
-	for _, row := range s.report("&policy=" + policy).Data {
+	for _, row := range s.report(policy).Data {
 		units += int64(row.Units)
 	}
 	return units
