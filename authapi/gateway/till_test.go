@@ -126,11 +126,11 @@ func (s *till) counted() bill {
 	}
 }
 
-// report returns the customer's usage under a policy, which may be "". It sends no request, so it works after stop.
-func (s *till) report(policy string) *usage.Report {
-	query := url.Values{"by": {"owner"}, "owner": {"acme"}}
-	if policy != "" {
-		query.Set("policy", policy)
+// report returns the customer's usage. It sends no request, so it works after stop.
+func (s *till) report(filter string) *usage.Report {
+	query, err := url.ParseQuery("by=owner&owner=acme" + filter)
+	if err != nil {
+		s.T.Fatal(err)
 	}
 	r, _, err := s.Server.Usage().Report(s.T.Context(), usage.Request{Organization: "org_1", Query: query.Get, Has: query.Has})
 	if err != nil {
@@ -140,7 +140,7 @@ func (s *till) report(policy string) *usage.Report {
 }
 
 func (s *till) units(policy string) (units int64) {
-	for _, row := range s.report(policy).Data {
+	for _, row := range s.report("&policy=" + policy).Data {
 		units += int64(row.Units)
 	}
 	return units
