@@ -122,7 +122,7 @@ func (o *overdueMembers) ask(wait, life context.Context, id string, call func(co
 func (n *Node) pruneQuotas(ctx context.Context) {
 	p := quotas.Pruner{
 		View: n.fsm.View(), Propose: n.replica.Propose, Clock: n.opts.clock, Log: n.log.With("component", "limiter"),
-		Active:    func() bool { return n.replica.LeaderID() == n.data.NodeID && n.time.Confirmed() },
+		Leads: func() bool { return n.replica.LeaderID() == n.data.NodeID }, ClockConfirmed: n.time.Confirmed,
 		Retention: cmp.Or(n.cfg.Usage.Retention.D(), usage.DefaultRetention),
 		DeadAfter: n.cfg.Limits.DeadAfter.D(), MaxClockSkew: n.cfg.Limits.MaxClockSkew.D(),
 	}

@@ -105,3 +105,25 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 	s.buy("acme", verify, 30, 200)
 	s.buy("acme", verify, 3, 403)
 }
+
+// A single node has no peer that confirms its clock.
+func TestHold_ExpiresOnANodeThatHasJustStarted(t *testing.T) {
+	t.Parallel()
+	type object = map[string]any
+	s := &seller{t: t, Cluster: nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.Limits.Policies = []node.PolicyConfig{{Name: "credits", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}}
+	}))}
+	s.ada = nodetest.SignUp(t, s.Members[0], "ada")
+	nodetest.Exchange(t, "POST", nodetest.AdminURL(s.Members[0])+"/organizations/"+s.ada.Org+"/seller", "", object{"seller": true}, nil, 200)
+	id := s.post(0, "/balances", object{"policy": "credits", "owner": "acme"}, 201)
+	s.post(0, "/balances/"+id+"/grants", object{"amount": 1000, "reference": "pay_1"}, 201)
+	s.post(0, "/balances/"+id+"/holds", object{"amount": 800, "ttl_seconds": 1, "on_expiry": "charge"}, 201)
+	s.post(0, "/balances/"+id+"/holds", object{"amount": 50, "ttl_seconds": 600}, 201)
+	nodetest.WaitFor(t, "the first hold to expire", func() error {
+		if got := s.figures(0, id); got != "1000 = 800 spent + 50 held + 0 in doubt + 150, true" {
+			return fmt.Errorf("the node states %s", got)
+		}
+		return nil
+	})
+}

@@ -27,18 +27,20 @@ const (
 type Pruner struct {
 	View    *raftfsm.View
 	Propose func(context.Context, [16]byte, state.Command) (state.Result, error)
-	// Active reports whether this node is the leader, and the others have confirmed its clock.
-	Active    func() bool
-	Clock     func() time.Time
-	Retention time.Duration
-	Log       *slog.Logger
+	// Leads reports whether this node is the leader.
+	Leads func() bool
+	// ClockConfirmed reports whether Clock is reliable enough to delete records by age.
+	ClockConfirmed func() bool
+	Clock          func() time.Time
+	Retention      time.Duration
+	Log            *slog.Logger
 	// DeadAfter and MaxClockSkew are the settings with these names in [limits].
 	DeadAfter, MaxClockSkew time.Duration
 
 	sweptUntil int64 // no hold was due before this time at the last Sweep
 }
 
-// Run prunes slowly while the node is active, until ctx ends. It scans periods and records separately, because there can be many
+// Run prunes slowly while the node leads, until ctx ends. It scans periods and records separately, because there can be many
 // more periods than records.
 func (p *Pruner) Run(ctx context.Context) {
 	var scans sync.WaitGroup
@@ -55,7 +57,7 @@ func (p *Pruner) Run(ctx context.Context) {
 func (p *Pruner) passes(ctx context.Context, prefix byte, page func(context.Context, byte, []byte) ([]byte, error)) {
 	var from []byte
 	for pause := passPause; wait.Pause(ctx, pause); {
-		if pause = passPause; !p.Active() {
+		if pause = passPause; !p.Leads() || !p.ClockConfirmed() {
 			continue
 		}
 		next, err := page(ctx, prefix, from)

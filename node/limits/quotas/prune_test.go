@@ -86,7 +86,7 @@ func TestPruner_RecordsAndPeriodsDoNotWaitForEachOther(t *testing.T) {
 		begun, proposed := time.Now(), map[bool][]time.Duration{}
 		p := quotas.Pruner{
 			View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) }, Retention: time.Hour, Log: fsmtest.Quiet(),
-			Active: func() bool { return time.Since(begun) > 15*time.Minute },
+			Leads: func() bool { return true }, ClockConfirmed: func() bool { return time.Since(begun) > 15*time.Minute },
 			Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
 				mu.Lock()
 				defer mu.Unlock()

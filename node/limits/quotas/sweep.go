@@ -22,12 +22,12 @@ const (
 	leaderGrace = time.Second
 )
 
-// sweep ends overdue leases and holds while the node is active, until ctx ends. Other nodes watch the leases too, so that a change
-// of leader does not start the wait again.
+// sweep ends overdue leases and holds while the node leads, until ctx ends. Other nodes watch the leases too, so that a change
+// of leader does not start the wait again. It needs no confirmed clock: holds end by the log's time, and leases by the monotonic clock.
 func (p *Pruner) sweep(ctx context.Context) {
 	var watch quota.LeaseWatch
 	start := time.Now()
-	inactiveAt, rescanAt := start, start
+	followedAt, rescanAt := start, start
 	for pause := sweepEvery; wait.Pause(ctx, pause); {
 		pause = sweepEvery - time.Duration(time.Now().UnixNano())%sweepEvery // wake together with the node's other timers
 		book, err := quota.Read[quota.Book](p.View, quota.BookKey())
@@ -35,11 +35,11 @@ func (p *Pruner) sweep(ctx context.Context) {
 			continue // the state machine reports a damaged store
 		}
 		lapses := watch.Overdue(book, time.Since(start), p.DeadAfter)
-		if !p.Active() {
-			inactiveAt = time.Now()
+		if !p.Leads() {
+			followedAt = time.Now()
 			continue
 		}
-		if time.Since(inactiveAt) < leaderGrace {
+		if time.Since(followedAt) < leaderGrace {
 			lapses = nil
 		}
 		if time.Now().After(rescanAt) {

@@ -61,7 +61,7 @@ func TestPruner_EndsTheLeaseOfASilentNode(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	p := quotas.Pruner{
-		View: f.View, Clock: time.Now, Active: func() bool { return true }, DeadAfter: time.Second, Log: fsmtest.Quiet(),
+		View: f.View, Clock: time.Now, Leads: func() bool { return true }, DeadAfter: time.Second, Log: fsmtest.Quiet(),
 		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) {
 			cancel()
 			return f.Must(c), nil
