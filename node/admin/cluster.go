@@ -195,7 +195,7 @@ func unixMillis(ms int64) *time.Time {
 
 // noLeaderProblem says what this node does without a leader.
 func (a *Server) noLeaderProblem() string {
-	if a.cfg.OnFailure == "serve" {
+	if a.cfg.Limits.OnIsolation == "available" {
 		return "no leader is known: writes wait, and each node serves only its part of each quota"
 	}
 	return "no leader is known: writes wait, and windows end without new ones being opened"
