@@ -43,7 +43,7 @@ func Invalid(detail string) *web.Problem {
 	return p
 }
 
-// ExpiredToken reports whether p refuses a genuine token because it has expired. That is no guess, so it spends no limit: clients
+// ExpiredToken reports whether p refuses a genuine token because it has expired. Such a request spends no limit, because clients
 // refresh a token only after a 401.
 func ExpiredToken(p *web.Problem) bool {
 	about := p.Concern()

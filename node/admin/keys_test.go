@@ -41,7 +41,7 @@ func TestKeys_OperatorRecoversFromALeak(t *testing.T) {
 	for _, k := range []*key{&stolen, &sibling} {
 		nodetest.Exchange(t, "POST", public+"/api-keys/"+k.ID+"/rotate", leaked.Key, object{}, k, 200)
 	}
-	thiefs := made(leaked, "a")
+	madeByThief := made(leaked, "a")
 
 	restore := admin + "/" + leaked.ID + "/restore"
 	nodetest.Exchange(t, "POST", restore, "", object{"before": before}, nil, 409)
@@ -50,7 +50,7 @@ func TestKeys_OperatorRecoversFromALeak(t *testing.T) {
 	var done operator.RestoredKeys
 	nodetest.Exchange(t, "POST", restore, "", object{"before": before}, &done, 200)
 	want(200, untouched)
-	want(401, leaked, maker, stolen, thiefs)
+	want(401, leaked, maker, stolen, madeByThief)
 	var working operator.Page[key]
 	nodetest.Exchange(t, "GET", admin+"?enabled=true&changed_since="+before, "", nil, &working, 200)
 	if done.Restored != 1 || len(working.Data) != 1 || working.Data[0].ID != sibling.ID {
@@ -58,10 +58,10 @@ func TestKeys_OperatorRecoversFromALeak(t *testing.T) {
 	}
 
 	change("disable", sibling)
-	change("revoke", thiefs)
+	change("revoke", madeByThief)
 	for _, k := range []key{maker, change("rotate", stolen), change("rotate", sibling)} {
 		change("enable", k)
 		want(200, k)
 	}
-	want(401, leaked, stolen, sibling, thiefs)
+	want(401, leaked, stolen, sibling, madeByThief)
 }
