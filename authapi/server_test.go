@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,43 +83,71 @@ func TestServer_ShutdownFinishesWhatIsInFlight(t *testing.T) {
 // A node sends its last counts after Shutdown, so a later request would never be billed.
 func TestServer_ServesNothingAfterShutdownHasGivenUp(t *testing.T) {
 	t.Parallel()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	cfg, cluster, _, _ := apitest.NewConfig(nil)
-	srv, err := authapi.New(cfg)
-	must(err)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(err)
-	over, giveUp := context.WithCancel(t.Context())
-	giveUp()
-	down, served := make(chan error, 1), make(chan error, 1)
-	cluster.OnCatchUp = func() { down <- srv.Shutdown(over) } // during the first request
-	go func() { served <- srv.Serve(ln) }()
-	conn, err := net.Dial("tcp", ln.Addr().String())
-	must(err)
-	defer conn.Close()
-	must(conn.SetDeadline(time.Now().Add(apitest.Timeout)))
-	answers := bufio.NewReader(conn)
-	verify := func(header string) (status int, closes bool) {
-		_, err := io.WriteString(conn, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: api\r\n"+header+"\r\n")
-		must(err)
-		resp, err := http.ReadResponse(answers, nil)
-		must(err)
-		must(resp.Body.Close())
-		return resp.StatusCode, resp.Close
-	}
+	const head = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: api\r\n"
 	secret, _ := apitest.NewKey()
-	if status, _ := verify("X-API-Key: " + secret + "\r\n"); status != 401 || len(down) == 0 || !errors.Is(<-down, context.Canceled) {
-		t.Fatalf("the request in flight got %d, or Shutdown has not given up", status)
+	first := head + "X-API-Key: " + secret + "\r\n\r\n"
+	for name, tt := range map[string]struct {
+		requests string
+		want     []int
+	}{"one request": {first, []int{401}}, "pipelined": {first + head + "\r\n", []int{401, 503}}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			must := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			cfg, cluster, _, _ := apitest.NewConfig(nil)
+			srv, err := authapi.New(cfg)
+			must(err)
+			ln, err := net.Listen("tcp", "127.0.0.1:0")
+			must(err)
+			over, giveUp := context.WithCancel(t.Context())
+			giveUp()
+			down, served := make(chan error, 1), make(chan error, 1)
+			cluster.OnCatchUp = func() { down <- srv.Shutdown(over) } // during the first request
+			go func() { served <- srv.Serve(ln) }()
+			dial := func() net.Conn {
+				conn, err := net.Dial("tcp", ln.Addr().String())
+				must(err)
+				t.Cleanup(func() { _ = conn.Close() })
+				must(conn.SetDeadline(time.Now().Add(apitest.Timeout)))
+				return conn
+			}
+			unused, busy := dial(), dial()
+			_, err = io.WriteString(busy, tt.requests)
+			must(err)
+			if got := statusesUntilClosed(t, busy); !slices.Equal(got, tt.want) {
+				t.Errorf("the answers are %v, want %v", got, tt.want)
+			}
+			if got := statusesUntilClosed(t, unused); len(got) > 0 {
+				t.Errorf("a connection without a request got %v", got)
+			}
+			if len(down) == 0 || !errors.Is(<-down, context.Canceled) {
+				t.Fatal("Shutdown has not given up")
+			}
+			must(<-served)
+		})
 	}
-	if status, closes := verify(""); status != 503 || !closes {
-		t.Errorf("the next request got %d, and the connection closes: %t; want 503 and true", status, closes)
+}
+
+func statusesUntilClosed(t *testing.T, conn net.Conn) (statuses []int) {
+	t.Helper()
+	for answers := bufio.NewReader(conn); ; {
+		if _, err := answers.Peek(1); errors.Is(err, io.EOF) {
+			return statuses
+		}
+		resp, err := http.ReadResponse(answers, nil)
+		if err == nil {
+			_, err = io.Copy(io.Discard, resp.Body)
+			err = errors.Join(err, resp.Body.Close())
+		}
+		if err != nil {
+			t.Fatalf("after the answers %v, the connection was not closed: %v", statuses, err)
+		}
+		statuses = append(statuses, resp.StatusCode)
 	}
-	must(<-served)
 }
 
 func TestServer_ServeAfterShutdownEnds(t *testing.T) {

@@ -94,7 +94,7 @@ type Edge struct {
 	browsers    *browser.Rules
 	clock       cluster.Clock
 	log         *slog.Logger
-	stopped     atomic.Bool
+	conns       conn.Tracker
 
 	auth     authenticator
 	routing  atomic.Pointer[routing]

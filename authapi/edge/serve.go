@@ -81,7 +81,7 @@ func (e *Edge) baseServer() *fasthttp.Server {
 		SecureErrorLogMessage:        true,
 		LazyRequestTime:              true,
 		CloseOnShutdown:              true,
-		ConnState:                    conn.NoteState,
+		ConnState:                    e.conns.NoteState,
 		Logger:                       httpLogger{e.log},
 	}
 }

@@ -24,11 +24,11 @@ func (e *Edge) hasStarted() bool {
 	}
 }
 
-// Stop refuses all further requests except health probes, and closes their connections.
-func (e *Edge) Stop() { e.stopped.Store(true) }
+// Stop refuses all further requests except health probes, and ends each connection as soon as it is idle.
+func (e *Edge) Stop() { e.conns.Stop() }
 
 func (e *Edge) unavailable() bool {
-	return e.stopped.Load() || e.cfg.Unavailable != nil && e.cfg.Unavailable()
+	return e.conns.Stopped() || e.cfg.Unavailable != nil && e.cfg.Unavailable()
 }
 
 // AwaitStart waits until the node begins to serve, for two seconds at most. If the node then refuses all requests, it returns
@@ -52,7 +52,7 @@ func (e *Edge) holdUntilStart(c *Call) error {
 		return nil
 	}
 	err := e.AwaitStart()
-	c.closeAfter = c.closeAfter || e.stopped.Load()
+	c.closeAfter = c.closeAfter || e.conns.Stopped()
 	c.Now = e.clock()
 	c.use(e.routing.Load())
 	return err

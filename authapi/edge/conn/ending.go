@@ -5,8 +5,6 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
-
-	"github.com/valyala/fasthttp"
 )
 
 const (
@@ -26,6 +24,7 @@ const (
 // ending is what decides how a connection ends.
 type ending struct {
 	used   atomic.Bool  // the first byte of a request has come
+	active atomic.Bool  // a request is being read or answered
 	linger atomic.Int64 // how many bytes Close discards at most
 }
 
@@ -38,17 +37,6 @@ func endingOf(raw net.Conn) *ending {
 		return &plain.ending
 	}
 	return nil
-}
-
-// NoteState must be the ConnState of a server that calls [Linger] or [Unused].
-func NoteState(raw net.Conn, state fasthttp.ConnState) {
-	switch e := endingOf(raw); {
-	case e == nil:
-	case state == fasthttp.StateActive && !e.used.Load():
-		e.used.Store(true)
-	case state == fasthttp.StateIdle && e.linger.Load() != 0:
-		e.linger.Store(0) // the body was read to its end
-	}
 }
 
 // Unused reports whether no byte of a request has come yet. A TLS handshake and a PROXY header do not count.

@@ -292,6 +292,8 @@ func acceptedOf(raw net.Conn) *conn {
 func TCPOf(raw net.Conn) *net.TCPConn {
 	if own := acceptedOf(raw); own != nil {
 		raw = own.Conn
+	} else if plain, ok := raw.(*plainConn); ok {
+		raw = plain.Conn
 	}
 	tcp, _ := raw.(*net.TCPConn)
 	return tcp
@@ -375,7 +377,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 // Close implements net.Listener. It may be called more than once.
 func (l *admittedListener) Close() error { return l.close() }
 
-// plainListener accepts connections that support Linger, Unused and nothing else.
+// plainListener accepts connections that support only Linger, Unused and a Tracker.
 type plainListener struct{ net.Listener }
 
 // Accept implements net.Listener.
