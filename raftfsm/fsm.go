@@ -101,6 +101,9 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 			if result, err = rules.Apply(b, &at, envelope); err != nil {
 				return fmt.Errorf("entry %d: %w", entry.Index, err)
 			}
+			if err := b.Panicked(); err != nil {
+				f.logger.Error("a command was refused because of a bug; please report it", "index", entry.Index, "error", err)
+			}
 		}
 		if pending && !b.Fits(maxSize, maxCount) {
 			// The finished entries go first. This one's changes were made on top of them, so they hold.

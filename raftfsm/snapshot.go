@@ -27,7 +27,7 @@ import (
 const (
 	snapshotMagic   = "SLUICEFS"
 	snapshotVersion = 1
-	maxSnapshotKey  = 4 << 10
+	maxSnapshotKey  = 65_000   // the longest that Badger stores
 	maxSnapshotData = 64 << 20 // far above any record: rosters could pile up to some megabytes before they were bounded
 )
 

@@ -115,6 +115,8 @@ var refusals = map[string]struct {
 	state.CodeIdentityTaken: {http.StatusConflict, "this identity belongs to another account"},
 	state.CodeStorageLimit: {http.StatusConflict, "the account, or the owner of this key, has stored as much as it may; " +
 		"ask the operator to make the organization a seller, or to raise auth.max_account_bytes"},
+	state.CodeChangeTooLarge: {http.StatusConflict,
+		"this change would write more than the cluster can store in one step, so nothing has changed; make it in smaller parts"},
 	state.CodeOwnerLimit: {http.StatusConflict, "the organization has the maximum number of owners; delete some first"},
 	state.CodeNotASeller: {http.StatusForbidden,
 		"only a seller can set plan, overrides, anchor_day and time_zone; an operator makes the organization one with `sluice org set-seller`"},

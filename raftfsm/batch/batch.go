@@ -29,6 +29,8 @@ type Batch struct {
 	seen map[string][]byte
 	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Err returns it.
 	err error
+	// reading is true during a call of reader.
+	reading bool
 
 	// The finished entries.
 	done        map[string][]byte // a nil value deletes the key
@@ -41,6 +43,8 @@ type Batch struct {
 	cmd     map[string][]byte // a nil value deletes the key
 	effects Effects
 	touched []state.Dependency
+
+	panicked error // see Panicked
 }
 
 // Effects is a set of bits. It tells the store's owner what to refresh after a commit.
@@ -124,7 +128,9 @@ func (b *Batch) Before(key []byte) []byte {
 	if value, ok := b.seen[string(key)]; ok {
 		return value
 	}
+	b.reading = true
 	value, err := b.reader.Get(key)
+	b.reading = false
 	if err != nil {
 		b.Fail(err)
 	}
@@ -205,6 +211,7 @@ func (b *Batch) Scan(prefix, from []byte, limit int) []Record {
 		}
 		changed = changed[1:]
 	}
+	b.reading = true
 	err := b.reader.Ascend(prefix, from, func(key, value []byte) (bool, error) {
 		for len(records) < limit && len(changed) > 0 && changed[0] <= string(key) {
 			takeChanged()
@@ -214,6 +221,7 @@ func (b *Batch) Scan(prefix, from []byte, limit int) []Record {
 		}
 		return len(records) < limit, nil
 	})
+	b.reading = false
 	if err != nil {
 		b.Fail(fmt.Errorf("read state: %w", err))
 		return nil
@@ -259,29 +267,4 @@ func (b *Batch) Keep() {
 func (b *Batch) drop() {
 	clear(b.cmd)
 	b.effects, b.touched = 0, b.touched[:0]
-}
-
-// Run applies one command by its rule. Refusals and repetitions change nothing but what goes with the entry itself
-// (the FSM's time, the record of its request id).
-func (b *Batch) Run(e state.Envelope, rule func(*Batch, state.Command) state.Result) state.Result {
-	before := b.At.Time
-	b.At.Time = logTime(b, e.ProposedAt)
-	remember := remembers(e)
-	if remember {
-		if first, ok := b.requests.first(b, e.RequestID); ok {
-			return first
-		}
-	}
-	result := rule(b, e.Command)
-	result.Index = b.At.Index
-	if result.Refused != "" || result.Replay != nil {
-		b.drop()
-	}
-	// An answer given again is found by its idempotency record as well as by the request id, and may be large.
-	if remember && result.Replay == nil {
-		b.requests.record(b, e.RequestID, result)
-	}
-	noteFall(b, before)
-	b.requests.expire(b)
-	return result
 }

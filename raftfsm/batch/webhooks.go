@@ -9,7 +9,7 @@ import (
 )
 
 // maxEntrySize is the size of an entry's changes from which its events are no longer queued. It leaves a fifth of a transaction
-// for what the rule writes later. Only thousands of copies reach it, and an entry that does not fit would stop every node.
+// for what the rule writes later. Only thousands of copies reach it, and an entry that does not fit is refused.
 const maxEntrySize = 2_000_000
 
 // queueForWebhooks appends new audit events to the queues of the webhooks that select them. It counts those that find no room.

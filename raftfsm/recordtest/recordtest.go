@@ -11,6 +11,7 @@
 package recordtest
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"sync"
@@ -43,7 +44,7 @@ func New() *Store {
 	return s
 }
 
-// Apply applies the bytes of a command as the log entry with this index.
+// Apply applies the bytes of a command as the log entry with this index. A rule's panic is an error here.
 func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 	envelope, err := state.Decode(data)
 	if err != nil {
@@ -54,7 +55,7 @@ func (s *Store) Apply(index uint64, data []byte) (state.Result, error) {
 	s.at.Index = index
 	b := batch.NewBatch(reading{s}, &s.requests)
 	result, err := rules.Apply(b, &s.at, envelope)
-	if err != nil {
+	if err := cmp.Or(err, b.Panicked()); err != nil {
 		return state.Result{}, err
 	}
 	b.Keep()

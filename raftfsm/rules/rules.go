@@ -11,13 +11,15 @@
 //   - A refused command changes no entity. A malformed command is refused and causes no error: it is in the log of every node,
 //     so an error would stop them all.
 //   - A command that is retried under the same request id takes effect once ([batch.Requests]).
-//   - Every command fits into one transaction. The bounds in this file ensure that, and a test builds the largest command.
+//   - A command is refused if its changes do not fit into one transaction, or if its rule panics ([batch.Batch.Run]).
+//   - Input within the documented bounds fits. A rule whose work grows with the stored data counts the bytes that it has written
+//     ([batch.Batch.Written]), and leaves the rest to later entries. TestLargest in package raftfsm has a row for each command.
 //
 // # Changing a rule
 //
 // Old entries are applied again after a restart, and different versions run side by side during an upgrade. So a rule or a bound
 // must never change for an entry that may already exist. Add a command, or make the new behaviour depend on the cluster's level
-// ([state.Level]). Otherwise replicas would differ.
+// ([state.Level]). Otherwise replicas would differ. This holds for the mend of a panic too.
 //
 // A rule that changes what a credential can do, or what requests tell about it, must touch each [state.Dependency] that it changes.
 // Otherwise caches would keep the old rights for as long as the node runs.

@@ -40,6 +40,8 @@ const (
 	// CodeTooManyResets means that more buckets were reset recently than can be remembered. A retry helps after their windows
 	// have ended.
 	CodeTooManyResets = "too_many_resets"
+	// CodeChangeTooLarge means that the command's changes do not fit into one transaction of the database.
+	CodeChangeTooLarge = "change_too_large"
 	// CodeInvalid means that a field has an impossible value (an empty id, a hash that is not 32 bytes). Only a mistake in the
 	// proposer makes such a command; it is refused, so that it can't stop the cluster.
 	CodeInvalid = "invalid_command"
