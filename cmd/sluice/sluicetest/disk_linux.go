@@ -3,6 +3,7 @@ package sluicetest
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os/exec"
 	"runtime"
 	"sync"
@@ -92,7 +93,8 @@ func (d *Disk) serve(listener uintptr) {
 
 // resume lets a sync continue after the delay.
 func (d *Disk) resume(listener uintptr, id uint64, ended <-chan struct{}) {
-	for began := time.Now(); time.Since(began) < time.Duration(d.delay.Load()); {
+	slow := rand.Int64N(max(d.oneIn.Load(), 1)) == 0
+	for began := time.Now(); slow && time.Since(began) < time.Duration(d.delay.Load()); {
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-ended:
