@@ -93,7 +93,11 @@ func explainRate(p *adminapi.PolicyExplained, cost int64, ids []string, parts []
 	spendable := (account.Serves || policy.OfSignIn(p.Policy)) &&
 		slices.ContainsFunc(parts, func(e limiter.Explanation) bool { return e.PartInDoubt > 0 })
 	for _, f := range missing {
-		if d := missingShare(f, rule, names); !spendable {
+		d := missingShare(f, rule, names)
+		if f.Reason == limiter.ReasonSilent && account.Returning(f.Holder) {
+			d.Detail = fmt.Sprintf("%s %s: up to %d units. They return when the node has taken its shares back", rates.StandInText, d.Node, d.Units)
+		}
+		if !spendable {
 			p.Rate.Missing, details[f.Reason] = append(p.Rate.Missing, d), append(details[f.Reason], d.Detail)
 		}
 		if i := slices.Index(ids, f.Holder); i >= 0 && f.Reason == limiter.ReasonSilent {

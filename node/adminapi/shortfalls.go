@@ -37,7 +37,7 @@ func (p *RatePart) LossText() string {
 type Shortfall struct {
 	RatePart
 	Cause  string   `json:"cause"`
-	Nodes  []string `json:"nodes"`  // ids of the nodes whose shares are lost, or that do not answer
+	Nodes  []string `json:"nodes"`  // ids of the nodes whose shares are lost or out of reach
 	Detail string   `json:"detail"` // for people
 }
 

@@ -176,11 +176,26 @@ func (a *Account) describe(f *adminapi.Shortfall) string {
 	if f.Cause != adminapi.CauseSilent {
 		return fmt.Sprintf("%s: the cluster does not know what %s spent%s", f.LossText(), nodes, again)
 	}
-	text := fmt.Sprintf("%d %% of %s is out of reach while there is no answer from %s", f.Percent, limits, nodes)
+	var reasons []string
+	if silent := slices.DeleteFunc(slices.Clone(f.Nodes), a.Returning); len(silent) > 0 {
+		reasons = append(reasons, "there is no answer from "+a.named(silent...))
+	}
+	if back := slices.DeleteFunc(slices.Clone(f.Nodes), func(id string) bool { return !a.Returning(id) }); len(back) > 0 {
+		reasons = append(reasons, StandInText+" "+a.named(back...))
+	}
+	text := fmt.Sprintf("%d %% of %s is out of reach while %s", f.Percent, limits, strings.Join(reasons, ", and "))
 	if !f.Until.IsZero() {
 		text += ", at most until " + f.Until.Format(time.RFC3339)
 	}
 	return text + again
+}
+
+// StandInText is part of the detail of a shortfall if a node is Returning.
+const StandInText = "a stand-in still has the shares of"
+
+// Returning reports whether a node answers, but has not taken its shares back from its stand-in.
+func (a *Account) Returning(node string) bool {
+	return a.State.StandInFor(node).Holder != "" && !a.Silent(node, false)
 }
 
 // named returns the nodes' names, or the ids of those without one.
