@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,214 +9,310 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
-	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
-// observed is what the answering node has learned about a member.
-type observed struct {
-	membership.Report
-	heard bool // the member does not answer, but its gossip still arrives
-	// awaited means that the member has not yet reported what it spent of quotas before the upgrade.
-	awaited bool
-}
+// advice returns one line of advice.
+func advice(format string, args ...any) []string { return []string{fmt.Sprintf(format, args...)} }
 
-// survey is a status with the observations behind it, by node id.
-type survey struct {
-	*adminapi.ClusterStatus
-	seen map[string]observed
-}
-
-// remedies holds the advice for each health check. The other checks recover by themselves or fail only as a consequence.
-var remedies = []struct{ check, do string }{
-	{"storage", "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically"},
-	{"clock", "repair its time service; the node resumes automatically"},
-	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)"},
-	{"configuration", "correct its configuration and reload it; do not restart it until then"},
-	{"draining", "it is shutting down; unless it is being removed, start it again once it has stopped"},
-}
-
-// says reports whether the node lists a problem for this check. All releases write problems as "check: text".
-func says(n *adminapi.NodeStatus, check string) bool { return mentions(n, check, "") }
-
-// mentions reports whether the node's problem for this check contains text.
-func mentions(n *adminapi.NodeStatus, check, text string) bool {
-	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") && strings.Contains(p, text) })
-}
-
-func behind(n *adminapi.NodeStatus) bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
-
-// needsSnapshot reports whether a node lacks entries that the leader has only in a snapshot.
-func (v survey) needsSnapshot(n *adminapi.NodeStatus) bool {
-	leader := v.seen[v.Leader].Reply
-	return n.Alive && v.seen[n.ID].Reply.Applied < min(leader.Compacted, leader.Applied)
-}
-
-// catchesUp reports whether a node is far behind. It may then lack the keys of gossip, so its silence says nothing about the network.
-func (v survey) catchesUp(n *adminapi.NodeStatus) bool { return behind(n) || v.needsSnapshot(n) }
-
-// title names the node in advice.
-func title(n *adminapi.NodeStatus) string {
-	if n.Name == "" {
-		return n.ID
+func (v survey) notFormed() []cause {
+	text := firstWith(v.Problems, textNotFormed)
+	if text == "" {
+		return nil
 	}
-	return n.Name + " (" + n.ID + ")"
+	return []cause{{text: text, explains: func(s symptom) bool { return s.text == text || s.needsLeader() }}}
 }
 
-// works reports whether a node takes the leader's entries now, and will go on doing so.
-func (v survey) works(n *adminapi.NodeStatus) bool {
-	hello := v.seen[n.ID].Reply
-	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !behind(n) && !says(n, "fresh") && !says(n, "draining")
-}
-
-// misses reports whether from gets no answer at the peer address of to.
-func (v survey) misses(from, to *adminapi.NodeStatus) bool {
-	if from.ID == v.AnsweredBy {
-		return !to.Alive
+// noMajority also stands for the nodes that are down.
+func (v survey) noMajority() []cause {
+	if v.Voters == 0 || v.majorityRuns() {
+		return nil
 	}
-	reached, tried := v.seen[from.ID].Links.Reached[to.ID]
-	return tried && !reached
+	down := v.nodes(v.down)
+	text := fmt.Sprintf("%d of %d %s", v.VotersAnswering, v.Voters, textNoMajority)
+	if len(down) > 0 {
+		text += "; no answer from " + listOf(down, nameOf)
+	}
+	if effect := firstWith(v.Problems, textNoLeader); effect != "" {
+		text += "; " + effect
+	}
+	return []cause{{
+		text: text,
+		advice: advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)",
+			v.majority(), v.Voters),
+		explains: func(s symptom) bool { return s.needsLeader() || v.followsAbsence(s, down) },
+	}}
 }
 
-// countSpare sets VotersWorking and MayFail. Of two voters that do not reach each other, only one counts for MayFail: they
-// could not elect a leader together.
-func (v survey) countSpare() {
-	var connected []*adminapi.NodeStatus
-	v.VotersWorking = 0
-	for i := range v.Nodes {
-		n := &v.Nodes[i]
-		if n.Role == "nonvoter" || !v.works(n) {
+func (v survey) noLeader() []cause {
+	text := firstWith(v.Problems, textNoLeader)
+	if text == "" || !v.leaderless() || v.tooFewFit() {
+		return nil
+	}
+	return []cause{{
+		text:     text,
+		advice:   advice("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses"),
+		explains: symptom.needsLeader,
+	}}
+}
+
+// whySilent returns what is known about a member that runs but does not answer, or whose address is taken, and what to do. It returns
+// "" if nothing is known.
+func (v survey) whySilent(n *adminapi.NodeStatus) (why, do string) {
+	seen := v.seen[n.ID]
+	switch hint := peer.TrustHint(seen.Err); {
+	case hint != "":
+		return "the connection is not trusted", fmt.Sprintf("the connection to %s is not trusted: %s", n.PeerAddress, hint)
+	case v.reachedByOthers(n): // cutLinks names both ends
+	case errors.Is(seen.Err, peer.ErrOtherNode):
+		if v.majorityRuns() { // otherwise nothing can be removed
+			return "another node has the address", fmt.Sprintf("another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", n.PeerAddress, n.ID)
+		}
+	case seen.heard:
+		return "gossip still arrives", fmt.Sprintf("gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", n.PeerAddress)
+	}
+	return "", ""
+}
+
+// down reports whether nothing shows that a member runs.
+func (v survey) down(n *adminapi.NodeStatus) bool {
+	if n.Alive || v.reachedByOthers(n) {
+		return false
+	}
+	why, _ := v.whySilent(n)
+	return why == ""
+}
+
+// silentNodes returns one cause for the nodes that are down, and one for each other reason why nodes do not answer.
+func (v survey) silentNodes() (causes []cause) {
+	if down := v.nodes(v.down); len(down) > 0 && v.majorityRuns() {
+		causes = append(causes, v.absence(down, "", v.adviseDown(down)))
+	}
+	var reasons []string
+	nodes, lines := map[string][]*adminapi.NodeStatus{}, map[string][]string{}
+	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return !n.Alive }) {
+		why, do := v.whySilent(n)
+		if why == "" {
 			continue
 		}
-		v.VotersWorking++
-		if !slices.ContainsFunc(connected, func(o *adminapi.NodeStatus) bool { return v.misses(n, o) || v.misses(o, n) }) {
-			connected = append(connected, n)
+		if nodes[why] == nil {
+			reasons = append(reasons, why)
 		}
+		nodes[why] = append(nodes[why], n)
+		lines[why] = append(lines[why], title(n)+": "+do)
 	}
-	v.MayFail = max(0, len(connected)-(v.Voters/2+1))
+	for _, why := range reasons {
+		causes = append(causes, v.absence(nodes[why], "; "+why, lines[why]))
+	}
+	return causes
 }
 
-// reachedByOthers reports whether a node has just answered another member.
-func (v survey) reachedByOthers(n *adminapi.NodeStatus) bool {
-	return slices.ContainsFunc(v.Nodes, func(o adminapi.NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
+// absence returns the cause for nodes that do not answer for the same reason.
+func (v survey) absence(nodes []*adminapi.NodeStatus, reason string, lines []string) cause {
+	text := fmt.Sprintf("%d nodes do not answer: %s", len(nodes), listOf(nodes, nameOf))
+	if n := nodes[0]; len(nodes) == 1 {
+		text = about(n, fmt.Sprintf("does not answer: %v", peer.RootCause(v.seen[n.ID].Err)))
+	}
+	leaderAbsent := slices.Contains(nodes, v.node(v.Leader))
+	cutOff := v.VotersAnswering < v.majority()
+	return cause{text: text + reason + v.sharesText(nodes), advice: lines, explains: func(s symptom) bool {
+		stalls := leaderAbsent || cutOff
+		if stalls && s.needsLeader() {
+			return true
+		}
+		return v.followsAbsence(s, nodes)
+	}}
 }
 
-// lostLeader reports whether n is not in touch with leader for a reason that only the network explains. This also finds the
-// cut links of non-voters and of earlier releases, which report none.
-func (v survey) lostLeader(n, leader *adminapi.NodeStatus) bool {
-	hello := v.seen[n.ID].Reply
-	return n.Alive && leader.Alive && v.seen[leader.ID].Reply.LeaderID == leader.ID &&
-		hello.LeaderID == "" && hello.TakesEntries() && !says(n, "cluster") && !says(n, "draining")
+// followsAbsence reports whether a symptom is to be expected if the nodes do not answer.
+func (v survey) followsAbsence(s symptom, nodes []*adminapi.NodeStatus) bool {
+	return slices.ContainsFunc(nodes, func(n *adminapi.NodeStatus) bool { return s.node == n.ID || v.followsSilence(s, n.ID) })
 }
 
-func (v survey) add(format string, args ...any) {
-	v.Advice = append(v.Advice, fmt.Sprintf(format, args...))
+// sharesText ends a line with what clients lack while the nodes are not heard. It returns "" if they lack nothing.
+func (v survey) sharesText(nodes []*adminapi.NodeStatus) string {
+	var ids, limits []string
+	for _, n := range nodes {
+		ids = append(ids, n.ID)
+	}
+	most := 0
+	for _, f := range v.unreachableShares(ids...) {
+		most = max(most, f.Percent)
+		limits = append(limits, f.Limits...)
+	}
+	if most == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; up to %d %% of %s is out of reach", most, strings.Join(limits, ", "))
 }
 
-// advise says what to do about what a status shows, a line each, the most urgent first.
-func (v survey) advise() {
-	v.Advice = []string{}
-	if v.Voters == 0 {
-		return // not formed: the problem says whom it waits for
+func (v survey) adviseDown(down []*adminapi.NodeStatus) []string {
+	if n := down[0]; len(down) == 1 {
+		return advice("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
-	majority, running := v.Voters/2+1, v.VotersAnswering
-	for _, n := range v.Nodes {
-		if n.Role != "nonvoter" && !n.Alive && (v.reachedByOthers(&n) || v.seen[n.ID].heard) {
-			running++
-		}
+	text := "start the nodes that do not answer; if one or its data is gone for good, first run `sluice cluster remove NODE`, then let a new node join if you need one"
+	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.returned(n) != "" }) {
+		text += ". What they hold of quotas is in doubt until they return"
 	}
-	leads := func(n adminapi.NodeStatus) bool { return v.seen[n.ID].Reply.LeaderID != "" }
-	switch {
-	case running < majority:
-		v.add("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)", majority, v.Voters)
-	case v.Leader != "" || v.VotersAnswering < majority || slices.ContainsFunc(v.Nodes, leads):
-	case !slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return says(&n, "storage") || says(&n, "clock") }): // these prevent leading
-		v.add("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
+	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.restored(n) != "" }) {
+		text += ". Their shares of rates return with them; after their removal they are lost, until you run `sluice limits restore`"
 	}
-	for i := range v.Nodes {
-		if n := &v.Nodes[i]; n.Alive {
-			v.adviseAnswering(n)
-		} else {
-			v.adviseSilent(n, running >= majority)
-		}
-	}
-	for i := range v.Nodes {
-		for j := range i {
-			v.adviseLink(&v.Nodes[j], &v.Nodes[i])
-		}
-	}
-	v.adviseCrowding()
-	v.adviseWebhooks()
-	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return len(n.Problems) > 0 }) {
-		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/operate/runbook.md`)
-	}
-	v.adviseLost()
-	switch {
-	case v.VotersAnswering < majority:
-	case slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.Standby }): // the number of voters will change
-	case v.Voters == 2:
-		v.add("two voters cannot survive the loss of either: let a third node join")
-	case v.Voters > 2 && v.Voters%2 == 0:
-		v.add("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", v.Voters, v.Voters-1)
-	}
+	return []string{text}
 }
 
-func (v survey) adviseAnswering(n *adminapi.NodeStatus) {
-	switch hello := v.seen[n.ID].Reply; {
-	case !hello.TakesEntries():
-	case v.needsSnapshot(n):
-		v.add("%s: it should catch up once it has the leader's snapshot; if that takes long, check its free disk space and the leader's log", title(n))
-	case behind(n):
-		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n))
-	}
-	for _, r := range remedies {
-		if mentions(n, r.check, consensus.SlowDiskText) || mentions(n, r.check, consensus.StalledDiskText) {
-			v.add(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/operate/runbook.md); the node resumes automatically`, title(n))
-		} else if says(n, r.check) {
-			v.add("%s: %s", title(n), r.do)
+// failing returns a cause for each node that lists a problem for this health check. follows reports what else that explains, and
+// may be nil.
+func (v survey) failing(check, do string, follows func(*adminapi.NodeStatus, symptom) bool) (causes []cause) {
+	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, check) }) {
+		own := symptom{n.ID, firstWith(n.Problems, check+": ")}
+		c := cause{text: about(n, own.text), advice: advice("%s: %s", title(n), do), explains: func(s symptom) bool { return s == own }}
+		if follows != nil {
+			c.explains = func(s symptom) bool { return s == own || follows(n, s) }
 		}
+		causes = append(causes, c)
 	}
-	if n.GossipTried != "" {
-		v.add("%s: let all nodes reach %s by UDP and TCP; if that is not its address, set gossip.advertise in its configuration and restart it", title(n), n.GossipTried)
-	}
+	return causes
 }
 
-// adviseSilent handles a member that has not answered. Without a majority, nothing can be removed.
-func (v survey) adviseSilent(n *adminapi.NodeStatus, majority bool) {
-	switch hint := peer.TrustHint(v.seen[n.ID].Err); {
-	case hint != "":
-		v.add("%s: the connection to %s is not trusted: %s", title(n), n.PeerAddress, hint)
-	case v.reachedByOthers(n): // adviseLink names both ends
-	case errors.Is(v.seen[n.ID].Err, peer.ErrOtherNode):
-		if majority {
-			v.add("%s: another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", title(n), n.PeerAddress, n.ID)
+func (v survey) failingDisks() []cause {
+	causes := v.failing("storage", "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically",
+		func(n *adminapi.NodeStatus, s symptom) bool {
+			hello := v.seen[n.ID].Reply
+			switch {
+			case hello.TakesEntries():
+				return false
+			case v.tooFewFit() && s.needsLeader():
+				return true
+			}
+			return s == symptom{n.ID, "limiter: its mark cannot be written"} || v.followsStall(s, n.ID)
+		})
+	for i, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, "storage") }) {
+		if mentions(n, "storage", consensus.SlowDiskText) || mentions(n, "storage", consensus.StalledDiskText) {
+			causes[i].advice = advice(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/operate/runbook.md); the node resumes automatically`, title(n))
 		}
-	case v.seen[n.ID].heard:
-		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", title(n), n.PeerAddress)
-	case majority:
-		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
+	return causes
+}
+
+func (v survey) wrongClocks() []cause {
+	return v.failing("clock", "repair its time service; the node resumes automatically", func(n *adminapi.NodeStatus, s symptom) bool {
+		if v.tooFewFit() && s.needsLeader() {
+			return true
+		}
+		return s.node == n.ID && s.begins("horizon: ", "limiter: the clock", "limiter: this node's clock")
+	})
+}
+
+func (v survey) conflictingSettings() []cause {
+	return v.failing("settings", "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)", nil)
+}
+
+func (v survey) wrongFiles() []cause {
+	return v.failing("configuration", "correct its configuration and reload it; do not restart it until then", nil)
+}
+
+func (v survey) stoppingNodes() []cause {
+	return v.failing("draining", "it is shutting down; unless it is being removed, start it again once it has stopped", func(n *adminapi.NodeStatus, s symptom) bool {
+		return s == symptom{n.ID, "limiter: this node leaves the cluster"} || v.followsStall(s, n.ID) || v.followsSilence(s, n.ID)
+	})
+}
+
+// laggingNodes leaves out a node whose lag has a known reason: its disk, or that it has no leader.
+func (v survey) laggingNodes() (causes []cause) {
+	for _, n := range v.nodes(v.catchesUp) {
+		hello := v.seen[n.ID].Reply
+		if !hello.TakesEntries() || v.leaderless() {
+			continue
+		}
+		c := cause{
+			text:     about(n, fmt.Sprintf("is %d %s", *n.Lag, textBehind)),
+			advice:   advice("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n)),
+			explains: func(s symptom) bool { return v.followsStall(s, n.ID) || v.followsSilence(s, n.ID) },
+		}
+		if v.needsSnapshot(n) {
+			c.text = about(n, firstWith(n.Problems, textSnapshot))
+			c.advice = advice("%s: it should catch up once it has the leader's snapshot; if that takes long, check its free disk space and the leader's log", title(n))
+		}
+		causes = append(causes, c)
+	}
+	return causes
+}
+
+func (v survey) missingSecretKeys() (causes []cause) {
+	if v.Secrets == nil {
+		return nil
+	}
+	for _, text := range v.Secrets.Problems {
+		causes = append(causes, cause{text: text})
+	}
+	return causes
+}
+
+// outdatedRoster returns one cause for all removed nodes that the roster still lists. Only a leader can change the roster.
+func (v survey) outdatedRoster() []cause {
+	gone := slices.DeleteFunc(slices.Clone(v.Roster.Nodes), func(id string) bool { return v.node(id) != nil })
+	if len(gone) < 2 || v.Leader == "" {
+		return nil
+	}
+	return []cause{{
+		text:     fmt.Sprintf("%d nodes are in the roster but are not members: their shares are unused until the next roster takes effect", len(gone)),
+		explains: func(s symptom) bool { return strings.HasSuffix(s.text, textNoMember) },
+	}}
 }
 
 func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRestoreShares) }
 
-// adviseLost tells the operator how to restore a lost share.
-func (v survey) adviseLost() {
-	switch {
-	case !slices.ContainsFunc(v.Shortfalls, func(f adminapi.Shortfall) bool { return f.Cause == adminapi.CauseLost }):
-	case v.restorable():
-		v.add("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded")
-	default:
-		v.add("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/operate/runbook.md)")
+// lostShares returns one cause for all lost shares, because one command restores them.
+func (v survey) lostShares() []cause {
+	const mostNames = 3
+	var parts, details, names []string
+	for _, f := range v.Shortfalls {
+		if f.Cause != adminapi.CauseLost {
+			continue
+		}
+		parts = append(parts, f.LossText())
+		details = append(details, f.Detail)
+		for _, id := range f.Nodes {
+			names = append(names, cmp.Or(v.names[id], id))
+		}
 	}
+	if len(parts) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	who := strings.Join(names[:min(len(names), mostNames)], ", ")
+	if len(names) > mostNames {
+		who += fmt.Sprintf(" and %d more", len(names)-mostNames)
+	}
+	c := cause{
+		text:     fmt.Sprintf("%s: the cluster does not know what %s spent", strings.Join(parts, "; "), who),
+		advice:   advice("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded"),
+		explains: func(s symptom) bool { return slices.Contains(details, s.text) },
+	}
+	if !v.restorable() {
+		c.advice = advice("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/operate/runbook.md)")
+	}
+	return []cause{c}
+}
+
+// precautions returns advice about what is not wrong yet.
+func (v survey) precautions() []string {
+	switch {
+	case v.VotersAnswering < v.majority():
+	case slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.Standby }): // the number of voters will change
+	case v.Voters == 2:
+		return advice("two voters cannot survive the loss of either: let a third node join")
+	case v.Voters > 2 && v.Voters%2 == 0:
+		return advice("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", v.Voters, v.Voters-1)
+	}
+	return nil
 }
 
 // restored says what becomes of a dead node's shares of rates, or returns "".
 func (v survey) restored(n *adminapi.NodeStatus) string {
-	if !v.restorable() || !slices.ContainsFunc(v.Shortfalls, func(f adminapi.Shortfall) bool {
-		return f.Cause == adminapi.CauseSilent && slices.Contains(f.Nodes, n.ID)
-	}) {
+	if !v.restorable() || len(v.unreachableShares(n.ID)) == 0 {
 		return ""
 	}
 	return ". Its shares of rates return with it; after its removal they are lost, until you run `sluice limits restore`"
@@ -239,22 +336,4 @@ func (v survey) returned(n *adminapi.NodeStatus) string {
 		return ""
 	}
 	return ". Its return or its removal gives back what it has not used of its share of " + strings.Join(limits, ", ")
-}
-
-// adviseLink names both ends of a cut link.
-func (v survey) adviseLink(a, b *adminapi.NodeStatus) {
-	runs := func(n *adminapi.NodeStatus) bool { return n.Alive || v.reachedByOthers(n) }
-	if !runs(a) || !runs(b) {
-		return
-	}
-	if v.misses(a, b) || v.misses(b, a) || v.lostLeader(a, b) || v.lostLeader(b, a) {
-		v.add("%s and %s: let them reach each other's peer addresses, %s and %s, by TCP", title(a), title(b), a.PeerAddress, b.PeerAddress)
-	}
-	// A node sends no packets until its limiter is open.
-	unheard := func(n, by *adminapi.NodeStatus) bool {
-		return mentions(by, "gossip", n.ID) && !v.catchesUp(n) && !mentions(n, "limiter", "not open yet")
-	}
-	if unheard(a, b) || unheard(b, a) {
-		v.add("%s and %s: let them reach each other's gossip addresses, %s and %s, by UDP and TCP", title(a), title(b), a.GossipAddress, b.GossipAddress)
-	}
 }

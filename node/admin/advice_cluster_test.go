@@ -38,7 +38,7 @@ func cured(t *testing.T, c *nodetest.Cluster) {
 		nodetest.WaitFor(t, "a clean status at "+m.Config.Name, func() error {
 			s, err := nodetest.ClusterStatus(m)
 			wrong := slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return len(n.Problems) > 0 })
-			if err != nil || wrong || len(s.Problems)+len(s.Advice) > 0 || s.VotersWorking != 3 || s.MayFail != 1 {
+			if err != nil || wrong || len(s.Problems)+len(s.Causes)+len(s.Advice) > 0 || s.VotersWorking != 3 || s.MayFail != 1 {
 				return fmt.Errorf("%+v, %v", s, err)
 			}
 			return nil
@@ -46,11 +46,9 @@ func cured(t *testing.T, c *nodetest.Cluster) {
 	}
 }
 
-// A stand-in goes on sending packets in the name of the stopped node.
-func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
-	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
-	cured(t, c)
+// awaitStandIns waits until the level allows stand-ins.
+func awaitStandIns(t *testing.T, c *nodetest.Cluster) {
+	t.Helper()
 	nodetest.WaitFor(t, "the level allows stand-ins", func() error {
 		for _, m := range c.Members {
 			if s, err := nodetest.ClusterStatus(m); err != nil || s.Level < 5 {
@@ -59,6 +57,14 @@ func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// A stand-in goes on sending packets in the name of the stopped node.
+func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
+	cured(t, c)
+	awaitStandIns(t, c)
 	if err := c.Members[0].Node.Drain(nodetest.Context(t)); err != nil {
 		t.Fatal(err)
 	}

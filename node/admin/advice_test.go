@@ -12,7 +12,7 @@ import (
 
 // soundSurvey returns what a sees of voters a, b, … that follow a and have no problem. They report no links, as in an earlier release.
 func soundSurvey(voters int) survey {
-	v := survey{&adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}}
+	v := survey{&adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}, nil}
 	for i := range voters {
 		id := string(rune('a' + i))
 		v.Nodes = append(v.Nodes, adminapi.NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
@@ -20,8 +20,6 @@ func soundSurvey(voters int) survey {
 	}
 	return v
 }
-
-func (v survey) node(id string) *adminapi.NodeStatus { return &v.Nodes[id[0]-'a'] }
 
 func (v survey) observe(id string, change func(*observed)) {
 	o := v.seen[id]
@@ -33,7 +31,11 @@ func (v survey) say(id, problem string) { v.node(id).Problems = append(v.node(id
 
 func (v survey) silence(id string, err error, heard bool) {
 	v.node(id).Alive = false
+	v.node(id).Problems = []string{"does not answer: " + err.Error(), textUnseen, textNoRoster}
 	v.VotersAnswering--
+	if v.VotersAnswering == v.majority()-1 {
+		v.Problems = append(v.Problems, "1 of 3 "+textNoMajority)
+	}
 	v.observe(id, func(o *observed) { *o = observed{heard: heard}; o.Err = err })
 }
 
@@ -46,6 +48,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 			v.say(id, "leader: no leader known")
 			if id == v.AnsweredBy {
 				v.Leader = ""
+				v.Problems = append(v.Problems, textNoLeader)
 			}
 		}
 	}
@@ -87,6 +90,8 @@ func TestClusterStatus_Advice(t *testing.T) {
 			v.silence("c", dead, false)
 			v.observe("c", func(o *observed) { o.awaited = true })
 		}, 0, []string{"its old share of each quota is in doubt"}},
+		{"two of five are down", 5, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); v.node("c").Allowances = 1 }, 0,
+			[]string{"`sluice cluster remove NODE`, then let a new node join if you need one. What they hold of quotas is in doubt"}},
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,
@@ -101,6 +106,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"waits for a snapshot", 3, func(v survey) {
 			v.observe("a", func(o *observed) { o.Reply.Applied, o.Reply.Compacted = 90, 50 })
 			v.observe("b", func(o *observed) { o.Reply.Applied = 50 })
+			v.node("c").Lag = new(uint64(90))
 			v.say("c", "fresh: state never confirmed by a leader")
 			v.say("b", "gossip: c")
 		}, 0, []string{"c: it should catch up once it has the leader's snapshot"}},
@@ -120,7 +126,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		v := soundSurvey(test.voters)
 		test.trouble(v)
 		v.countSpare()
-		v.advise()
+		v.diagnose()
 		if v.MayFail != test.mayFail || len(v.Advice) != len(test.want) {
 			t.Errorf("%s: %d may fail, advice %q; want %d, %q", test.name, v.MayFail, v.Advice, test.mayFail, test.want)
 			continue

@@ -40,7 +40,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	members := a.membership.Members()
 	k := a.replica.Running()
 	if k == nil {
-		s.Problems = append(s.Problems, "not formed yet: waiting for "+a.membership.Waiting())
+		s.Problems = append(s.Problems, textNotFormed+": waiting for "+a.membership.Waiting())
 	} else {
 		s.Term, s.CommitIndex = k.Term(), k.CommitIndex()
 		if s.Leader == "" {
@@ -79,7 +79,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			newest = max(newest, h.Reply.Applied)
 		}
 	}
-	v := survey{&s, seen}
+	v := survey{&s, seen, names}
 	if at := seen[s.Leader].Reply.LevelRises; at != 0 {
 		s.LevelRisesAt = unixMillis(at)
 	}
@@ -113,20 +113,20 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			level := membership.LevelOf(h.Reply.Level)
 			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
 			if v.needsSnapshot(&node) {
-				problem("waits for a snapshot: it is %d entries behind", lag)
+				problem("%s: it is %d %s", textSnapshot, lag, textBehind)
 			} else if lag > membership.MaxLag {
-				problem("is %d entries behind", lag)
+				problem("is %d %s", lag, textBehind)
 			}
 			for _, text := range h.Reply.Problems[:min(len(h.Reply.Problems), peer.MaxHelloProblems)] {
 				problem("%s", text)
 			}
 			for j, other := range members {
 				if reached, tried := reports[i].Links.Reached[other.ID]; tried && !reached && hellos[j].Err == nil {
-					problem("gets no answer from %s at %s", other.ID, hellos[j].Reply.Peer)
+					problem(textUnreached+" %s at %s", other.ID, hellos[j].Reply.Peer)
 				}
 			}
 			if s.Leader != "" && h.Reply.LeaderID != "" && h.Reply.LeaderID != s.Leader {
-				problem("believes that %s is the leader", h.Reply.LeaderID)
+				problem(textOtherLeader+" %s is the leader", h.Reply.LeaderID)
 			}
 		}
 		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) && !v.catchesUp(&node) {
@@ -134,12 +134,12 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			if node.GossipTried = a.gossip.LastTriedAddress(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
 			}
-			problem("is not seen by gossip%s: shares cannot be moved to it or from it", where)
+			problem(textUnseen+"%s: shares cannot be moved to it or from it", where)
 		}
 		if s.Roster.Index != 0 && !node.InRoster {
-			problem("is not in the roster: it gets no base share in new windows")
+			problem(textNoRoster + ": it gets no base share in new windows")
 		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() && len(members) > 1 {
-			problem("has no base share until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
+			problem(textNoShare+" until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
 		}
 		node.Version = node.Release(s.Level)
 		s.Nodes = append(s.Nodes, node)
@@ -147,15 +147,14 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	slices.SortFunc(s.Nodes, func(a, b adminapi.NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	for _, id := range s.Roster.Nodes {
 		if !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id }) {
-			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster but is not a member: its share is unused until the next roster takes effect", id))
+			s.Problems = append(s.Problems, id+" "+textNoMember)
 		}
 	}
 	secrets := a.rotation.StatusOf(members, hellos)
 	s.Secrets = &secrets
-	s.Problems = append(s.Problems, secrets.Problems...)
 	s.Voters, s.VotersAnswering = voters, alive
 	if voters > 0 && alive < voters/2+1 {
-		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d voters answer: no majority", alive, voters))
+		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d %s", alive, voters, textNoMajority))
 	}
 	addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	a.addShortfalls(ctx, v, members)
@@ -169,7 +168,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	s.Warnings = append(s.Warnings, warnings...)
 	v.countSpare()
-	v.advise()
+	v.diagnose()
 	return s, nil
 }
 
@@ -196,7 +195,7 @@ func unixMillis(ms int64) *time.Time {
 // noLeaderProblem says what this node does without a leader.
 func (a *Server) noLeaderProblem() string {
 	if a.cfg.Limits.OnIsolation == "available" {
-		return "no leader is known: writes wait, and each node serves only its part of each quota"
+		return textNoLeader + ": writes wait, and each node serves only its part of each quota"
 	}
-	return "no leader is known: writes wait, and windows end without new ones being opened"
+	return textNoLeader + ": writes wait, and windows end without new ones being opened"
 }

@@ -2,7 +2,9 @@ package admin_test
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"sluice/node"
@@ -48,4 +50,44 @@ func TestClusterStatus_TellsWhatIsWrong(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// wantCause waits until a member's status has at least so many symptoms, and one cause with this text.
+func wantCause(t *testing.T, m *nodetest.Member, symptoms int, text string) (s node.ClusterStatus) {
+	t.Helper()
+	nodetest.WaitFor(t, fmt.Sprintf("%d symptoms, and one cause with %q", symptoms, text), func() (err error) {
+		s, err = nodetest.ClusterStatus(m)
+		found := len(s.Problems)
+		for _, n := range s.Nodes {
+			found += len(n.Problems)
+		}
+		if err != nil || found < symptoms || len(s.Causes) != 1 || !strings.Contains(s.Causes[0], text) {
+			return fmt.Errorf("%+v, %v", s, err)
+		}
+		return nil
+	})
+	return s
+}
+
+// The nodes stop in turn, and the first one starts alone. Its stand-in is down, so it cannot take its shares back.
+func TestClusterStatus_AfterAFullStop(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
+	cured(t, c)
+	awaitStandIns(t, c)
+	first := c.Members[0]
+	if err := first.Node.Drain(nodetest.Context(t)); err != nil {
+		t.Fatal(err)
+	}
+	c.Stop(0)
+	wantCause(t, c.Members[1], 2, "("+first.Config.Name+"): does not answer")
+	c.Stop(1)
+	wantCause(t, c.Members[2], 6, "1 of 3 voters answer: no majority")
+	c.Stop(2)
+	c.Start(0)
+	s := wantCause(t, first, 6, "1 of 3 voters answer: no majority")
+	silent := regexp.MustCompile("no answer from [a-z0-9, ]*" + first.Config.Name)
+	if text := fmt.Sprintf("%q %q", s.Causes, s.Problems); silent.MatchString(text) || !strings.Contains(text, "out of reach") {
+		t.Errorf("got %s; want shares out of reach, and no word that %s does not answer", text, first.Config.Name)
+	}
 }

@@ -21,25 +21,24 @@ func (a *Server) freeLimits(r *http.Request, in adminapi.FreeCustomer) (adminapi
 func (a *Server) addCrowding(ctx context.Context, s survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return s.seen[m.ID].Err != nil })
 	s.Crowding = a.crowding.Survey(ctx, answering)
-	for _, c := range s.Crowding {
+}
+
+// crowdingCustomers names only ids in its advice, so that no text that a user chose becomes part of a command.
+func (v survey) crowdingCustomers() (causes []cause) {
+	for _, c := range v.Crowding {
 		held := fmt.Sprintf("%d buckets and %d debts", c.Buckets, c.Debts)
 		if c.Quotas > 0 {
 			held = fmt.Sprintf("%d quotas, %s", c.Quotas, held)
 		}
-		s.Problems = append(s.Problems, fmt.Sprintf("the customer %s has filled its room on %d of %d nodes, with %s: its requests that need more may be refused",
-			c.Customer, len(c.Nodes), len(s.Nodes), held))
-	}
-}
-
-// adviseCrowding names only ids, so that no text that a user chose becomes part of a command.
-func (v survey) adviseCrowding() {
-	for _, c := range v.Crowding {
+		do := advice("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/operate/runbook.md)", c.Customer.ID)
 		if c.Quotas > c.Buckets+c.Debts {
-			v.add("if the requests of %s are a flood, stop it; otherwise raise limits.max_allowances", c.Customer.ID)
-			continue
+			do = advice("if the requests of %s are a flood, stop it; otherwise raise limits.max_allowances", c.Customer.ID)
 		}
-		v.add("if the requests of %s are a flood, stop it, then run `sluice limits free %[1]s`; otherwise raise limits.max_buckets (docs/operate/runbook.md)", c.Customer.ID)
+		text := fmt.Sprintf("the customer %s has filled its room on %d of %d nodes, with %s: its requests that need more may be refused",
+			c.Customer, len(c.Nodes), len(v.Nodes), held)
+		causes = append(causes, cause{text: text, advice: do})
 	}
+	return causes
 }
 
 // noteNoBucket marks a rate as refusing if a node has just found no room for its bucket, and still lacks the bucket.

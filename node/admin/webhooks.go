@@ -45,27 +45,33 @@ func (a *Server) skipWebhookEvent(r *http.Request, in adminapi.WebhookSkip) (adm
 func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (err error) {
 	s.Webhooks, err = a.webhooks.List(ctx)
 	for _, w := range s.Webhooks {
-		name := w.Name
-		if w.URL != "" {
-			name += " (" + w.URL + ")"
-		}
-		if w.Problem != "" {
-			s.Problems = append(s.Problems, fmt.Sprintf("webhook %s: %s; pending events: %d", name, w.Problem, w.Pending))
-		}
 		if w.DroppedAt == nil {
 			continue
 		}
 		if at, _ := web.ParseTime(*w.DroppedAt); a.clock().Sub(time.UnixMilli(at)) < dropShown {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue had no room, last at %s: the audit log has them", name, w.Dropped, *w.DroppedAt))
+			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue had no room, last at %s: the audit log has them", webhookTitle(&w), w.Dropped, *w.DroppedAt))
 		}
 	}
 	return err
 }
 
-func (v survey) adviseWebhooks() {
-	for _, w := range v.Webhooks {
-		if w.Problem != "" && w.Pending > 0 {
-			v.add("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/operate/runbook.md)", w.Name)
-		}
+func webhookTitle(w *adminapi.Webhook) string {
+	if w.URL == "" {
+		return w.Name
 	}
+	return w.Name + " (" + w.URL + ")"
+}
+
+func (v survey) failingWebhooks() (causes []cause) {
+	for _, w := range v.Webhooks {
+		if w.Problem == "" {
+			continue
+		}
+		c := cause{text: fmt.Sprintf("webhook %s: %s; pending events: %d", webhookTitle(&w), w.Problem, w.Pending)}
+		if w.Pending > 0 {
+			c.advice = advice("webhook %s: check its receiver, and its entry on every node, with `sluice webhook test %[1]s`; delivery resumes automatically (docs/operate/runbook.md)", w.Name)
+		}
+		causes = append(causes, c)
+	}
+	return causes
 }

@@ -41,6 +41,9 @@ type ClusterStatus struct {
 	MayFail         int      `json:"may_fail"`
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
+	// Causes has one line for each thing that is wrong, the worst first. It sums up Problems and the nodes' problems, and is empty
+	// only if they are. It is nil from releases up to 0.6.0.
+	Causes []string `json:"causes"`
 	// Warnings may need no action: brief losses, nodes whose stop would cost more than their part of a rate, and customers
 	// whom the settings leave out.
 	Warnings []string `json:"warnings"`

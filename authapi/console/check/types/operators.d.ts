@@ -39,6 +39,7 @@ interface Cluster {
   voters_working: number;
   may_fail: number;
   problems: string[];
+  causes: string[];
   advice: string[];
   warnings?: string[];
   lost_allowances?: { detail: string }[];

@@ -25,6 +25,8 @@ export const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeri
 export const useCluster = () => useData(async () => {
   const cluster = await admin('GET /v1/cluster').send();
   for (const node of cluster.nodes) node.name ||= node.id;
+  // During an upgrade, a load balancer may send the call to a node that names no causes.
+  cluster.causes ??= [...cluster.problems, ...cluster.nodes.flatMap((node) => node.problems.map((text) => `${node.id}: ${text}`))];
   cluster.nodes.sort(byName);
   return cluster;
 }, '', live);
@@ -32,11 +34,10 @@ export const useCluster = () => useData(async () => {
 /** @param {Cluster} c */
 export const hasMajority = (c) => c.voters_answering > c.voters / 2;
 
-/** Of a node that is down, only the first problem counts: the others follow from it. @param {Cluster} c */
-const problemsOf = (c) => [
-  ...c.problems.map(sentence),
-  ...c.nodes.flatMap((node) => node.problems.slice(0, node.alive ? undefined : 1).map((text) => `${node.name}: ${text}.`)),
-].map((text) => text.replace(/nod_\w+/g, (id) => c.nodes.find((node) => node.id === id)?.name ?? id));
+/** The causes, with names in place of the nodes' ids. @param {Cluster} c */
+const problemsOf = (c) => c.causes
+  .map((text) => (text.startsWith('nod_') ? `${text.replace(/^(nod_\w+) \(.*?\):/, '$1:')}.` : sentence(text)))
+  .map((text) => text.replace(/nod_\w+/g, (id) => c.nodes.find((node) => node.id === id)?.name ?? id));
 
 /** @param {Cluster | undefined} c @returns {[state: string, detail: string, tone?: Tone]} */
 export function health(c) {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
@@ -48,6 +49,36 @@ func TestClusterStatus_TextAndJSON(t *testing.T) {
 	var got adminapi.ClusterStatus
 	if err := json.Unmarshal([]byte(stdout), &got); err != nil || code != cli.ExitFailed || len(got.Nodes) != 2 || !strings.Contains(stderr, "1 thing is wrong") {
 		t.Errorf("code %d, %v, %s\n%s", code, err, stderr, stdout)
+	}
+}
+
+func TestClusterStatus_OneLineForEachCause(t *testing.T) {
+	t.Parallel()
+	status := adminapi.ClusterStatus{
+		Nodes:    []adminapi.NodeStatus{{ID: "nod_a", Name: "one", Problems: []string{"does not answer", "is not in the roster"}}},
+		Problems: []string{"a share is out of reach"}, Causes: []string{"one is down"},
+	}
+	for i := range 27 {
+		name := fmt.Sprint("old", i)
+		status.Leaves = append(status.Leaves, adminapi.LeaveEntry{Name: name, LeftAt: time.Now().Add(-time.Duration(i) * time.Minute)})
+		status.LostAllowances = append(status.LostAllowances, adminapi.LostAllowances{Name: name, Cause: "removed", Detail: name + " was removed"})
+	}
+	address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(status) })
+	stdout, stderr, code := clitest.Run(t, nil, "cluster", "status", "--admin", address)
+	for part, want := range map[string]int{"\n! ": 1, "! one is down\n": 1, " has left": 1, "old0 () has left": 1, "27 nodes have left": 1, "note: ": 1, "old26": 1} {
+		if got := strings.Count(stdout, part); got != want {
+			t.Errorf("%q appears %d times, want %d:\n%s", part, got, want, stdout)
+		}
+	}
+	if code != cli.ExitFailed || !strings.Contains(stderr, "1 thing is wrong") {
+		t.Errorf("got code %d and %q, want a failure with 1 thing wrong", code, stderr)
+	}
+
+	status.Causes = nil // as from a node of 0.6.0
+	stdout, stderr, code = clitest.Run(t, nil, "cluster", "status", "--admin", address)
+	want := "! a share is out of reach\n! nod_a (one): does not answer\n! nod_a (one): is not in the roster\n"
+	if code != cli.ExitFailed || !strings.Contains(stdout, want) {
+		t.Errorf("got code %d, %s%s; want a failure and\n%s", code, stdout, stderr, want)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -54,14 +55,24 @@ func (c *clusterStatusCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.Print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
 		return err
 	}
-	wrong := len(status.Problems)
-	for _, n := range status.Nodes {
-		wrong += len(n.Problems)
-	}
-	if wrong > 0 {
+	if wrong := len(causesOf(status)); wrong > 0 {
 		return wrongThings(wrong)
 	}
 	return nil
+}
+
+// causesOf returns a line for each thing that is wrong. A node of 0.6.0 or earlier names no causes, so each of its problems counts.
+func causesOf(s adminapi.ClusterStatus) []string {
+	if s.Causes != nil {
+		return s.Causes
+	}
+	lines := slices.Clone(s.Problems)
+	for _, n := range s.Nodes {
+		for _, p := range n.Problems {
+			lines = append(lines, fmt.Sprintf("%s (%s): %s", n.ID, shell.OrDash(n.Name), p))
+		}
+	}
+	return lines
 }
 
 func wrongThings(n int) error {
@@ -98,23 +109,14 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	for _, l := range s.Leaves {
-		if time.Since(l.LeftAt) < leftLately {
-			fmt.Fprintf(w, "%s (%s) has left; %s (%s) has its share in windows that were open\n", shell.OrDash(l.Name), l.Node, shell.OrDash(l.HeirName), l.Heir)
-		}
-	}
+	writeLeaves(w, s.Leaves)
 	writeLevel(w, s)
 	writeAllowances(w, s)
 	if s.Secrets != nil {
 		writeSealing(w, s.Secrets)
 	}
-	for _, p := range s.Problems {
-		fmt.Fprintf(w, "! %s\n", p)
-	}
-	for _, n := range s.Nodes {
-		for _, p := range n.Problems {
-			fmt.Fprintf(w, "! %s (%s): %s\n", n.ID, shell.OrDash(n.Name), p)
-		}
+	for _, cause := range causesOf(s) {
+		fmt.Fprintf(w, "! %s\n", cause)
 	}
 	if s.Shortfalls == nil { // the node runs an earlier release, whose problems leave these out
 		for _, idle := range s.IdleShares {
@@ -128,6 +130,20 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 		fmt.Fprintf(w, "> %s\n", a)
 	}
 	return nil
+}
+
+// writeLeaves writes one line about the nodes that have left lately, if there are any.
+func writeLeaves(w io.Writer, leaves []adminapi.LeaveEntry) {
+	leaves = slices.DeleteFunc(slices.Clone(leaves), func(l adminapi.LeaveEntry) bool { return time.Since(l.LeftAt) >= leftLately })
+	if len(leaves) == 0 {
+		return
+	}
+	l := slices.MaxFunc(leaves, func(a, b adminapi.LeaveEntry) int { return a.LeftAt.Compare(b.LeftAt) })
+	fmt.Fprintf(w, "%s (%s) has left; %s (%s) has its share in windows that were open", shell.OrDash(l.Name), l.Node, shell.OrDash(l.HeirName), l.Heir)
+	if len(leaves) > 1 {
+		fmt.Fprintf(w, "; in all, %d nodes have left in the last hour", len(leaves))
+	}
+	fmt.Fprintln(w)
 }
 
 // writeLevel says during an upgrade until when nodes can go back to the previous version. Otherwise it writes nothing.
@@ -153,7 +169,8 @@ func writeLevel(w io.Writer, s adminapi.ClusterStatus) {
 	fmt.Fprintf(w, "upgrade: the level rises from %d to %d %s; after that, no node can go back\n", s.Level, next, when)
 }
 
-// writeAllowances says of how many quotas each node holds units, and what was lost lately. It writes nothing if no quota is in use.
+// writeAllowances says of how many quotas each node holds units, and what was lost lately, a line for each cause.
+// It writes nothing if no quota is in use.
 func writeAllowances(w io.Writer, s adminapi.ClusterStatus) {
 	var held []string
 	for _, n := range s.Nodes {
@@ -164,8 +181,23 @@ func writeAllowances(w io.Writer, s adminapi.ClusterStatus) {
 	if len(held) > 0 {
 		fmt.Fprintf(w, "allowances of quotas: %s\n", strings.Join(held, ", "))
 	}
-	for _, lost := range s.LostAllowances {
-		fmt.Fprintf(w, "note: %s\n", lost.Detail)
+	var causes []string
+	for i, newest := range s.LostAllowances {
+		if slices.Contains(causes, newest.Cause) {
+			continue
+		}
+		causes = append(causes, newest.Cause)
+		var earlier []string
+		for _, lost := range s.LostAllowances[i+1:] {
+			if lost.Cause == newest.Cause {
+				earlier = append(earlier, cmp.Or(lost.Name, lost.Node))
+			}
+		}
+		text := newest.Detail
+		if len(earlier) > 0 {
+			text += ". The same happened earlier to " + strings.Join(earlier, ", ")
+		}
+		fmt.Fprintf(w, "note: %s\n", text)
 	}
 }
 

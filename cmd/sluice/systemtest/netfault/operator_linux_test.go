@@ -36,6 +36,7 @@ type status struct {
 	text     string
 	roles    map[string]string // by name
 	names    map[string]string // by id
+	silent   []string          // ids of the nodes that are not alive
 	warnings int               // lines with !
 	advice   []string          // lines with >
 	err      error             // of the command, which fails if something is wrong
@@ -50,8 +51,11 @@ func (c *campaign) status(at *member) status {
 			s.warnings++
 		case strings.HasPrefix(line, "> "):
 			s.advice = append(s.advice, strings.TrimSpace(line[2:]))
-		case len(fields) > 2 && slices.Contains([]string{"leader", "voter", "nonvoter"}, fields[2]):
+		case len(fields) > 3 && slices.Contains([]string{"leader", "voter", "nonvoter"}, fields[2]):
 			s.names[fields[0]], s.roles[fields[1]] = fields[1], fields[2]
+			if fields[3] == "no" {
+				s.silent = append(s.silent, fields[0])
+			}
 		}
 	}
 	return s
@@ -129,6 +133,7 @@ var remedies = []struct {
 	do     func(c *campaign, s status, match []string)
 }{
 	{regexp.MustCompile("start it again; if it or its data is gone for good, first run `sluice cluster remove (\\S+)`, then let a new node join"), (*campaign).startOrReplace},
+	{regexp.MustCompile("^start the nodes that do not answer"), (*campaign).startOrReplaceAll},
 	{regexp.MustCompile("^start voters that do not answer"), func(c *campaign, _ status, _ []string) { c.startStopped() }},
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
 	{regexp.MustCompile("^give the lost shares back with `sluice limits restore --yes`"), (*campaign).restoreLimits},
@@ -165,6 +170,12 @@ func (c *campaign) startLeft(s status) {
 		if m.leavesOnStop && s.roles[m.name] == "" && !c.runs(m) && !m.lost && !m.leaving {
 			c.restart(m)
 		}
+	}
+}
+
+func (c *campaign) startOrReplaceAll(s status, _ []string) {
+	for _, id := range s.silent {
+		c.startOrReplace(s, []string{1: id})
 	}
 }
 
