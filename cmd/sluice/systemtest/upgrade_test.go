@@ -21,6 +21,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pquerna/otp/totp"
+
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/node"
 	"sluice/node/nodetest"
@@ -147,8 +149,9 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 				Revoked string `json:"revoked_key"`
 				Child   string `json:"child_key"` // made by the revoked one; "": none
 
-				Others []string  `json:"other_keys"`
-				Sold   *soldData `json:"sold"` // nil below level 5
+				Others []string    `json:"other_keys"`
+				Sold   *soldData   `json:"sold"`   // nil below level 5
+				Level6 *level6Data `json:"level6"` // nil below level 6
 			}
 			text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
 			if err != nil {
@@ -178,8 +181,14 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 				for _, key := range keys.Others {
 					must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: key, address: newAddress()}, http.StatusOK)
 				}
+				if keys.Level6 != nil {
+					keys.Level6.check(t, c)
+				}
 			}
 			othersWork()
+			if keys.Level6 != nil {
+				keys.Level6.checkOnce(t, c)
+			}
 			register(t, c.urls[0])
 
 			before := c.status(t, 1).Level
@@ -233,6 +242,62 @@ func (d *soldData) check(t *testing.T, url, token string, spent int) {
 	}
 	if time.Since(d.At) < 365*day { // usage is kept for 400 days
 		want(org+"/usage?by=route&route=events&since="+d.At.Format(time.RFC3339)+"&until="+d.At.Add(day).Format(time.RFC3339), `"admitted":37,`)
+	}
+}
+
+// level6Data names the records that are new in level 6.
+type level6Data struct {
+	DefaultKey string `json:"default_key"` // of the owner cus_6 in the default organization
+	Balance    string // that owner's
+	EndedKey   string `json:"ended_key"` // its owner is deleted
+
+	// The second factor of the user grace.
+	Seed          string
+	UsedCode      string   `json:"used_code"`
+	RecoveryCodes []string `json:"recovery_codes"`
+}
+
+var grace = account{username: "grace", password: "seven lamps by the tide"}
+
+// check tries the keys, the blocks and the second factor. It spends one of the recovery codes.
+func (d *level6Data) check(t *testing.T, c *cluster) {
+	t.Helper()
+	url := c.urls[0]
+	must(t, url, request{path: "/api/v1/auth/verify", key: d.DefaultKey, address: newAddress()}, http.StatusOK)
+	must(t, url, request{path: "/api/v1/auth/verify", key: d.EndedKey, address: newAddress()}, http.StatusUnauthorized)
+	for _, blocked := range []string{"192.0.2.7", "2001:db8:bad::1"} {
+		must(t, url, request{path: "/api/v1/auth/verify", key: d.DefaultKey, address: blocked}, http.StatusForbidden)
+	}
+	user := grace
+	user.address = newAddress()
+	must(t, url, user.signInWith(user.password, ""), http.StatusForbidden)
+	must(t, url, user.signInWith(user.password, d.UsedCode), http.StatusUnauthorized)
+	must(t, url, user.signInWith(user.password, d.RecoveryCodes[0]), http.StatusOK)
+	d.RecoveryCodes = d.RecoveryCodes[1:]
+}
+
+// checkOnce signs in with the app's code, which works only once, and buys a fourth forecast for 40 units.
+func (d *level6Data) checkOnce(t *testing.T, c *cluster) {
+	t.Helper()
+	code, err := totp.GenerateCode(d.Seed, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	user := grace
+	user.address = newAddress()
+	must(t, c.urls[0], user.signInWith(user.password, code), http.StatusOK)
+
+	forecast := map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/cities/oslo/forecast"}
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.DefaultKey, address: newAddress(), header: forecast}, http.StatusOK)
+	// The sums of grants and of expired units are left out, because they grow with each month.
+	got := c.operate(t, 1, "balance", "show", d.Balance) + c.operate(t, 1, "owner", "show", "default", "cus_6")
+	for _, want := range []string{
+		"spent 160, held 0, in doubt 0", "withdrawn 300", "refill of 500 a month", `of 2000 left, reference "pay_2"`,
+		"anchor day 9, time zone Asia/Tokyo",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the balance and its owner lack %q:\n%s", want, got)
+		}
 	}
 }
 
