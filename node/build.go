@@ -175,6 +175,15 @@ func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) 
 	return n.keyring.Start(clusterID, n.membership.GossipMembers, n.network.Book().IsServer)
 }
 
+// gossipedIndex returns the applied index that gossip tells the peers. Below level 7 it is 0, because a node of 0.6.0 would discard
+// the clock reading beside it.
+func (n *Node) gossipedIndex() uint64 {
+	if n.fsm.Level() < state.Level7 {
+		return 0
+	}
+	return n.fsm.AppliedIndex()
+}
+
 // hello returns what this node tells a peer about itself.
 func (n *Node) hello(caller string) peer.Hello {
 	known, _ := n.network.Book().Peer(caller) // "" if it is not known
@@ -186,6 +195,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(),
 	}
+	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {
 			reply.Servers = servers

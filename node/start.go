@@ -295,7 +295,7 @@ func (n *Node) listen() error {
 	var err error
 	n.gossip, err = gossip.Listen(gossip.Config{
 		Self: n.data.NodeID, Settings: n.cfg.Gossip, Discovery: n.network.Discovery(), Connected: n.network.Client().ConnectedTo,
-		Clocks: n.clocks, Log: n.log,
+		Clocks: n.clocks, Log: n.log, Applied: n.gossipedIndex,
 	})
 	if err != nil {
 		return err
@@ -361,13 +361,14 @@ func (n *Node) form(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.membership.Prepare(ctx, found); err != nil {
+	seenAt, err := n.membership.Prepare(ctx, found)
+	if err != nil {
 		return err
 	}
 	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
 		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
-		Resume: n.cfg.ServesWithoutLeader(),
+		Resume: n.cfg.ServesWithoutLeader(), SeenAt: seenAt,
 	})
 	if err != nil {
 		return n.data.ExplainDamage(err)

@@ -4,17 +4,23 @@ package clustertest_test
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/node"
+	"sluice/node/clustertime"
 	"sluice/node/nodetest"
+	"sluice/node/peer"
+	"sluice/node/secret"
 )
 
 // A machine that was cloned with its data directory ends, at another address, and the node that it is a copy of goes on. Once that one is
-// down the copy is a node that has moved.
+// down, its current directory at the other address is a node that has moved.
 func TestTwin_OfRunningNode_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
@@ -38,9 +44,69 @@ func TestTwin_OfRunningNode_Long(t *testing.T) {
 	nodetest.MustRegister(t, c.Members[original].Node, "anna")
 
 	c.Stop(original)
+	m.Config.DataDir = c.Members[original].Dir
 	c.Start(twin)
 	c.WaitReady()
 	nodetest.Knows(t, c.Members[twin].Node, "anna")
+}
+
+// A node with an old copy of its directory has forgotten entries that it acknowledged, so it could elect a leader that lacks them.
+// Any member can tell it so, even if the leader is down.
+func TestOldCopy_DoesNotStart_Long(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3)
+	leader, restored, witness := c.Leader(), c.Followers()[0], c.Followers()[1]
+	m := c.Members[restored]
+	c.Stop(restored)
+	copied := filepath.Join(t.TempDir(), "data")
+	if err := os.CopyFS(copied, os.DirFS(m.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(restored)
+	c.WaitReady()
+	nodetest.MustRegister(t, m.Node, "anna")
+	waitSeen(t, c.Members[witness], m)
+	c.Stop(restored)
+	c.Stop(leader)
+
+	m.Config.DataDir = copied
+	err := nodetest.WaitEnded(t, c.Start(restored))
+	if !errors.Is(err, node.ErrLogLost) || !strings.Contains(err.Error(), "old copy") {
+		t.Fatalf("a node with an old copy of its directory ends with %v, want ErrLogLost for an old copy", err)
+	}
+	c.Stop(restored)
+	m.Config.DataDir = m.Dir
+	nodetest.WaitServes(t, "the node with its current directory", c.Start(restored))
+	nodetest.Knows(t, m.Node, "anna")
+}
+
+// waitSeen waits until gossip has told witness of all that m has applied so far.
+func waitSeen(t *testing.T, witness, m *nodetest.Member) {
+	t.Helper()
+	material, err := secret.Read("secrets.cluster", m.Config.Secrets.Cluster, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys, err := secret.DeriveClusterKeys(material)
+	if err != nil {
+		t.Fatal(err)
+	}
+	network, err := peer.New(peer.Config{
+		Self: secret.PeerIdentity{NodeID: m.Node.ID(), Cluster: m.Config.Cluster}, Keys: keys, Clocks: clustertime.NewPeers(time.Now),
+		ClusterID: func() string { return "" }, Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer network.Close()
+	applied := m.Node.AppliedIndex()
+	nodetest.WaitFor(t, "gossip to tell how far a node is", func() error {
+		reply, err := network.Client().Hello(nodetest.Context(t), witness.Node.PeerAddress())
+		if err == nil && reply.CallerApplied < applied {
+			err = fmt.Errorf("it was seen at entry %d, want %d", reply.CallerApplied, applied)
+		}
+		return err
+	})
 }
 
 // A node of which a copy was made before it had joined anything is told so, too.

@@ -126,6 +126,7 @@ type StartConfig struct {
 	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
 	Member    bool               // this node has been a member before: an empty log is a lost one
 	Resume    bool               // the node may have to serve without a leader; see Replica.Resumed
+	SeenAt    uint64             // peers have seen this node apply this index: a shorter log is an old copy
 
 	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
 	Peers func() []string
@@ -148,7 +149,7 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
-		resume: c.Resume,
+		resume: c.Resume, seenAt: c.SeenAt,
 		hangUp: rp.network.HangUpRaft,
 		fetch: func(into raft.SnapshotStore, minIndex uint64) error {
 			return rp.fetchSnapshot(into, c.Peers(), minIndex)

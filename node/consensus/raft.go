@@ -51,6 +51,7 @@ type consensusConfig struct {
 	bootstrap *datadir.Formation // agreed configuration, used if the log is empty
 	member    bool               // this node has been a member before: an empty log is a lost one
 	resume    bool
+	seenAt    uint64                                                    // see StartConfig
 	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
 	disks     *Disks
 	wrap      func(LogStore) LogStore // nil except in tests
@@ -156,6 +157,11 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	last, snapshot, err := StoredState(store, snaps)
 	if err != nil {
 		return nil, err
+	}
+	if stored := max(last, snapshot); stored < cfg.seenAt {
+		return nil, fmt.Errorf("%w: the data directory is an old copy. Its log ends at entry %d, but this node had applied entry %d. "+
+			"Put the current directory back. If that is gone, run `sluice cluster remove %s` on another node, move this directory aside, "+
+			"and let the node join", ErrLogLost, stored, cfg.seenAt, cfg.self)
 	}
 	commits, err := openCommitFile(cfg.dir, cfg.log)
 	if err != nil {

@@ -79,6 +79,7 @@ type Gossip struct {
 	discovery peer.Discovery
 	events    wait.Broadcast                                           // a node came or went
 	connected func(ctx context.Context, id string) (netip.Addr, error) // see Config; may be nil
+	progress  progress
 
 	receive atomic.Pointer[func(from string, packet []byte)]
 	inbox   chan []byte
@@ -113,6 +114,8 @@ type Config struct {
 	Connected func(ctx context.Context, id string) (netip.Addr, error)
 	Clocks    *clustertime.Peers
 	Log       *slog.Logger
+	// Applied returns the log index that this node tells its peers, or 0 to tell none. It may be nil. See [Gossip.AppliedBy].
+	Applied func() uint64
 }
 
 // Listen binds the UDP and TCP port, so that the address is known before the cluster is.
@@ -144,7 +147,7 @@ func Listen(c Config) (*Gossip, error) {
 	drainCtx, drain := context.WithCancel(ctx)
 	g := &Gossip{
 		self: c.Self, log: c.Log.With("component", "gossip"), transport: transport, address: address,
-		clocks: c.Clocks, discovery: c.Discovery, connected: c.Connected,
+		clocks: c.Clocks, discovery: c.Discovery, connected: c.Connected, progress: progress{own: c.Applied},
 		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
 	}
@@ -475,17 +478,19 @@ func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {
 	e.mu.Unlock()
 }
 
-// gossipPing is memberlist's PingDelegate: every acknowledgement carries the clock of the node that sent it.
+// gossipPing is memberlist's PingDelegate: every acknowledgement carries the clock of the node that sent it. That node's
+// applied index may follow.
 type gossipPing Gossip
 
 func (p *gossipPing) AckPayload() []byte {
-	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.Own().UnixNano()))
+	return p.progress.appendOwn(binary.BigEndian.AppendUint64(nil, uint64(p.clocks.Own().UnixNano())))
 }
 
 func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, payload []byte) {
-	if len(payload) != 8 {
+	if len(payload) < 8 {
 		return
 	}
+	p.progress.hear(other.Name, payload[8:])
 	theirs := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
 	p.clocks.Observe(other.Name, theirs, rtt)
 }

@@ -137,18 +137,24 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 }
 
 // Prepare comes between Find and the start of Raft. It notes where the members are. It returns ErrTwin if another process
-// runs with this node's id.
-func (ms *Membership) Prepare(ctx context.Context, found Found) error {
+// runs with this node's id. seenAt is the highest index that a member has seen this node apply, or 0.
+func (ms *Membership) Prepare(ctx context.Context, found Found) (seenAt uint64, err error) {
 	if found.formation != nil {
 		ms.network.Book().SetServers(found.formation.Members)
 	}
-	if found.Member {
-		ms.RefreshBook()
-		if _, err := ms.findTwin(ctx); err != nil {
-			return err
+	if !found.Member {
+		return 0, nil
+	}
+	ms.RefreshBook()
+	for _, reply := range ms.askAboutSelf(ctx) {
+		if err := ms.twinOf(reply); err != nil {
+			return 0, err
+		}
+		if reply.Formed == found.ClusterID {
+			seenAt = max(seenAt, reply.CallerApplied)
 		}
 	}
-	return nil
+	return seenAt, nil
 }
 
 // forms reports whether this node is configured as an initial member. A node with both lists joins if initial_members does not

@@ -19,6 +19,9 @@ import (
 // A data directory may be copied while its node runs, for example by a snapshot of a virtual machine or a volume. Two processes
 // then have one id and could both vote in one term. So a node looks for such a twin before Raft starts, and ends if it finds
 // one. Gossip's name conflicts cannot replace this check: gossip starts after Raft, and both nodes see the conflict.
+//
+// A copy may also be put back later, in place of the directory. The node would then have forgotten votes, entries that it has
+// acknowledged, and units that it has spent. So the same answers tell it how far it had come, and Raft does not start on a shorter log.
 
 // twinOf returns ErrTwin if the hello comes from another process with this node's id.
 func (ms *Membership) twinOf(reply peer.Hello) error {
@@ -28,9 +31,9 @@ func (ms *Membership) twinOf(reply peer.Hello) error {
 	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
 }
 
-// findTwin sends a hello to the other nodes and to every known address of this node. That takes up to peer.StatusTimeout, and
-// as long again if the others know a further address.
-func (ms *Membership) findTwin(ctx context.Context) (peer.Hello, error) {
+// askAboutSelf sends a hello to the other nodes and to every known address of this node, and returns the answers. That takes up
+// to peer.StatusTimeout, and as long again if the others know a further address.
+func (ms *Membership) askAboutSelf(ctx context.Context) (all []peer.Hello) {
 	// The call must not reveal this node's address: members would then dial it instead of the twin.
 	client := ms.network.Client().Incognito()
 	targets := append(ms.network.Book().Others(ms.self), ms.network.Self().Peer)
@@ -39,17 +42,15 @@ func (ms *Membership) findTwin(ctx context.Context) (peer.Hello, error) {
 	}
 	for asked := targets; len(targets) > 0; asked = append(asked, targets...) {
 		replies := askAll(ctx, client, targets)
+		all = append(all, replies...)
 		targets = nil
 		for _, reply := range replies {
-			if err := ms.twinOf(reply); err != nil {
-				return reply, err
-			}
 			if at := reply.Caller; at != "" && !slices.Contains(asked, at) && !slices.Contains(targets, at) {
 				targets = append(targets, at)
 			}
 		}
 	}
-	return peer.Hello{}, nil
+	return all
 }
 
 // askAll says hello to all targets at once and returns the answers that come within peer.StatusTimeout.
@@ -75,9 +76,10 @@ func askAll(ctx context.Context, client *peer.Client, targets []string) []peer.H
 // lostToTwin returns ErrTwin if this node has no leader and its twin has one. That happens if the twin was unreachable at the
 // start.
 func (ms *Membership) lostToTwin(ctx context.Context, k *consensus.Raft) error {
-	reply, err := ms.findTwin(ctx)
-	if err != nil && reply.LeaderID != "" && k.Leader() == "" && k.Role() != raft.Leader {
-		return err
+	for _, reply := range ms.askAboutSelf(ctx) {
+		if err := ms.twinOf(reply); err != nil && reply.LeaderID != "" && k.Leader() == "" && k.Role() != raft.Leader {
+			return err
+		}
 	}
 	return nil
 }

@@ -46,6 +46,8 @@ type Hello struct {
 	Storage SpaceLevel `cbor:"20,keyasint,omitempty"`
 	// Process is a random id of the process. It is nil from older versions.
 	Process []byte `cbor:"61,keyasint,omitempty"`
+	// CallerApplied is the highest index that the answering node has seen the caller apply, or 0.
+	CallerApplied uint64 `cbor:"120,keyasint,omitempty"`
 	// Compacted is the index of the last entry that the node has only in a snapshot. Only the leader sets it.
 	Compacted uint64 `cbor:"90,keyasint,omitempty"`
 	// LevelRises is when the leader will raise the cluster's level, in Unix milliseconds. It is 0 if no rise is due.
